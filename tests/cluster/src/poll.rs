@@ -6,8 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Long enough for a JVM on a loaded machine of two cores.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// The limit of every wait: long enough for a JVM on a loaded machine with two cores.
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What one look at a condition saw.
 pub(crate) enum Look<T> {
