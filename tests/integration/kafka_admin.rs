@@ -222,7 +222,7 @@ fn a_silent_broker_costs_no_other_leaders_answer_and_a_restart_is_waited_for() {
         cluster.broker(1).pause().unwrap();
         let ends = admin.clone().with_timeout(Duration::from_secs(4)).log_offsets(&all, LATEST).await;
         let silent: Vec<_> = ends.values().filter_map(|end| end.as_ref().err()).collect();
-        assert!(silent.len() == 1 && silent[0].contains("broker 1 is silent"), "{ends:?}");
+        assert!(silent.len() == 1 && silent[0].contains("broker 1 is not responding"), "{ends:?}");
         cluster.broker(1).resume().unwrap();
         assert_eq!(told(&admin.log_offsets(&all, LATEST).await), [5, 5]);
 

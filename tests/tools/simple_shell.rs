@@ -176,7 +176,11 @@ fn what_cannot_be_is_said_before_or_after_asking() {
     let servers = cluster.bootstrap();
     let base = ["consume", "--bootstrap-server", &servers, "--topic", name];
     for (more, code, says) in [
-        (&["--partition", "7"][..], 3, "cannot-be-7: there is no such partition: the topic has 2, 0 to 1"),
+        (
+            &["--partition", "7"][..],
+            3,
+            "cannot-be-7: there is no such partition: the topic has partitions 0 to 1",
+        ),
         (&["--partition", "0", "--offset", "21"], 3, "has no offset 21: its log goes from 0 to 20"),
         (
             &["--partition", "0", "--offset", "x"],

@@ -1,4 +1,4 @@
-//! Why something could not be done to a group.
+//! The error type of the admin clients.
 
 use std::time::Duration;
 
@@ -6,118 +6,121 @@ use kafka_troupe_proto::TopicPartition;
 
 use crate::zk_session::ZkError;
 
-/// Why something could not be found out, or done.
+/// The failure of an administrative operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    /// ZooKeeper did not answer, or refused.
+    /// ZooKeeper did not respond, or rejected the request.
     #[error(transparent)]
     ZooKeeper(#[from] ZkError),
-    /// A name of a group or a topic that would name another node.
-    #[error("{name:?} is no name of a {what}: no slash, no control character, not empty, not . or ..")]
+    /// A group or topic name is not a valid ZooKeeper node name.
+    #[error(
+        "invalid {what} name {name:?}: it must not be empty, . or .., or contain a slash or a control character"
+    )]
     Name {
         /// `group` or `topic`.
         what: &'static str,
-        /// As it was given.
+        /// The invalid name.
         name: String,
     },
-    /// A node holds what cannot be read.
+    /// A ZooKeeper node cannot be read or holds invalid data.
     #[error("{why}")]
     Unreadable {
-        /// Names the node, and what is wrong with it.
+        /// The node's path and the problem.
         why: String,
     },
-    /// No broker that stands in ZooKeeper can be dialled.
+    /// No broker that is registered in ZooKeeper has a listener for the security protocol.
     #[error("no broker in ZooKeeper can be reached over {protocol}: {why}")]
     NoListener {
-        /// What was to be spoken, such as `PLAINTEXT`.
+        /// The required security protocol, such as `PLAINTEXT`.
         protocol: String,
-        /// What is on offer, or what is wrong with each.
+        /// The listeners that each broker offers, or why its registration is unusable.
         why: String,
     },
-    /// The group was used while it was deleted: a part of it is gone, a part is new.
-    #[error("the group {group:?} was used while it was deleted, at {path}: delete it again when it is idle")]
+    /// A member wrote to the group during its deletion, so the group is only partly deleted.
+    #[error(
+        "the group {group:?} was modified at {path} during its deletion: stop its members and delete it again"
+    )]
     Used {
-        /// Its name.
+        /// The group id.
         group: String,
         /// The node that changed.
         path: String,
     },
-    /// Somebody committed since the offset was read.
+    /// The offset has changed since it was read.
     #[error(
-        "the offset of {key} in group {group:?} has changed since it was read: read it again, then decide"
+        "the offset of {key} in group {group:?} has changed since it was read: check it before you retry"
     )]
     Changed {
-        /// The group.
+        /// The group id.
         group: String,
         /// The partition.
         key: TopicPartition,
     },
-    /// Nobody knows the group.
+    /// The group does not exist.
     #[error("the group {group:?} does not exist")]
     NoSuchGroup {
-        /// Its name.
+        /// The group id.
         group: String,
     },
-    /// The group is there, and has nothing of the topic: nothing is deleted.
-    #[error("the group {group:?} has nothing of topic {topic}")]
+    /// The group exists but has stored nothing for the topic. Nothing was deleted.
+    #[error("the group {group:?} has no offsets for topic {topic}")]
     NothingOfTopic {
-        /// The group.
+        /// The group id.
         group: String,
         /// The topic.
         topic: String,
     },
-    /// The group has members, or has got one meanwhile.
+    /// The group has members, or a member joined during the operation.
     #[error("the group {group:?} is active{}; stop its members first", listed(members))]
     Active {
-        /// Its name.
+        /// The group id.
         group: String,
-        /// Who is registered; empty where that is not told.
+        /// The ids of the members; empty if they are unknown.
         members: Vec<String>,
     },
-    /// It is none of consumers, and what it has is kept otherwise.
+    /// The group is a share or streams group, which stores its state differently from a consumer group.
     #[error(
-        "the group {group:?} is a {group_type} group, not one of consumers: it has a tool of its own, \
-         kafka-{group_type}-groups.sh"
+        "the group {group:?} is a {group_type} group, not a consumer group: use kafka-{group_type}-groups.sh"
     )]
     OfAnotherType {
-        /// Its name.
+        /// The group id.
         group: String,
         /// `share` or `streams`.
         group_type: String,
     },
-    /// No broker was reached.
+    /// No broker could be reached.
     #[error(
-        "no broker answers: {why}; see that they run, and that the addresses are those of their listeners"
+        "no broker answers: {why}; check that the brokers are running and that the addresses match their listeners"
     )]
     Unreachable {
-        /// What each said.
+        /// The error for each broker.
         why: String,
     },
-    /// The brokers are too old.
+    /// The brokers are too old for the operation.
     #[error("{what}: the brokers are too old: {why}")]
     Unsupported {
-        /// What was asked for.
+        /// The operation.
         what: String,
-        /// What they lack.
+        /// The request that the brokers do not support.
         why: String,
     },
-    /// It was refused for good.
+    /// The operation failed with an error that is not retried.
     #[error("{what}: {why}")]
     Refused {
-        /// What was asked for.
+        /// The operation.
         what: String,
-        /// What the broker said.
+        /// The reason, usually the broker's error.
         why: String,
     },
-    /// It was tried until the time was up.
-    #[error("{what}: not within {limit:?}: {why}")]
+    /// The operation was retried until the timeout.
+    #[error("{what}: timed out after {limit:?}: {why}")]
     TimedOut {
-        /// What was asked for.
+        /// The operation.
         what: String,
-        /// How long it was tried.
+        /// The timeout.
         limit: Duration,
-        /// What went wrong last.
+        /// The last error.
         why: String,
     },
     /// The brokers belong to another Kafka cluster than the group.

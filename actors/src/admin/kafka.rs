@@ -1,4 +1,4 @@
-//! Who is asked, and how often.
+//! [`KafkaAdmin`]: the choice of a broker, coordinator lookup and retries.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -18,83 +18,82 @@ use crate::fetcher_manager::{
 };
 use crate::topic_metadata::{KnownTopic, Picture};
 
-/// Between two tries: as Kafka's `retry.backoff.ms`.
+/// The pause between attempts: the default of Kafka's `retry.backoff.ms`.
 pub(super) const BACKOFF: Duration = Duration::from_millis(100);
 
-/// Brokers that are asked, and told, outside any group. Each question has connections of its own; what passes by
-/// itself (a leader or coordinator that moves, is loading or restarts) is tried again until the [timeout](
-/// Self::with_timeout). It makes no topics; but to [commit](Self::commit) has brokers make that of offsets.
+/// A client for topics, log offsets, groups and committed offsets on Kafka brokers.
+///
+/// Each call opens its own connections and retries transient errors (a leader or coordinator that moves, loads or
+/// restarts) until the [timeout](Self::with_timeout). No call creates a topic, except that [`commit`](Self::commit) and
+/// [`coordinator_of`](Self::coordinator_of) make the brokers create `__consumer_offsets`.
 #[derive(Clone, Debug)]
 pub struct KafkaAdmin {
-    /// Who was named first.
+    /// The bootstrap brokers.
     seeds: Vec<BrokerAddress>,
-    /// As they were told last.
+    /// The brokers in the latest metadata.
     known: Arc<KnownBrokers>,
     /// The index in `brokers()` of the broker to ask first.
     first: Arc<AtomicUsize>,
     pub(super) options: ConnectOptions,
     pub(super) limit: Duration,
-    /// Nothing is tried again.
+    /// Disables retries.
     pub(super) once: bool,
     pub(super) read_committed: bool,
-    /// Groups are known to have something in Kafka.
+    /// The offsets topic is assumed to exist.
     is_used: bool,
 }
 
-/// So long an answer without any topic is doubted.
+/// How long metadata must stay without topics before the cluster counts as empty.
 const SETTLED: Duration = Duration::from_secs(3);
 
-/// Why a try came to nothing.
-pub(super) enum Trouble {
-    /// It may go better the next time.
-    Passing(String),
-    /// It will not.
-    Final(String),
-    /// The broker does not know such requests.
+/// Why an attempt failed.
+pub(super) enum AttemptError {
+    Retriable(String),
+    Permanent(String),
+    /// The broker does not support the request.
     Unsupported(String),
     /// The group has members.
     Active,
-    /// There is no such group.
     NoSuchGroup,
 }
 
-impl From<ConnectionError> for Trouble {
+impl From<ConnectionError> for AttemptError {
     fn from(error: ConnectionError) -> Self {
         let why = error.to_string();
         match error.problem {
             ConnectionProblem::NoCommonVersion { .. } => Self::Unsupported(why),
             ConnectionProblem::Refused { error, .. } => Self::refused(error, why),
-            _ => Self::Passing(why),
+            _ => Self::Retriable(why),
         }
     }
 }
 
-impl From<ErrorCode> for Trouble {
+impl From<ErrorCode> for AttemptError {
     fn from(error: ErrorCode) -> Self {
         Self::refused(error, error)
     }
 }
 
-impl Trouble {
+impl AttemptError {
     pub(super) fn refused(error: ErrorCode, why: impl Display) -> Self {
         match (error, error.disposition()) {
             (ErrorCode::NonEmptyGroup | ErrorCode::GroupSubscribedToTopic, _) => Self::Active,
             (ErrorCode::GroupIdNotFound, _) => Self::NoSuchGroup,
             (_, Disposition::Fatal | Disposition::ResetOffset | Disposition::Rebalance) => {
-                Self::Final(why.to_string())
+                Self::Permanent(why.to_string())
             }
-            _ => Self::Passing(why.to_string()),
+            _ => Self::Retriable(why.to_string()),
         }
     }
 }
 
 impl KafkaAdmin {
-    /// Asks `servers` (`bootstrap.servers`) in turn for the brokers, once each.
+    /// Discovers the cluster from `servers` (`bootstrap.servers`), trying each server once.
     ///
     /// # Errors
-    /// [`AdminError::Unreachable`]: none answered, with what each said.
+    /// [`AdminError::Unreachable`] if no server responds.
     pub async fn connect(servers: Vec<ServerAddress>, options: ConnectOptions) -> Result<Self, AdminError> {
-        // numbered as in Kafka's own client: no broker has such a number
+        // negative ids, as in the Java client, cannot collide with broker ids
         let seeds = (1..).zip(servers);
         let seeds = seeds.map(|(number, it)| BrokerAddress { id: -number, host: it.host, port: it.port });
         let admin = Self::from_brokers(seeds.collect(), options);
@@ -107,7 +106,7 @@ impl KafkaAdmin {
         Ok(admin)
     }
 
-    /// Those that stand in ZooKeeper, say; nobody is asked yet.
+    /// Creates a client for known brokers, such as those registered in ZooKeeper, without connecting.
     pub fn from_brokers(brokers: Vec<BrokerAddress>, options: ConnectOptions) -> Self {
         let limit = options.socket_timeout;
         let (known, first) = (Arc::default(), Arc::default());
@@ -123,28 +122,28 @@ impl KafkaAdmin {
         }
     }
 
-    /// How long each question may take, tries again included. Default: `socket.timeout.ms` of the options (30 s).
+    /// Sets the timeout of each call, including retries. The default is the options' `socket.timeout.ms` (30 s).
     pub fn with_timeout(self, limit: Duration) -> Self {
         Self { limit, ..self }
     }
 
-    /// Tries nothing again: for who asks again soon anyway.
+    /// Disables retries, for callers that poll.
     pub(crate) fn asking_once(self) -> Self {
         Self { once: true, ..self }
     }
 
-    /// For who knows that groups have something in Kafka: that there is a topic for it is not looked at each time.
+    /// Skips the check that the offsets topic exists, for groups that are known to commit to Kafka.
     pub(crate) fn of_groups_in_kafka(self) -> Self {
         Self { is_used: true, ..self }
     }
 
-    /// Takes for the end of a log where the first transaction begins that is still open (`isolation.level`). Default:
-    /// where the next record will be written.
+    /// Sets whether a log ends at the last stable offset, where the first open transaction begins
+    /// (`isolation.level=read_committed`). By default it ends at the high watermark.
     pub fn with_read_committed(self, read_committed: bool) -> Self {
         Self { read_committed, ..self }
     }
 
-    /// Whom to ask: the brokers as they were told last, then those that were named first.
+    /// The brokers in the latest metadata, followed by the remaining bootstrap brokers.
     pub fn brokers(&self) -> Vec<BrokerAddress> {
         let mut all = self.known.get();
         let is_new = |seed: &&BrokerAddress| !all.iter().any(|it| is_same(it, seed));
@@ -180,20 +179,20 @@ impl KafkaAdmin {
         self.first.store(self.brokers().iter().position(is_source).unwrap_or(0), Relaxed);
     }
 
-    /// All topics that exist, Kafka's own among them.
+    /// Lists all topics, including internal ones.
     ///
     /// # Errors
-    /// [`AdminError::TimedOut`]: no broker answered, or none knows the cluster yet.
+    /// [`AdminError::TimedOut`] if no broker responds or none has the cluster's metadata yet.
     pub async fn topics(&self) -> Result<BTreeMap<Arc<str>, KnownTopic>, AdminError> {
         let asked = async || self.picture().await.map(|picture| picture.topics);
-        self.persist("topics", asked).await
+        self.retry("topics", asked).await
     }
 
-    /// Topics and brokers; the latter are asked from now on.
-    pub(super) async fn picture(&self) -> Result<Picture, Trouble> {
+    /// Fetches metadata for all topics and updates the known brokers.
+    pub(super) async fn picture(&self) -> Result<Picture, AttemptError> {
         let asked = ask_metadata(self.candidates(), self.options.clone(), None).await;
-        let (source, response) = asked.map_err(Trouble::Passing)?;
-        let picture = Picture::next(None, response).map_err(Trouble::Passing)?;
+        let (source, response) = asked.map_err(AttemptError::Retriable)?;
+        let picture = Picture::next(None, response).map_err(AttemptError::Retriable)?;
         self.learn(source, &picture.brokers);
         Ok(picture)
     }
@@ -202,17 +201,21 @@ impl KafkaAdmin {
         BrokerConnection::connect(&broker.host, broker.port, self.options.clone()).await
     }
 
-    /// A connection to the coordinator of a group that may be there; none where no group can have anything in Kafka. For
-    /// whoever asks for a coordinator has brokers make the topic of offsets.
-    pub(super) async fn coordinator_if_any(&self, group: &str) -> Result<Option<BrokerConnection>, Trouble> {
+    /// Connects to the group's coordinator, or returns `None` if the group cannot have stored anything in Kafka. That
+    /// check comes first because a coordinator lookup makes the brokers create the offsets topic.
+    pub(super) async fn coordinator_if_any(
+        &self,
+        group: &str,
+    ) -> Result<Option<BrokerConnection>, AttemptError> {
         match self.is_used || self.may_have(group).await? {
             true => self.coordinator(group).await.map(Some),
             false => Ok(None),
         }
     }
 
-    /// A broker that has just started tells in good faith of no topics at all: that counts when it stays so for a while.
-    async fn settled_picture(&self) -> Result<Picture, Trouble> {
+    /// Fetches metadata, retrying for a while if it lists no topics. A broker that has just started reports none, so a
+    /// group would seem to have no offsets, and a copy could overwrite them.
+    async fn settled_picture(&self) -> Result<Picture, AttemptError> {
         let until = Instant::now() + SETTLED.min(self.limit / 3);
         loop {
             let picture = self.picture().await?;
@@ -223,25 +226,25 @@ impl KafkaAdmin {
         }
     }
 
-    async fn may_have(&self, group: &str) -> Result<bool, Trouble> {
+    async fn may_have(&self, group: &str) -> Result<bool, AttemptError> {
         let picture = self.settled_picture().await?;
         if picture.topics.contains_key(OFFSETS_TOPIC) {
             return Ok(true);
         }
-        // who may not see that topic may be shown the group all the same; to ask for it by name has some brokers make it
+        // ACLs may hide the offsets topic but not the group, and requesting it by name makes some brokers create it
         for broker in &picture.brokers {
             match self.groups_at(broker).await {
                 Ok(groups) if groups.iter().any(|it| it.name == group) => return Ok(true),
-                // brokers of 0.8 hide nothing
-                Ok(_) | Err(Trouble::Unsupported(_)) => {}
-                Err(trouble) => return Err(trouble),
+                // 0.8 brokers cannot list groups, but have no ACLs either
+                Ok(_) | Err(AttemptError::Unsupported(_)) => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(false)
     }
 
-    /// A connection to the group's coordinator: brokers are asked in turn who it is.
-    pub(super) async fn coordinator(&self, group: &str) -> Result<BrokerConnection, Trouble> {
+    /// Looks up the group's coordinator and connects to it.
+    pub(super) async fn coordinator(&self, group: &str) -> Result<BrokerConnection, AttemptError> {
         let (asked, found) = self.locate(group).await?;
         match asked.address() == ServerAddress::new(&found.host, found.port).to_string() {
             true => Ok(asked),
@@ -255,13 +258,13 @@ impl KafkaAdmin {
     /// [`AdminError::TimedOut`] without a coordinator; [`AdminError::Refused`] if access to the group is denied.
     pub async fn coordinator_of(&self, group: &str) -> Result<BrokerAddress, AdminError> {
         let what = format!("coordinator of group {group:?}");
-        self.persist_for_group(what, group, async || Ok(self.locate(group).await?.1)).await
+        self.retry_for_group(what, group, async || Ok(self.locate(group).await?.1)).await
     }
 
     /// The connection to the broker that answered, and the coordinator that it named.
-    async fn locate(&self, group: &str) -> Result<(BrokerConnection, BrokerAddress), Trouble> {
+    async fn locate(&self, group: &str) -> Result<(BrokerConnection, BrokerAddress), AttemptError> {
         let group = Arc::from(group);
-        // all of the time is not one silent broker's
+        // one unresponsive broker must not use up the whole timeout
         let patience = PATIENCE.min(self.limit / 3);
         let brokers = self.candidates();
         let asked = in_turn(&brokers, patience, async |broker| {
@@ -272,45 +275,45 @@ impl KafkaAdmin {
         });
         let unanswered = |errors: Vec<ConnectionError>| {
             let refusals: Vec<_> = errors.iter().map(ToString::to_string).collect();
-            Trouble::Passing(format!("no coordinator: {}", refusals.join("; ")))
+            AttemptError::Retriable(format!("no coordinator: {}", refusals.join("; ")))
         };
         Ok(asked.await.map_err(unanswered)??)
     }
 
-    /// Tries until it goes well, cannot go well, or the time is up.
-    pub(super) async fn persist<T>(
+    /// Retries `ask` until it succeeds, fails permanently or times out.
+    pub(super) async fn retry<T>(
         &self,
         what: impl Display,
-        ask: impl AsyncFn() -> Result<T, Trouble>,
+        ask: impl AsyncFn() -> Result<T, AttemptError>,
     ) -> Result<T, AdminError> {
-        self.persist_for_group(what, "", ask).await
+        self.retry_for_group(what, "", ask).await
     }
 
-    /// As [`Self::persist`]; `group` is whom it is about.
-    pub(super) async fn persist_for_group<T>(
+    /// Like [`Self::retry`], with the `group` to name in errors.
+    pub(super) async fn retry_for_group<T>(
         &self,
         what: impl Display,
         group: &str,
-        ask: impl AsyncFn() -> Result<T, Trouble>,
+        ask: impl AsyncFn() -> Result<T, AttemptError>,
     ) -> Result<T, AdminError> {
         let (limit, group) = (self.limit, group.to_owned());
         let deadline = Instant::now() + limit;
-        let mut last = "the brokers are silent".to_owned();
+        let mut last = "the brokers are not responding".to_owned();
         loop {
             let first = self.first();
-            let trouble = match timeout_at(deadline, ask()).await {
+            let error = match timeout_at(deadline, ask()).await {
                 Ok(Ok(done)) => return Ok(done),
-                Ok(Err(trouble)) => trouble,
+                Ok(Err(error)) => error,
                 Err(_) => return Err(AdminError::TimedOut { what: what.to_string(), limit, why: last }),
             };
             let what = what.to_string();
-            match trouble {
-                Trouble::Passing(why) if self.once => return Err(AdminError::Refused { what, why }),
-                Trouble::Passing(why) => last = why,
-                Trouble::Final(why) => return Err(AdminError::Refused { what, why }),
-                Trouble::Unsupported(why) => return Err(AdminError::Unsupported { what, why }),
-                Trouble::Active => return Err(AdminError::Active { group, members: Vec::new() }),
-                Trouble::NoSuchGroup => return Err(AdminError::NoSuchGroup { group }),
+            match error {
+                AttemptError::Retriable(why) if self.once => return Err(AdminError::Refused { what, why }),
+                AttemptError::Retriable(why) => last = why,
+                AttemptError::Permanent(why) => return Err(AdminError::Refused { what, why }),
+                AttemptError::Unsupported(why) => return Err(AdminError::Unsupported { what, why }),
+                AttemptError::Active => return Err(AdminError::Active { group, members: Vec::new() }),
+                AttemptError::NoSuchGroup => return Err(AdminError::NoSuchGroup { group }),
             }
             if Instant::now() + BACKOFF >= deadline {
                 return Err(AdminError::TimedOut { what, limit, why: last });

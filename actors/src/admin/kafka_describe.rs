@@ -1,4 +1,4 @@
-//! One group, whatever its protocol.
+//! Describes a broker-coordinated group of any type.
 
 use kafka_troupe_proto::kafka::consumer_group_describe::{
     ConsumerGroupDescribeRequest, DescribedConsumerGroup,
@@ -7,18 +7,19 @@ use kafka_troupe_proto::kafka::describe_groups::{DescribeGroupsRequest, Describe
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::offsets_topic::ConsumerAssignment;
 
-use super::kafka::Trouble;
+use super::kafka::AttemptError;
 use super::kafka_groups::{CLASSIC, KafkaGroup, KafkaMember, list};
 use crate::broker_connection::BrokerConnection;
 
-/// The state of a classic group that is not there.
+/// The state that DescribeGroups reports for an unknown group.
 const DEAD: &str = "Dead";
 
-/// Asks the coordinator: for a group of the new protocol, for a classic one, and in its list for others.
+/// Tries ConsumerGroupDescribe, DescribeGroups and ListGroups in turn. The first does not find classic groups, the
+/// second reports KIP-848 groups as `Dead`, and only the third shows share and streams groups.
 pub(super) async fn describe_at(
     connection: &mut BrokerConnection,
     group: &str,
-) -> Result<KafkaGroup, Trouble> {
+) -> Result<KafkaGroup, AttemptError> {
     if let Some(found) = consumer(connection, group).await? {
         return Ok(found);
     }
@@ -26,7 +27,7 @@ pub(super) async fn describe_at(
         return Ok(found);
     }
     let listed = list(connection).await?.into_iter().find(|listed| listed.name == group);
-    let listed = listed.ok_or(Trouble::NoSuchGroup)?;
+    let listed = listed.ok_or(AttemptError::NoSuchGroup)?;
     Ok(KafkaGroup {
         name: listed.name,
         group_type: listed.group_type.unwrap_or_else(|| CLASSIC.to_owned()),
@@ -36,7 +37,10 @@ pub(super) async fn describe_at(
     })
 }
 
-async fn consumer(connection: &mut BrokerConnection, group: &str) -> Result<Option<KafkaGroup>, Trouble> {
+async fn consumer(
+    connection: &mut BrokerConnection,
+    group: &str,
+) -> Result<Option<KafkaGroup>, AttemptError> {
     if connection.version_of::<ConsumerGroupDescribeRequest>().is_err() {
         return Ok(None);
     }
@@ -45,7 +49,7 @@ async fn consumer(connection: &mut BrokerConnection, group: &str) -> Result<Opti
     let Some(described) = answer.groups.into_iter().next() else { return Ok(None) };
     match described.error {
         ErrorCode::None => Ok(Some(of_consumers(described))),
-        // none of that name, or of another protocol; or the new protocol is switched off there
+        // the group is unknown or of another type, or the broker has KIP-848 disabled
         ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => Ok(None),
         error => Err(error.into()),
     }
@@ -68,7 +72,7 @@ fn of_consumers(group: DescribedConsumerGroup) -> KafkaGroup {
     }
 }
 
-async fn classic(connection: &mut BrokerConnection, group: &str) -> Result<Option<KafkaGroup>, Trouble> {
+async fn classic(connection: &mut BrokerConnection, group: &str) -> Result<Option<KafkaGroup>, AttemptError> {
     let request = DescribeGroupsRequest { groups: vec![group.into()] };
     let answer = connection.call(&request).await?;
     let Some(described) = answer.groups.into_iter().next() else { return Ok(None) };
@@ -88,7 +92,7 @@ fn of_classic(group: DescribedGroup) -> KafkaGroup {
     }
 }
 
-/// What cannot be read of its assignment is none: it is of another kind.
+/// An assignment that cannot be decoded is in another format, and counts as empty.
 fn of_member(member: DescribedMember, is_consumer: bool) -> KafkaMember {
     let assignment = is_consumer.then(|| ConsumerAssignment::decode(member.assignment).ok()).flatten();
     KafkaMember {

@@ -1,4 +1,4 @@
-//! Groups that brokers know.
+//! Listing, describing and deleting broker-coordinated groups.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,29 +12,29 @@ use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::list_groups::{ListGroupsRequest, ListedGroup};
 use kafka_troupe_proto::kafka::offsets_topic::OFFSETS_TOPIC;
 
-use super::kafka::Trouble;
+use super::kafka::AttemptError;
 use super::kafka_describe::describe_at;
 use super::{AdminError, KafkaAdmin};
 use crate::broker_connection::BrokerConnection;
 use crate::fetcher_manager::{BrokerAddress, find_leaders};
 
-/// The type of the groups that there were first.
+/// The type of groups that use the protocol from before KIP-848.
 pub(super) const CLASSIC: &str = "classic";
 
-/// Those whose offsets are committed ones.
+/// The group types that are consumer groups.
 const TYPES: [&str; 2] = [CLASSIC, "consumer"];
 
-/// A group in a list.
+/// A group as listed by [`KafkaAdmin::groups`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KafkaGroupListing {
-    /// Its name.
+    /// The group id.
     pub name: String,
-    /// `classic`, `consumer` (KIP-848), `share`, `streams`; none where a broker (3.7 only) does not tell.
+    /// `classic`, `consumer` (KIP-848), `share` or `streams`; `None` on Kafka 3.7, which does not report the type.
     pub group_type: Option<String>,
-    /// `Stable`, `Empty`, and so on; none before 2.6.
+    /// The group state, such as `Stable` or `Empty`; `None` before Kafka 2.6.
     pub state: Option<String>,
-    /// What its members speak among themselves: `consumer`, or `connect` and so on; empty where it only stores offsets.
+    /// The members' protocol type, such as `consumer` or `connect`; empty if the group only stores offsets.
     pub protocol_type: String,
 }
 
@@ -42,7 +42,7 @@ pub struct KafkaGroupListing {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KafkaGroup {
-    /// Its name.
+    /// The group id.
     pub name: String,
     /// `classic`, `consumer` (KIP-848), `share` or `streams`.
     pub group_type: String,
@@ -51,36 +51,36 @@ pub struct KafkaGroup {
     pub state: String,
     /// The assignor; empty without members.
     pub assignor: String,
-    /// In the order of their ids. Those of a share or streams group are not asked for: always none.
+    /// The members, sorted by id; always empty for share and streams groups.
     pub members: Vec<KafkaMember>,
 }
 
-/// A member of such a group.
+/// A member of a [`KafkaGroup`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KafkaMember {
-    /// The coordinator's name for it.
+    /// The member id.
     pub id: String,
     /// Kafka property `client.id`.
     pub client_id: String,
-    /// Its address as the coordinator sees it: `127.0.0.1`.
+    /// The member's address as the group coordinator sees it, such as `127.0.0.1`.
     pub host: String,
-    /// Kafka property `group.instance.id`; none where it is not set, and before 2.4.
+    /// Kafka property `group.instance.id`; `None` if it is not set, and before Kafka 2.4.
     pub instance: Option<String>,
-    /// What it has, in order. None while a classic group rebalances, and where it is no consumer.
+    /// The assigned partitions, sorted; empty while a classic group rebalances, or if the member is not a consumer.
     pub partitions: Vec<TopicPartition>,
 }
 
 impl KafkaAdmin {
-    /// The groups that brokers coordinate, in order of their names; and why some brokers did not tell theirs.
+    /// Lists the broker-coordinated groups, sorted by name, and any reasons why the list may be incomplete.
     ///
     /// # Errors
-    /// [`AdminError::Unsupported`] with brokers of 0.8 alone, [`AdminError::Unreachable`] if none told.
+    /// [`AdminError::Unsupported`] if all brokers run 0.8; [`AdminError::Unreachable`] if no broker lists its groups.
     pub async fn groups(&self) -> Result<(Vec<KafkaGroupListing>, Vec<String>), AdminError> {
-        let brokers = self.persist("brokers", async || self.picture().await.map(|it| it.brokers)).await?;
+        let brokers = self.retry("brokers", async || self.picture().await.map(|it| it.brokers)).await?;
         let asked = join_all(brokers.iter().map(async |broker| {
             let what = format!("groups of broker {}", broker.id);
-            self.persist(what, async || self.groups_at(broker).await).await
+            self.retry(what, async || self.groups_at(broker).await).await
         }));
         let (mut groups, mut errors) = (BTreeMap::new(), Vec::new());
         for told in asked.await {
@@ -96,20 +96,20 @@ impl KafkaAdmin {
                 Err(AdminError::Unreachable { why: reasons.join("; ") })
             }
             _ => {
-                reasons.extend(self.persist("leaders", async || self.leaderless().await).await?);
+                reasons.extend(self.retry("leaders", async || self.leaderless().await).await?);
                 Ok((groups.into_values().collect(), reasons))
             }
         }
     }
 
-    /// A broker that is not up any more tells nothing, and is missed by nobody but its partitions of offsets.
-    async fn leaderless(&self) -> Result<Option<String>, Trouble> {
+    /// Reports leaderless partitions of the offsets topic: the only sign that a stopped broker's groups are missing.
+    async fn leaderless(&self) -> Result<Option<String>, AttemptError> {
         if !self.picture().await?.topics.contains_key(OFFSETS_TOPIC) {
             return Ok(None);
         }
         let topics = BTreeSet::from([Arc::from(OFFSETS_TOPIC)]);
         let found = find_leaders(self.candidates(), self.options.clone(), topics).await;
-        let (_, leaders) = found.map_err(Trouble::Passing)?;
+        let (_, leaders) = found.map_err(AttemptError::Retriable)?;
         let count = leaders.partitions_of(OFFSETS_TOPIC);
         let keys = (0..i32::try_from(count).unwrap_or(0)).map(|it| TopicPartition::new(OFFSETS_TOPIC, it));
         let without = keys.filter(|key| leaders.of(key).is_err()).count();
@@ -117,23 +117,26 @@ impl KafkaAdmin {
         Ok((without > 0).then(why))
     }
 
-    pub(super) async fn groups_at(&self, broker: &BrokerAddress) -> Result<Vec<KafkaGroupListing>, Trouble> {
+    pub(super) async fn groups_at(
+        &self,
+        broker: &BrokerAddress,
+    ) -> Result<Vec<KafkaGroupListing>, AttemptError> {
         let mut connection = self.dial(broker).await?;
         list(&mut connection).await
     }
 
-    /// A group as its coordinator describes it.
+    /// Describes a group's state and members.
     ///
     /// # Errors
-    /// [`AdminError::NoSuchGroup`]; [`AdminError::Unsupported`] below 0.9, of a group that has no offsets there.
+    /// [`AdminError::NoSuchGroup`]; [`AdminError::Unsupported`] before Kafka 0.9, unless the group has offsets there.
     pub async fn describe(&self, group: &str) -> Result<KafkaGroup, AdminError> {
         let what = format!("description of group {group:?}");
         let described = async || match self.coordinator_if_any(group).await? {
             Some(mut connection) => describe_at(&mut connection, group).await,
-            None => Err(Trouble::NoSuchGroup),
+            None => Err(AttemptError::NoSuchGroup),
         };
-        match self.persist_for_group(what, group, described).await {
-            // brokers before 0.10.1 describe no group that only has offsets, those before 0.9 none
+        match self.retry_for_group(what, group, described).await {
+            // brokers before 0.10.1 cannot describe a group that only has offsets; before 0.9, any group
             Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. })
                 if !self.committed(group, None).await?.is_empty() =>
             {
@@ -143,11 +146,11 @@ impl KafkaAdmin {
         }
     }
 
-    /// Deletes a group without members, with its offsets.
+    /// Deletes an empty group and its offsets.
     ///
     /// # Errors
     /// [`AdminError::NoSuchGroup`], [`AdminError::Active`], [`AdminError::OfAnotherType`]; [`AdminError::Unsupported`]
-    /// below 1.1 of a group that is there.
+    /// before Kafka 1.1, if the group exists.
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         self.check_type(group).await?;
         let request = DeleteGroupsRequest { groups: vec![group.into()] };
@@ -155,15 +158,15 @@ impl KafkaAdmin {
         let deleted = async || {
             let coordinator = self.coordinator_if_any(group).await?;
             let was_sent = was_sent.replace(true);
-            let answer = coordinator.ok_or(Trouble::NoSuchGroup)?.call(&request).await?;
+            let answer = coordinator.ok_or(AttemptError::NoSuchGroup)?.call(&request).await?;
             let error = answer.results.first().map_or(ErrorCode::UnknownServerError, |(_, error)| *error);
-            match error.ok().map_err(Trouble::from) {
-                // by the request whose answer was lost
-                Err(Trouble::NoSuchGroup) if was_sent => Ok(()),
+            match error.ok().map_err(AttemptError::from) {
+                // an earlier attempt deleted the group, and its response was lost
+                Err(AttemptError::NoSuchGroup) if was_sent => Ok(()),
                 deleted => deleted,
             }
         };
-        match self.persist_for_group(format!("deletion of group {group:?}"), group, deleted).await {
+        match self.retry_for_group(format!("deletion of group {group:?}"), group, deleted).await {
             Err(AdminError::Active { group, .. }) => Err(self.active(group).await),
             Err(why @ AdminError::Unsupported { .. }) => match self.describe(group).await {
                 Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => {
@@ -175,7 +178,7 @@ impl KafkaAdmin {
         }
     }
 
-    /// Brokers delete groups of all types; what cannot be described is left to them.
+    /// Rejects share and streams groups, which brokers would delete too. A group that cannot be described passes.
     pub(super) async fn check_type(&self, group: &str) -> Result<(), AdminError> {
         match self.describe(group).await {
             Ok(KafkaGroup { name: group, group_type, .. }) if !TYPES.contains(&group_type.as_str()) => {
@@ -186,7 +189,7 @@ impl KafkaAdmin {
         }
     }
 
-    /// That a group has members, and who they are.
+    /// Builds [`AdminError::Active`] with the group's member ids.
     pub(super) async fn active(&self, group: String) -> AdminError {
         let members = self.describe(&group).await.map(|it| it.members).unwrap_or_default();
         AdminError::Active { group, members: members.into_iter().map(|it| it.id).collect() }
@@ -194,7 +197,7 @@ impl KafkaAdmin {
 }
 
 impl KafkaGroup {
-    /// It has offsets and nothing else.
+    /// Describes a group that only has offsets.
     fn of_offsets(group: &str) -> Self {
         Self {
             name: group.to_owned(),
@@ -207,10 +210,10 @@ impl KafkaGroup {
 }
 
 /// The groups of one broker.
-pub(super) async fn list(connection: &mut BrokerConnection) -> Result<Vec<KafkaGroupListing>, Trouble> {
+pub(super) async fn list(connection: &mut BrokerConnection) -> Result<Vec<KafkaGroupListing>, AttemptError> {
     let answer = connection.call(&ListGroupsRequest).await?;
     answer.error.ok()?;
-    // who knows of none but classic groups
+    // a broker without ConsumerGroupDescribe has only classic groups
     let all_classic = connection.version_of::<ConsumerGroupDescribeRequest>().is_err();
     Ok(answer.groups.into_iter().map(|group| listing(group, all_classic)).collect())
 }

@@ -1,4 +1,4 @@
-//! Offsets of logs: their ends, and times in them.
+//! Log start and end offsets, and offsets by timestamp.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,33 +13,32 @@ use super::kafka::BACKOFF;
 use crate::broker_connection::ConnectionError;
 use crate::fetcher_manager::{BrokerAddress, LeaderConnection, Leaders, Listed, find_leaders};
 
-/// Per partition: an offset, none where the log has none for that time; or why it cannot be told.
+/// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
 pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
 
-/// What is asked of each leader.
+/// The kind of lookup, with its timestamp.
 #[derive(Clone, Copy)]
 enum Question {
-    /// What it says for the time.
+    /// The broker's result, unchanged.
     Listed(i64),
-    /// Where a consumer begins.
+    /// The offset at which a consumer would start.
     Position(i64),
 }
 
 impl KafkaAdmin {
-    /// The offset in each log at a time in ms since 1970, or at an end:
+    /// Looks up each partition's offset for `at`, which is a timestamp in milliseconds since the Unix epoch or one of
     /// [`LATEST`](kafka_troupe_proto::kafka::list_offsets::LATEST),
     /// [`EARLIEST`](kafka_troupe_proto::kafka::list_offsets::EARLIEST).
     ///
-    /// A time gives the first record of that time or younger, and none when there is none. Brokers before 0.10.1 go by
-    /// the times at which segments were last written: the start of the youngest that was not written after that time,
-    /// and none when all were.
+    /// A timestamp gives the first record at or after that time, or `None` if all records are older. Brokers before
+    /// 0.10.1 use segment modification times instead: they give the start of the newest segment that was not modified
+    /// after that time, or `None` if all segments were.
     pub async fn log_offsets(&self, keys: &[TopicPartition], at: i64) -> LogOffsets {
         self.ask_leaders(keys, Question::Listed(at)).await
     }
 
-    /// As [`Self::log_offsets`], but where a consumer would begin to read all that is of that time or younger: at the
-    /// end of the log when there is nothing; with brokers before 0.10.1 at its beginning when they know of nothing
-    /// older.
+    /// Looks up where a consumer must start to read every record from time `at` on. Where [`Self::log_offsets`] gives
+    /// `None`, this gives the log end, or the log start on brokers before 0.10.1.
     pub async fn log_positions(&self, keys: &[TopicPartition], at: i64) -> LogOffsets {
         self.ask_leaders(keys, Question::Position(at)).await
     }
@@ -51,9 +50,9 @@ impl KafkaAdmin {
             let first = self.first();
             let round = self.ask_round(&open, question, deadline).await;
             told.extend(round.told);
-            // what is still open stays as it is where no time is left
-            told.extend(round.passing.iter().map(|(key, why)| (key.clone(), Err(why.clone()))));
-            open = round.passing.into_keys().collect();
+            // these errors are the result unless a retry replaces them
+            told.extend(round.retriable.iter().map(|(key, why)| (key.clone(), Err(why.clone()))));
+            open = round.retriable.into_keys().collect();
             if open.is_empty() || self.once || Instant::now() + BACKOFF >= deadline {
                 return told;
             }
@@ -61,15 +60,15 @@ impl KafkaAdmin {
         }
     }
 
-    /// Who is silent costs no other leader's answer.
+    /// Queries the leaders concurrently. Each times out separately, so that a hung one does not lose the other results.
     async fn ask_round(&self, keys: &[TopicPartition], question: Question, deadline: Instant) -> Round {
         let mut round = Round::default();
         let topics = keys.iter().map(|key| Arc::clone(&key.topic)).collect();
         let found = timeout_at(deadline, find_leaders(self.candidates(), self.options.clone(), topics)).await;
-        let leaders = match found.unwrap_or_else(|_| Err("the brokers are silent".to_owned())) {
+        let leaders = match found.unwrap_or_else(|_| Err("the brokers are not responding".to_owned())) {
             Ok((_, leaders)) => leaders,
             Err(why) => {
-                round.passing = keys.iter().map(|key| (key.clone(), why.clone())).collect();
+                round.retriable = keys.iter().map(|key| (key.clone(), why.clone())).collect();
                 return round;
             }
         };
@@ -79,7 +78,7 @@ impl KafkaAdmin {
             let Some(address) = address else { return (keys, Err(format!("broker {broker} is not up"))) };
             let listed = timeout_at(deadline, self.ask_leader(address, &keys, question)).await;
             let listed = listed.map(|listed| listed.map_err(|error| error.to_string()));
-            (keys, listed.unwrap_or_else(|_| Err(format!("broker {broker} is silent"))))
+            (keys, listed.unwrap_or_else(|_| Err(format!("broker {broker} is not responding"))))
         });
         for (keys, listed) in join_all(asked).await {
             round.sort(keys, listed);
@@ -103,7 +102,7 @@ impl KafkaAdmin {
     }
 }
 
-/// Why it is no use to ask again, if it is none: there is no such topic, or no such partition of it.
+/// The permanent error for a partition, if any: it does not exist, or its topic has a fatal error.
 fn missing(leaders: &Leaders, key: &TopicPartition) -> Option<String> {
     match (leaders.refusal(&key.topic), leaders.partitions_of(&key.topic)) {
         (None, 0) | (Some(ErrorCode::UnknownTopicOrPartition), _) => {
@@ -117,16 +116,15 @@ fn missing(leaders: &Leaders, key: &TopicPartition) -> Option<String> {
     }
 }
 
-/// What came of one round.
+/// The results of one attempt.
 #[derive(Default)]
 struct Round {
     told: LogOffsets,
-    /// Why not yet.
-    passing: BTreeMap<TopicPartition, String>,
+    retriable: BTreeMap<TopicPartition, String>,
 }
 
 impl Round {
-    /// Whom to ask for which; the rest is settled.
+    /// Groups the partitions by leader, and records an error for each that has none.
     fn by_leader(
         &mut self,
         keys: &[TopicPartition],
@@ -137,7 +135,7 @@ impl Round {
             match (missing(leaders, key), leaders.of(key)) {
                 (Some(why), _) => drop(self.told.insert(key.clone(), Err(why))),
                 (None, Ok(led)) => by_leader.entry(led.broker).or_default().push(key.clone()),
-                (None, Err(why)) => drop(self.passing.insert(key.clone(), why)),
+                (None, Err(why)) => drop(self.retriable.insert(key.clone(), why)),
             }
         }
         by_leader
@@ -146,16 +144,18 @@ impl Round {
     fn sort(&mut self, keys: Vec<TopicPartition>, listed: Result<Listed, String>) {
         let mut listed = match listed {
             Ok(listed) => listed,
-            Err(why) => return self.passing.extend(keys.into_iter().map(|key| (key, why.clone()))),
+            Err(why) => return self.retriable.extend(keys.into_iter().map(|key| (key, why.clone()))),
         };
         for key in keys {
             match listed.remove(&key).map(|listed| (listed.error, listed.offset)) {
-                None => drop(self.passing.insert(key, "the answer leaves it out".to_owned())),
+                None => {
+                    drop(self.retriable.insert(key, "the partition is missing from the response".to_owned()))
+                }
                 Some((ErrorCode::None, offset)) => drop(self.told.insert(key, Ok(offset))),
                 Some((error, _)) if error.disposition() == Disposition::Fatal => {
                     self.told.insert(key, Err(error.to_string()));
                 }
-                Some((error, _)) => drop(self.passing.insert(key, error.to_string())),
+                Some((error, _)) => drop(self.retriable.insert(key, error.to_string())),
             }
         }
     }

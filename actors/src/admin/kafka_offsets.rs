@@ -10,45 +10,45 @@ use kafka_troupe_proto::kafka::offset_commit::{CommitPartition, CommitTopic, Off
 use kafka_troupe_proto::kafka::offset_delete::OffsetDeleteRequest;
 use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 
-use super::kafka::Trouble;
+use super::kafka::AttemptError;
 use super::{AdminError, KafkaAdmin};
 use crate::offset_committer::hint;
 
-/// From this version on a group's offsets can be asked for without naming partitions.
+/// The first OffsetFetch version that can return all of a group's offsets.
 const TELLS_ALL: i16 = 2;
 
-/// A stored offset.
+/// An offset committed to Kafka.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Committed {
     /// The next offset to consume.
     pub offset: i64,
-    /// Free text stored with it; empty as a rule.
+    /// The metadata string of the commit, usually empty.
     pub metadata: String,
 }
 
 impl KafkaAdmin {
-    /// The offsets that a group has stored in Kafka, of some partitions or of all; those without any are left out. A
-    /// group that is not there has none.
+    /// Fetches a group's committed offsets for `keys`, or for all partitions if `keys` is `None`. Partitions without an
+    /// offset are omitted, so the result is empty if the group does not exist.
     ///
-    /// Brokers before 0.10.2 must be asked about each partition: then all are those of the topics that exist.
+    /// Brokers before 0.10.2 need a list of partitions, so there `None` covers only the topics that exist.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] by the brokers' permissions, [`AdminError::TimedOut`] without a coordinator.
+    /// [`AdminError::Refused`] if access is denied; [`AdminError::TimedOut`] if no coordinator is available.
     pub async fn committed(
         &self,
         group: &str,
         keys: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, Committed>, AdminError> {
         let what = format!("offsets of group {group:?} in kafka");
-        self.persist_for_group(what, group, async || self.fetch_committed(group, keys).await).await
+        self.retry_for_group(what, group, async || self.fetch_committed(group, keys).await).await
     }
 
     async fn fetch_committed(
         &self,
         group: &str,
         keys: Option<&[TopicPartition]>,
-    ) -> Result<BTreeMap<TopicPartition, Committed>, Trouble> {
+    ) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
         let Some(mut connection) = self.coordinator_if_any(group).await? else { return Ok(BTreeMap::new()) };
         let tells_all = connection.version_of::<OffsetFetchRequest>()? >= TELLS_ALL;
         let topics = match keys {
@@ -64,14 +64,16 @@ impl KafkaAdmin {
         found(connection.call(&OffsetFetchRequest { group: group.into(), topics }).await?)
     }
 
-    /// Stores offsets for a group from outside it (generation -1), as Kafka's own tools do; says per partition how it
-    /// came out. Brokers take them while the group has no members of Kafka's own protocol. Nothing fences them: a
-    /// ZooKeeper-coordinated member that commits to Kafka writes over them. What somebody has stored since they were sent
-    /// is not taken back by sending them again.
+    /// Commits offsets from outside the group (generation -1), as Kafka's tools do, and returns each partition's
+    /// result.
+    ///
+    /// Brokers accept the commit only if the group has no broker-coordinated members. It is not fenced: a
+    /// ZooKeeper-coordinated member that commits to Kafka overwrites it. Each retry first reads the stored offsets, so
+    /// that it does not undo a commit that a member has made since the first attempt.
     ///
     /// # Errors
-    /// [`AdminError::TimedOut`] without a coordinator: whether something was stored is then not known.
-    /// [`AdminError::Refused`]: the answer was lost, and somebody else has stored offsets since.
+    /// [`AdminError::TimedOut`] if no coordinator is available; the offsets may or may not be stored.
+    /// [`AdminError::Refused`] if a response was lost and another client has committed since.
     pub async fn commit(
         &self,
         group: &str,
@@ -96,47 +98,48 @@ impl KafkaAdmin {
             }
             self.send_commit(&request).await
         };
-        let mut told = self.persist_for_group(what, group, commit).await?;
+        let mut told = self.retry_for_group(what, group, commit).await?;
         for (key, _) in offsets {
             told.entry(key.clone())
-                .or_insert_with(|| Err("the coordinator does not say that it is set".to_owned()));
+                .or_insert_with(|| Err("the group coordinator did not confirm the commit".to_owned()));
         }
         Ok(told)
     }
 
-    /// What is stored is ours, or what was stored before.
+    /// Fails unless each stored offset is either ours or the one from before the first attempt.
     async fn check_unchanged(
         &self,
         group: &str,
         ours: &[(TopicPartition, i64)],
         before: &BTreeMap<TopicPartition, Committed>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), AttemptError> {
         let now = self.fetch_committed(group, Some(&keys(ours))).await?;
         let offset = |of: &BTreeMap<TopicPartition, Committed>, key| of.get(key).map(|it| it.offset);
         for (key, ours) in ours {
             let stored = offset(&now, key);
             if stored != Some(*ours) && stored != offset(before, key) {
-                let why =
-                    format!("somebody else has stored {stored:?} for {key} meanwhile; look, and begin again");
-                return Err(Trouble::Final(why));
+                let why = format!(
+                    "another client has committed {stored:?} for {key} meanwhile; check the offsets before you retry"
+                );
+                return Err(AttemptError::Permanent(why));
             }
         }
         Ok(())
     }
 
-    /// The same again stores the same, so all of it is sent again where a part passes by itself.
+    /// A commit is idempotent, so a retriable error on any partition retries the whole request.
     async fn send_commit(
         &self,
         request: &OffsetCommitRequest,
-    ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, Trouble> {
+    ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, AttemptError> {
         let answer = self.coordinator(&request.group).await?.call(request).await?;
         let mut outcomes = BTreeMap::new();
         for topic in answer.topics {
             for (partition, error) in topic.partitions {
-                if let Err(trouble @ Trouble::Passing(_)) = error.ok().map_err(Trouble::from)
+                if let Err(failure @ AttemptError::Retriable(_)) = error.ok().map_err(AttemptError::from)
                     && error != ErrorCode::UnknownTopicOrPartition
                 {
-                    return Err(trouble);
+                    return Err(failure);
                 }
                 let outcome = error.ok().map_err(|error| format!("{error}{}", hint(error)));
                 outcomes.insert(TopicPartition::new(Arc::clone(&topic.topic), partition), outcome);
@@ -145,17 +148,17 @@ impl KafkaAdmin {
         Ok(outcomes)
     }
 
-    /// Deletes the offsets that a group has stored in Kafka of one topic; the group stays.
+    /// Deletes a group's committed offsets for one topic. The group remains.
     ///
     /// # Errors
-    /// [`AdminError::NoSuchGroup`], [`AdminError::NothingOfTopic`], [`AdminError::OfAnotherType`]; [`AdminError::Active`] while a member subscribes to the
-    /// topic; [`AdminError::Unsupported`] below 2.4.
+    /// [`AdminError::NoSuchGroup`], [`AdminError::NothingOfTopic`], [`AdminError::OfAnotherType`];
+    /// [`AdminError::Active`] while a member subscribes to the topic; [`AdminError::Unsupported`] before Kafka 2.4.
     pub async fn delete_group_topic(&self, group: &str, topic: &str) -> Result<(), AdminError> {
         self.check_type(group).await?;
         let what = format!("deletion of offsets of topic {topic} of group {group:?} in kafka");
         let was_sent = Cell::new(false);
         let deleted = async || self.delete_offsets(group, topic, &was_sent).await;
-        match self.persist_for_group(what, group, deleted).await {
+        match self.retry_for_group(what, group, deleted).await {
             Ok(()) if !was_sent.get() => {
                 Err(AdminError::NothingOfTopic { group: group.to_owned(), topic: topic.to_owned() })
             }
@@ -164,8 +167,13 @@ impl KafkaAdmin {
         }
     }
 
-    /// Deleted again, an offset is as gone as before. Nothing is sent where there is none.
-    async fn delete_offsets(&self, group: &str, topic: &str, was_sent: &Cell<bool>) -> Result<(), Trouble> {
+    /// One idempotent attempt. Sends no deletion if the topic has no offsets.
+    async fn delete_offsets(
+        &self,
+        group: &str,
+        topic: &str,
+        was_sent: &Cell<bool>,
+    ) -> Result<(), AttemptError> {
         let committed = self.fetch_committed(group, None).await?;
         let partitions: Vec<_> =
             committed.keys().filter(|key| &*key.topic == topic).map(|key| key.partition).collect();
@@ -181,8 +189,8 @@ impl KafkaAdmin {
             match error {
                 ErrorCode::UnknownTopicOrPartition => {
                     let why =
-                        "the topic does not exist; offsets of it go with the group, or by themselves in time";
-                    return Err(Trouble::Final(why.to_owned()));
+                        "the topic does not exist; delete the whole group, or wait for the offsets to expire";
+                    return Err(AttemptError::Permanent(why.to_owned()));
                 }
                 error => error.ok()?,
             }
@@ -191,13 +199,13 @@ impl KafkaAdmin {
     }
 }
 
-fn found(answer: OffsetFetchResponse) -> Result<BTreeMap<TopicPartition, Committed>, Trouble> {
+fn found(answer: OffsetFetchResponse) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
     answer.error.ok()?;
     let mut committed = BTreeMap::new();
     for topic in answer.topics {
         for fetched in topic.partitions {
             match fetched.error {
-                // brokers of 0.8 say so of what has no offset
+                // 0.8 brokers return this error for a partition without an offset
                 ErrorCode::None | ErrorCode::UnknownTopicOrPartition => {}
                 error => return Err(error.into()),
             }

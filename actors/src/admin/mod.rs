@@ -1,12 +1,11 @@
-//! # Conversations with the servers outside any group
+//! # Administration of groups, offsets and partitions
 //!
-//! For tools and for applications that look after groups: plain async structs, no actors. Nobody joins a group here
-//! or holds an ephemeral node, and looking makes no topic.
+//! Clients for tools and for applications that manage groups. They are plain async structs, not actors. None of them
+//! joins a group or holds an ephemeral node, and reading topics or offsets never creates a topic.
 //!
-//! - [`ZooKeeperAdmin`]: groups that are coordinated through ZooKeeper, their offsets there, and the brokers and topics
-//!   that stand in it.
-//! - [`KafkaAdmin`]: topics, logs, groups and offsets, asked of brokers.
-//! - [`PartitionReader`]: the records of partitions.
+//! - [`ZooKeeperAdmin`]: ZooKeeper-coordinated groups, their offsets, and the brokers and topics registered there.
+//! - [`KafkaAdmin`]: topics, log offsets, groups and committed offsets, as the brokers report them.
+//! - [`PartitionReader`]: the records of chosen partitions.
 
 mod error;
 mod kafka;

@@ -1,4 +1,7 @@
-//! From what was read to the view: who owns what, and what looks wrong. No I/O.
+//! Builds the view from the nodes and offsets that were read. No I/O.
+//!
+//! Each owner node is compared with its owner's registration. The node may name an unregistered member, belong to an
+//! earlier session, or be persistent, in which case it never expires.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +18,11 @@ use super::reading::Known;
 use crate::clock;
 use crate::zk_session::port::Stat;
 
-/// What a read found.
+/// The raw data of a view.
 #[derive(Default)]
 pub(crate) struct Found {
     pub(crate) members: Vec<FoundMember>,
-    /// All that are shown, in order.
+    /// The partitions to show, sorted.
     pub(crate) partitions: Vec<TopicPartition>,
     pub(crate) owners: BTreeMap<TopicPartition, Result<FoundOwner, String>>,
     pub(crate) committed: BTreeMap<TopicPartition, Result<i64, String>>,
@@ -29,10 +32,10 @@ pub(crate) struct Found {
     pub(crate) errors: Vec<String>,
 }
 
-/// A node below ids.
+/// A registration node below `ids`.
 pub(crate) struct FoundMember {
     pub(crate) id: String,
-    /// None where it could not be read.
+    /// `None` if the node could not be read.
     pub(crate) stat: Option<Stat>,
     pub(crate) registration: Result<Registration, String>,
 }
@@ -50,7 +53,7 @@ pub(crate) struct FoundOwner {
     pub(crate) stat: Stat,
 }
 
-/// A view that is being taken.
+/// The time at which reading a view began.
 pub(crate) struct Taking {
     began: Instant,
     now: SystemTime,
@@ -61,7 +64,7 @@ impl Taking {
         Self { began: Instant::now(), now: clock::now() }
     }
 
-    /// The view of what was found.
+    /// Builds the view, with its timestamp and duration.
     pub(crate) fn ended(self, group: &str, found: Found, known: &Known) -> GroupView {
         GroupView {
             group: group.to_owned(),
@@ -72,7 +75,6 @@ impl Taking {
     }
 }
 
-/// The view, as far as the nodes say it.
 fn assemble(found: Found, known: &Known) -> GroupView {
     let mut members: Vec<_> = found.members.iter().map(describe_member).collect();
     members.sort_by(|one, other| one.id.cmp(&other.id));
@@ -85,7 +87,7 @@ fn assemble(found: Found, known: &Known) -> GroupView {
     GroupView { members, partitions, errors: found.errors, ..GroupView::default() }
 }
 
-/// Marks what is the asking system's own.
+/// Marks the members and partitions of the requesting system.
 pub(crate) fn with_own(mut view: GroupView, own: &[String]) -> GroupView {
     for member in &mut view.members {
         member.is_own = own.contains(&member.id);

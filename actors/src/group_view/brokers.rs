@@ -1,4 +1,4 @@
-//! What brokers tell of partitions: the ends of their logs, and offsets that are stored in Kafka.
+//! The parts of a view that come from brokers: log end offsets and offsets committed to Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +12,9 @@ use crate::admin::{KafkaAdmin, LogOffsets};
 use crate::broker_connection::ConnectOptions;
 use crate::fetcher_manager::KnownBrokers;
 
-/// How long the brokers are waited for: what they do not tell by then is left out of the view.
+/// The timeout for broker requests. Later results are omitted from the view.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The brokers, as far as a view needs them.
 pub(super) struct Brokers {
     group: String,
     read_committed: bool,
@@ -29,13 +28,13 @@ impl Brokers {
         Self { group: config.group_id.clone(), read_committed, connect, known }
     }
 
-    /// The view is read again when somebody looks again.
+    /// A client without retries: the next view asks again.
     fn admin(&self) -> KafkaAdmin {
         let admin = KafkaAdmin::from_brokers(self.known.get(), self.connect.clone());
         admin.with_timeout(PATIENCE).asking_once().with_read_committed(self.read_committed)
     }
 
-    /// The ends of logs, and why some are missing.
+    /// Returns the log end offsets, and the errors for those that are missing.
     pub(super) async fn log_ends(
         &self,
         keys: &[TopicPartition],
@@ -43,10 +42,7 @@ impl Brokers {
         told(self.admin().log_offsets(keys, LATEST).await)
     }
 
-    /// The offsets that the group has stored in Kafka.
-    ///
-    /// # Errors
-    /// Why they cannot be told.
+    /// Returns the offsets that the group has committed to Kafka.
     pub(super) async fn committed(
         &self,
         keys: &[TopicPartition],
@@ -57,7 +53,7 @@ impl Brokers {
     }
 }
 
-/// The offsets that were told, and why others were not: once for all that lack the same.
+/// Separates offsets from errors, with one message for all partitions that share an error.
 pub(crate) fn told(offsets: LogOffsets) -> (BTreeMap<TopicPartition, i64>, Vec<String>) {
     let mut told = BTreeMap::new();
     let mut missing = BTreeMap::<String, BTreeSet<TopicPartition>>::new();
@@ -70,8 +66,8 @@ pub(crate) fn told(offsets: LogOffsets) -> (BTreeMap<TopicPartition, i64>, Vec<S
     let reasons = missing.iter().map(|(why, keys)| {
         let first = keys.first().map(ToString::to_string).unwrap_or_default();
         match keys.len() {
-            1 => format!("end of {first}: {why}"),
-            more => format!("ends of {first} and {} more: {why}", more - 1),
+            1 => format!("log end of {first}: {why}"),
+            more => format!("log ends of {first} and {} more: {why}", more - 1),
         }
     });
     (told, reasons.collect())

@@ -1,4 +1,4 @@
-//! What a member reads of its group: nodes over its session, the rest from the brokers that it knows.
+//! Reads a view inside a member, using its ZooKeeper session and its known brokers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,6 @@ use super::reading::{Known, Reading, TopicsFrom};
 use super::{GroupViewError, PATIENCE, ReaderParts};
 use crate::supervise::ExitGuard;
 
-/// The same for all of one life of the reader.
 pub(super) struct MembersReading {
     config: Arc<ConsumerConfig>,
     consumer_id: String,
@@ -37,7 +36,7 @@ impl MembersReading {
         (Self { config, consumer_id, reading, brokers }, guard)
     }
 
-    /// An error only where nothing can be shown.
+    /// Fails only if the members cannot be listed. Other errors are part of the view.
     pub(super) async fn read(&self) -> Result<GroupView, GroupViewError> {
         let (taking, group) = (Taking::begun(), &self.config.group_id);
         let read = self.reading.read(BTreeMap::new()).await;
@@ -47,11 +46,11 @@ impl MembersReading {
     }
 
     pub(super) fn took_too_long(&self) -> GroupViewError {
-        let why = format!("its nodes were not read within {PATIENCE:?}; ask again");
+        let why = format!("reading its nodes timed out after {PATIENCE:?}; try again");
         GroupViewError::new(&self.config.group_id, why)
     }
 
-    /// What brokers tell: what they do not is absent, with one reason for all of it.
+    /// Adds log end offsets and offsets committed to Kafka, or the reasons why they are missing.
     async fn ask_brokers(&self, known: &Known, found: &mut Found) {
         let keys = known.existing(&found.partitions);
         if keys.is_empty() {

@@ -1,24 +1,23 @@
-//! # GroupReader: the whole group, other members too, for people who look at it
+//! # GroupReader: a read-only view of the whole group
 //!
-//! Who is registered, who owns which partition and since when, how far each is: for a dashboard, and for whoever wants
-//! to know why a partition is read by nobody. It decides nothing.
+//! Reports the registered members, each partition's owner and its progress, for the dashboard and for finding out why a
+//! partition is not consumed. The view has no influence on the group.
 //!
 //! - *Mailbox*: requests [`ReadGroup`], [`Describe`], [`Stop`].
-//! - *State*: the last [`GroupView`], for [`FRESH`].
-//! - *Supervision*: restarted by the `ConsumerSystem` after a panic; it has nothing to lose.
-//! - *Talks to*: the `ZkSession` (nodes of the group, without watches); `TopicMetadata` with `bootstrap.servers`; brokers
-//!   (ends of logs; with `offsets.storage=kafka` offsets), on connections that live for one view.
+//! - *State*: the last [`GroupView`], cached for [`FRESH`].
+//! - *Supervision*: restarted by the `ConsumerSystem` after a panic; only the cache is lost.
+//! - *Talks to*: the `ZkSession` (the group's nodes); `TopicMetadata` if `bootstrap.servers` is set; brokers (log end
+//!   offsets, and committed offsets with `offsets.storage=kafka`), over connections that last for one view.
 //!
 //! # Rules
-//! * It reads only when it is asked, and once a second at most, whoever asks. So a page that nobody looks at costs
-//!   nothing.
-//! * Nodes are read over a port (`nodes`), by the same code ([`ZooKeeperAdmin::view`](crate::admin::ZooKeeperAdmin::view))
-//!   where no member runs.
-//! * A few reads are under way at a time (`nodes`), out of the many that a session takes: a group of a thousand
-//!   partitions takes a little longer to look at, and no claim or heartbeat waits for it.
-//! * All of it takes [`PATIENCE`] at most, else it is an error: a ZooKeeper that answers slowly holds nobody for long.
-//! * Everybody's names and records are shown as they stand, what cannot be read of them as an error beside them.
-//! * The reads are not atomic: what moves meanwhile may show half.
+//! - The actor reads only on request and at most once a second, so a dashboard without viewers costs nothing.
+//! - [`ZooKeeperAdmin::view`](crate::admin::ZooKeeperAdmin::view) runs the same code over its own connection.
+//! - Reads share the member's session, so only a few are in flight at once: claims, commits and heartbeats must not
+//!   wait behind the view of a large group.
+//! - Reads set no watches, which would trigger needless rebalances.
+//! - A view that takes longer than [`PATIENCE`] fails, so a slow ZooKeeper does not block callers for long.
+//! - Names and registrations are shown as stored, with an error beside any that is invalid.
+//! - The reads are not atomic: a concurrent rebalance may appear half done.
 
 pub(crate) mod assembled;
 pub(crate) mod brokers;
@@ -41,28 +40,28 @@ use crate::topic_metadata::TopicMetadata;
 use crate::zk_session::ZkSession;
 use member::MembersReading;
 
-/// How long a view is given again without being read anew.
+/// How long a view is cached.
 pub const FRESH: Duration = Duration::from_secs(1);
 
-/// How long the reads of a view may take together.
+/// The timeout for reading a whole view.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Read the whole group; one that was read less than [`FRESH`] ago is given again.
+/// Requests a view of the whole group. A cached view is returned if it is younger than [`FRESH`].
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<GroupView, GroupViewError>")]
 pub struct ReadGroup {
-    /// The members that belong to the system which asks, by id.
+    /// The member ids of the requesting system, which the view marks with `is_own`.
     pub own: Vec<String>,
 }
 
 /// The group could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("group {group} cannot be shown: {why}")]
+#[error("cannot read group {group}: {why}")]
 #[non_exhaustive]
 pub struct GroupViewError {
-    /// The group.
+    /// The group id.
     pub group: String,
-    /// Names the node and the reason.
+    /// The reason, with the path of the node if one is at fault.
     pub why: String,
 }
 
@@ -72,48 +71,48 @@ impl GroupViewError {
     }
 }
 
-/// How many messages this actor has handled.
+/// Requests the number of messages that the [`GroupReader`] has handled.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "u64")]
 pub struct Describe;
 
-/// End.
+/// Stops the [`GroupReader`].
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// What a reader is made of.
+/// The dependencies of a [`GroupReader`].
 pub struct ReaderParts {
     /// The member's configuration.
     pub config: Arc<ConsumerConfig>,
     /// The member's id.
     pub consumer_id: String,
-    /// The way to ZooKeeper.
+    /// The member's ZooKeeper session.
     pub session: Slot<ZkSession>,
-    /// Tells topics; empty without `bootstrap.servers`.
+    /// The source of topic metadata; empty without `bootstrap.servers`.
     pub metadata: Slot<TopicMetadata>,
-    /// The brokers to ask for ends of logs.
+    /// The brokers to query for log end offsets.
     pub brokers: Arc<KnownBrokers>,
-    /// How these are dialled.
+    /// The options for broker connections.
     pub connect: ConnectOptions,
-    /// Tells the parent of a panic.
+    /// Notifies the supervisor of a panic.
     pub guard: ExitGuard,
 }
 
 /// The last read, and when it ended.
 type Last = Option<(Instant, Result<GroupView, GroupViewError>)>;
 
-/// See the [module's page](self).
+/// The actor that reads and caches the view of a group. See the [module documentation](self).
 pub struct GroupReader {
     reading: Arc<MembersReading>,
-    /// Held while the group is read: who asks meanwhile gets the same.
+    /// Locked during a read, so that concurrent requests share its result.
     last: Arc<tokio::sync::Mutex<Last>>,
     guard: ExitGuard,
     messages: u64,
 }
 
 impl GroupReader {
-    /// A reader that is not started yet.
+    /// Creates the actor without starting it.
     pub fn new(parts: ReaderParts) -> Self {
         let (reading, guard) = MembersReading::new(parts);
         Self { reading: Arc::new(reading), last: Arc::default(), guard, messages: 0 }

@@ -11,14 +11,12 @@ use crate::supervise::Slot;
 use crate::zk_session::port::{Stat, ZkFuture};
 use crate::zk_session::{ReadChildren, ReadData, ZkCall, ZkError, ZkSession};
 
-/// Reads under way at a time: a quarter of what a session takes, so that claims and releases go beside them.
+/// Reads in flight at once: a quarter of the session's limit, which leaves room for claims and releases.
 const AT_A_TIME: usize = 8;
 
-/// The port: a way to ZooKeeper, a member's session or a client of its own.
+/// Read access to ZooKeeper, through a member's session or a separate client.
 pub(crate) trait ReadNodes: Send + Sync {
-    /// Names of the children.
     fn children(&self, path: &str) -> ZkFuture<Vec<String>>;
-    /// Data and stat.
     fn data(&self, path: &str) -> ZkFuture<(Vec<u8>, Stat)>;
     /// How many requests may be in flight at once.
     fn window(&self) -> usize {
@@ -40,7 +38,7 @@ impl ReadNodes for Slot<ZkSession> {
     }
 }
 
-/// Reads of nodes; one that is not there is no error.
+/// Reads nodes, treating a missing node as an empty result.
 #[derive(Clone)]
 pub(crate) struct Nodes {
     pub(crate) paths: GroupPaths,

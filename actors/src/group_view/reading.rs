@@ -15,53 +15,53 @@ use crate::supervise::Slot;
 use crate::topic_metadata::{ReadTopics, TopicMetadata};
 use crate::zk_session::ZkError;
 
-/// What a read needs; the same for all of one life of who reads.
+/// The sources and options for reading a group.
 pub(crate) struct Reading {
     pub(crate) nodes: Nodes,
-    /// Topics that filters do not take in, whatever they say.
+    /// Topics that no filter matches.
     pub(crate) kept_out: &'static [&'static str],
     pub(crate) topics_from: TopicsFrom,
-    /// Whether partitions are shown of which nothing but an offset is there.
+    /// Whether to include partitions that only have an offset.
     pub(crate) shows_left_offsets: bool,
 }
 
-/// Who tells which topics there are.
+/// The source of topic metadata.
 pub(crate) enum TopicsFrom {
     ZooKeeper,
     /// With `bootstrap.servers`.
     Metadata(Slot<TopicMetadata>),
-    /// Brokers have told already.
+    /// Metadata that was already fetched from the brokers.
     Told(Topics),
 }
 
 /// Partition numbers by topic.
 pub(crate) type Topics = BTreeMap<Arc<str>, Vec<i32>>;
 
-/// What is known of topics.
+/// The topic metadata of one view.
 #[derive(Default)]
 pub(crate) struct Known {
-    /// No numbers: it does not exist.
+    /// A topic without partitions does not exist.
     topics: Topics,
-    /// These are all that exist; else one that is missing could not be read.
+    /// Whether `topics` is complete. If not, a missing topic could not be read.
     are_all: bool,
-    /// Those that somebody subscribes to.
+    /// The topics that any member subscribes to.
     wanted: BTreeSet<Arc<str>>,
 }
 
 impl Known {
-    /// None where it could not be read.
+    /// Whether the partition exists; `None` if its topic could not be read.
     pub(crate) fn exists(&self, key: &TopicPartition) -> Option<bool> {
         let numbers = self.topics.get(&key.topic);
         let listed = numbers.map(|numbers| numbers.binary_search(&key.partition).is_ok());
         listed.or(self.are_all.then_some(false))
     }
 
-    /// Those that are known to exist: old brokers make a topic that they are asked for.
+    /// Keeps the partitions that are known to exist, because old brokers create any topic that a request names.
     pub(crate) fn existing(&self, keys: &[TopicPartition]) -> Vec<TopicPartition> {
         keys.iter().filter(|key| self.exists(key) == Some(true)).cloned().collect()
     }
 
-    /// Whether somebody subscribes to its topic.
+    /// Whether any member subscribes to the partition's topic.
     pub(crate) fn is_wanted(&self, key: &TopicPartition) -> bool {
         self.wanted.contains(&key.topic)
     }
@@ -75,10 +75,7 @@ impl Known {
 }
 
 impl Reading {
-    /// What the nodes say, and of which topics. `in_kafka`: offsets that are known to be stored there, which are shown.
-    ///
-    /// # Errors
-    /// Only where nothing can be shown.
+    /// Reads the group's nodes and topics, and adds the offsets `in_kafka`. Fails only if members cannot be listed.
     pub(crate) async fn read(
         &self,
         in_kafka: BTreeMap<TopicPartition, i64>,
@@ -104,7 +101,7 @@ impl Reading {
         Ok(self.nodes.each(ids, async |id| self.member(id).await).await.into_iter().flatten().collect())
     }
 
-    /// None: it is not registered.
+    /// Reads a registration; `None` if the member has left.
     async fn member(&self, id: String) -> Option<FoundMember> {
         let read = self.nodes.data(&self.nodes.paths.id(&id)).await;
         let (stat, registration) = match read.map_err(|error| error.to_string()).transpose()? {
@@ -116,7 +113,7 @@ impl Reading {
         Some(FoundMember { id, stat, registration })
     }
 
-    /// Owners that have registered, or registered again, since members were read.
+    /// Adds the owners that have registered or re-registered since the members were read.
     async fn latecomers(&self, found: &mut Found) {
         let ids = found.owners.values().flatten().filter_map(|owner| {
             let id = ConsumerThreadId::parse(&owner.thread).ok()?.consumer().to_owned();
@@ -135,7 +132,7 @@ impl Reading {
         }
     }
 
-    /// The topics that somebody subscribes to, and those of `keys`.
+    /// Reads the subscribed topics and those of `keys`.
     async fn topics(&self, keys: &BTreeSet<TopicPartition>, found: &mut Found) -> Known {
         let is_filtered = found.members.iter().any(FoundMember::is_filtered);
         let source = match &self.topics_from {
@@ -171,7 +168,7 @@ impl Reading {
         wanted
     }
 
-    /// The list of topics matters for filters only.
+    /// Lists all topics if a filter needs them.
     async fn names(&self, is_filtered: bool) -> Result<Vec<String>, String> {
         match is_filtered {
             true => self.nodes.children(paths::BROKER_TOPICS).await.map_err(|error| error.to_string()),
@@ -271,7 +268,7 @@ pub(crate) async fn partitions_below(nodes: &Nodes, path: &str) -> Listing {
 
 async fn told_by(metadata: &Slot<TopicMetadata>) -> Result<Topics, String> {
     let picture = metadata.send(ReadTopics).await;
-    let picture = picture.map_err(|_| "the actor that asks for topics is not running".to_owned())??;
+    let picture = picture.map_err(|_| "the topic metadata actor is not running".to_owned())??;
     Ok(picture.topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect())
 }
 

@@ -108,7 +108,7 @@ async fn a_topic_of_which_the_group_has_nothing_deletes_nothing() {
     for group in ["g", "bare"] {
         let refused = admin.delete_group_topic(group, "tpyo").await.unwrap_err();
         assert!(matches!(refused, AdminError::NothingOfTopic { .. }), "{refused}");
-        assert_eq!(refused.to_string(), format!("the group {group:?} has nothing of topic tpyo"));
+        assert_eq!(refused.to_string(), format!("the group {group:?} has no offsets for topic tpyo"));
     }
     assert!(NODES.iter().all(|node| zookeeper.node(&format!("/consumers/g/{node}")).is_some()));
     assert!(zookeeper.node("/consumers/bare/settings").is_some(), "a group without topics stays");

@@ -141,7 +141,7 @@ fn brokers_that_are_down_leave_out_what_they_know_with_one_reason() {
         world.brokers.stop(1);
         let view = world.view().await;
         assert_eq!(view.errors.len(), 1, "{:?}", view.errors);
-        assert!(view.errors[0].starts_with("topics: not within"), "{:?}", view.errors);
+        assert!(view.errors[0].starts_with("topics: timed out"), "{:?}", view.errors);
         assert_eq!(figures(&view.partitions[1]), (Some(1), None, None, Some(true)));
     });
 }

@@ -91,7 +91,7 @@ fn are_not_deleted(cluster: &Cluster) {
         for more in [&[][..], &["--topic", "typed"]] {
             let arguments = [&["--group", group.as_str()], more].concat();
             let deleted = ours(cluster, Of::Kafka, "delete", &arguments);
-            is_refused(&deleted, 1, &format!("is a {kind} group, not one of consumers"));
+            is_refused(&deleted, 1, &format!("is a {kind} group, not a consumer group"));
         }
         let [found, ..] = listed(cluster, &group).unwrap();
         assert_eq!(found.as_deref(), Some(kind));

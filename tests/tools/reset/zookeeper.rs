@@ -276,7 +276,7 @@ fn b27_a_group_that_would_name_another_node_is_refused() {
             ["--zookeeper", &connect, "--group", odd, "--all-topics", "--to-earliest", "--execute"];
         let ended = reset(&arguments);
         assert_eq!(ended.code, 2, "{ended:#?}");
-        assert!(ended.errors.contains("is no name of a group"), "{ended:#?}");
+        assert!(ended.errors.contains("invalid group name"), "{ended:#?}");
     }
 }
 

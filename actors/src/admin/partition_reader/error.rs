@@ -1,11 +1,11 @@
-//! Why a partition cannot be read on.
+//! The error type of the partition reader.
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 
 use crate::record::ConsumeError;
 
-/// Why a partition cannot be read on; the others can.
+/// An error in reading one partition. The other partitions are unaffected.
 ///
 /// The reader keeps trying after [`Retrying`](Self::Retrying). It also does after [`Unavailable`](Self::Unavailable), if
 /// the offset is known or [`retry_in_background`](super::PartitionReadOptions::retry_in_background) is set. Otherwise
@@ -13,62 +13,62 @@ use crate::record::ConsumeError;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartitionReadError {
-    /// The log does not have this offset: not any more, or not yet.
+    /// The offset is before the log start or after the log end.
     #[error(
         "{partition} has no offset {offset}: its log goes from {log_start} to {log_end}; {}",
         go_on(.partition, .offset, .log_start, .log_end)
     )]
     OutOfRange {
-        /// Which partition.
+        /// The affected partition.
         partition: TopicPartition,
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
         /// The first offset of the log.
         log_start: i64,
-        /// The offset after its last record.
+        /// The offset after the last record of the log.
         log_end: i64,
     },
-    /// What the broker has cannot be read; says where to go on.
+    /// The fetched data cannot be decoded. The error contains the offset at which to resume.
     #[error(transparent)]
     Unreadable(#[from] ConsumeError),
     /// A record, or a producer's batch, is larger than
     /// [`most_fetch_bytes`](super::PartitionReadOptions::most_fetch_bytes).
     #[error(
-        "{partition}: what is at offset {offset} is larger than {most} bytes (most_fetch_bytes); raise that, or \
-         go on at {}", .offset + 1
+        "{partition}: the record batch at offset {offset} is larger than {most} bytes; raise most_fetch_bytes, or \
+         skip to offset {}", .offset + 1
     )]
     TooLarge {
-        /// Which partition.
+        /// The affected partition.
         partition: TopicPartition,
-        /// Where it stands.
+        /// The offset of the record or batch.
         offset: i64,
-        /// Bytes that were asked for at most.
+        /// The limit in bytes.
         most: i32,
     },
-    /// No leader answers, for as long as [`patience`](super::PartitionReadOptions::patience) says.
+    /// No leader has responded within [`patience`](super::PartitionReadOptions::patience).
     #[error("{partition} is still unavailable{}: {why}", .offset.map(|it| format!(" at offset {it}")).unwrap_or_default())]
     Unavailable {
-        /// Which partition.
+        /// The affected partition.
         partition: TopicPartition,
-        /// The next to read; none before the beginning was found.
+        /// The next offset to read; `None` if the start position is not resolved yet.
         offset: Option<i64>,
         /// Why the last attempt failed.
         why: String,
     },
-    /// The broker will not let it be read, however often it is asked.
+    /// The broker returned an error that is not retriable.
     #[error("{partition}: {error}")]
     Refused {
-        /// Which partition.
+        /// The affected partition.
         partition: TopicPartition,
-        /// The broker's code.
+        /// The broker's error code.
         error: ErrorCode,
     },
-    /// The cluster does not have it.
+    /// The topic or partition does not exist.
     #[error("{partition}: there is no such partition: the topic {}", has(.partitions))]
     NoSuchPartition {
-        /// Which partition.
+        /// The affected partition.
         partition: TopicPartition,
-        /// How many the topic has; 0 where it does not exist.
+        /// The topic's number of partitions; 0 if the topic does not exist.
         partitions: usize,
     },
     /// The partition cannot be read at present, and the reader keeps trying. Reported only with
@@ -77,7 +77,7 @@ pub enum PartitionReadError {
     #[error("{partition} is unavailable and will be retried: {why}")]
     #[non_exhaustive]
     Retrying {
-        /// Which partition.
+        /// The affected partition.
         partition: TopicPartition,
         /// Why the last attempt failed.
         why: String,
@@ -85,7 +85,7 @@ pub enum PartitionReadError {
 }
 
 impl PartitionReadError {
-    /// The partition that cannot be read on.
+    /// The affected partition.
     pub fn partition(&self) -> TopicPartition {
         match self {
             Self::OutOfRange { partition, .. }
@@ -98,7 +98,7 @@ impl PartitionReadError {
         }
     }
 
-    /// The offset at which it can go on, if there is one; what lies before it is not read then.
+    /// The offset at which reading can resume, if any. Seeking there skips the records before it.
     pub fn resume_at(&self) -> Option<i64> {
         match self {
             Self::OutOfRange { offset, log_start, log_end, .. } => Some(*offset.clamp(log_start, log_end)),
@@ -114,13 +114,16 @@ impl PartitionReadError {
 
 fn go_on(partition: &TopicPartition, offset: &i64, log_start: &i64, log_end: &i64) -> String {
     let TopicPartition { topic, partition, .. } = partition;
-    format!("to go on at the nearest, seek({topic:?}, {partition}, {})", offset.clamp(log_start, log_end))
+    format!(
+        "to resume at the nearest offset, call seek({topic:?}, {partition}, {})",
+        offset.clamp(log_start, log_end)
+    )
 }
 
 fn has(partitions: &usize) -> String {
     match partitions {
         0 => "does not exist".to_owned(),
-        1 => "has 1, partition 0".to_owned(),
-        count => format!("has {count}, 0 to {}", count - 1),
+        1 => "has only partition 0".to_owned(),
+        count => format!("has partitions 0 to {}", count - 1),
     }
 }

@@ -1,19 +1,19 @@
-//! Reads partitions without a group, as the old simple consumer did: nothing is claimed, nothing is committed.
+//! Reads partitions without a group.
 //!
-//! | file | what |
+//! | Module | Job |
 //! |---|---|
-//! | `reading` | how far one partition is (pure) |
+//! | `state` | the state of one partition (no I/O) |
 //! | `retry` | when a failing partition is retried and reported |
-//! | `asking` | ends of logs, fetches: one at a time per broker, brokers beside each other |
-//! | `turn` | what is asked for next, and what an answer changes |
-//! | `walk` | the records of one answer, decoded by the same code as streams use |
+//! | `requests` | ListOffsets and Fetch requests |
+//! | `polling` | schedules requests, one at a time per broker, and applies the responses |
+//! | `walk` | decodes fetched records with the same code as streams |
 
-mod asking;
 mod error;
 mod options;
-mod reading;
+mod polling;
+mod requests;
 mod retry;
-mod turn;
+mod state;
 mod walk;
 
 #[cfg(test)]
@@ -35,15 +35,15 @@ use crate::broker_connection::{BrokerConnection, ConnectOptions};
 use crate::fetcher_manager::BrokerAddress;
 use crate::record::{ConsumeError, Record};
 use crate::stream_queue::why_unreadable;
-use asking::Event;
 pub use error::PartitionReadError;
 pub use options::{PartitionReadOptions, ReadUntil, StartAt};
-pub use reading::ReadProgress;
-use reading::Reading;
+use requests::Event;
+use state::PartitionState;
+pub use state::ReadProgress;
 use walk::{Chunk, Walk};
 
-/// Reads partitions without a group, as the old simple consumer did: nothing is claimed, nothing is committed. Records of
-/// one partition come in order; among partitions, as their leaders answer.
+/// Reads partitions without a group, like Kafka's old `SimpleConsumer`: it neither claims partitions nor commits. The
+/// records of each partition arrive in order; different partitions are interleaved.
 ///
 /// ```no_run
 /// # use kafka_troupe_actors::admin::{PartitionReadOptions, PartitionReader, ReadUntil, StartAt};
@@ -67,14 +67,14 @@ use walk::{Chunk, Walk};
 pub struct PartitionReader {
     options: PartitionReadOptions,
     connect: ConnectOptions,
-    /// Who is asked for leaders: those given, and those learnt.
+    /// The bootstrap and discovered brokers, in the order of the next leader lookup.
     brokers: Vec<BrokerAddress>,
-    readings: BTreeMap<TopicPartition, Reading>,
-    /// Idle ones, by broker.
+    readings: BTreeMap<TopicPartition, PartitionState>,
+    /// Idle connections by broker id.
     connections: BTreeMap<i32, BrokerConnection>,
     /// Brokers with a request in flight, and the time left until each counts as silent.
     asked: BTreeMap<i32, Duration>,
-    /// Leaders are being looked for.
+    /// A leader lookup is in flight.
     is_finding: bool,
     /// When the last leader lookup ended.
     found_at: Instant,
@@ -83,12 +83,12 @@ pub struct PartitionReader {
     walk: Option<Walk>,
     decompressor: Decompressor,
     errors: VecDeque<PartitionReadError>,
-    /// How many fetches each broker was sent: whose turn it is to stand first in one.
+    /// The number of fetches sent to each broker, which rotates the order of its partitions.
     fetches: BTreeMap<i32, usize>,
 }
 
 impl KafkaAdmin {
-    /// As [`PartitionReader::start`], with the brokers and options of this.
+    /// Calls [`PartitionReader::start`] with this client's brokers and connection options.
     pub async fn read_partitions(
         &self,
         partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
@@ -99,11 +99,11 @@ impl KafkaAdmin {
 }
 
 impl PartitionReader {
-    /// Finds out who leads the partitions and where their logs begin and end; waits for that at most
-    /// [`patience`](PartitionReadOptions::patience). `brokers` are asked in turn; their ids do not matter. With
+    /// Starts a reader. Looks up the partitions' leaders and log offsets, waiting for at most
+    /// [`patience`](PartitionReadOptions::patience). `brokers` are tried in turn; their ids are ignored. With
     /// [`retry_in_background`](PartitionReadOptions::retry_in_background), it does not wait for unavailable partitions.
     ///
-    /// Never fails: what cannot be read is told by [`next`](Self::next).
+    /// Errors are reported later, by [`next`](Self::next).
     pub async fn start(
         brokers: Vec<BrokerAddress>,
         connect: ConnectOptions,
@@ -111,7 +111,7 @@ impl PartitionReader {
         options: PartitionReadOptions,
     ) -> Self {
         let reading = |(key, start): (TopicPartition, StartAt)| {
-            (key.clone(), Reading::new(key, start, options.fetch_bytes))
+            (key.clone(), PartitionState::new(key, start, options.fetch_bytes))
         };
         // negative ids are distinct from each other and from those that metadata reports
         let brokers = (1..).zip(brokers).map(|(number, it)| BrokerAddress { id: -number, ..it }).collect();
@@ -133,13 +133,13 @@ impl PartitionReader {
             fetches: BTreeMap::new(),
         };
         while !reader.readings.values().all(|it| it.is_begun() || in_background && it.retry.cause.is_some()) {
-            reader.turn(false).await;
+            reader.poll_once(false).await;
         }
         reader
     }
 
-    /// The next record, or why one partition cannot be read on; nothing when all are read to their ends, or stand still
-    /// after an error. May be dropped and called again.
+    /// Returns the next record or partition error, or `None` once every partition has reached its end or is stopped.
+    /// This method is cancel safe.
     pub async fn next(&mut self) -> Option<Result<Record, PartitionReadError>> {
         loop {
             if let Some(error) = self.errors.pop_front() {
@@ -151,11 +151,11 @@ impl PartitionReader {
             if self.readings.values().all(|reading| reading.is_over(self.options.until)) {
                 return None;
             }
-            self.turn(true).await;
+            self.poll_once(true).await;
         }
     }
 
-    /// Goes on at another offset, also after an error. What has come of the partition is dropped.
+    /// Moves a partition to `offset`, discards its buffered records, and restarts it if an error had stopped it.
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) {
         let key = TopicPartition::new(topic, partition);
         self.drop_chunks(&key);
@@ -164,7 +164,7 @@ impl PartitionReader {
         }
     }
 
-    /// Reads no more of a partition, so that one that is not to be had ends nothing for the others.
+    /// Stops reading a partition, for example so that an unavailable one does not keep the reader from finishing.
     pub fn leave(&mut self, partition: &TopicPartition) {
         self.drop_chunks(partition);
         if let Some(reading) = self.readings.get_mut(partition) {
@@ -172,7 +172,7 @@ impl PartitionReader {
         }
     }
 
-    /// How far each partition is read whose log was found.
+    /// The progress of each partition whose log offsets are known.
     pub fn progress(&self) -> impl Iterator<Item = (&TopicPartition, ReadProgress)> {
         self.readings.iter().filter_map(|(key, reading)| Some((key, reading.progress()?)))
     }
@@ -183,7 +183,7 @@ impl PartitionReader {
         open.filter_map(|(key, reading)| Some((key, reading.retry.cause.as_deref()?)))
     }
 
-    /// The next record of what has come.
+    /// Decodes the next buffered record.
     fn step(&mut self) -> Option<Result<Record, PartitionReadError>> {
         loop {
             let Some(walk) = &mut self.walk else {

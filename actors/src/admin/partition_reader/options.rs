@@ -1,4 +1,4 @@
-//! From where, to where, and in which portions.
+//! Start positions, end positions and fetch options.
 
 use std::time::Duration;
 
@@ -8,18 +8,18 @@ use crate::stream_queue::ReadOptions;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StartAt {
-    /// At the first record that the log still has. (Offset -2 of Kafka's tools.)
+    /// At the log start offset (-2 in Kafka's tools).
     #[default]
     Earliest,
-    /// At the next record to come. (Offset -1 of Kafka's tools.)
+    /// At the log end offset (-1 in Kafka's tools).
     Latest,
-    /// So many offsets before the end of the log, or at its beginning if it has fewer. Offsets that hold no record,
-    /// such as those of markers of transactions, count as well.
+    /// This many offsets before the log end, or at the log start if the log is shorter. Offsets without a record, such
+    /// as transaction markers, count too.
     BeforeEnd(u64),
-    /// At this offset; one that the log does not have is [`OutOfRange`](super::PartitionReadError::OutOfRange).
+    /// At this offset. An offset outside the log gives [`OutOfRange`](super::PartitionReadError::OutOfRange).
     Offset(i64),
-    /// At the first record of this time or younger, in ms since 1970; at the end of the log if there is none. Brokers
-    /// before 0.10.1 know times of segments only: it is an earlier record there, or the first.
+    /// At the first record at or after this time (milliseconds since the Unix epoch), or else at the log end. Brokers
+    /// before 0.10.1 only know segment times, so there reading starts earlier, possibly at the log start.
     Time(i64),
 }
 
@@ -27,32 +27,30 @@ pub enum StartAt {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadUntil {
-    /// Nowhere: what comes to the log is waited for.
+    /// Never: the reader waits for new records.
     #[default]
     Forever,
-    /// At the end that the log had when reading began, or has, once it was cut (an unclean election).
+    /// At the log end offset from when reading began, or earlier if an unclean leader election truncates the log.
     LogEnd,
-    /// Before this offset, which is waited for.
+    /// Before this offset. The reader waits until the log reaches it.
     Offset(i64),
 }
 
-/// How partitions are read.
+/// The options of a [`PartitionReader`](super::PartitionReader). Defaults are in parentheses.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct PartitionReadOptions {
     /// Where reading ends (never).
     pub until: ReadUntil,
-    /// Checksums, transactions, decompression.
+    /// Options for checksums, transactions and decompression.
     pub read: ReadOptions,
-    /// Bytes of one partition that are asked for at a time (1 MiB, `fetch.message.max.bytes`). Grows for a record that
-    /// is larger.
+    /// The fetch size per partition (1 MiB, `fetch.message.max.bytes`). The size grows to fit a larger record.
     pub fetch_bytes: i32,
-    /// How far that may grow (100 MiB): a larger record is
-    /// [`TooLarge`](super::PartitionReadError::TooLarge).
+    /// The maximum fetch size (100 MiB). A larger record gives [`TooLarge`](super::PartitionReadError::TooLarge).
     pub most_fetch_bytes: i32,
-    /// How long a broker waits for records that are not there yet (500 ms, `fetch.wait.max.ms`).
+    /// How long a broker waits for new records before it responds (500 ms, `fetch.wait.max.ms`).
     pub max_wait: Duration,
-    /// How long a partition may be without a leader that answers before that is an error (60 s). Trying goes on.
+    /// How long a partition may lack a responding leader before it is reported as unavailable (60 s).
     pub patience: Duration,
     /// The first pause before a failed partition is retried (200 ms, `refresh.leader.backoff.ms`). It doubles up to 5 s.
     pub backoff: Duration,

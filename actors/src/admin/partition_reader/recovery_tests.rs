@@ -21,7 +21,7 @@ async fn read(admin: &KafkaAdmin) -> PartitionReader {
     admin.read_partitions([0, 1].map(|it| (orders(it), StartAt::BeforeEnd(1))), options).await
 }
 
-/// The records and errors of the next so many seconds.
+/// Collects records and errors for `seconds`.
 async fn during(seconds: u64, reader: &mut PartitionReader) -> Vec<String> {
     let mut all = Vec::new();
     let reading = async {

@@ -1,4 +1,4 @@
-//! Over brokers in memory, on a clock that stands.
+//! Tests with in-memory brokers and a paused clock.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ async fn read(
     PartitionReader::start(seeds.collect(), connect(brokers), partitions, options).await
 }
 
-/// What comes next: a record as `value@offset`, an error as its text.
+/// The next record as `value@offset`, or the next error's message.
 pub(super) async fn next(reader: &mut PartitionReader) -> Option<String> {
     Some(match reader.next().await? {
         Ok(record) => format!("{}@{}", record.text(), record.offset()),
@@ -57,7 +57,7 @@ async fn rest(reader: &mut PartitionReader) -> Vec<String> {
 }
 
 #[test]
-fn it_begins_where_it_is_told_and_ends_at_the_end_that_it_saw() {
+fn reads_from_the_start_position_to_the_initial_log_end() {
     on_paused_clock(async {
         let brokers = brokers();
         for (start, expected) in [
@@ -73,7 +73,7 @@ fn it_begins_where_it_is_told_and_ends_at_the_end_that_it_saw() {
             let (_, progress) = reader.progress().next().expect("it was found");
             assert_eq!((progress.position, progress.log_end), (5, 5), "{start:?}");
         }
-        // what comes to the log meanwhile is behind the end
+        // records appended after the start are not read
         let mut reader = read(&brokers, [(orders(0), StartAt::Earliest)], ReadUntil::LogEnd).await;
         brokers.append(&orders(0), &["f"]);
         assert_eq!(rest(&mut reader).await.last().map(String::as_str), Some("e@4"));
@@ -82,9 +82,9 @@ fn it_begins_where_it_is_told_and_ends_at_the_end_that_it_saw() {
     });
 }
 
-/// As after an unclean election: what was behind is gone, and nothing comes in its place.
+/// Simulates an unclean leader election with no writes after it.
 #[test]
-fn a_log_that_is_cut_meanwhile_ends_where_it_ends_now() {
+fn a_truncated_log_is_read_to_its_new_end() {
     on_paused_clock(async {
         let brokers = brokers();
         let mut reader = read(&brokers, [(orders(0), StartAt::Earliest)], ReadUntil::LogEnd).await;
@@ -96,9 +96,9 @@ fn a_log_that_is_cut_meanwhile_ends_where_it_ends_now() {
         assert_eq!(all, ["a@0", "b@1", "c@2"]);
         let (_, progress) = reader.progress().next().expect("it was found");
         assert_eq!((progress.position, progress.log_end), (3, 3));
-        // a leader that was just elected is given time to find out how far its followers are
+        // a new leader gets time to advance its high watermark
         assert!(begun.elapsed() >= Duration::from_secs(5), "{:?}", begun.elapsed());
-        // an offset that was named is waited for
+        // the reader waits for an explicit end offset
         let mut reader = read(&brokers, [(orders(0), StartAt::Earliest)], ReadUntil::Offset(5)).await;
         let all = tokio::time::timeout(Duration::from_secs(60), rest(&mut reader)).await;
         assert!(all.is_err(), "{all:?}");
@@ -106,7 +106,7 @@ fn a_log_that_is_cut_meanwhile_ends_where_it_ends_now() {
 }
 
 #[test]
-fn what_comes_later_is_waited_for() {
+fn waits_for_new_records() {
     on_paused_clock(async {
         let brokers = brokers();
         let partitions = [(orders(0), StartAt::Latest), (orders(1), StartAt::Latest)];
@@ -124,7 +124,7 @@ fn what_comes_later_is_waited_for() {
 }
 
 #[test]
-fn an_offset_that_the_log_does_not_have_is_said_with_what_it_has() {
+fn an_offset_out_of_range_is_reported_with_the_log_bounds() {
     on_paused_clock(async {
         let brokers = brokers();
         brokers.delete_before(&orders(0), 3);
@@ -134,16 +134,16 @@ fn an_offset_that_the_log_does_not_have_is_said_with_what_it_has() {
             assert_eq!(
                 error.to_string(),
                 format!(
-                    "orders-0 has no offset {offset}: its log goes from 3 to 5; to go on at the nearest, \
-                     seek(\"orders\", 0, {nearest})"
+                    "orders-0 has no offset {offset}: its log goes from 3 to 5; to resume at the nearest offset, \
+                     call seek(\"orders\", 0, {nearest})"
                 )
             );
             assert_eq!(error.resume_at(), Some(nearest));
-            assert!(reader.next().await.is_none(), "it stands still");
+            assert!(reader.next().await.is_none(), "the partition is stopped");
             reader.seek("orders", 0, 3);
             assert_eq!(next(&mut reader).await.as_deref(), Some("d@3"));
         }
-        // also where the log is cut under a reader
+        // retention overtakes a running reader
         let mut reader = read(&brokers, [(orders(1), StartAt::Earliest)], ReadUntil::Forever).await;
         brokers.append(&orders(1), &["a"]);
         brokers.append(&orders(1), &["b"]);
@@ -181,7 +181,7 @@ fn a_leader_that_moves_or_restarts_is_followed() {
 }
 
 #[test]
-fn a_partition_without_leader_is_an_error_after_the_patience_and_goes_on_by_itself() {
+fn a_leaderless_partition_is_reported_and_recovers() {
     on_paused_clock(async {
         let brokers = brokers();
         let partitions = [(orders(0), StartAt::Earliest), (orders(1), StartAt::Earliest)];
@@ -193,7 +193,7 @@ fn a_partition_without_leader_is_an_error_after_the_patience_and_goes_on_by_itse
         while let Some(Ok(record)) = reader.next().await {
             read.push(format!("{}@{}", record.partition(), record.offset()));
         }
-        // what had come before is not lost, and the other is read
+        // the other partition is still read
         assert!(read.contains(&"1@0".to_owned()), "{read:?}");
         assert!(began.elapsed() >= Duration::from_secs(60), "{:?}", began.elapsed());
         brokers.set_leader(&orders(0), Some(1));
@@ -203,7 +203,7 @@ fn a_partition_without_leader_is_an_error_after_the_patience_and_goes_on_by_itse
 }
 
 #[test]
-fn a_partition_that_is_left_keeps_the_others_from_no_end() {
+fn leaving_an_unavailable_partition_lets_the_reader_finish() {
     on_paused_clock(async {
         let brokers = brokers();
         brokers.append(&orders(1), &["other"]);
@@ -222,13 +222,13 @@ fn a_partition_that_is_left_keeps_the_others_from_no_end() {
 }
 
 #[test]
-fn a_partition_that_does_not_exist_is_said_at_once_and_made_by_nobody() {
+fn a_missing_partition_is_reported_at_once_and_not_created() {
     on_paused_clock(async {
         let brokers = brokers();
         for generation in [Generation::Kafka0_8_2, Generation::Latest] {
             (0..2).for_each(|broker| brokers.set_generation(broker, generation));
             for (topic, partition, says) in [
-                ("orders", 2, "orders-2: there is no such partition: the topic has 2, 0 to 1"),
+                ("orders", 2, "orders-2: there is no such partition: the topic has partitions 0 to 1"),
                 ("absent", 0, "absent-0: there is no such partition: the topic does not exist"),
             ] {
                 let wanted = [(TopicPartition::new(topic, partition), StartAt::Earliest)];
@@ -243,7 +243,7 @@ fn a_partition_that_does_not_exist_is_said_at_once_and_made_by_nobody() {
 }
 
 #[test]
-fn a_refusal_is_said_and_the_other_partition_is_read() {
+fn a_fatal_error_is_reported_and_the_other_partition_is_read() {
     on_paused_clock(async {
         let brokers = brokers();
         brokers.append(&orders(1), &["other"]);
@@ -262,7 +262,7 @@ fn a_refusal_is_said_and_the_other_partition_is_read() {
 }
 
 #[test]
-fn what_cannot_be_read_is_said_with_where_to_go_on() {
+fn a_corrupt_batch_is_reported_with_the_offset_to_resume_at() {
     on_paused_clock(async {
         for spoilt in [None, Some(Spoilt::Format), Some(Spoilt::Size)] {
             let brokers = brokers();
@@ -278,9 +278,9 @@ fn what_cannot_be_read_is_said_with_where_to_go_on() {
             let PartitionReadError::Unreadable(ConsumeError { offset, resume_at, .. }) = &error else {
                 panic!("{error}")
             };
-            // how far a batch goes whose head is not understood cannot be told
+            // the end of a batch with an invalid header is unknown
             assert_eq!((*offset, *resume_at), (3, if spoilt.is_none() { 5 } else { 4 }), "{error}");
-            assert!(reader.next().await.is_none(), "it stands still");
+            assert!(reader.next().await.is_none(), "the partition is stopped");
             reader.seek("orders", 0, 5);
             assert_eq!(rest(&mut reader).await, ["f@5"]);
         }

@@ -1,4 +1,4 @@
-//! The records of one answer, decoded one after the other.
+//! Decodes the records of a fetch response one by one.
 
 use std::sync::Arc;
 
@@ -13,24 +13,24 @@ use kafka_troupe_proto::kafka::records::{
 use crate::record::{ReadFrom, Record, SharedBatch};
 use crate::stream_queue::ReadOptions;
 
-/// What a leader answered for one partition.
+/// One partition's part of a fetch response.
 pub(super) struct Chunk {
     pub(super) partition: Arc<TopicPartition>,
     /// The first offset wanted.
     pub(super) from: i64,
-    /// Where the partition goes on after it.
+    /// The offset to fetch after this chunk.
     pub(super) next: i64,
     pub(super) records: Bytes,
-    /// Reading committed: whose batches among them to leave out.
+    /// The transactions to skip under `read_committed`.
     pub(super) aborted: Vec<AbortedTransaction>,
 }
 
-/// The place reached in one chunk.
+/// A cursor in one chunk.
 pub(super) struct Walk {
     pub(super) partition: Arc<TopicPartition>,
     pub(super) next: i64,
     from: i64,
-    /// The first offset not wanted.
+    /// The end offset, exclusive.
     until: i64,
     batches: RecordBatches,
     filter: Option<TransactionFilter>,
@@ -50,7 +50,7 @@ impl Walk {
         }
     }
 
-    /// The next record that is wanted; nothing at the end.
+    /// Returns the next record in `from..until`.
     pub(super) fn next(&mut self, decompressor: &mut Decompressor) -> Option<Result<Record, RecordsError>> {
         loop {
             if let Some((batch, cursor)) = &mut self.current
@@ -69,12 +69,12 @@ impl Walk {
     }
 
     fn wanted(&mut self, batch: RecordBatch) -> Option<(Arc<SharedBatch>, RecordCursor)> {
-        // every batch passes the filter, also one before the place: a marker ends its transaction
+        // the filter must see batches before `from` too, because their markers end transactions
         let admitted = self.filter.as_mut().is_none_or(|filter| filter.admits(&batch));
         if !admitted || batch.next_offset <= self.from {
             return None;
         }
-        // of a control batch the cursor shows no records
+        // the cursor of a control batch yields no records
         let cursor = batch.records();
         let from = ReadFrom::Partition(Arc::clone(&self.partition));
         Some((Arc::new(SharedBatch { batch, from }), cursor))

@@ -23,7 +23,7 @@ impl ZooKeeperAdmin {
     /// are derived from those brokers.
     ///
     /// # Errors
-    /// [`AdminError::OtherCluster`]; ZooKeeper or the brokers do not answer; the group name is invalid.
+    /// [`AdminError::OtherCluster`]; ZooKeeper or the brokers do not respond; the group name is invalid.
     pub async fn check_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<(), AdminError> {
         self.group(group)?;
         let (nodes, picture) = (self.nodes(group), picture(kafka).await?);
@@ -35,7 +35,7 @@ impl ZooKeeperAdmin {
     /// Returns what [`set_cluster`](Self::set_cluster) would change, without writing anything.
     ///
     /// # Errors
-    /// [`AdminError::NoSuchGroup`]; [`AdminError::Active`]; ZooKeeper or the brokers do not answer.
+    /// [`AdminError::NoSuchGroup`]; [`AdminError::Active`]; ZooKeeper or the brokers do not respond.
     pub async fn plan_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<ClusterChange, AdminError> {
         self.check_stopped(group).await?;
         let from = GroupCluster::read(&self.nodes(group)).await?.recorded;
@@ -80,5 +80,5 @@ impl ZooKeeperAdmin {
 }
 
 async fn picture(kafka: &KafkaAdmin) -> Result<Picture, AdminError> {
-    kafka.persist("the cluster id", async || kafka.picture().await).await
+    kafka.retry("the cluster id", async || kafka.picture().await).await
 }

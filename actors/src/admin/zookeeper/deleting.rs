@@ -1,11 +1,11 @@
-//! Deleting groups that nobody uses, while somebody may begin to.
+//! Deletes idle groups safely even if a member joins during the deletion.
 
 use std::collections::BTreeSet;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use kafka_troupe_proto::zk::paths::GroupPaths;
 
-use super::patient::WINDOW;
+use super::retrying::WINDOW;
 use super::{AdminError, ZooKeeperAdmin, named};
 use crate::group_view::nodes::Nodes;
 use crate::zk_session::ZkError;
@@ -16,18 +16,18 @@ struct Node {
     version: i32,
 }
 
-/// Attempts against nodes that come while others are deleted.
+/// How often to try deleting `ids` while members briefly join and leave.
 const ATTEMPTS: usize = 8;
 
 impl ZooKeeperAdmin {
-    /// Deletes all that the group has in ZooKeeper.
+    /// Deletes all of the group's nodes in ZooKeeper.
     ///
-    /// It is looked through first. Then `ids` goes, which no server deletes while a member is registered; then the rest,
-    /// each node only as it was looked at: what a member that comes meanwhile writes is never deleted.
+    /// The nodes are listed first. Then `ids` is deleted, which ZooKeeper rejects while a member is registered. Every
+    /// other node is deleted only at its listed version, so the writes of a member that joins meanwhile are kept.
     ///
     /// # Errors
-    /// [`AdminError::NoSuchGroup`]; [`AdminError::Active`] while a member is registered (then nothing is deleted);
-    /// [`AdminError::Used`] when a member came while it was deleted; ZooKeeper does not answer.
+    /// [`AdminError::NoSuchGroup`]; [`AdminError::Active`] if a member is registered (nothing is deleted);
+    /// [`AdminError::Used`] if a member joined during the deletion; ZooKeeper does not respond.
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         let paths = self.group(group)?;
         if !self.group_exists(group).await? {
@@ -38,10 +38,10 @@ impl ZooKeeperAdmin {
         self.delete_seen(group, &paths, seen).await
     }
 
-    /// Deletes what the group has of one topic; and the group whole, if nothing of another topic is left of it.
+    /// Deletes the group's nodes for one topic, or the whole group if that is its only topic.
     ///
     /// # Errors
-    /// As [`delete_group`](Self::delete_group); [`AdminError::NothingOfTopic`], and then the group stays as it is.
+    /// As [`delete_group`](Self::delete_group); [`AdminError::NothingOfTopic`], which leaves the group unchanged.
     pub async fn delete_group_topic(&self, group: &str, topic: &str) -> Result<(), AdminError> {
         let paths = self.group(group)?;
         let topic = named("topic", topic)?;
@@ -50,7 +50,7 @@ impl ZooKeeperAdmin {
         }
         self.check_idle(group).await?;
         let topics = self.topics(&paths).await?;
-        // a group without any topic is no group of this one
+        // a group without topics is unrelated to this topic, and must remain
         if !topics.is_empty() && topics.iter().all(|it| it == topic) {
             return self.delete_group(group).await;
         }
@@ -65,7 +65,7 @@ impl ZooKeeperAdmin {
         Ok(())
     }
 
-    /// The topics of which the group has something.
+    /// The topics for which the group has owner or offset nodes.
     async fn topics(&self, paths: &GroupPaths) -> Result<BTreeSet<String>, AdminError> {
         let nodes = self.nodes("");
         let mut topics = BTreeSet::new();
@@ -82,11 +82,11 @@ impl ZooKeeperAdmin {
         }
     }
 
-    /// The guard: it cannot be deleted while a member is registered.
+    /// Deletes `ids`. ZooKeeper rejects this if the node has children, so unlike a check it cannot race with a join.
     async fn delete_ids(&self, group: &str, paths: &GroupPaths) -> Result<(), AdminError> {
         for _ in 0..ATTEMPTS {
             match self.client.delete(&paths.ids(), None).await {
-                // one that has gone again is no member
+                // retry if the member has already left
                 Err(ZkError::NotEmpty(_)) => self.check_idle(group).await?,
                 deleted => return Ok(deleted?),
             }
@@ -94,7 +94,7 @@ impl ZooKeeperAdmin {
         Err(self.used(group, &paths.ids()))
     }
 
-    /// A node and all below it, level by level, the deepest level first.
+    /// Lists a subtree by level, deepest first.
     async fn below(&self, root: &str) -> Result<Vec<Vec<Node>>, AdminError> {
         let nodes = self.nodes("");
         let mut found = Vec::new();

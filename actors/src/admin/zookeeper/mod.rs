@@ -1,9 +1,9 @@
-//! ZooKeeper from outside any group.
+//! [`ZooKeeperAdmin`]: connecting, and listing groups, members, brokers and partitions.
 
 mod cluster;
 mod deleting;
 mod offsets;
-mod patient;
+mod retrying;
 mod viewing;
 
 use std::sync::Arc;
@@ -22,29 +22,29 @@ use crate::zk_session::port::{ConnectSpec, ZkConnector};
 use crate::zk_session::{SessionConfig, ZooKeeperAsync};
 pub use cluster::ClusterChange;
 pub use offsets::OffsetNode;
-use patient::Patient;
+use retrying::RetryingClient;
 
-/// Looks after groups that are coordinated through ZooKeeper, from outside: it joins none and holds no ephemeral node.
+/// A client that manages ZooKeeper-coordinated groups without joining them. It holds no ephemeral node.
 ///
-/// Answers whose connection was lost are asked for again until the timeout. [`close`](Self::close) it at the end; one
-/// that is dropped leaves a session without nodes behind, which expires.
+/// Requests are retried after a connection loss until the timeout. Call [`close`](Self::close) when you are done; a
+/// dropped client leaves an empty session behind until it expires.
 ///
 /// Concurrent calls are pipelined over one connection, with up to 32 requests in flight.
 pub struct ZooKeeperAdmin {
-    client: Patient,
+    client: RetryingClient,
 }
 
 impl ZooKeeperAdmin {
-    /// Connects to the ensemble. `timeout`: longest wait for the connection, and for each answer
+    /// Connects to the ensemble. `timeout` limits the wait for the connection and for each response
     /// (`zookeeper.connection.timeout.ms`; the old tools waited 30 s).
     ///
     /// # Errors
-    /// No server takes us on in time, or the chroot does not exist: it is named, and not made.
+    /// No server accepts the session in time, or the chroot does not exist (it is never created).
     pub async fn connect(servers: ConnectString, timeout: Duration) -> Result<Self, AdminError> {
         Self::over(&ZooKeeperAsync, servers, timeout).await
     }
 
-    /// Connects through another client, such as the one in memory (feature `testkit`).
+    /// Connects through a custom connector, such as the in-memory ZooKeeper of the `testkit` feature.
     ///
     /// # Errors
     /// As [`connect`](Self::connect).
@@ -57,13 +57,13 @@ impl ZooKeeperAdmin {
         (config.connection_timeout, config.operation_timeout) = (timeout, timeout);
         let spec = ConnectSpec::new(SessionEpoch(1), &config);
         let client = connector.connect(spec, Arc::new(|_| {})).await?;
-        Ok(Self { client: Patient::new(client, timeout) })
+        Ok(Self { client: RetryingClient::new(client, timeout) })
     }
 
-    /// All groups that have a node, in order; none where no consumer has ever been.
+    /// Lists the groups under `/consumers`, sorted. The list is empty if that node does not exist.
     ///
     /// # Errors
-    /// ZooKeeper does not answer.
+    /// ZooKeeper does not respond.
     pub async fn groups(&self) -> Result<Vec<String>, AdminError> {
         let mut groups = self.nodes("").children(paths::CONSUMERS).await?;
         groups.sort_unstable();
@@ -73,33 +73,34 @@ impl ZooKeeperAdmin {
     /// Whether the group has a node.
     ///
     /// # Errors
-    /// ZooKeeper does not answer, or the name is none.
+    /// ZooKeeper does not respond, or the name is invalid.
     pub async fn group_exists(&self, group: &str) -> Result<bool, AdminError> {
         Ok(self.client.stat(self.group(group)?.root()).await?.is_some())
     }
 
-    /// The ids of the registered members, in order.
+    /// Lists the ids of the group's registered members, sorted.
     ///
     /// # Errors
-    /// ZooKeeper does not answer, or the name is none.
+    /// ZooKeeper does not respond, or the name is invalid.
     pub async fn members(&self, group: &str) -> Result<Vec<String>, AdminError> {
         let mut members = self.nodes(group).children(&self.group(group)?.ids()).await?;
         members.sort_unstable();
         Ok(members)
     }
 
-    /// Whether brokers have ever registered here, which is not whether one runs now.
+    /// Whether any broker has ever registered in this ZooKeeper, even if none is running now.
     ///
     /// # Errors
-    /// ZooKeeper does not answer.
+    /// ZooKeeper does not respond.
     pub async fn knows_brokers(&self) -> Result<bool, AdminError> {
         Ok(self.client.stat(paths::BROKER_IDS).await?.is_some())
     }
 
-    /// The brokers that are registered and speak `protocol`, in order of their ids, and what is wrong with the others.
+    /// Lists the registered brokers that have a listener for `protocol`, sorted by id, and a warning for each other
+    /// one.
     ///
     /// # Errors
-    /// ZooKeeper does not answer; [`AdminError::NoListener`] when none can be used, with what is on offer.
+    /// ZooKeeper does not respond; [`AdminError::NoListener`] if no broker is usable.
     pub async fn brokers(
         &self,
         protocol: SecurityProtocol,
@@ -111,7 +112,7 @@ impl ZooKeeperAdmin {
         let read = nodes.each(ids, async |id| (id, nodes.data(&paths::broker(id)).await)).await;
         let (mut brokers, mut warnings) = (Vec::new(), Vec::new());
         for (id, read) in read {
-            // one that has gone meanwhile is none
+            // the broker may have deregistered since the listing
             let Some((data, _)) = read? else { continue };
             match address(id, &data, protocol) {
                 Ok(address) => brokers.push(address),
@@ -128,10 +129,10 @@ impl ZooKeeperAdmin {
         Ok((brokers, warnings))
     }
 
-    /// The numbers of a topic's partitions, ascending; none where it does not exist.
+    /// Lists a topic's partition numbers in ascending order, or returns `None` if the topic does not exist.
     ///
     /// # Errors
-    /// ZooKeeper does not answer, or the topic's node cannot be read.
+    /// ZooKeeper does not respond, or the topic's node cannot be read.
     pub async fn partitions(&self, topic: &str) -> Result<Option<Vec<i32>>, AdminError> {
         let path = paths::topic(named("topic", topic)?);
         let Some((data, _)) = self.nodes("").data(&path).await? else { return Ok(None) };
@@ -159,7 +160,7 @@ fn address(id: i32, data: &[u8], protocol: SecurityProtocol) -> Result<BrokerAdd
     Ok(BrokerAddress { id, host: host.to_owned(), port })
 }
 
-/// Groups of others have all sorts of names; what would name another node is none.
+/// Rejects only names that are not a single path segment, because other clients allow almost any group name.
 fn named<'a>(what: &'static str, name: &'a str) -> Result<&'a str, AdminError> {
     let is_one = !matches!(name, "" | "." | "..") && !name.contains(|c: char| c == '/' || c.is_control());
     is_one.then_some(name).ok_or_else(|| AdminError::Name { what, name: name.to_owned() })

@@ -7,24 +7,24 @@ use super::{AdminError, ZooKeeperAdmin, named};
 use crate::group_view::reading::{Listing, partitions_below};
 use crate::zk_session::ZkError;
 
-/// A node below a group's `offsets`.
+/// An offset node of a group in ZooKeeper.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OffsetNode {
     /// The partition.
     pub key: TopicPartition,
-    /// The next offset to consume (-1 where somebody wrote that), or what stands there in its place.
+    /// The next offset to consume (negative if a client wrote that), or an error that quotes the invalid content.
     pub offset: Result<i64, String>,
     /// The node's version, for [`ZooKeeperAdmin::set_offset`].
     pub version: i32,
 }
 
 impl ZooKeeperAdmin {
-    /// Every offset that the group has in ZooKeeper, by topic and number. Nodes that belong to no partition are listed by
+    /// Reads the group's offsets in ZooKeeper, sorted by partition. Nodes that belong to no partition are listed by
     /// [`unrecognized_offset_nodes`](Self::unrecognized_offset_nodes).
     ///
     /// # Errors
-    /// ZooKeeper does not answer, or the name is none.
+    /// ZooKeeper does not respond, or the name is invalid.
     pub async fn offsets(&self, group: &str) -> Result<Vec<OffsetNode>, AdminError> {
         let paths = self.group(group)?;
         let nodes = self.nodes(group);
@@ -45,7 +45,7 @@ impl ZooKeeperAdmin {
     /// Troupe never reads or writes such nodes.
     ///
     /// # Errors
-    /// ZooKeeper does not answer, or the group's name is invalid.
+    /// ZooKeeper does not respond, or the group's name is invalid.
     pub async fn unrecognized_offset_nodes(&self, group: &str) -> Result<Vec<String>, AdminError> {
         Ok(self.list_offsets(group).await?.unrecognized)
     }
@@ -59,11 +59,11 @@ impl ZooKeeperAdmin {
         }
     }
 
-    /// Writes an offset where nobody has since it was looked at. `version`: what [`offsets`](Self::offsets) said of its
-    /// node; `None`: there is none, it is made, with its parents.
+    /// Writes an offset if its node is still at the `version` that [`offsets`](Self::offsets) returned. With `None`,
+    /// the node must not exist, and is created with its parents.
     ///
     /// # Errors
-    /// [`AdminError::Changed`] when it is otherwise by now; ZooKeeper does not answer, or a name is none.
+    /// [`AdminError::Changed`] if the node has changed; ZooKeeper does not respond, or a name is invalid.
     pub async fn set_offset(
         &self,
         group: &str,
@@ -80,7 +80,7 @@ impl ZooKeeperAdmin {
         };
         match wrote {
             Ok(()) => Ok(()),
-            Err(error) if self.stands_there(&error, &path, &text, version).await? => Ok(()),
+            Err(error) if self.was_written(&error, &path, &text, version).await? => Ok(()),
             Err(ZkError::BadVersion(_) | ZkError::NodeExists(_) | ZkError::NoNode(_)) => {
                 Err(AdminError::Changed { group: group.to_owned(), key: key.clone() })
             }
@@ -88,8 +88,8 @@ impl ZooKeeperAdmin {
         }
     }
 
-    /// Whether a write whose answer was lost has run: the very next version holds what it wrote.
-    async fn stands_there(
+    /// Whether a write whose response was lost took effect: the node has the next version and the written value.
+    async fn was_written(
         &self,
         error: &ZkError,
         path: &str,
@@ -105,10 +105,10 @@ impl ZooKeeperAdmin {
         Ok(now.is_some_and(|(data, stat)| data == text.as_bytes() && stat.version == next))
     }
 
-    /// Writes an offset, whatever is there; the node is made, with its parents, where there is none.
+    /// Writes an offset unconditionally, creating the node and its parents if needed.
     ///
     /// # Errors
-    /// ZooKeeper does not answer, or a name is none.
+    /// ZooKeeper does not respond, or a name is invalid.
     pub async fn put_offset(&self, group: &str, key: &TopicPartition, offset: i64) -> Result<(), AdminError> {
         let path = self.group(group)?.offset(key);
         named("topic", &key.topic)?;
@@ -129,7 +129,7 @@ impl ZooKeeperAdmin {
 fn read_offset(path: &str, data: &[u8]) -> Result<i64, String> {
     match parse_offset(path, data) {
         Ok(Some(offset)) => Ok(offset),
-        // a negative number: it was read, so it is one
+        // `None` means a valid negative number
         Ok(None) => Ok(str::from_utf8(data).ok().and_then(|text| text.parse().ok()).unwrap_or(-1)),
         Err(error) => Err(error.to_string()),
     }

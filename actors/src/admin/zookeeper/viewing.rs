@@ -1,4 +1,4 @@
-//! The view of a whole group, from outside.
+//! Reads a [`GroupView`] without joining the group.
 
 use std::collections::BTreeMap;
 
@@ -16,21 +16,21 @@ use crate::group_view::brokers::told;
 use crate::group_view::reading::{Known, Reading, TopicsFrom, partitions_below};
 
 impl ZooKeeperAdmin {
-    /// The whole group: members, owners, offsets; with `brokers` also the ends of logs, and offsets that it has stored in
-    /// Kafka. Partitions that have nothing but an offset are there too, for topics that nobody subscribes to any more or
-    /// that do not exist any more (`exists`).
+    /// Reads the group's members, owners and offsets. With `brokers`, the view also has log end offsets and offsets
+    /// committed to Kafka. It includes partitions that only have an offset, even if their topic is no longer subscribed
+    /// to or has been deleted (see `exists`).
     ///
-    /// A group that does not exist is empty. Filters of members take in no topic of Kafka's own
-    /// (`exclude.internal.topics`). What could not be read stands in `errors`; the reads are not atomic.
+    /// The view of an unknown group is empty. Members' topic filters are assumed to exclude internal topics
+    /// (`exclude.internal.topics`). Partial failures are listed in `errors`. The reads are not atomic.
     ///
     /// # Errors
-    /// ZooKeeper does not answer, or the name is none.
+    /// ZooKeeper does not respond, or the name is invalid.
     pub async fn view(&self, group: &str, brokers: Option<&KafkaAdmin>) -> Result<GroupView, AdminError> {
         let taking = Taking::begun();
         self.group(group)?;
         let mut errors = Vec::new();
         let topics_from = self.topics_from(brokers, &mut errors).await?;
-        // who does not tell topics tells nothing else
+        // brokers that failed the metadata request would fail the other requests too
         let brokers = brokers.filter(|_| errors.is_empty());
         let reading = Reading {
             nodes: self.nodes(group),
@@ -51,7 +51,7 @@ impl ZooKeeperAdmin {
         if let Some(brokers) = brokers {
             ask_logs(brokers, &known, &mut found).await;
         }
-        // what went unread since it is away would look like a group without it
+        // fail if ZooKeeper has become unreachable: nodes that could not be read would look absent
         self.client.stat(paths::CONSUMERS).await?;
         Ok(taking.ended(group, found, &known))
     }
@@ -59,7 +59,7 @@ impl ZooKeeperAdmin {
     /// The consumer thread id in each of the group's owner nodes. Unlike [`view`](Self::view), this reads no offsets.
     ///
     /// # Errors
-    /// ZooKeeper does not answer or denies access, or the group's name is invalid.
+    /// ZooKeeper does not respond or denies access, or the group's name is invalid.
     pub async fn owners(&self, group: &str) -> Result<BTreeMap<TopicPartition, String>, AdminError> {
         let (nodes, root) = (self.nodes(group), self.group(group)?.owners());
         let listing = self.client.unless_silent(&root, partitions_below(&nodes, &root)).await?;
@@ -76,7 +76,7 @@ impl ZooKeeperAdmin {
         Ok(owners)
     }
 
-    /// Whether Kafka may have a topic for offsets: ZooKeeper knows, where it is Kafka's.
+    /// Whether the offsets topic may exist. A coordinator lookup would create it, so ZooKeeper is checked first.
     async fn may_keep_offsets(&self, topics: &TopicsFrom) -> Result<bool, AdminError> {
         match topics {
             TopicsFrom::ZooKeeper => Ok(self.client.stat(&paths::topic(OFFSETS_TOPIC)).await?.is_some()),
@@ -84,8 +84,8 @@ impl ZooKeeperAdmin {
         }
     }
 
-    /// Of Kafka without ZooKeeper its brokers tell. What it may have left there, of the time before, is out of date; but
-    /// its brokers are not registered any more.
+    /// Takes topics from the brokers if none is registered in ZooKeeper. A cluster that has migrated to KRaft may have
+    /// left stale topic nodes there.
     async fn topics_from(
         &self,
         brokers: Option<&KafkaAdmin>,
@@ -110,7 +110,7 @@ async fn committed(
 ) -> BTreeMap<TopicPartition, i64> {
     match brokers.committed(group, None).await {
         Ok(committed) => committed.into_iter().map(|(key, committed)| (key, committed.offset)).collect(),
-        // old brokers have none there, and cannot be asked
+        // brokers this old cannot store offsets
         Err(AdminError::Unsupported { .. }) => BTreeMap::new(),
         Err(error) => {
             errors.push(error.to_string());
@@ -119,7 +119,7 @@ async fn committed(
     }
 }
 
-/// What cannot be told is absent, with one reason for all that lack the same.
+/// Adds the log end offsets, and the log start offsets of partitions without a committed offset.
 async fn ask_logs(brokers: &KafkaAdmin, known: &Known, found: &mut Found) {
     let keys = known.existing(&found.partitions);
     if keys.is_empty() {
@@ -133,7 +133,7 @@ async fn ask_logs(brokers: &KafkaAdmin, known: &Known, found: &mut Found) {
     };
     let bare: Vec<_> = found.log_ends.keys().filter(has_none).cloned().collect();
     if !bare.is_empty() {
-        // what is missing here, the ends have shown already
+        // the lookup of the log ends has already reported any errors
         found.log_starts = told(brokers.log_offsets(&bare, EARLIEST).await).0;
     }
 }

@@ -1,4 +1,4 @@
-//! What goes over the wire: who leads, where logs begin and end, and records.
+//! The reader's ListOffsets and Fetch requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,41 +10,38 @@ use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic,
 use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use tokio::time::Instant;
 
-use super::reading::Bounds;
+use super::state::Bounds;
 use crate::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError, FetchAnswer};
 use crate::fetcher_manager::{BrokerAddress, LeaderConnection, Leaders};
 
-/// Bytes that brokers should answer with at most, all partitions together (Fetch 3 and later).
+/// The size limit of a whole response (Fetch v3 and later).
 const MOST_BYTES: i32 = 16 << 20;
-/// Partitions that are asked for at a time where brokers know no such limit.
+/// The number of partitions per fetch on brokers without that limit.
 const MOST_PARTITIONS: usize = 8;
-/// Brokers since Fetch 3 (0.10.1) do.
+/// The first Fetch version (Kafka 0.10.1) with a response size limit.
 const LIMITS_WHOLE: i16 = 3;
-/// A broker that answers with nothing sooner than this is not asked again before.
+/// The minimum interval between empty fetches from one broker.
 const LEAST_PERIOD: Duration = Duration::from_millis(50);
 
-/// Something that was under way is there.
+/// A completed request.
 pub(super) enum Event {
     /// The broker that answered a leader lookup, and its answer.
     Found(Result<(i32, Leaders), String>),
     /// A leader, and the ends of its logs.
-    Listed(i32, BTreeMap<TopicPartition, Result<Bounds, Unfound>>),
-    /// Records.
+    Listed(i32, BTreeMap<TopicPartition, Result<Bounds, BoundsError>>),
     Fetched(Box<Fetched>),
 }
 
-/// Why the ends of a log could not be told.
-pub(super) enum Unfound {
-    /// The leader says so.
+/// Why the log bounds are unknown.
+pub(super) enum BoundsError {
     Refused(ErrorCode),
-    /// It did not answer.
     Unanswered(String),
 }
 
-/// An answer to a fetch, or why there is none.
+/// The outcome of a fetch.
 pub(super) struct Fetched {
     pub(super) broker: i32,
-    /// Which partitions, and from which offset.
+    /// The requested partitions and offsets.
     pub(super) asked: BTreeMap<TopicPartition, i64>,
     pub(super) outcome: Result<(BrokerConnection, FetchAnswer), ConnectionError>,
 }
@@ -61,19 +58,19 @@ pub(super) struct Listing {
 impl Listing {
     pub(super) async fn run(self) -> Event {
         let bounds = self.ask().await.unwrap_or_else(|error| {
-            let unanswered = |(key, _)| (key, Err(Unfound::Unanswered(error.to_string())));
+            let unanswered = |(key, _)| (key, Err(BoundsError::Unanswered(error.to_string())));
             self.wanted.into_iter().map(unanswered).collect()
         });
         Event::Listed(self.broker.id, bounds)
     }
 
-    async fn ask(&self) -> Result<BTreeMap<TopicPartition, Result<Bounds, Unfound>>, ConnectionError> {
+    async fn ask(&self) -> Result<BTreeMap<TopicPartition, Result<Bounds, BoundsError>>, ConnectionError> {
         let Self { broker, connect, read_committed, wanted } = self;
         let mut leader = LeaderConnection::connect(broker, connect.clone(), *read_committed).await?;
         let all = |at: i64| wanted.iter().map(|(key, _)| (key.clone(), at)).collect::<Vec<_>>();
         let times = wanted.iter().filter_map(|(key, time)| Some((key.clone(), (*time)?))).collect::<Vec<_>>();
         let times = if times.is_empty() { BTreeMap::new() } else { leader.list_ends(&times).await?.asked };
-        // the beginning first: it only grows, and must not come out behind the end
+        // read the start first: it only grows, so a later read could exceed the end
         let starts = leader.list(all(EARLIEST)).await?;
         let ends = leader.list(all(LATEST)).await?;
         let bounds = wanted.iter().map(|(key, _)| {
@@ -81,10 +78,10 @@ impl Listing {
             let refused = listed.into_iter().flatten().find_map(|listed| listed.error.ok().err());
             let [log_start, log_end, at_time] = listed.map(|listed| listed?.offset);
             let bounds = match (refused, log_start, log_end) {
-                (Some(error), ..) => Err(Unfound::Refused(error)),
+                (Some(error), ..) => Err(BoundsError::Refused(error)),
                 (None, Some(log_start), Some(log_end)) => Ok(Bounds { log_start, log_end, at_time }),
-                _ => Err(Unfound::Unanswered(
-                    "its leader does not say where its log begins and ends".to_owned(),
+                _ => Err(BoundsError::Unanswered(
+                    "its leader did not report the log start and end offsets".to_owned(),
                 )),
             };
             (key.clone(), bounds)
@@ -93,14 +90,14 @@ impl Listing {
     }
 }
 
-/// What is to be fetched from one broker.
+/// A fetch from one broker.
 pub(super) struct Fetching {
     pub(super) broker: BrokerAddress,
     pub(super) connection: Option<BrokerConnection>,
     pub(super) connect: ConnectOptions,
     pub(super) read_committed: bool,
     pub(super) max_wait: Duration,
-    /// Partitions with offset and bytes; the first is served best.
+    /// Each partition with its offset and fetch size. The broker fills the response in this order.
     pub(super) wanted: Vec<(TopicPartition, i64, i32)>,
 }
 
@@ -135,7 +132,7 @@ impl Fetching {
     }
 
     fn request(&self) -> FetchRequest {
-        // partitions in a row of one topic stand together, and the order is kept
+        // group only adjacent partitions by topic, to keep the order
         let mut topics = Vec::<FetchTopic>::new();
         for (TopicPartition { topic, partition, .. }, offset, max_bytes) in &self.wanted {
             let wanted = FetchPartition {

@@ -1,4 +1,4 @@
-//! How far one partition is. No I/O.
+//! The state of one partition. No I/O.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,76 +14,75 @@ use super::retry::Retry;
 use super::walk::Chunk;
 use super::{PartitionReadError, PartitionReadOptions, ReadUntil, StartAt};
 
-/// How far the reading of a partition is.
+/// The progress of reading one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReadProgress {
-    /// Where it began.
+    /// The offset at which reading began.
     pub start: i64,
     /// The next offset to read.
     pub position: i64,
-    /// The end of the log when reading began; reading committed, the first offset of a transaction that was open. Less
-    /// once the log was found to be cut (an unclean election).
+    /// The log end offset when reading began (the last stable offset under `read_committed`). The reader lowers it if
+    /// it finds that an unclean leader election has truncated the log.
     pub log_end: i64,
 }
 
-/// What the leader says of the log.
+/// The log offsets that the leader reported.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     pub(super) log_start: i64,
     pub(super) log_end: i64,
-    /// Where the time lies that was asked for.
+    /// The offset for the requested timestamp.
     pub(super) at_time: Option<i64>,
 }
 
-/// Answers that do not know of a partition before there is none: a broker may be behind.
+/// How many consecutive metadata responses must lack a partition before it counts as missing: a broker may be behind.
 const UNKNOWN_MOST: u32 = 3;
 
 /// How often the leader is looked up again before a log counts as truncated: a deposed leader has a shorter log too.
 const TRUNCATION_CHECKS: u32 = 3;
 
-/// So long nothing comes before the log's end is asked for again. A leader that was just elected may not know yet how far
-/// its followers are, and gives out less than there is.
+/// How long fetches must stay empty before the log end is checked again. The high watermark of a newly elected leader
+/// lags until its followers have fetched.
 const QUIET: Duration = Duration::from_secs(5);
 
-/// What is wanted next of a partition's leader.
+/// What the partition needs next from its leader.
 #[derive(Clone, Copy, Debug)]
 enum Place {
-    /// The log's ends, to find where to begin.
+    /// The log bounds, to resolve the start position.
     Begin(StartAt),
-    /// The log's ends: this offset is not between them.
+    /// The log bounds, to confirm that this offset is out of range. A fetch error alone does not prove it.
     Outside(i64),
     /// Records.
     At(ReadProgress),
-    /// The log's end once more: nothing comes before the one that it had.
+    /// The log end again, because fetches are empty before the expected end.
     End(ReadProgress),
 }
 
-/// One partition.
-pub(super) struct Reading {
+pub(super) struct PartitionState {
     pub(super) key: Arc<TopicPartition>,
-    /// Who is taken for its leader.
+    /// The presumed leader.
     pub(super) leader: Option<i32>,
     /// The epoch of that leader, if brokers report one.
     pub(super) epoch: Option<i32>,
     place: Place,
-    /// Kept while the place is not known.
+    /// The last progress, kept while `place` has none.
     known: Option<ReadProgress>,
     pub(super) fetch_bytes: i32,
-    /// It has failed for good, or until the next seek.
+    /// Set by a permanent error or by `leave`, and cleared by a seek.
     stopped: bool,
-    /// A chunk of it waits to be walked.
+    /// A fetched chunk is waiting to be decoded.
     pub(super) is_queued: bool,
     pub(super) retry: Retry,
     /// How often in a row the log ended before the position.
     truncated: u32,
-    /// Since when answers have held nothing.
+    /// Since when fetches have been empty.
     quiet_since: Option<Instant>,
-    /// How often in a row brokers did not know of it.
+    /// How many consecutive metadata responses lacked the partition.
     unknown: u32,
 }
 
-impl Reading {
+impl PartitionState {
     pub(super) fn new(key: TopicPartition, start: StartAt, fetch_bytes: i32) -> Self {
         Self {
             key: Arc::new(key),
@@ -108,7 +107,7 @@ impl Reading {
         }
     }
 
-    /// Whether the log's ends are to be asked for, and which time is to be found in it.
+    /// `Some` if the log bounds are needed, with the timestamp to look up, if any.
     pub(super) fn wants_bounds(&self) -> Option<Option<i64>> {
         match self.place {
             Place::Begin(StartAt::Time(time)) => Some(Some(time)),
@@ -134,7 +133,7 @@ impl Reading {
         }
     }
 
-    /// Nothing more is to be read of it.
+    /// Whether the partition is stopped or has reached its end.
     pub(super) fn is_over(&self, until: ReadUntil) -> bool {
         let reached = |end: i64| matches!(self.place, Place::At(progress) if progress.position >= end);
         self.stopped || self.until(until).is_some_and(reached)
@@ -148,7 +147,7 @@ impl Reading {
         }
     }
 
-    /// What lies before is read.
+    /// Marks the offsets before `position` as read.
     pub(super) fn advance(&mut self, position: i64) {
         if let Place::At(progress) = &mut self.place {
             progress.position = progress.position.max(position);
@@ -169,7 +168,8 @@ impl Reading {
         self.stopped = true;
     }
 
-    /// Its leader has told the ends of its log; `read_committed`, its end may be less than can be fetched.
+    /// Applies the log bounds. Under `read_committed` the end is the last stable offset, so a later offset is out of
+    /// range only if a fetch was rejected too.
     pub(super) fn bounded(&mut self, bounds: Bounds, read_committed: bool) -> Result<(), Failed> {
         let is_told = matches!(self.place, Place::Outside(_)) || !read_committed;
         self.unknown = 0;
@@ -195,7 +195,7 @@ impl Reading {
             Place::Begin(StartAt::Time(_)) => at_time.unwrap_or(log_end),
             Place::At(progress) => progress.position,
             Place::End(progress) => {
-                // a log that was cut ends here: what there was behind is gone
+                // a truncated log will not reach its former end
                 let log_end = if is_truncated { progress.position } else { progress.log_end };
                 self.place = Place::At(ReadProgress { log_end, ..progress });
                 return Ok(());
@@ -279,7 +279,7 @@ impl Reading {
         Some(PartitionReadError::Retrying { partition: TopicPartition::clone(&self.key), why })
     }
 
-    /// Records came, or none: what is to be walked of it.
+    /// Applies a fetch response, and returns the chunk to decode, if any.
     pub(super) fn fetched(
         &mut self,
         from: i64,
@@ -313,7 +313,7 @@ impl Reading {
         }
     }
 
-    /// KIP-74 has brokers answer with a whole batch, however large, but only for the first partition of an answer.
+    /// Raises the fetch size. KIP-74 guarantees a whole batch only for the first partition of a response.
     fn grow(&mut self, records: &Bytes, size: Option<usize>, most: i32) -> Result<(), PartitionReadError> {
         let asked = self.fetch_bytes.max(i32::try_from(records.len()).unwrap_or(i32::MAX));
         let size = size.map_or(0, |size| i32::try_from(size).unwrap_or(i32::MAX));
@@ -328,11 +328,11 @@ impl Reading {
     }
 }
 
-/// How an answer failed.
+/// How a request failed.
 pub(super) enum Failed {
-    /// Trying again cannot help.
+    /// A permanent error.
     Now(PartitionReadError),
-    /// Another leader may know.
+    /// A retriable error.
     Try(String),
     /// The answer may come from a broker with stale metadata: look up the leader again before reporting anything.
     Unconfirmed,

@@ -1,4 +1,4 @@
-//! A client that waits for its connection to come back, for as long as it may.
+//! A ZooKeeper client that retries after a connection loss.
 
 use std::future::Future;
 use std::pin::pin;
@@ -14,25 +14,24 @@ use crate::group_view::nodes::ReadNodes;
 use crate::zk_session::port::{NodeMode, Stat, ZkClient, ZkFuture};
 use crate::zk_session::{ZkCall, ZkError};
 
-/// Pause before asking again after a lost answer.
+/// The pause before a retry.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Requests in flight at once: as many as the ZooKeeper client sends without queueing.
 pub(super) const WINDOW: usize = 32;
 
-/// One client. Reads, and writes that may run twice, are asked for again when their answer is lost, until `patience`
-/// has passed since the first.
+/// Retries reads and repeatable writes whose response was lost, until `patience` has passed since the first attempt.
 #[derive(Clone)]
-pub(super) struct Patient {
+pub(super) struct RetryingClient {
     client: Arc<dyn ZkClient>,
     patience: Duration,
-    /// Told when an answer has not come in time.
+    /// Notified when a request has exhausted its retries.
     gave_up: Arc<Notify>,
     /// Requests queue here rather than in the client, where the wait would count towards their timeout.
     window: Arc<Semaphore>,
 }
 
-impl Patient {
+impl RetryingClient {
     pub(super) fn new(client: Arc<dyn ZkClient>, patience: Duration) -> Self {
         Self { client, patience, gave_up: Arc::default(), window: Arc::new(Semaphore::new(WINDOW)) }
     }
@@ -56,8 +55,8 @@ impl Patient {
         }
     }
 
-    /// What is done with many reads, unless one has no answer in time: each of the others would wait as long. `path` is
-    /// what they are about.
+    /// Runs `work`, a series of reads below `path`. Aborts as soon as one request exhausts its retries, because each
+    /// remaining one would wait just as long.
     pub(super) async fn unless_silent<T>(
         &self,
         path: &str,
@@ -66,17 +65,16 @@ impl Patient {
         let gave_up = self.gave_up.notified();
         match select(pin!(work), pin!(gave_up)).await {
             Either::Left((done, _)) => Ok(done),
-            Either::Right(_) => Err(ZkError::ConnectionLoss(ZkCall::new("read all below", path))),
+            Either::Right(_) => Err(ZkError::ConnectionLoss(ZkCall::new("read the nodes below", path))),
         }
     }
 
-    /// The stat, or none.
     pub(super) async fn stat(&self, path: &str) -> Result<Option<Stat>, ZkError> {
         self.again(|client| client.exists(path, false)).await
     }
 
-    /// Makes a persistent node, and its parents; one that is there is an error, also where it was made by an answer that
-    /// was lost.
+    /// Creates a persistent node and its parents. Fails if the node exists, even if an attempt whose response was lost
+    /// created it.
     pub(super) async fn create(&self, path: &str, data: &[u8]) -> Result<(), ZkError> {
         let make = |path: &str, data: &[u8]| {
             let (path, data) = (path.to_owned(), data.to_vec());
@@ -111,7 +109,7 @@ impl Patient {
         }
     }
 
-    /// Deletes a node of that version; one that is not there is as good.
+    /// Deletes a node at `version`. A missing node counts as success.
     pub(super) async fn delete(&self, path: &str, version: Option<i32>) -> Result<(), ZkError> {
         match self.again(|client| client.delete(path, version)).await {
             Err(ZkError::NoNode(_)) => Ok(()),
@@ -120,13 +118,13 @@ impl Patient {
     }
 
     pub(super) async fn close(self) {
-        // nothing of ours stands in it; a server that does not hear of its end lets it expire
+        // the session owns no nodes, and expires if the request is lost
         let _ = self.client.close().await;
         self.client.end();
     }
 }
 
-impl ReadNodes for Patient {
+impl ReadNodes for RetryingClient {
     fn window(&self) -> usize {
         WINDOW
     }

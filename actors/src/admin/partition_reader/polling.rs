@@ -1,4 +1,4 @@
-//! What is asked for next, and what an answer changes.
+//! Schedules the reader's requests and applies their responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
 use tokio::time::{Instant, timeout};
 
-use super::asking::{Event, Fetched, Fetching, Listing, Unfound};
-use super::reading::{Bounds, Failed, Reading};
+use super::requests::{BoundsError, Event, Fetched, Fetching, Listing};
+use super::state::{Bounds, Failed, PartitionState};
 use super::{PartitionReadOptions, PartitionReader};
 use crate::fetcher_manager::{BrokerAddress, Leaders, find_leaders};
 
@@ -24,7 +24,7 @@ const REFRESH: Duration = Duration::from_secs(30);
 
 impl PartitionReader {
     /// Sends the requests that are due, and handles the first response.
-    pub(super) async fn turn(&mut self, may_fetch: bool) {
+    pub(super) async fn poll_once(&mut self, may_fetch: bool) {
         self.find();
         self.list();
         if may_fetch {
@@ -59,7 +59,7 @@ impl PartitionReader {
     /// Starts a leader lookup, if one is due.
     fn find(&mut self) {
         let lacks =
-            |it: &Reading| it.leader.is_none() && !it.is_over(self.options.until) && it.retry.is_due();
+            |it: &PartitionState| it.leader.is_none() && !it.is_over(self.options.until) && it.retry.is_due();
         let is_due = self.found_at.elapsed() >= REFRESH || self.readings.values().any(lacks);
         if !is_due || std::mem::replace(&mut self.is_finding, true) {
             return;
@@ -112,15 +112,16 @@ impl PartitionReader {
         }
     }
 
-    fn listed(&mut self, broker: i32, bounds: BTreeMap<TopicPartition, Result<Bounds, Unfound>>) {
+    fn listed(&mut self, broker: i32, bounds: BTreeMap<TopicPartition, Result<Bounds, BoundsError>>) {
         self.asked.remove(&broker);
         for (key, bounds) in bounds {
-            let waits = |it: &&mut Reading| it.wants_bounds().is_some() && !it.is_over(self.options.until);
+            let waits =
+                |it: &&mut PartitionState| it.wants_bounds().is_some() && !it.is_over(self.options.until);
             let Some(reading) = self.readings.get_mut(&key).filter(waits) else { continue };
             let failed = match bounds {
                 Ok(bounds) => reading.bounded(bounds, self.options.read.read_committed).err(),
-                Err(Unfound::Refused(error)) => Some(reading.refused(error, &self.options)),
-                Err(Unfound::Unanswered(why)) => Some(Failed::Try(why)),
+                Err(BoundsError::Refused(error)) => Some(reading.refused(error, &self.options)),
+                Err(BoundsError::Unanswered(why)) => Some(Failed::Try(why)),
             };
             self.errors.extend(failed.and_then(|failed| reading.fail(failed, &self.options)));
         }
@@ -133,7 +134,7 @@ impl PartitionReader {
         Some(broker.clone())
     }
 
-    /// Has each broker asked that is not being asked.
+    /// Sends a fetch to each idle leader.
     fn fetch(&mut self) {
         let mut wanted = BTreeMap::<i32, Vec<(TopicPartition, i64, i32)>>::new();
         for (key, reading) in &self.readings {
@@ -145,7 +146,7 @@ impl PartitionReader {
             let Some(broker) = self.reserve(leader, SILENCE.saturating_add(self.options.max_wait)) else {
                 continue;
             };
-            // counted by broker: where two are asked in turn, one of them would have each second partition first only
+            // count per broker: with one counter for two alternating brokers, half the partitions never come first
             let fetches = self.fetches.entry(leader).or_default();
             *fetches += 1;
             let first = *fetches % wanted.len();
@@ -192,7 +193,7 @@ impl PartitionReader {
 
     fn take_in(&mut self, key: &TopicPartition, asked: Option<i64>, answer: FetchedPartition) {
         let Some(reading) = self.readings.get_mut(key) else { return };
-        // it may stand elsewhere by now
+        // discard the response if a seek or an error has changed the position since the request
         let Some(from) = asked.filter(|asked| reading.due(self.options.until) == Some(*asked)) else {
             return;
         };
@@ -209,7 +210,7 @@ impl PartitionReader {
 }
 
 /// Whether to leave a leader that still answers: it returns no records, and metadata that is not older names another.
-fn has_moved(reading: &Reading, leaders: &Leaders) -> bool {
+fn has_moved(reading: &PartitionState, leaders: &Leaders) -> bool {
     reading.is_quiet()
         && leaders.of(&reading.key).is_ok_and(|led| {
             Some(led.broker) != reading.leader && led.epoch.is_none_or(|epoch| Some(epoch) >= reading.epoch)
@@ -218,7 +219,7 @@ fn has_moved(reading: &Reading, leaders: &Leaders) -> bool {
 
 /// Takes the partition's leader from `leaders`.
 fn led(
-    reading: &mut Reading,
+    reading: &mut PartitionState,
     leaders: &Leaders,
     brokers: &[BrokerAddress],
     options: &PartitionReadOptions,
