@@ -1,5 +1,4 @@
-//! Makes actors panic, to try their supervision, and whole members vanish. Only with the feature `chaos`, which is for
-//! tests.
+//! Fault injection for tests (feature `chaos`): makes an actor panic, or stops a whole member abruptly.
 
 use actix::prelude::*;
 
@@ -14,18 +13,18 @@ use crate::stream_queue::StreamQueue;
 use crate::topic_metadata::TopicMetadata;
 use crate::zk_session::ZkSession;
 
-/// Panic, now.
+/// Makes the receiving actor panic.
 #[derive(Message, Clone, Copy, Debug)]
 #[rtype(result = "()")]
 pub struct Crash;
 
-/// Have a child panic: by the name that the metrics give it, such as `offset-committer`.
+/// Makes a child actor panic. The child is identified by its name in the metrics, such as `offset-committer`.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 pub struct CrashChild(pub String);
 
-/// End, now, without a word to anybody: told to a `ConsumerSystem`, all of its actors do, as in a process that is
-/// killed.
+/// Terminates the receiving actor without cleanup. A `ConsumerSystem` terminates all its actors, as if the process had
+/// been killed.
 #[derive(Message, Clone, Copy, Debug)]
 #[rtype(result = "()")]
 pub struct Vanish;
@@ -36,7 +35,7 @@ macro_rules! crashes {
             type Result = ();
 
             fn handle(&mut self, _: Crash, _: &mut Self::Context) {
-                panic!("{} was told to panic", stringify!($actor));
+                panic!("injected panic in {}", stringify!($actor));
             }
         }
 
@@ -79,7 +78,7 @@ impl Handler<Vanish> for ConsumerSystem {
     }
 }
 
-/// Have all fetchers panic.
+/// Makes all fetchers panic.
 #[derive(Message, Clone, Copy, Debug)]
 #[rtype(result = "()")]
 pub struct CrashFetchers;

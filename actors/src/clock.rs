@@ -1,5 +1,5 @@
-//! The clocks behind the lease, and the calendar. Timers ask [`tokio::time::Instant`], which a test may pause; these
-//! follow it only while a test says so (feature `testkit`).
+//! The lease's clocks and the wall clock. Timers use [`tokio::time::Instant`], which a test may pause. On request
+//! (feature `testkit`) these clocks follow that one. Read time only through them, or paused tests measure real time.
 
 use std::time::{Duration, SystemTime};
 
@@ -14,8 +14,7 @@ pub(crate) fn boot_time() -> Timespec {
     clock_gettime(ClockId::Boottime)
 }
 
-/// The kernel's coarse clock: moves once per timer tick (1 to 10 ms), and reading it takes a fraction of a precise
-/// clock's reading.
+/// Reads the kernel's coarse clock, which advances every 1 to 10 ms and is much cheaper than a precise clock.
 #[inline]
 pub(crate) fn tick() -> Timespec {
     #[cfg(feature = "testkit")]
@@ -25,19 +24,18 @@ pub(crate) fn tick() -> Timespec {
     clock_gettime(ClockId::MonotonicCoarse)
 }
 
-/// The time of day: what people and brokers are told goes by it, and nothing that we decide. While tests hold the
-/// clock, it is in 1970.
+/// The wall-clock time, for reports and timestamps, never for decisions. The test clock starts at the Unix epoch.
 pub(crate) fn now() -> SystemTime {
     SystemTime::UNIX_EPOCH + since_1970()
 }
 
-/// In milliseconds since 1970, as records, nodes and status have it.
+/// Converts `time` to milliseconds since the Unix epoch.
 pub(crate) fn millis(time: SystemTime) -> i64 {
     let millis = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
     i64::try_from(millis).unwrap_or(i64::MAX)
 }
 
-/// The time of day, as what has passed since 1970. While tests hold the clock, what has since they began.
+/// The time since the Unix epoch or, under the test clock, since that clock started.
 pub(crate) fn since_1970() -> Duration {
     #[cfg(feature = "testkit")]
     if let Some(time) = crate::testkit::clock::now() {

@@ -1,4 +1,4 @@
-//! A moment that can be brought forward while it is waited for.
+//! A deadline that can be brought forward while tasks wait on it.
 
 use std::future::{Future, pending};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-/// Never, as long as nobody has set it.
+/// A shared deadline. Never expires until it is set.
 #[derive(Clone)]
 pub(crate) struct Deadline(Arc<watch::Sender<Option<Instant>>>);
 
@@ -19,7 +19,7 @@ impl Deadline {
         *self.0.borrow()
     }
 
-    /// Nothing is changed by a later one than the one that it has; whether it was.
+    /// Moves the deadline to `to` if that is earlier. Returns whether it moved.
     pub(crate) fn bring_forward(&self, to: Instant) -> bool {
         self.0.send_if_modified(|moment| {
             let is_earlier = moment.is_none_or(|moment| to < moment);
@@ -28,7 +28,7 @@ impl Deadline {
         })
     }
 
-    /// Waits for what is to be done by then; none when it is not.
+    /// Runs `work` until the deadline. Returns `None` on timeout.
     pub(crate) async fn bound<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -49,7 +49,7 @@ impl Deadline {
             };
             tokio::select! {
                 () = passes => return,
-                // we hold the sender
+                // cannot fail: `self` holds the sender
                 _ = moment.changed() => {}
             }
         }

@@ -52,14 +52,14 @@ impl<'a> GroupCluster<'a> {
         })
     }
 
-    /// The message that refuses cluster `found`, if the group has recorded another.
+    /// Returns an error message if the group has recorded a cluster other than `found`.
     pub(crate) fn refusal_by_id(&self, found: Option<&str>) -> Option<String> {
         let (recorded, _) =
             self.recorded.as_deref().zip(found).filter(|(recorded, found)| recorded != found)?;
         Some(self.message(found, &format!("the group belongs to cluster {recorded:?}")))
     }
 
-    /// The message that refuses the brokers of `picture`, if they must be refused. Only `topics` count against them.
+    /// Returns an error message if the brokers belong to another cluster. Only `topics` count as evidence against them.
     pub(crate) async fn refusal(
         &self,
         picture: &Picture,

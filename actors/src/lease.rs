@@ -1,17 +1,16 @@
-//! The lease: until when this process may act for its ZooKeeper session.
+//! The lease: the deadline until which this process may act as a member of its group.
 //!
-//! An ensemble expires us while a cut-off follower still answers reads, and a stopped process (SIGSTOP, a
-//! suspended laptop, a paused virtual machine) learns of its expiry only after it has run on for a while. So the
-//! right to hand over a record or to commit is a *deadline*, checked at each hand-over, not a message: after
-//! SIGCONT the mailbox would drain first.
+//! The server can expire a membership without the member noticing: the network is partitioned, or the process is
+//! stopped (SIGSTOP, suspend, a paused virtual machine). The right to deliver or commit is therefore a *deadline* that
+//! is checked each time. A message would not do, because a resumed process would drain its mailbox first.
 //!
-//! * The deadline is 2/3 of the negotiated session timeout after the *send* of the last answered heartbeat, and less
-//!   after a pause (`zk_session::heartbeat`). Reads never extend it.
-//! * Each reconnect renegotiates the timeout, so the deadline is cut back before the connect request is sent
-//!   (`zk_session::negotiation`).
-//! * It is read against `CLOCK_BOOTTIME`, which goes on while the machine sleeps.
-//! * A late tick needs no case of its own: a heartbeat that was sent before a pause extends the deadline from its
-//!   send, so after a pause longer than the lease only a heartbeat sent after it can open delivery again.
+//! * Only a heartbeat that the server confirms extends the lease, counted from when it was *sent*. After a pause longer
+//! than the lease, only a heartbeat sent after the pause can resume delivery.
+//! * Whoever renews the lease must make it end before the membership can expire. With ZooKeeper it lasts at most 2/3 of
+//! the session timeout (`zk_session::heartbeat`), and each reconnect shortens it (`zk_session::negotiation`).
+//! * A lease covers one *session*, an uninterrupted period of membership. Claims of an earlier session are not covered,
+//! even if the rebalance coordinator has not handled the expiry yet.
+//! * Time is measured with `CLOCK_BOOTTIME`, which advances while the machine is suspended.
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -20,7 +19,7 @@ use rustix::time::Timespec;
 
 use crate::clock;
 
-/// Our number of a ZooKeeper session: one higher for each new session of this process; 0 is none.
+/// The local sequence number of a session, an uninterrupted period of group membership. 0 means no session.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionEpoch(pub u64);
 
@@ -29,7 +28,7 @@ pub struct SessionEpoch(pub u64);
 pub struct BootInstant(u64);
 
 impl BootInstant {
-    /// The time now.
+    /// Returns the current time.
     pub fn now() -> Self {
         let time = clock::boot_time();
         let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
@@ -37,7 +36,7 @@ impl BootInstant {
         Self(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
     }
 
-    /// The time since `earlier`; zero where `earlier` is later.
+    /// Returns the time since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -51,12 +50,12 @@ impl std::ops::Add<Duration> for BootInstant {
     }
 }
 
-/// What someone who checks a [`Lease`] for each of many records knows from the last check.
+/// The cached result of the last [`Lease::is_still_live_in`] call, which makes per-record checks cheap.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaseCheck {
-    /// The deadline that was ahead; 0 is none.
+    /// The deadline at the last check, or 0 if that check failed.
     deadline: u64,
-    /// When that was.
+    /// The coarse time of that check.
     tick: Timespec,
 }
 
@@ -74,34 +73,34 @@ impl Default for LeaseCheck {
     }
 }
 
-/// One shared deadline: delivery and commits are allowed before it (INV-1). Starts closed.
+/// The shared deadline before which a group member may deliver records and commit offsets (INV-1). Starts closed.
 ///
-/// A check is one atomic load and one clock read; writers (one heartbeat in a sixth of the session timeout) take
-/// a lock, so that a heartbeat answered late never opens a session that was closed meanwhile.
+/// A check costs one atomic load and one clock read. Writers take a lock, so that a late heartbeat response cannot
+/// reopen a closed session.
 #[derive(Debug, Default)]
 pub struct Lease {
     /// Nanoseconds of `CLOCK_BOOTTIME`; 0 is closed.
     deadline: AtomicU64,
-    /// The session that the deadline speaks of.
+    /// The session to which the deadline applies.
     holder: AtomicU64,
     writer: Mutex<Writer>,
 }
 
 #[derive(Debug, Default)]
 struct Writer {
-    /// Sessions up to this one are over for good.
+    /// Sessions up to and including this one are closed permanently.
     closed: SessionEpoch,
     /// When the deadline was last cut back, and for which session.
     shortened: Option<(SessionEpoch, BootInstant)>,
 }
 
 impl Lease {
-    /// A closed lease.
+    /// Creates a closed lease.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Whether a record may be handed over or a commit sent now.
+    /// Whether a record may be delivered or a commit sent now.
     pub fn is_live(&self) -> bool {
         let deadline = self.deadline.load(Ordering::Acquire);
         deadline != 0 && BootInstant::now().0 < deadline
@@ -109,25 +108,23 @@ impl Lease {
 
     /// Whether `session` holds the lease now. A claim of an earlier session is not covered by the next one's lease.
     pub fn is_live_in(&self, session: SessionEpoch) -> bool {
-        // deadline first, then holder: the writer stores the new holder before its deadline, so a deadline that
-        // is followed by our own number was ours
+        // Load the deadline first. The writer stores a new holder before its deadline, so if the holder is still
+        // `session` afterwards, the deadline did not belong to a later session.
         self.is_live() && self.holder.load(Ordering::Acquire) == session.0
     }
 
-    /// [`is_live_in`](Self::is_live_in) for each of many records: reads the precise clock once per tick of the coarse
-    /// one.
+    /// A cheaper [`is_live_in`](Self::is_live_in) for per-record checks: reads the precise clock only once per tick of
+    /// the coarse clock.
     ///
-    /// No pause slips through, however short the tick's rest may be: while we do not run the coarse clock moves on,
-    /// with every tick after SIGSTOP, and when the machine is suspended at the latest at that moment (the kernel
-    /// brings it up to date before it stops it). So a check after a pause finds another tick, and reads the precise
-    /// clock. What is given away is the end of the lease, by the rest of a tick: nothing against the third of the
-    /// session timeout that lies behind it.
+    /// Pauses are still detected. The coarse clock advances while the process is stopped, and the kernel updates it
+    /// before a suspend, so the first check after a pause sees a new tick. The lease can be overrun by less than one
+    /// tick, which is negligible compared with its safety margin (a third of the session timeout with ZooKeeper).
     #[inline]
     pub fn is_still_live_in(&self, session: SessionEpoch, last: &mut LeaseCheck) -> bool {
         let deadline = self.deadline.load(Ordering::Acquire);
         let tick = clock::tick();
         if deadline == 0 || deadline != last.deadline || tick != last.tick {
-            // the tick was read first: a pause between the two counts as after this check
+            // the tick was read first, so the next check detects a pause between the two clock reads
             if !self.is_live_in(session) {
                 *last = LeaseCheck::default();
                 return false;
@@ -137,14 +134,14 @@ impl Lease {
         self.holder.load(Ordering::Acquire) == session.0
     }
 
-    /// The time left; zero when closed or over.
+    /// Returns the time left, or zero if the lease is closed or expired.
     pub fn remaining(&self) -> Duration {
         let deadline = self.deadline.load(Ordering::Acquire);
         BootInstant(deadline).since(BootInstant::now())
     }
 
-    /// Moves the deadline of `session` to `until` if that is later, and says whether the session may still do so.
-    /// A closed session, or one older than the holder, changes nothing.
+    /// Extends the deadline of `session` to `until`, if that is later. Returns `false` and changes nothing if the
+    /// session is closed or older than the current holder.
     pub fn extend_to(&self, session: SessionEpoch, until: BootInstant) -> bool {
         let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let holder = self.holder.load(Ordering::Acquire);
@@ -162,7 +159,7 @@ impl Lease {
         true
     }
 
-    /// Leaves `session` at most `left` from now, until the next extension.
+    /// Limits the lease of `session` to `left` from now, until the next extension.
     pub(crate) fn shorten(&self, session: SessionEpoch, left: Duration) {
         let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let now = BootInstant::now();
@@ -178,8 +175,8 @@ impl Lease {
         writer.shortened.filter(|(of, _)| *of == session).map(|(_, at)| at)
     }
 
-    /// Ends `session` and all before it for good: delivery stops at the next check. A newer session's deadline
-    /// stays.
+    /// Permanently closes `session` and all earlier ones: delivery stops at the next check. A newer session is not
+    /// affected.
     pub fn close(&self, session: SessionEpoch) {
         let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         writer.closed = writer.closed.max(session);
@@ -254,7 +251,7 @@ mod tests {
         assert!(!is_live(&lease, 1));
         lease.extend_to(SessionEpoch(2), BootInstant::now() + HOUR);
         assert!(is_live(&lease, 2) && !is_live(&lease, 1));
-        // of a heartbeat that was sent before a long pause
+        // a heartbeat that was sent before a long pause
         lease.extend_to(SessionEpoch(3), BootInstant(1));
         assert!(!is_live(&lease, 3) && !is_live(&lease, 2));
     }

@@ -1,6 +1,6 @@
-//! Our own supervision. A panic ends an actix actor silently, and its `Supervisor` restarts at once, with the
-//! same state, for ever; so every actor of ours carries an [`ExitGuard`], and its parent decides with a
-//! [`RestartBudget`] whether and when it comes back.
+//! Actor supervision. A panic ends an actix actor silently, and actix's `Supervisor` restarts immediately, with the
+//! same state and without limit. So each of our actors holds an [`ExitGuard`], and its parent uses a [`RestartBudget`]
+//! to decide whether and when to restart it.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,30 +12,30 @@ use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Handler, MailboxError, Message, Recipient};
 use tokio::time::Instant;
 
-/// A child has ended without having been told to: it panicked, or its arbiter is gone.
+/// A child actor exited unexpectedly: it panicked, or its arbiter stopped.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 pub struct ChildExited {
-    /// Which child, as its parent named it.
+    /// The name that the parent gave the child.
     pub child: String,
-    /// Which of its lives, so that a late notice does not count against the next.
+    /// The child's instance number, so that a late notice is not attributed to its replacement.
     pub life: u64,
 }
 
-/// Carried by an actor; tells the parent when the actor is gone without having said goodbye.
+/// Sends [`ChildExited`] to the parent when dropped, unless it was dismissed. `thread::panicking()` cannot detect an
+/// actor's panic, because the actor's context is dropped after the unwind.
 pub struct ExitGuard {
     parent: Recipient<ChildExited>,
     notice: Option<ChildExited>,
 }
 
 impl ExitGuard {
-    /// A guard for one life of a child.
+    /// Creates a guard for instance number `life` of a child.
     pub fn new(child: impl Into<String>, life: u64, parent: Recipient<ChildExited>) -> Self {
         Self { parent, notice: Some(ChildExited { child: child.into(), life }) }
     }
 
-    /// The actor stops because it was told to. Not to be called in `Actor::stopped`: actix calls that after a panic
-    /// as well, when it drops the context.
+    /// Marks the exit as intended. Do not call this in `Actor::stopped`, which actix also calls after a panic.
     pub fn dismiss(&mut self) {
         self.notice = None;
     }
@@ -49,11 +49,11 @@ impl Drop for ExitGuard {
     }
 }
 
-/// How often a child may come back: 10 times in 60 s, after 100 ms, doubling up to 5 s.
+/// Limits a child to 10 restarts in 60 s. The delay starts at 100 ms and doubles up to 5 s.
 #[derive(Default)]
 pub struct RestartBudget {
     recent: VecDeque<Instant>,
-    /// Restarts in all.
+    /// The total number of restarts.
     pub restarts: u64,
 }
 
@@ -61,7 +61,7 @@ impl RestartBudget {
     const WINDOW: Duration = Duration::from_secs(60);
     const MOST: usize = 10;
 
-    /// When to restart after an exit now; none when the budget is used up.
+    /// Counts a restart and returns its delay, or `None` if the budget is exhausted.
     pub fn next_delay(&mut self) -> Option<Duration> {
         let now = Instant::now();
         while self.recent.front().is_some_and(|at| now - *at > Self::WINDOW) {
@@ -77,7 +77,8 @@ impl RestartBudget {
     }
 }
 
-/// Where an actor that may be restarted is reached: peers keep the slot, the parent puts each new life in.
+/// A stable address for a restartable actor: peers keep the slot, and the parent stores each new instance in it. A
+/// failed request may only mean that the actor is restarting. Only an empty slot means that it will not return.
 pub struct Slot<A: Actor>(Arc<RwLock<Option<Addr<A>>>>);
 
 impl<A: Actor> Clone for Slot<A> {
@@ -99,22 +100,22 @@ impl<A: Actor> Default for Slot<A> {
 }
 
 impl<A: Actor> Slot<A> {
-    /// Puts a new life in.
+    /// Stores the address of a new instance.
     pub fn set(&self, addr: Addr<A>) {
         *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(addr);
     }
 
-    /// No life any more, and none to come.
+    /// Empties the slot, because the actor will not be restarted.
     pub fn clear(&self) {
         *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = None;
     }
 
-    /// The current life.
+    /// Returns the address of the current instance.
     pub fn get(&self) -> Option<Addr<A>> {
         self.0.read().unwrap_or_else(std::sync::PoisonError::into_inner).clone()
     }
 
-    /// Sends without waiting; lost when the actor is not alive (its restart asks again for what matters).
+    /// Sends without waiting. The message is dropped if the actor is not running; a restart rebuilds its state.
     pub fn do_send<M>(&self, message: M)
     where
         M: Message + Send + 'static,
@@ -127,10 +128,10 @@ impl<A: Actor> Slot<A> {
         }
     }
 
-    /// Sends and waits for the answer.
+    /// Sends a message and waits for the reply.
     ///
     /// # Errors
-    /// [`MailboxError::Closed`] when the actor is not alive or dies before it answers.
+    /// [`MailboxError::Closed`] if the actor is not running or exits before it replies.
     pub fn send<M>(
         &self,
         message: M,

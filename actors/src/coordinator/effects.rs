@@ -1,4 +1,4 @@
-//! Carries out what the machine decided.
+//! Executes the effects of the rebalance machine.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,11 +52,11 @@ impl RebalanceCoordinator {
                 self.parts.guard.dismiss();
                 ctx.stop();
                 for leaving in self.leaving.drain(..) {
-                    // who asked may have gone
+                    // the caller may have stopped waiting
                     let _ = leaving.send(());
                 }
             }
-            unknown => tracing::error!(?unknown, "effect is not known here"),
+            unknown => tracing::error!(?unknown, "ignored an unknown effect of the rebalance machine"),
         }
     }
 
@@ -109,7 +109,8 @@ impl RebalanceCoordinator {
         }));
     }
 
-    /// Closes the gates now: from here on nothing is handed over. What was being started is forgotten.
+    /// Stops delivery immediately and cancels pending starts. The claims leave the registry, but remain committable
+    /// until their final commit, so that a rebalance listener can commit them.
     fn close(&mut self, partitions: &BTreeSet<TopicPartition>) -> Vec<Arc<OwnedPartition>> {
         self.starting.retain(|tp, _| !partitions.contains(tp));
         let owned: Vec<_> = partitions.iter().filter_map(|tp| self.parts.registry.retire(tp)).collect();
@@ -124,7 +125,7 @@ impl RebalanceCoordinator {
         owned
     }
 
-    /// They are somebody else's: nothing of theirs is flushed any more, not even what was being stopped (INV-7).
+    /// Drops lost partitions without a final commit, even those that were already being revoked (INV-7).
     fn lose(&mut self, partitions: &BTreeSet<TopicPartition>, why: &str) {
         self.close(partitions);
         partitions.iter().for_each(|tp| self.parts.registry.forget(tp));
@@ -146,8 +147,8 @@ impl RebalanceCoordinator {
         ReleaseQuestion::about(self.parts.listener.clone(), self.occasion(generation), partitions)
     }
 
-    /// Delivery has stopped before the listener is asked; it has answered, or had its time, before the flush; and the
-    /// flush is done before the release (INV-2, INV-3).
+    /// Revokes partitions in this order: stop delivery, wait for handlers, wait for the listener, make the final
+    /// commit. The machine releases them only afterwards (INV-2, INV-3).
     fn stop(
         &mut self,
         generation: Generation,
@@ -172,12 +173,12 @@ impl RebalanceCoordinator {
             let share = question.share_of_handlers(limit);
             let drained = join_all(owned.iter().map(|partition| drain(partition, share)));
             if stopped_by.bound(drained).await.is_none() {
-                tracing::warn!(why = "the end was brought forward", "handlers cut off");
+                tracing::warn!(why = "the end was brought forward", "stopped waiting for handlers");
             }
             let end = stopped_by.get().map_or(end, |by| by.min(end));
             question.ask(&owned, why, end.saturating_duration_since(Instant::now())).await;
             let flush = FlushGeneration { partitions: registry.settle(owned), until: end };
-            // a committer that is being restarted commits nothing; the records come again
+            // if the committer is restarting, nothing is committed and the records are redelivered
             let _ = committer.send(flush).await;
             Input::Stopped { generation, partitions }
         };
@@ -230,7 +231,7 @@ impl RebalanceCoordinator {
 
     fn read_owner(&mut self, session: SessionNumber, partition: TopicPartition, ctx: &mut Context<Self>) {
         if self.watched.as_ref() == Some(&partition) {
-            // the claim that found the holder watches it
+            // the failed claim has already read and watched the node
             return;
         }
         let turn = self.turn(&partition);
@@ -243,10 +244,10 @@ impl RebalanceCoordinator {
     }
 }
 
-/// Waits for the record in a handler's hand; cut off after `limit` (rule 6).
+/// Waits up to `limit` for the handler to finish its current record (rule 6).
 pub(super) async fn drain(partition: &OwnedPartition, limit: Duration) {
     if !partition.drained(limit).await {
         let tp = &partition.topic_partition;
-        tracing::warn!(partition = %tp, offset = partition.acked(), ?limit, why = "troupe.drain.timeout.ms", "handler cut off: the record at this offset is handled again by the next owner");
+        tracing::warn!(partition = %tp, offset = partition.acked(), ?limit, why = "troupe.drain.timeout.ms", "handler did not finish in time; the record at this offset will be redelivered to the next owner");
     }
 }

@@ -1,4 +1,4 @@
-//! Being told to leave.
+//! Leaves the group on shutdown.
 
 use actix::prelude::*;
 use kafka_troupe_proto::group::Input;
@@ -16,7 +16,7 @@ impl Handler<Shutdown> for RebalanceCoordinator {
         let (answer, done) = oneshot::channel();
         self.leaving.push(answer);
         self.take(Input::Shutdown, ctx);
-        // an error means that this actor is gone, and with it what it would have given up
+        // an error means that this actor has exited, so there is nothing to wait for
         Box::pin(async { done.await.unwrap_or(()) })
     }
 }

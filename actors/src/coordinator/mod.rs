@@ -1,18 +1,18 @@
-//! # RebalanceCoordinator: which partitions are ours
+//! # RebalanceCoordinator: tracks which partitions this member owns
 //!
-//! Turns everything that happens to the group into inputs of [`group::Machine`](Machine), and its effects into
-//! messages. It decides nothing itself, waits for nothing, and no record passes through it.
+//! Translates group events into inputs of [`group::Machine`](Machine), and the machine's effects into messages. The
+//! machine makes all decisions. This actor never blocks, and no record passes through it.
 //!
-//! - *Mailbox*: requests [`DescribeGroup`], [`WaitRegistered`], [`Shutdown`]; events [`SessionEvent`] (session up,
-//!   suspended, expired, children or data of a node changed), [`Changes`](crate::topic_metadata::Changes) of topics and
-//!   brokers, [`PartitionsLost`], [`ActorRestarted`]. Internal: `AskListener`, `Ended`.
-//! - *State*: the machine; partitions that are being started, and those of them that the listener is asked about next;
-//!   whose turn it is at each owner node; traces of past rebalances; which other members do not do their part.
-//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new one stops what the old one ran, reads
-//!   which owner nodes are our session's, and goes on from there ([`Machine::adopt`]).
+//! - *Mailbox*: requests [`DescribeGroup`], [`WaitRegistered`], [`Shutdown`]; events [`SessionEvent`] (session state
+//!   and watches), [`Changes`](crate::topic_metadata::Changes) of topics and brokers, [`PartitionsLost`],
+//!   [`ActorRestarted`]. Internal: `AskListener`, `OperationDone`.
+//! - *State*: the machine; partitions that are starting or waiting for the listener; a lock per owner node; traces of
+//!   past rebalances; other members that do not follow the assignment.
+//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new instance stops all delivery, reads which
+//!   owner nodes belong to the session, and continues from there ([`Machine::adopt`]).
 //! - *Talks to*: `ZkSession` (all znodes), `TopicMetadata` (topics and brokers, with `bootstrap.servers`),
-//!   `OffsetCommitter` (positions, last flush, brokers), `FetcherManager` (start, stop, brokers, topics made again),
-//!   `StreamQueue` (forget chunks), the application's [listener](crate::rebalance_listener); brokers (log ends, to
+//!   `OffsetCommitter` (positions, final commit, brokers), `FetcherManager` (start, stop, brokers, recreated topics),
+//!   `StreamQueue` (discard chunks), the application's [listener](crate::rebalance_listener); brokers (log ends, to
 //!   verify the cluster of a group that has recorded none).
 
 mod cluster;
@@ -65,130 +65,119 @@ use starting::Ready;
 use topics::{Incarnation, Source, Topic};
 use znodes::Znodes;
 
-/// How the group stands, as seen from here.
+/// Requests this member's view of the group.
 #[derive(Message)]
 #[rtype(result = "GroupStatus")]
 pub struct DescribeGroup;
 
-/// Answers when this member is registered for the first time, or with why it could not be.
+/// Waits until this member is registered. Returns the session id, or the reason why registration failed.
 #[derive(Message)]
 #[rtype(result = "Result<SessionNumber, String>")]
 pub struct WaitRegistered;
 
-/// Stop, flush and release everything; answered when that is done. A second one may bring the end forward.
+/// Stops, commits and releases all partitions, then replies. A second request can shorten the deadline.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Shutdown {
-    /// Handlers have at most this long to finish, and the flush as well.
+    /// The time limit for handlers to finish and for the final commit.
     pub drain: Duration,
 }
 
-/// Another actor of this member was restarted: what it knew must be told or read again.
+/// Another actor of this member was restarted, so its state must be sent or read again.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ActorRestarted;
 
-/// What the coordinator reports.
+/// The reply to [`DescribeGroup`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct GroupStatus {
-    /// What the machine waits for.
+    /// The phase of the rebalance machine.
     pub phase: Phase,
     /// The current rebalance.
     pub generation: Generation,
-    /// Rebalances that were carried through.
+    /// The number of completed rebalances.
     pub rebalances: u64,
-    /// How long they took in all, with those that failed.
+    /// The total duration of all rebalances, including failed ones.
     pub took: Duration,
-    /// The last of them, oldest first.
+    /// The most recent rebalances, oldest first.
     pub traces: Vec<RebalanceTrace>,
-    /// Why whole ownership has been missing for too long, or a partition could not start for as long, while it is so.
+    /// The reason, while assigned partitions have remained unclaimed or unable to start for too long.
     pub failing: Option<String>,
-    /// Other members that have given up or plan differently, while they do. We may be well all the same.
+    /// Other members that stopped rebalancing or compute a different assignment. This member may still be healthy.
     pub peers: Vec<PeerFault>,
     /// Messages that this actor has handled.
     pub messages: u64,
 }
 
-/// What a coordinator is made of.
+/// The dependencies of a rebalance coordinator.
 pub(crate) struct CoordinatorParts {
-    /// The consumer's configuration.
     pub(crate) config: Arc<ConsumerConfig>,
-    /// Our id: the name of our node under `ids`.
+    /// The name of this member's node under `ids`.
     pub(crate) consumer_id: ConsumerId,
-    /// What we register.
     pub(crate) subscription: Subscription,
-    /// What we own, shared.
     pub(crate) registry: Arc<TopicRegistry>,
-    /// Guards every hand-over.
     pub(crate) lease: Arc<Lease>,
-    /// Where records go.
     pub(crate) streams: Arc<Streams>,
-    /// The session actor.
     pub(crate) session: Slot<ZkSession>,
-    /// Tells topics and brokers; empty without `bootstrap.servers`.
+    /// The source of topics and brokers; empty without `bootstrap.servers`.
     pub(crate) metadata: Slot<TopicMetadata>,
-    /// The fetcher manager.
     pub(crate) fetchers: Slot<FetcherManager>,
-    /// The committer.
     pub(crate) committer: Slot<OffsetCommitter>,
-    /// Kept for those who ask brokers now and then.
+    /// Updated here for components that contact brokers occasionally.
     pub(crate) brokers: Arc<KnownBrokers>,
     /// How the member connects to brokers.
     pub(crate) connect: ConnectOptions,
-    /// The application's listener; none when it has none.
     pub(crate) listener: Option<Arc<RebalanceListener>>,
-    /// Tells the parent of a panic.
+    /// Reports a panic to the parent.
     pub(crate) guard: ExitGuard,
 }
 
-/// See the [module's page](self).
+/// The actor that runs this member's rebalances. See the [module documentation](self).
 pub struct RebalanceCoordinator {
     parts: CoordinatorParts,
     machine: Machine,
-    /// What an earlier life left is being found; nothing else begins before.
+    /// Set while the previous instance's owner nodes are being recovered. No rebalance starts until then.
     recovering: bool,
     znodes: Znodes,
     /// Where topics and brokers are read from.
     source: Source,
     /// The machine's clock counts milliseconds from here.
     began: Instant,
-    /// The session of our registration, by the session actor's count.
+    /// The session in which this member registered.
     session: SessionEpoch,
-    /// The last session that was reported up.
+    /// The last session that was reported as connected.
     seen: Option<SessionEpoch>,
-    /// Claimed, and the position is being read or the listener asked: the rebalance that claimed it.
+    /// Claimed partitions that wait for their position or the listener, with the rebalance that claimed them.
     starting: BTreeMap<TopicPartition, Generation>,
-    /// Claimed, and not started since then: the machine takes a claim for whole ownership, and tells of no failure that
-    /// goes on.
+    /// Claimed partitions that fail to start, and since when. The machine counts them as owned and reports nothing.
     unstarted: BTreeMap<TopicPartition, Instant>,
-    /// What became ready since the listener was asked last: it is asked about all of it at once.
+    /// Partitions to include in the next call to the listener.
     asked_next: Vec<Ready>,
-    /// Those that the last read found to concern us, whose nodes are watched.
+    /// The relevant topics as of the last group read. Their nodes are watched.
     topics: BTreeMap<Arc<str>, Topic>,
-    /// Under which topic each partition that runs began, or its position was made: none if the brokers do not say.
+    /// The topic incarnation to which each running partition's position refers; `None` if brokers do not report it.
     incarnations: BTreeMap<TopicPartition, Option<Incarnation>>,
-    /// The list of topics matters, by the last read.
+    /// Whether any member subscribed with a filter at the last group read.
     filtered: bool,
-    /// Whose turn it is at each owner node.
+    /// Serializes the operations on each owner node.
     turns: BTreeMap<TopicPartition, Arc<Mutex<()>>>,
-    /// These operations. They are not spawned in our context, which would look at all of them whenever one has ended.
+    /// Operations on owner nodes. They are separate tasks, because a context polls all its futures on every wake-up.
     operations: JoinSet<()>,
-    /// Set while the machine is told that another holds this partition: that claim has set a watch on the node, so the
-    /// machine's `ReadOwner` for it is answered already.
+    /// Set while the machine handles a conflicting claim for this partition. That claim has read and watched the node,
+    /// so the resulting `ReadOwner` is skipped.
     watched: Option<TopicPartition>,
     traces: Traces,
-    /// Whether the others do what the plan says.
+    /// Checks that other members follow the assignment.
     peers: Peers,
     waiting: Vec<oneshot::Sender<Result<SessionNumber, String>>>,
     leaving: Vec<oneshot::Sender<()>>,
-    /// How long handlers have, since we are told to leave.
+    /// The drain deadline of a requested shutdown.
     stopped_by: Deadline,
     messages: u64,
 }
 
 impl RebalanceCoordinator {
-    /// A coordinator that is not started yet.
     pub(crate) fn new(parts: CoordinatorParts) -> Self {
         let znodes = Znodes::new(GroupPaths::new(&parts.config.group_id), parts.session.clone());
         Self {
@@ -222,7 +211,7 @@ impl RebalanceCoordinator {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// The one way into the machine: an input in, its effects out, in order.
+    /// Feeds one input to the machine and runs its effects in order. All inputs go through here.
     fn take(&mut self, input: Input, ctx: &mut Context<Self>) {
         let effects = self.machine.step(self.now(), input);
         for effect in effects {
@@ -230,7 +219,7 @@ impl RebalanceCoordinator {
         }
     }
 
-    /// Runs I/O beside the actor; its result is the machine's next input.
+    /// Runs `io` without blocking the mailbox and feeds its result to the machine.
     fn spawn_input(&self, io: impl Future<Output = Input> + 'static, ctx: &mut Context<Self>) {
         ctx.spawn(io.into_actor(self).map(|input, this, ctx| this.take(input, ctx)));
     }
@@ -253,12 +242,12 @@ impl RebalanceCoordinator {
             SessionEvent::Failed { why } => self.answer_registered(&Err(why.to_string())),
             // the lease stops delivery by itself
             SessionEvent::Suspended => {
-                tracing::warn!("zookeeper connection lost; delivery goes on until the lease ends");
+                tracing::warn!("zookeeper connection lost; delivery continues until the lease expires");
             }
         }
     }
 
-    /// A watched node changed: a trigger, or news of one owner node.
+    /// Rereads a changed owner node. A change of any other watched node triggers a rebalance.
     fn changed(&mut self, path: &str, ctx: &mut Context<Self>) {
         if let Some(partition) = self.znodes.owner_partition(path) {
             if let Some(session) = self.machine.session() {
@@ -275,7 +264,7 @@ impl RebalanceCoordinator {
         self.take(Input::Trigger(reason), ctx);
     }
 
-    /// What is waited for need not be read: the create that follows tells how it stands.
+    /// Handles a deleted node. An owner node that we wait for is not reread: the claim that follows reveals its state.
     fn deleted(&mut self, path: &str, ctx: &mut Context<Self>) {
         let partition = self.znodes.owner_partition(path).filter(|tp| self.machine.waits_for(tp));
         match partition.zip(self.machine.session()) {
@@ -288,7 +277,7 @@ impl RebalanceCoordinator {
 
     fn answer_registered(&mut self, outcome: &Result<SessionNumber, String>) {
         for waiting in self.waiting.drain(..) {
-            // who asked may have gone
+            // the caller may have stopped waiting
             let _ = waiting.send(outcome.clone());
         }
     }
@@ -310,7 +299,7 @@ impl Actor for RebalanceCoordinator {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        // what an earlier life owned is stopped and found again; then the session's events tell the rest
+        // subscribe only after recovery, so that no session event starts a rebalance before all our nodes are known
         let recovery = recovery::recover(&self.parts, self.znodes.clone());
         ctx.spawn(recovery.into_actor(self).map(|found, this, ctx| {
             this.recovering = false;
@@ -369,7 +358,9 @@ impl Handler<WaitRegistered> for RebalanceCoordinator {
             Some(session) => drop(answer.send(Ok(session))),
             None => self.waiting.push(answer),
         }
-        Box::pin(async { outcome.await.unwrap_or_else(|_| Err("the coordinator ended".to_owned())) })
+        Box::pin(async {
+            outcome.await.unwrap_or_else(|_| Err("the rebalance coordinator stopped".to_owned()))
+        })
     }
 }
 

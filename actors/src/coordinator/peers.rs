@@ -1,4 +1,8 @@
-//! Reads owner nodes when [`PeerCheck`] wants to see them, and reports what it made of them.
+//! Reads owner nodes for [`PeerCheck`] and logs members that do not follow the assignment.
+//!
+//! A Scala member that has exhausted its rebalance retries stays registered and owns nothing, so it causes no conflict
+//! and fires no watch. Only comparing owner nodes with the plan reveals it, after a grace period. That period restarts
+//! when the group changes, not at each rebalance: members with filters also rebalance for irrelevant topics.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,23 +18,23 @@ use kafka_troupe_proto::group::{GroupSnapshot, PeerCheck, Settings};
 use super::{RebalanceCoordinator, Znodes};
 use crate::zk_session::ZkError;
 
-/// Reads in flight: few, for nothing waits for them.
+/// The limit on concurrent reads. It is low because the check is not urgent.
 const READS: usize = 4;
 
-/// The check, and when it wants to look next.
+/// The peer check and the timer for its next read.
 pub(super) struct Peers {
     check: PeerCheck,
     timer: Option<SpawnHandle>,
 }
 
 impl Peers {
-    /// The others may learn of changed topics that much later.
+    /// `late` is the longest delay with which other members learn of topic changes.
     pub(super) fn new(settings: Settings, late: Duration) -> Self {
         let late = u64::try_from(late.as_millis()).unwrap_or(u64::MAX);
         Self { check: PeerCheck::new(settings).learning_late(late), timer: None }
     }
 
-    /// What the whole group is to own.
+    /// The assignment of the whole group.
     pub(super) fn plan(&self) -> &Arc<Plan> {
         self.check.plan()
     }
@@ -41,7 +45,7 @@ impl Peers {
 }
 
 impl RebalanceCoordinator {
-    /// The group was read: from now on others are held against this.
+    /// Checks other members against `snapshot` from now on.
     pub(super) fn expect_of_peers(&mut self, snapshot: &GroupSnapshot, ctx: &mut Context<Self>) {
         self.peers.check.group_read(self.now(), snapshot);
         self.plan_look(ctx);
@@ -60,12 +64,13 @@ impl RebalanceCoordinator {
     fn look_at_peers(&mut self, ctx: &mut Context<Self>) {
         self.peers.timer = None;
         let Some((asked, look)) = self.peers.check.look(self.now()) else { return };
-        // those that run here are watched, one by one
+        // the owner nodes of our running partitions are already watched
         let ours = self.machine.running().map(|(tp, _)| tp.clone()).collect();
         let io = owners(self.znodes.clone(), self.peers.check.clone(), look, ours);
         ctx.spawn(io.into_actor(self).map(move |outcome, this, ctx| {
-            let outcome =
-                outcome.inspect_err(|error| tracing::debug!(%error, "owners of others cannot be read"));
+            let outcome = outcome.inspect_err(
+                |error| tracing::debug!(%error, "failed to read the owner nodes of other members"),
+            );
             let before = this.peers.faults().to_vec();
             if this.peers.check.owners_read(this.now(), asked, outcome) {
                 tell(&before, this.peers.faults());
@@ -75,13 +80,13 @@ impl RebalanceCoordinator {
     }
 }
 
-/// Each once.
+/// Logs each fault once.
 fn tell(before: &[PeerFault], faults: &[PeerFault]) {
     for fault in faults.iter().filter(|fault| !before.contains(fault)) {
-        tracing::error!(member = fault.member, why = %fault, "a member of the group does not do its part");
+        tracing::error!(member = fault.member, why = %fault, "another member does not follow the assignment");
     }
     if faults.is_empty() {
-        tracing::info!("all members of the group do their part again");
+        tracing::info!("all members follow the assignment again");
     }
 }
 

@@ -1,12 +1,12 @@
-//! The span of a rebalance: from its first trigger to its outcome, with all that is logged in between.
+//! The tracing span of a rebalance, from its first trigger to its outcome.
 
 use kafka_troupe_proto::schemas::rebalance::v1::RebalanceTrace;
 use tracing::{Span, field};
 
-/// It ends when this is dropped.
+/// Closes the span when dropped.
 pub(super) struct RebalanceSpan(pub(super) Span);
 
-/// A rebalance of this member begins.
+/// Opens the span of a new rebalance.
 pub(super) fn new(group: &str, consumer_id: &str, trace: &RebalanceTrace) -> RebalanceSpan {
     RebalanceSpan(tracing::info_span!(
         target: "kafka_troupe::rebalance",
@@ -27,12 +27,12 @@ pub(super) fn new(group: &str, consumer_id: &str, trace: &RebalanceTrace) -> Reb
 }
 
 impl RebalanceSpan {
-    /// It was begun again before it settled.
+    /// Records that the rebalance restarted before it settled.
     pub(super) fn begin(&self, trace: &RebalanceTrace) {
         self.0.record("generation", trace.generation).record("why", trace.reasons.join(","));
     }
 
-    /// What it did, and how it ended.
+    /// Records the partition counts and the outcome.
     pub(super) fn end(&self, trace: &RebalanceTrace) {
         let outcome = trace.outcome().as_str_name().trim_start_matches("OUTCOME_").to_lowercase();
         self.0

@@ -1,4 +1,4 @@
-//! What a restarted coordinator finds of its earlier life.
+//! Recovers partition ownership after a restart of the rebalance coordinator.
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::{Generation, Owner, SessionNumber};
@@ -14,7 +14,7 @@ use crate::rebalance_listener::{Occasion, ReleaseQuestion, ReleaseReason};
 use crate::supervise::Slot;
 use crate::zk_session::{self, SessionEpoch, ZkError, ZkSession};
 
-/// Owner nodes that are our session's, with nothing delivered from them.
+/// The owner nodes that our session holds. Delivery from their partitions has stopped.
 pub(super) struct Found {
     pub(super) session: SessionNumber,
     pub(super) epoch: SessionEpoch,
@@ -27,7 +27,7 @@ type Nodes = Vec<(TopicPartition, Owner)>;
 /// Pause before the nodes are read again.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Stops whatever still runs, and reads which owner nodes are ours. None on a first start.
+/// Stops all running partitions and reads which owner nodes are ours. Returns `None` on the first start.
 pub(super) fn recover(
     parts: &CoordinatorParts,
     znodes: Znodes,
@@ -55,16 +55,15 @@ pub(super) fn recover(
             join_all(left.iter().map(|partition| super::effects::drain(partition, share))).await;
         }
         question.ask(&left, ReleaseReason::Restarted, end.saturating_duration_since(Instant::now())).await;
-        // also without any: the flush of the last coordinator may still wait for its turn, and must not come after the
-        // read of where it stopped. What is not committed is delivered again
+        // Flush even with no partitions: the previous instance's final commit may still be queued, and must finish
+        // before any position is read or any partition released. Uncommitted records are redelivered.
         let _ = committer.send(FlushGeneration { partitions: registry.settle(left), until: end }).await;
         let found = find_all(&session, &znodes).await;
         found.map(|(session, epoch, nodes)| Found { session, epoch, generation, nodes })
     }
 }
 
-/// Tries until it can be told: a node of ours that is missed now is held until the session ends, and those who wait for
-/// it wait as long.
+/// Retries until all nodes are read. A missed node would block its next owner until our session ends.
 async fn find_all(
     session: &Slot<ZkSession>,
     znodes: &Znodes,
@@ -73,23 +72,26 @@ async fn find_all(
         match find(session, znodes).await {
             Ok(found) => return found,
             Err(why) => {
-                tracing::warn!(why, "cannot read which owner nodes are ours; trying again");
+                tracing::warn!(why, "failed to read this member's owner nodes; retrying");
                 sleep(RETRY).await;
             }
         }
     }
 }
 
-/// Our session, if it has nodes, and which owner nodes are its.
+/// Returns the session and its owner nodes, or `None` if it has not created any node yet.
 async fn find(
     session: &Slot<ZkSession>,
     znodes: &Znodes,
 ) -> Result<Option<(SessionNumber, SessionEpoch, Nodes)>, String> {
     let status = session.send(zk_session::Describe).await;
     let status = status.map_err(|_| "the session actor is not running".to_owned())?;
-    // one that lost its connection is sent again later, after what we read now
+    // a pending claim or release could be resent after this read and invalidate it
     if status.claims > 0 {
-        return Err(format!("{} claims or releases of an earlier life are under way", status.claims));
+        return Err(format!(
+            "{} claims or releases from before the restart are still in flight",
+            status.claims
+        ));
     }
     let (Some(id), Some(epoch)) = (status.id.map(SessionNumber), status.session) else { return Ok(None) };
     match owned_nodes(znodes, id).await {

@@ -1,27 +1,20 @@
-//! Topics that are deleted and made again under the same name (case B13): offsets of the earlier one say nothing of the
-//! later.
+//! Handles topics that are deleted and recreated under the same name. The group's snapshot looks unchanged, but an
+//! offset of the old topic would skip records of the new one.
 //!
-//! * An offset node that was written before the transaction that made the topic's node holds an offset of the earlier
-//!   topic. So none may be written after it: not by a commit, from when the change is noticed until there is a new
-//!   position; and not by the last flush of a topic that is gone, for a later one may stand there by then. What
-//!   remains: a commit of the earlier topic's offset between the making of the later one and our notice (its watch), in
-//!   a member that then dies before it has made a new position. Its successor takes that offset for one of the later
-//!   topic.
-//! * That a position is one of an earlier topic, the claim itself knows
-//!   ([`is_of_earlier_topic`](OwnedPartition::is_of_earlier_topic)): it outlives a stream's restart, which renews the
-//!   claim at the offset acknowledged in the earlier topic, and a restart of the fetcher manager.
-//!   (`tests/offsets/fenced.rs`)
-//! * A position that is being made when the topic is made again may be one of either topic: it is made once more. The
-//!   claim counts its topics, for a manager that ends meanwhile forgets
-//!   (`a_topic_that_is_made_again_while_a_position_is_stored_needs_another`); and one that is given up is told as well,
-//!   until its last flush (`a_partition_whose_topic_is_made_again_while_it_is_given_up_is_not_flushed_into_the_later`).
-//! * An offset of 0 is never one of an earlier topic: it passes over nothing, and operators store it before they make
-//!   the topic. Other offsets that are copied into another ZooKeeper before its topics are made look earlier, and go by
-//!   `auto.offset.reset`: write the offset nodes once more after the topics.
-//!   (`an_offset_of_0_that_is_older_than_the_topic_counts_and_any_other_does_not`)
-//! * With `bootstrap.servers` the group's own node tells ([`topic_ids`]). A topic whose id it knows as an earlier one
-//!   waits, and stops no other (`a_topic_whose_id_was_followed_by_another_waits_and_the_others_flow_on`); what is read
-//!   of one meanwhile is not committed (`what_is_read_of_a_topic_that_was_made_again_unheard_of_is_not_committed`).
+//! * An offset node written before the transaction that created the topic's node belongs to the old topic. No old
+//! offset may therefore be written after that transaction. Commits stop from when the change is noticed until the
+//! position is reset, and a deleted topic gets no final commit.
+//! * One gap remains: a member commits an old offset between the recreation and the watch event, then dies before it
+//! resets the position. Its successor applies that offset to the new topic.
+//! * The claim records that its position is outdated ([`is_of_earlier_topic`](OwnedPartition::is_of_earlier_topic)), so
+//! the fact survives a restart of the stream or the fetcher manager.
+//! * A reset that overlaps the recreation could refer to either topic, so it is repeated. The claim counts recreations
+//! for this purpose. Revoked claims are notified too, until their final commit is done.
+//! * Offset 0 is always valid: it skips nothing, and operators store it before they create a topic. Other offsets that
+//! are copied to a new ZooKeeper before the topics exist look outdated, so `auto.offset.reset` applies. Write them
+//! again after creating the topics.
+//! * With `bootstrap.servers`, a node of the group replaces the topic's node ([`topic_ids`]). If brokers report an id
+//! that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,24 +31,21 @@ use crate::lease::SessionEpoch;
 use crate::registry::OwnedPartition;
 use crate::zk_session::ZkError;
 
-/// Attempts against other members that note the same.
+/// The number of attempts when other members write the same node concurrently.
 const ATTEMPTS: usize = 4;
 
-/// Why a topic could not be noted.
+/// Why a topic id could not be recorded.
 #[derive(Debug)]
 pub(super) enum NotNoted {
-    /// Others have noted a later topic since: it says what to do.
+    /// Another member has recorded a newer id. The message includes the remedy.
     Outdated(String),
-    /// ZooKeeper's.
+    /// A ZooKeeper operation failed.
     Failed(String),
 }
 
 impl Znodes {
-    /// Notes in the group's own node which topic the brokers have under this name; gives the transaction since which
-    /// it has. The node is watched: members learn of it from who noticed first.
-    ///
-    /// # Errors
-    /// [`NotNoted`].
+    /// Records the topic's id in the group's node and returns the transaction since which that id is current. The node
+    /// is watched, so all members learn of a recreation from the first that notices it.
     pub(super) async fn note_topic(
         &self,
         session: SessionEpoch,
@@ -71,8 +61,8 @@ impl Znodes {
                         Standing::Present => return Ok(topic_ids::since(stat.version, stat.mzxid)),
                         Standing::Earlier => {
                             return Err(NotNoted::Outdated(format!(
-                                "by {path} topic {name} was made again since, and the brokers that were asked do not know \
-                                 it yet; or the group was moved back to another cluster: then delete this node"
+                                "{path} shows that topic {name} was recreated, but the brokers still report its old id; \
+                                 if the group was moved back to another cluster, delete this node"
                             )));
                         }
                         Standing::New => {}
@@ -85,18 +75,18 @@ impl Znodes {
                 Err(error) => Err(error),
             };
             match noted {
-                // and watched by the read that follows
+                // the next iteration reads and watches the node
                 Ok(()) | Err(ZkError::BadVersion(_) | ZkError::NodeExists(_) | ZkError::NoNode(_)) => {}
                 Err(error) => return Err(NotNoted::Failed(error.to_string())),
             }
         }
-        Err(NotNoted::Failed(format!("{path}: others keep writing it; it is tried again")))
+        Err(NotNoted::Failed(format!("{path}: too many concurrent writes by other clients; retrying")))
     }
 }
 
 impl RebalanceCoordinator {
-    /// What the last read said of topics. Those that were read before and are of no concern now are not watched any
-    /// more: deleted ones of a filter, those of a member that left.
+    /// Applies the topics of a group read. Unwatches those that no longer matter, such as deleted topics of a filter
+    /// and topics of a member that left.
     pub(super) fn take_topics(&mut self, topics: BTreeMap<Arc<str>, Topic>, filtered: bool) {
         self.filtered = filtered;
         for topic in std::mem::replace(&mut self.topics, topics).keys() {
@@ -112,7 +102,7 @@ impl RebalanceCoordinator {
         self.parts.registry.unflushed().iter().for_each(|partition| self.keep_unflushed_if_gone(partition));
     }
 
-    /// An offset of the earlier topic would count as one of the later, which has been noted.
+    /// Stops commits for topics with a superseded id, whose offsets would be attributed to the new topic.
     fn keep_outdated_uncommitted(&self) {
         let is_outdated =
             |key: &&TopicPartition| self.topics.get(&key.topic).is_some_and(|topic| topic.is_outdated);
@@ -122,12 +112,12 @@ impl RebalanceCoordinator {
         }
     }
 
-    /// The topic that the last read found under this name.
+    /// The incarnation of `topic` at the last group read.
     pub(super) fn incarnation(&self, topic: &str) -> Option<Incarnation> {
         self.topics.get(topic)?.incarnation
     }
 
-    /// The partition begins under that topic. Whether the last read has found a later one already.
+    /// Records the incarnation in which a partition starts. Returns whether the last group read found a newer one.
     pub(super) fn begin_under(
         &mut self,
         partition: &TopicPartition,
@@ -142,20 +132,20 @@ impl RebalanceCoordinator {
         is_remade
     }
 
-    /// Nothing of these is committed from now on, until they have a position in the later topic.
+    /// Marks the partitions of recreated topics. They are not committed until they have a position in the new topic.
     fn tell_remade(&mut self) {
         let mut remade = Vec::new();
-        // with those that are given up, until their last flush is done
+        // revoked partitions are kept until their final commit is done
         self.incarnations.retain(|partition, _| self.parts.registry.may_be_written(partition));
         for (partition, begun) in &mut self.incarnations {
             let Some(now) = self.topics.get(&partition.topic).and_then(|topic| topic.incarnation) else {
                 continue;
             };
-            // brokers that were upgraded tell ids of topics that had none; a read may be older than the start
+            // upgraded brokers report ids for topics that had none, and a read may predate the partition's start
             let began = begun.get_or_insert(now);
             if now > *began {
                 *began = now;
-                tracing::warn!(%partition, "its topic was deleted and made again; a new position is made");
+                tracing::warn!(%partition, "topic was deleted and recreated; resetting the position");
                 remade.push(partition.clone());
             }
         }
@@ -165,8 +155,8 @@ impl RebalanceCoordinator {
         }
     }
 
-    /// Where its topic is gone a partition is not flushed: by the time the offset is written, a later topic may stand
-    /// under the name, and the offset would count as its own.
+    /// Suppresses the final commit if the topic was deleted. The topic could be recreated before the write, and the
+    /// offset would then be attributed to the new topic.
     pub(super) fn keep_unflushed_if_gone(&self, partition: &OwnedPartition) {
         if !self.topics.get(&partition.topic_partition.topic).is_some_and(|topic| topic.exists) {
             partition.stop_commits();

@@ -15,7 +15,7 @@ use crate::clock;
 /// How many past rebalances are kept.
 const KEPT: usize = 32;
 
-/// Past rebalances, the one under way, and what fails for too long.
+/// Past rebalances, the current one, and persistent failures.
 #[derive(Default)]
 pub(super) struct Traces {
     /// Group and consumer id.
@@ -23,15 +23,15 @@ pub(super) struct Traces {
     past: VecDeque<RebalanceTrace>,
     current: Option<Current>,
     settled: u64,
-    /// How long all that have ended took.
+    /// The total duration of all finished rebalances.
     took: Duration,
-    /// Whole ownership has been missing for too long.
+    /// Why assigned partitions have remained unclaimed for too long.
     unowned: Option<String>,
-    /// What is owned has not started for as long.
+    /// Why a claimed partition has failed to start for too long.
     unstarted: Option<String>,
 }
 
-/// A rebalance under way.
+/// A rebalance in progress.
 struct Current {
     trace: RebalanceTrace,
     began: Instant,
@@ -59,9 +59,9 @@ impl Traces {
         self.unowned.as_deref().or(self.unstarted.as_deref())
     }
 
-    /// Something is owned, and has not started for as long as whole ownership may be missing.
+    /// Reports that a claimed partition has failed to start for too long.
     pub(super) fn start_is_missing(&mut self, generation: Generation, why: &str) {
-        fail(&mut self.unstarted, generation, why, "a partition could not start for too long; still trying");
+        fail(&mut self.unstarted, generation, why, "a partition keeps failing to start; still retrying");
     }
 
     pub(super) fn no_start_is_missing(&mut self) {
@@ -76,7 +76,7 @@ impl Traces {
         span.in_scope(|| self.tell(progress));
     }
 
-    /// Inside the span of what is under way.
+    /// Logs `progress` and updates the trace. Called inside the rebalance's span.
     fn tell(&mut self, progress: &Progress) {
         match progress {
             Progress::Started { generation, reasons } => {
@@ -91,7 +91,7 @@ impl Traces {
                 });
             }
             Progress::Waiting { generation, holders } => {
-                tracing::info!(%generation, ?holders, "waiting for owners to let go");
+                tracing::info!(%generation, ?holders, "waiting for owners to release partitions");
                 self.with(|trace| trace.waited_for = holders.iter().map(waited_for).collect());
             }
             Progress::Settled { generation, owned } => {
@@ -101,7 +101,7 @@ impl Traces {
                 self.end(Outcome::Stable, "");
             }
             Progress::Failing { generation, why } => {
-                let what = "whole ownership is missing for too long; still trying";
+                let what = "assigned partitions have remained unclaimed for too long; still retrying";
                 fail(&mut self.unowned, *generation, why, what);
             }
             Progress::Lost { partitions, why } => {
@@ -109,14 +109,14 @@ impl Traces {
                 self.with(|trace| trace.error.clone_from(why));
             }
             Progress::Retrying { generation, why } => {
-                tracing::warn!(%generation, why, "rebalance step failed; trying again after rebalance.backoff.ms");
+                tracing::warn!(%generation, why, "rebalance step failed; retrying after rebalance.backoff.ms");
                 self.end(Outcome::BackingOff, why);
             }
             unknown => tracing::info!(?unknown, "rebalance"),
         }
     }
 
-    /// A rebalance that was begun again before it settled goes on, with more reasons.
+    /// Starts a trace, or adds the reasons to the current one if the rebalance restarted before it settled.
     fn begin(&mut self, generation: u64, reasons: Vec<String>) {
         match &mut self.current {
             Some(Current { trace, span, .. }) => {
@@ -157,7 +157,7 @@ impl Traces {
     }
 }
 
-/// Told once per spell; the last reason is kept.
+/// Logs the first of consecutive failures and keeps the latest reason.
 fn fail(spell: &mut Option<String>, generation: Generation, why: &str, what: &str) {
     if spell.is_none() {
         tracing::error!(%generation, why, "{what}");

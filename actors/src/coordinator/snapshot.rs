@@ -17,18 +17,18 @@ use crate::fetcher_manager::BrokerAddress;
 use crate::lease::SessionEpoch;
 use crate::zk_session::ZkError;
 
-/// What one read of the group gave, for the machine and for the others.
+/// The result of one group read.
 pub(super) struct Read {
     pub(super) snapshot: GroupSnapshot,
     pub(super) brokers: Vec<BrokerAddress>,
-    /// Those that concern us.
+    /// The topics that affect this member's assignment.
     pub(super) topics: BTreeMap<Arc<str>, Topic>,
-    /// Somebody subscribes by a filter, so that the list of topics matters.
+    /// Whether any member subscribes with a filter, so that the list of topics matters.
     pub(super) filtered: bool,
 }
 
-/// One read of the group; `before` is what was read of topics the last time. An error means: try again later; it names
-/// the node, or the brokers.
+/// Reads the group. `before` holds the topics of the previous read. Errors are retriable and name the node or the
+/// brokers.
 pub(super) async fn read(
     znodes: Znodes,
     source: Source,
@@ -60,8 +60,8 @@ pub(super) async fn read(
     Ok(Read { snapshot, brokers, topics, filtered })
 }
 
-/// Whether this group's plan can be computed here. Asked before joining it: the others would leave a share to a member
-/// that then does not know which, and so reads none of it.
+/// Checks before joining that this member can compute the group's assignment. Otherwise the other members would leave
+/// it partitions that it never reads.
 pub(super) async fn check_peers(znodes: &Znodes) -> Result<(), String> {
     let registrations = registrations(znodes, false).await?;
     registrations.iter().try_for_each(|(id, subscription)| match subscription.topic_filter() {
@@ -70,7 +70,7 @@ pub(super) async fn check_peers(znodes: &Znodes) -> Result<(), String> {
     })
 }
 
-/// Members that vanish between listing and reading are not members any more; the watch tells.
+/// Reads all registrations. Skips members that leave between the listing and the read; the watch reports them.
 async fn registrations(znodes: &Znodes, watch: bool) -> Result<Vec<(String, Subscription)>, String> {
     let ids = znodes.children(&znodes.paths.ids(), watch).await.map_err(|error| error.to_string())?;
     let reads = ids.into_iter().map(async |id| match znodes.data(&znodes.paths.id(&id), false).await {
@@ -82,23 +82,25 @@ async fn registrations(znodes: &Znodes, watch: bool) -> Result<Vec<(String, Subs
     Ok(read.into_iter().flatten().filter_map(|(id, data)| parse(znodes, id, &data)).collect())
 }
 
-/// An unreadable record stops every Scala member; we plan without it and say so (rule 11).
+/// Skips an invalid registration with a warning, whereas it stops every Scala member (rule 11).
 fn parse(znodes: &Znodes, id: String, data: &[u8]) -> Option<(String, Subscription)> {
     match Registration::parse(&id, data) {
         Ok(registration) => Some((id, registration.subscription)),
         Err(error) => {
             let path = znodes.paths.id(&id);
-            tracing::warn!(path, %error, "registration cannot be read; planning without this member");
+            tracing::warn!(path, %error, "invalid registration; planning without this member");
             None
         }
     }
 }
 
-/// A filter that Java's engine runs and ours does not is an error, unlike a record that nobody can read: the member
-/// takes part, and its peers leave a share to it, so a plan without it would take its partitions from it. No plan is
-/// made then: what we own flows on, and nothing is claimed.
+/// The error for a filter that Java's regex engine supports and ours does not. Such a member cannot be skipped like an
+/// invalid registration: it is active, and a plan without it would take its partitions. No plan is made, so owned
+/// partitions keep running and nothing is claimed.
 fn unusable(path: &str, error: &TopicFilterError) -> String {
-    format!("no plan can be made while {path} is in the group, for its topics cannot be told: {error}")
+    format!(
+        "cannot compute the assignment while {path} is in the group, because its topic filter is unsupported: {error}"
+    )
 }
 
 /// Range needs the partitions of our own topics only; round-robin those of all members.

@@ -1,4 +1,4 @@
-//! Starts what is claimed: reads the position, asks the listener, hands the partition to its stream and the fetchers.
+//! Starts claimed partitions: reads the position, calls the listener, registers the claim and starts fetching.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::offset_committer::{ReadPosition, Stored};
 use crate::rebalance_listener::{RebalanceListener, ReleaseReason};
 use crate::registry::{Claim, OwnedPartition, Position};
 
-/// Under which rebalance and claim a partition starts.
+/// The rebalance and claim under which a partition starts.
 pub(super) struct Start {
     pub(super) generation: Generation,
     pub(super) session: SessionNumber,
@@ -24,22 +24,22 @@ pub(super) struct Start {
     pub(super) appeared: bool,
 }
 
-/// A partition whose position is read.
+/// A partition whose position has been read.
 pub(super) struct Ready {
     start: Start,
     partition: TopicPartition,
     position: Position,
-    /// The topic that the position was held against.
+    /// The topic incarnation against which the position was validated.
     incarnation: Option<Incarnation>,
 }
 
-/// Ask the listener about what is ready.
+/// Calls the listener for all partitions that are ready.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct AskListener;
 
 impl RebalanceCoordinator {
-    /// The position is read now, after the claim (rule 7).
+    /// Starts a partition. Its position must be read after the claim (rule 7).
     pub(super) fn start(&mut self, start: Start, partition: TopicPartition, ctx: &mut Context<Self>) {
         self.starting.insert(partition.clone(), start.generation);
         let topics = Some(self.source.topic_nodes());
@@ -62,7 +62,7 @@ impl RebalanceCoordinator {
         }));
     }
 
-    /// Not stopped meanwhile.
+    /// Whether this start has not been cancelled.
     fn is_starting(&self, start: &Start, partition: &TopicPartition) -> bool {
         self.starting.get(partition) == Some(&start.generation)
     }
@@ -77,7 +77,7 @@ impl RebalanceCoordinator {
         }
     }
 
-    /// The claims of one rebalance that are ready start together, when the listener has answered.
+    /// Calls the listener for the ready partitions of one rebalance, then starts them together.
     fn ask(&self, listener: &Arc<RebalanceListener>, ready: Vec<Ready>, ctx: &mut Context<Self>) {
         let Some(generation) = ready.first().map(|ready| ready.start.generation) else { return };
         let positions = ready.iter().map(|it| (it.partition.clone(), it.position.offset)).collect();
@@ -103,7 +103,7 @@ impl RebalanceCoordinator {
         }
     }
 
-    /// For as long as whole ownership may be missing (rule 2).
+    /// Whether a failure has lasted long enough to be reported (rule 2).
     fn is_late(&self, since: Instant) -> bool {
         let config = &self.parts.config;
         since.elapsed() >= config.rebalance_backoff * config.rebalance_max_retries
@@ -116,13 +116,13 @@ impl RebalanceCoordinator {
         }
     }
 
-    /// A rebalance has settled: what is not ours by now is for others to start.
+    /// Forgets the failed starts of partitions that this member no longer holds.
     pub(super) fn forget_unstarted(&mut self) {
         self.unstarted.retain(|tp, _| self.machine.holds(tp));
         self.look_at_unstarted();
     }
 
-    /// The spell is over when nothing is late any more.
+    /// Clears the reported failure once no start is overdue.
     fn look_at_unstarted(&mut self) {
         if !self.unstarted.values().any(|since| self.is_late(*since)) {
             self.traces.no_start_is_missing();
@@ -154,7 +154,7 @@ impl RebalanceCoordinator {
         Ok(())
     }
 
-    /// A listener that was asked already is told first.
+    /// Reports a failed start to the machine, after notifying the listener if it has seen the start.
     fn start_failed(
         &mut self,
         start: &Start,

@@ -1,4 +1,4 @@
-//! Where topics and brokers are read from: the nodes below `/brokers`, or Metadata of the brokers themselves.
+//! Reads topics and brokers, either from the nodes below `/brokers` or from Metadata responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,8 +23,8 @@ use crate::supervise::Slot;
 use crate::topic_metadata::{Changes, Outdated, Picture, ReadTopics, TopicMetadata};
 use crate::zk_session::ZkError;
 
-/// Which topic stands under a name, by the transaction since which it is known to ZooKeeper to do so. One that is
-/// deleted and made again has a later one.
+/// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them. A recreated topic has a
+/// higher value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Incarnation(pub(super) i64);
 
@@ -32,22 +32,23 @@ pub(super) struct Incarnation(pub(super) i64);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topic {
     pub(super) exists: bool,
-    /// Ascending; none while it does not exist.
+    /// In ascending order; empty if the topic does not exist.
     pub(super) partitions: Vec<i32>,
-    /// Not known of topics that do not exist, and where brokers before 2.8 are asked for metadata.
+    /// `None` if the topic does not exist, or if metadata comes from brokers before 2.8.
     pub(super) incarnation: Option<Incarnation>,
     /// Known whenever the incarnation is, but independent of the group's own nodes.
     pub(super) identity: Option<TopicIdentity>,
-    /// Others have noted a later one: the rest is as it was read before that.
+    /// Another member has recorded a newer topic id. The other fields keep their previous values.
     pub(super) is_outdated: bool,
 }
 
-/// By how much other members may learn later of what changed: ZooKeeper tells all at once.
+/// How much later other members may learn of a topic change. ZooKeeper notifies all at once, but members that poll can
+/// plan differently for `metadata.max.age.ms`. They are waited for like any owner, and not reported as faulty.
 pub(super) fn learnt_late(config: &ConsumerConfig) -> Duration {
     if config.bootstrap_servers.is_empty() { Duration::ZERO } else { config.metadata_max_age }
 }
 
-/// Where to read.
+/// The source of topics and brokers.
 #[derive(Clone)]
 pub(super) enum Source {
     ZooKeeper(Znodes),
@@ -55,7 +56,7 @@ pub(super) enum Source {
     Metadata(Znodes, Slot<TopicMetadata>),
 }
 
-/// One read of it. What is read from ZooKeeper is watched.
+/// One read of a [`Source`]. Reads from ZooKeeper set watches.
 pub(super) enum Reading {
     ZooKeeper(Znodes),
     Metadata(Znodes, SessionEpoch, Arc<Picture>, Slot<TopicMetadata>),
@@ -69,7 +70,7 @@ impl Source {
         }
     }
 
-    /// Which nodes tell whether an offset is of an earlier topic.
+    /// The nodes that reveal whether an offset predates the recreation of its topic.
     pub(super) fn topic_nodes(&self) -> TopicNodes {
         match self {
             Self::ZooKeeper(_) => TopicNodes::Kafka,
@@ -77,14 +78,13 @@ impl Source {
         }
     }
 
-    /// What is written is written in this session only.
+    /// Begins a read. Any write that it causes runs only in `session`.
     pub(super) async fn open(&self, session: SessionEpoch) -> Result<Reading, String> {
         match self {
             Self::ZooKeeper(znodes) => Ok(Reading::ZooKeeper(znodes.clone())),
             Self::Metadata(znodes, metadata) => {
                 let picture = metadata.send(ReadTopics).await;
-                let picture =
-                    picture.map_err(|_| "the actor that asks for topics is not running".to_owned())?;
+                let picture = picture.map_err(|_| "the topic metadata actor is not running".to_owned())?;
                 Ok(Reading::Metadata(znodes.clone(), session, picture?, metadata.clone()))
             }
         }
@@ -92,7 +92,7 @@ impl Source {
 }
 
 impl Reading {
-    /// The brokers that can be dialled; one that cannot is named and passed over.
+    /// Returns the brokers with a usable address. Others are logged and skipped.
     pub(super) async fn brokers(&self) -> Result<Vec<BrokerAddress>, String> {
         match self {
             Self::ZooKeeper(znodes) => brokers(znodes).await,
@@ -100,8 +100,8 @@ impl Reading {
         }
     }
 
-    /// All topics that a filter may take. Those that brokers call internal and no member of the old consumer knows as
-    /// such are left out here, unless `exclude.internal.topics` is false.
+    /// Lists the topics that a filter may match. With `exclude.internal.topics`, this omits topics that brokers mark as
+    /// internal but that the old consumer does not know as such.
     pub(super) async fn names(&self, config: &ConsumerConfig) -> Result<Vec<String>, String> {
         match self {
             Self::ZooKeeper(znodes) => {
@@ -118,7 +118,7 @@ impl Reading {
         }
     }
 
-    /// What they are now; `before` is what was read last.
+    /// Reads the `wanted` topics. `before` is the result of the previous read.
     pub(super) async fn topics(
         &self,
         wanted: BTreeSet<Arc<str>>,
@@ -150,12 +150,12 @@ impl Reading {
     }
 }
 
-/// A node that cannot be read is that of a topic without partitions: others are not concerned.
+/// Reads and watches a topic's node. An invalid node yields no partitions, so that other topics are not affected.
 async fn read_topic(znodes: &Znodes, name: &Arc<str>) -> Result<Topic, String> {
     match znodes.data(&paths::topic(name), true).await {
         Ok((data, stat)) => {
             let partitions = topic::partition_ids(name, &data);
-            let unreadable = |error: &topic::TopicError| tracing::warn!(topic = %name, %error, "topic has no partitions that can be told; waiting for its node to change");
+            let unreadable = |error: &topic::TopicError| tracing::warn!(topic = %name, %error, "cannot parse the topic's partitions; waiting for its node to change");
             let partitions = partitions.inspect_err(unreadable).unwrap_or_default();
             Ok(Topic {
                 exists: true,
@@ -180,7 +180,7 @@ async fn known_topic(
     name: &Arc<str>,
 ) -> Result<Topic, (TopicId, NotNoted)> {
     let Some(topic) = picture.topics.get(name) else {
-        tracing::warn!(topic = %name, "topic does not exist, or we may not describe it (the brokers leave out what an acl does not allow); waiting for it to be created");
+        tracing::warn!(topic = %name, "topic does not exist, or an ACL denies DESCRIBE on it; waiting for it to be created");
         return Ok(Topic::default());
     };
     let incarnation = match topic.id {
@@ -200,10 +200,10 @@ async fn known_topic(
     })
 }
 
-/// Others are not concerned: it stays as it was, and nothing of it is begun if it was not there. Its node is watched,
-/// and brokers that know better are told of.
+/// Keeps the previous state of a topic with a superseded id, or no partitions if it is new to us. A change of its node
+/// or of the brokers' metadata triggers another read.
 fn outdated(name: &Arc<str>, why: &str, before: &BTreeMap<Arc<str>, Topic>) -> Topic {
-    tracing::warn!(topic = %name, why, "topic cannot be told from an earlier one; what is new of it waits");
+    tracing::warn!(topic = %name, why, "brokers report an outdated topic id; commits and new partitions of the topic are on hold");
     let waiting = || Topic { exists: true, ..Topic::default() };
     let topic = before.get(name).cloned().unwrap_or_else(waiting);
     Topic { is_outdated: true, ..topic }
@@ -233,8 +233,8 @@ fn address(id: i32, data: &[u8]) -> Option<BrokerAddress> {
     address.inspect_err(|error| tracing::warn!(%error, "broker cannot be used")).ok()
 }
 
-/// As the watches of ZooKeeper would tell. Topics that are no concern of ours are none here either, but for what may
-/// have been missed by a read that is under way.
+/// Triggers a rebalance as ZooKeeper's watches would. Irrelevant topics are ignored, except during a group read, when
+/// it is not yet known which topics are relevant.
 impl Handler<Changes> for RebalanceCoordinator {
     type Result = ();
 

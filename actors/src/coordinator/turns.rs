@@ -1,4 +1,4 @@
-//! Operations on owner nodes, those of one node one after the other.
+//! Serializes the operations on each owner node.
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use super::RebalanceCoordinator;
 
 impl RebalanceCoordinator {
-    /// The operations on one owner node run one after the other, so that their results come in ZooKeeper's order: a
-    /// read that was answered before a create must not be told after it.
+    /// Returns the lock of an owner node. It makes results reach the machine in ZooKeeper's order: a read that preceded
+    /// a create must not be reported after it.
     pub(super) fn turn(&mut self, partition: &TopicPartition) -> Arc<Mutex<()>> {
         Arc::clone(self.turns.entry(partition.clone()).or_default())
     }
@@ -34,7 +34,7 @@ impl RebalanceCoordinator {
     }
 }
 
-/// An operation on an owner node has ended; its turn ends when the result is told.
+/// The result of an operation on an owner node. The node stays locked until the machine has handled it.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Ended {
@@ -47,7 +47,7 @@ impl Handler<Ended> for RebalanceCoordinator {
 
     fn handle(&mut self, Ended { result, _turn }: Ended, ctx: &mut Self::Context) {
         self.messages += 1;
-        // its panic is ours: the machine would wait for the result for ever
+        // propagate a panic, or the machine would wait for the result forever
         let input = result.unwrap_or_else(|panic| resume_unwind(panic));
         if let Input::Claimed { partition, answer: ClaimAnswer::Held(_), .. } = &input {
             self.watched = Some(partition.clone());

@@ -1,4 +1,4 @@
-//! The group's own nodes, through the session actor.
+//! Accesses the group's nodes through the session actor.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::zk_session::{
     SessionEpoch, SetData, Unwatch, ZkCall, ZkError, ZkSession, port::Stat,
 };
 
-/// The operations on owner and registration nodes that the effects are made of.
+/// The operations on owner and registration nodes that implement the machine's effects.
 #[derive(Clone)]
 pub(super) struct Znodes {
     pub(super) paths: GroupPaths,
@@ -25,7 +25,7 @@ impl Znodes {
         Self { paths, session }
     }
 
-    /// The partition whose owner node this is.
+    /// Parses the path of an owner node.
     pub(super) fn owner_partition(&self, path: &str) -> Option<TopicPartition> {
         let rest = path.strip_prefix(&self.paths.owners())?.strip_prefix('/')?;
         let (topic, partition) = rest.split_once('/')?;
@@ -38,7 +38,7 @@ impl Znodes {
         self.session.send(register).await.unwrap_or_else(|_| Err(gone("register", &path)))
     }
 
-    /// A node that is not there has none.
+    /// Lists the children of `path`. A missing node has none.
     pub(super) async fn children(&self, path: &str, watch: bool) -> Result<Vec<String>, ZkError> {
         let read = ReadChildren { path: path.to_owned(), watch };
         match self.session.send(read).await.unwrap_or_else(|_| Err(gone("read children of", path))) {
@@ -47,7 +47,7 @@ impl Znodes {
         }
     }
 
-    /// The partitions that have an owner node, of the topics that are wanted.
+    /// Lists the partitions of the `wanted` topics that have an owner node.
     pub(super) async fn owned(
         &self,
         wanted: impl Fn(&str) -> bool,
@@ -93,7 +93,7 @@ impl Znodes {
         self.session.do_send(Unwatch { path });
     }
 
-    /// Who holds the partition now.
+    /// Reads the partition's current owner.
     pub(super) async fn owner(&self, tp: &TopicPartition, watch: bool) -> Result<Option<Owner>, ZkError> {
         match self.data(&self.paths.owner(tp), watch).await {
             Ok((data, stat)) => Ok(Some(owner(&data, &stat))),
@@ -117,7 +117,7 @@ impl Znodes {
         }
     }
 
-    /// Sets a node that is ours to another of our threads, by version: the partition is never without an owner.
+    /// Moves our owner node to another of our threads with a versioned write, so the partition always has an owner.
     pub(super) async fn rethread(
         &self,
         epoch: SessionEpoch,
@@ -128,7 +128,7 @@ impl Znodes {
         let path = self.paths.owner(tp);
         let (_, stat) = self.data(&path, false).await?;
         if stat.ephemeral_owner != session.0 {
-            // another's is watched, as by a claim
+            // watch another session's node, as a failed claim does
             let (data, stat) = self.data(&path, true).await?;
             return Ok(ClaimAnswer::Held(owner(&data, &stat)));
         }
@@ -138,7 +138,7 @@ impl Znodes {
         Ok(ClaimAnswer::Created)
     }
 
-    /// Deletes an owner node if it is that session's; another's is left alone.
+    /// Deletes an owner node only if it belongs to `session`.
     pub(super) async fn release(
         &self,
         epoch: SessionEpoch,
@@ -162,7 +162,7 @@ fn owner(data: &[u8], stat: &Stat) -> Owner {
     Owner { session: SessionNumber(stat.ephemeral_owner), thread: String::from_utf8_lossy(data).into_owned() }
 }
 
-/// The session actor is being restarted.
+/// The error for a request that failed because the session actor is restarting.
 pub(crate) fn gone(operation: &'static str, path: &str) -> ZkError {
     ZkError::ConnectionLoss(ZkCall::new(operation, path))
 }

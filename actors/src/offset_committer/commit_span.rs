@@ -1,4 +1,4 @@
-//! The span of a commit: from its turn until the stores have answered.
+//! The tracing span of a commit, from acquiring the commit lock until the stores have responded.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use tracing::{Span, field};
 use super::CommitOutcome;
 use crate::registry::OwnedPartition;
 
-/// A commit is its turn now. Of one that has nothing to commit there is none.
+/// Opens the span, unless there is nothing to commit.
 pub(super) fn committing(offsets: &[(i64, Arc<OwnedPartition>)], why: &str) -> Span {
     if offsets.is_empty() {
         return Span::none();
@@ -23,7 +23,7 @@ pub(super) fn committing(offsets: &[(i64, Arc<OwnedPartition>)], why: &str) -> S
     )
 }
 
-/// How many offsets were written, and the first error.
+/// Records the number of offsets written and the first error.
 pub(super) fn committed(span: &Span, outcome: &CommitOutcome) {
     if span.is_disabled() {
         return;
@@ -35,7 +35,7 @@ pub(super) fn committed(span: &Span, outcome: &CommitOutcome) {
     }
 }
 
-/// Each partition with the offset: `orders-0@42`.
+/// Formats partitions and offsets as `orders-0@42`.
 struct Offsets<'a>(&'a [(i64, Arc<OwnedPartition>)]);
 
 impl fmt::Display for Offsets<'_> {

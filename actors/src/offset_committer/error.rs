@@ -6,69 +6,70 @@ use kafka_troupe_proto::TopicPartition;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommitError {
-    /// The store did not answer as hoped.
+    /// The offset store failed, or the partition's state did not allow the operation.
     #[error("offset of {partition}: {why}")]
     Store {
-        /// Which.
+        /// The affected partition.
         partition: TopicPartition,
-        /// Names the path and the reason.
+        /// The reason, including the znode or broker if one was involved.
         why: String,
     },
-    /// The lease has ended: the partition may be another member's by now.
+    /// The lease has expired, so another member may own the partition.
     #[error("offset of {0}: not committed, the session's lease has ended")]
     Fenced(TopicPartition),
     /// Another member owns the partition.
     #[error("offset of {partition}: not committed, the partition is lost: {why}")]
     Lost {
-        /// Which.
+        /// The lost partition.
         partition: TopicPartition,
-        /// What was found.
+        /// A description of the current owner.
         why: String,
     },
-    /// The partition is not this member's.
-    #[error("offset of {0}: not committed, this member does not own it; the one that does commits it")]
+    /// This member does not own the partition.
+    #[error("offset of {0}: not committed, this member does not own it; commit through the member that does")]
     NotOwned(TopicPartition),
-    /// Offsets begin at 0.
-    #[error("offset of {partition}: {offset} is none that could be committed, they begin at 0")]
+    /// The requested offset is negative.
+    #[error("offset of {partition}: not committed, offset {offset} is negative")]
     Negative {
-        /// Which.
+        /// The affected partition.
         partition: TopicPartition,
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
     },
-    /// A stored offset goes down by an explicit reset only.
+    /// The requested offset is below the stored one. Only a seek or a reset lowers a stored offset.
     #[error(
-        "offset of {partition}: {stored} is stored, which {offset} would take back; to read again from there, seek"
+        "offset of {partition}: not committed, {offset} is below the stored offset {stored}; use seek to rewind"
     )]
     Backwards {
-        /// Which.
+        /// The affected partition.
         partition: TopicPartition,
-        /// What is stored.
+        /// The stored offset.
         stored: i64,
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
     },
-    /// A commit past what was handed over would skip records that nobody has seen.
+    /// The requested offset would skip records that have not been delivered.
     #[error("offset of {partition}: {}", skipped(*delivered, *offset))]
     NotDelivered {
-        /// Which.
+        /// The affected partition.
         partition: TopicPartition,
-        /// The next offset to hand over; negative while the partition has no position yet.
+        /// The next offset to deliver; negative while the partition has no position.
         delivered: i64,
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
     },
-    /// There is nobody to commit: the system was not started yet, has shut down, or its committer is being restarted
-    /// and does not come back.
-    #[error("nothing is committed: the consumer system, or its offset committer, is not running")]
+    /// The consumer system has not started or has shut down, or its offset committer failed to restart.
+    #[error("not committed: the consumer system or its offset committer is not running")]
     NotRunning,
 }
 
 fn skipped(delivered: i64, offset: i64) -> String {
     match delivered {
-        ..0 => format!("it has no position yet, so {offset} could skip records; to begin there, seek"),
+        ..0 => format!(
+            "the partition has no position yet, so committing {offset} could skip records; use seek to start there"
+        ),
         _ => format!(
-            "records from {delivered} on were not delivered yet, so {offset} would skip some; to pass them over, seek"
+            "records from {delivered} on were not delivered yet, so committing {offset} would skip some; use seek to skip them"
         ),
     }
 }

@@ -1,8 +1,8 @@
-//! Offsets in Kafka, kept by the group's coordinator.
+//! Stores offsets in Kafka, through the group coordinator.
 //!
-//! Nothing fences them but the lease: see [`offsets_channel`](super::offsets_channel). So what is written is never less
-//! than what is stored, or may be; and every commit writes all, also what is unchanged, for a broker drops what was not
-//! written for `offsets.retention.minutes` (KAFKA-1510).
+//! Kafka has no conditional write, so only the lease fences commits ([`offsets_channel`](super::offsets_channel)). A
+//! commit never writes less than what may be stored, such as an explicit commit whose response was lost. Unchanged
+//! offsets are written too, because brokers expire them after `offsets.retention.minutes` (KAFKA-1510).
 
 use std::sync::Arc;
 
@@ -25,17 +25,17 @@ impl KafkaStore {
         Self { channel }
     }
 
-    /// Where the coordinator may be asked for.
+    /// Sets the brokers through which the group coordinator is looked up.
     pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
         self.channel.set_brokers(brokers);
     }
 
-    /// The coordinator's address, while there is a connection to it.
+    /// The group coordinator's address, while connected.
     pub(super) fn coordinator(&self) -> Option<String> {
         self.channel.coordinator()
     }
 
-    /// As long as this is held, what fails is tried again until then at most.
+    /// Limits commit retries to `until` while the guard is held.
     pub(super) fn flush_until(&self, until: Instant) -> FlushDeadline {
         self.channel.flush_until(until)
     }
@@ -45,9 +45,9 @@ impl KafkaStore {
         self.channel.read(partition).await
     }
 
-    /// Stores an offset, or the larger one that is stored; whether it wrote.
+    /// Writes `offset` or the stored offset, whichever is larger. Returns whether it wrote.
     pub(super) async fn commit(&self, claim: &Arc<OwnedPartition>, offset: i64) -> Result<bool, CommitError> {
-        // one that was made in this place may stand, and would be taken back
+        // an unconfirmed reset from this offset may have been stored, and this commit would undo it
         let may_stand = claim.made_before(offset).is_some_and(|made| made > offset);
         let offset = claim.raised_for_kafka(offset);
         if offset < 0 || may_stand || !claim.may_commit() {
@@ -74,7 +74,7 @@ impl KafkaStore {
         self.write(claim, topic, offset, Purpose::Refresh).await
     }
 
-    /// Stores a position that was made, whatever is stored.
+    /// Stores the result of a reset unconditionally.
     pub(super) async fn reset(&self, asked: &CommitReset, offset: i64) -> Result<(), CommitError> {
         let CommitReset { partition: claim, instead_of, topic, .. } = asked;
         self.write(claim, *topic, offset, Purpose::Reset { instead_of: *instead_of }).await?;
@@ -82,14 +82,14 @@ impl KafkaStore {
         Ok(())
     }
 
-    /// Stores one that somebody asked for: `sought` is to take the place of `claim`.
+    /// Stores the target of a seek. `sought` will replace `claim`.
     pub(super) async fn seek(
         &self,
         claim: &Arc<OwnedPartition>,
         sought: &OwnedPartition,
         offset: i64,
     ) -> Result<(), CommitError> {
-        // of these two only the claim is told when the topic is made again
+        // only `claim` is notified if the topic is recreated
         self.write(claim, sought.topic_number(), offset, Purpose::Seek).await?;
         sought.set_in_kafka(offset);
         Ok(())

@@ -1,24 +1,23 @@
-//! # OffsetCommitter: what is stored of how far we are
+//! # OffsetCommitter: reads and stores the group's offsets
 //!
-//! Commits acknowledged offsets: by itself every `auto.commit.interval.ms`, on demand, and once more for partitions
-//! that are given up (INV-3). Where to, `stores` knows. In ZooKeeper every write is fenced by the version that was read
-//! after the claim (rule 10); who finds it changed and is not the owner any more has lost the partition
-//! (`zookeeper_store`). In Kafka the group's coordinator keeps them, and only the lease fences them (`kafka_store`,
-//! `offsets_channel`). Kafka expires each offset separately, so stored offsets are rewritten every 30 s unless
-//! automatic commits do that at least once a minute.
+//! Commits acknowledged offsets every `auto.commit.interval.ms`, on request, and a final time for revoked partitions
+//! (INV-3). Positions arrive through the shared [`OwnedPartition`], not by message.
+//!
+//! In ZooKeeper, every write is fenced by the node version that was read after the claim (rule 10). If the version and
+//! the owner have both changed, the partition is lost. In Kafka, only the lease fences a write. Kafka expires each
+//! offset separately, so stored offsets are rewritten every 30 s unless automatic commits run at least once a minute.
 //!
 //! - *Mailbox*: requests [`ReadPosition`], [`CommitNow`], [`FlushGeneration`], [`CommitReset`], [`CommitSeek`],
 //!   [`SetBrokers`], [`Describe`], [`Stop`].
-//! - *State*: whose turn it is to write, and the brokers, both of which outlive a panic ([`Inherited`]); with Kafka the
-//!   channel's queues, connection and deadlines, which do not: whoever waits there is told so. Offsets and versions
-//!   live with the claims in the [`TopicRegistry`], so a restarted committer goes on where the last one stopped, and
-//!   what it is asked about a claim that is gone changes nothing.
+//! - *State*: the commit lock and the broker list survive a panic ([`Inherited`]). The offsets channel does not, and
+//!   its pending requests fail with [`CommitError::NotRunning`]. Offsets and versions are kept with the claims in the
+//!   [`TopicRegistry`], so a restarted committer continues from them. A request for an obsolete claim has no effect.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic.
-//! - *Talks to*: the `ZkSession`; brokers, through the channel that runs in its context; the coordinator, with
-//!   [`PartitionsLost`].
+//! - *Talks to*: the `ZkSession`; brokers, through the offsets channel that runs in its context; the rebalance
+//!   coordinator ([`PartitionsLost`]).
 //!
-//! Its answers wait for the stores, one commit after another (`pass`, whose methods take the turn): a commit that waits
-//! for a seek (`seeking`) or a made position (`resetting`) writes what they left.
+//! Commits run one at a time, and reply once the stores have responded. A commit that is queued behind a seek or a
+//! reset writes the resulting position.
 
 mod commit_span;
 mod error;
@@ -63,95 +62,95 @@ use zookeeper_store::ZookeeperStore;
 /// How often offsets in Kafka are rewritten: half of the shortest possible `offsets.retention.minutes`.
 const REFRESH: Duration = Duration::from_secs(30);
 
-/// Read where the group stopped in this partition. Asked after the claim (rule 7).
+/// Reads the group's stored offset for a partition. Must be sent after the partition is claimed (rule 7).
 #[derive(Message)]
 #[rtype(result = "Result<Stored, CommitError>")]
 pub struct ReadPosition {
-    /// Which.
+    /// The partition to read.
     pub partition: TopicPartition,
-    /// Which nodes tell whether the offset is of an earlier topic, if any do.
+    /// The nodes that reveal whether the offset predates the recreation of its topic. `None` skips that check.
     pub topics: Option<TopicNodes>,
 }
 
-/// Nodes that tell one topic from a later one of the same name.
+/// The znodes that distinguish a recreated topic from its predecessor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicNodes {
-    /// Kafka's, below `/brokers/topics`: made with the topic.
+    /// Kafka's nodes below `/brokers/topics`, which are created with the topic.
     Kafka,
-    /// The group's own; see [`topic_ids`](kafka_troupe_proto::zk::topic_ids).
+    /// The group's own nodes; see [`topic_ids`](kafka_troupe_proto::zk::topic_ids).
     Group,
 }
 
-/// Where the group stopped.
+/// The group's stored position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stored {
     /// The offset and its version.
     pub position: Position,
-    /// The transaction since which the present topic stands under its name, by its node: what is stored before it is of
-    /// an earlier one. 0 without a node.
+    /// The ZooKeeper transaction that recorded the current topic, or 0 if it has no node. Offsets stored before it
+    /// belong to a deleted topic of the same name.
     pub since: Option<i64>,
 }
 
-/// Commit now.
+/// Commits offsets without waiting for the commit interval.
 #[derive(Message)]
 #[rtype(result = "CommitOutcome")]
 pub struct CommitNow {
-    /// Which offsets.
+    /// The offsets to commit.
     pub what: ToCommit,
-    /// For the log.
+    /// The reason for the commit, which is logged.
     pub why: &'static str,
 }
 
-/// The last commit of partitions that have stopped (INV-3), when automatic commit is on; answered when it is
-/// done or has failed for good, and no commit of theirs is under way any more.
+/// Makes the final commit of revoked partitions, if automatic commit is enabled (INV-3). In either case, replies only
+/// when no commit for them is in flight, so that they can be released.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct FlushGeneration {
-    /// The claims.
+    /// The revoked claims.
     pub partitions: Vec<Arc<OwnedPartition>>,
-    /// What fails is tried again until then at most: others wait.
+    /// The deadline for retries, because other members are waiting for the partitions.
     pub until: Instant,
 }
 
-/// End.
+/// Stops the offset committer.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// How it stands.
+/// Requests a [`CommitterStatus`].
 #[derive(Message)]
 #[rtype(result = "CommitterStatus")]
 pub struct Describe;
 
-/// Sent to the coordinator: a commit found that the partition is somebody else's.
+/// Notifies the rebalance coordinator that a commit found a partition no longer owned by this member.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 pub struct PartitionsLost {
-    /// Which.
+    /// The lost partition.
     pub partition: TopicPartition,
-    /// What was found.
+    /// A description of the current owner.
     pub why: String,
 }
 
-/// What the committer reports of itself.
+/// The offset committer's counters and current failures.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct CommitterStatus {
-    /// Offsets written, each counted once where there are two stores.
+    /// Offsets written. A dual commit counts once.
     pub commits: u64,
     /// Offset nodes written (`ZooKeeperCommitsPerSec` of the old consumer).
     pub to_zookeeper: u64,
     /// Offsets written to Kafka (`KafkaCommitsPerSec`).
     pub to_kafka: u64,
-    /// `host:port` of the coordinator that keeps offsets in Kafka, while there is a connection to it.
+    /// The `host:port` of the group coordinator, while connected.
     pub coordinator: Option<String>,
-    /// Commits that failed; their offsets are tried again at the next.
+    /// Failed commits. The next commit retries their offsets.
     pub failures: u64,
     /// Messages that this actor has handled.
     pub messages: u64,
     /// The last failure.
     pub last_error: Option<String>,
-    /// Those whose last commit failed, also of partitions that were given up with that.
+    /// The partitions whose last commit failed, including those released since.
     pub failing: Vec<FailingCommit>,
 }
 
@@ -159,52 +158,52 @@ pub struct CommitterStatus {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct FailingCommit {
-    /// Which.
+    /// The affected partition.
     pub partition: TopicPartition,
-    /// Why: names the path or the broker.
+    /// The latest error, including the znode or broker.
     pub why: String,
-    /// Since when they have failed.
+    /// The time of the first of the consecutive failures.
     pub since: SystemTime,
-    /// How often since.
+    /// The number of consecutive failures.
     pub attempts: u32,
 }
 
-/// What a committer is made of.
+/// The dependencies and settings of an [`OffsetCommitter`].
 pub struct CommitterParts {
     /// The group's znodes.
     pub paths: GroupPaths,
-    /// Where offsets and versions are kept.
+    /// The claims, which hold offsets and node versions.
     pub registry: Arc<TopicRegistry>,
-    /// The way to ZooKeeper.
+    /// The ZooKeeper session actor.
     pub session: Slot<ZkSession>,
-    /// How offsets are stored in Kafka; none when they are not.
+    /// The settings for storing offsets in Kafka; `None` with `offsets.storage=zookeeper`.
     pub kafka: Option<ChannelSettings>,
-    /// Told of lost partitions.
+    /// The recipient of [`PartitionsLost`].
     pub coordinator: Slot<RebalanceCoordinator>,
-    /// `auto.commit.enable` and `auto.commit.interval.ms`; none when it is off.
+    /// `auto.commit.interval.ms`; `None` disables periodic commits.
     pub interval: Option<Duration>,
-    /// Offsets are committed without being asked for, by time or after so many records: so are positions that are made
-    /// or sought, and partitions that are given up.
+    /// Whether offsets are committed automatically, by time or by record count. If so, resets, seeks and revoked
+    /// partitions are committed too.
     pub automatic: bool,
-    /// The same for all lives of a member's committer.
+    /// The state that survives restarts of the committer.
     pub inherited: Arc<Inherited>,
-    /// Tells the parent of a panic.
+    /// Reports a panic to the parent.
     pub guard: ExitGuard,
 }
 
-/// See the [module's page](self).
+/// The actor that reads and commits offsets. See the [module documentation](self).
 pub struct OffsetCommitter {
     parts: CommitterParts,
     pass: Arc<Pass>,
-    /// The offsets channel, until it runs.
+    /// The offsets channel's task, until it is spawned.
     channel: Option<LocalBoxFuture<'static, ()>>,
-    /// The commit of the last interval waits, or is under way.
+    /// Whether a periodic commit is queued or running.
     is_committing: bool,
     messages: u64,
 }
 
 impl OffsetCommitter {
-    /// A committer that is not started yet.
+    /// Creates the actor without starting it.
     pub fn new(parts: CommitterParts) -> Self {
         let zookeeper = ZookeeperStore::new(parts.paths.clone(), parts.session.clone());
         let (stores, channel) = match parts.kafka.clone() {
@@ -237,7 +236,7 @@ impl Actor for OffsetCommitter {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         if let Some(channel) = self.channel.take() {
-            // here, so that its panic is ours
+            // spawned in this context, so that a panic in the channel restarts the committer
             ctx.spawn(channel.into_actor(self));
         }
         if self.parts.kafka.is_some() && self.parts.interval.is_none_or(|interval| interval > REFRESH * 2) {
@@ -251,7 +250,7 @@ impl Actor for OffsetCommitter {
         }
         if let Some(interval) = self.parts.interval {
             ctx.run_interval(interval, |this, ctx| {
-                // it waits for its turn as others do: a turn that is never free must not keep it from coming
+                // queue for the lock: skipping when it is busy would let per-record commits starve this one
                 if !std::mem::replace(&mut this.is_committing, true) {
                     let commit = this.commit(ToCommit::Acknowledged, "auto.commit.interval.ms");
                     ctx.spawn(commit.into_actor(this).map(|_, this, _| this.is_committing = false));

@@ -1,4 +1,4 @@
-//! What is asked of a commit, and how it came out, partition by partition.
+//! The input of a commit and its per-partition results.
 
 use std::collections::BTreeMap;
 
@@ -10,33 +10,33 @@ use super::CommitError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ToCommit {
-    /// What is acknowledged of every partition that is owned now or about to be released.
+    /// The acknowledged offset of every owned partition, including those about to be released.
     Acknowledged,
-    /// These next offsets to consume, of partitions that this member owns. One that it does not own is refused by
-    /// [`CommitError::NotOwned`], and nothing is changed about where records are delivered from.
+    /// Explicit offsets, each the next one to consume. A partition that this member does not own fails with
+    /// [`CommitError::NotOwned`]. Committing does not change which record is delivered next.
     Offsets(BTreeMap<TopicPartition, i64>),
 }
 
-/// How the commit of one partition's offset came out.
+/// The result of a successful commit for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CommittedOffset {
-    /// The next offset to consume, as it is stored now.
+    /// The stored offset, which is the next one to consume.
     pub offset: i64,
-    /// Whether it was written; an unchanged one is not written again to ZooKeeper.
+    /// Whether the offset was written. ZooKeeper is not written if the offset is unchanged.
     pub written: bool,
 }
 
-/// How a commit came out, partition by partition. Those without a position yet are not in it.
+/// The per-partition results of a commit. Partitions that have no position yet are omitted.
 #[must_use = "a commit may have failed for some partitions"]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommitOutcome(BTreeMap<TopicPartition, Result<CommittedOffset, CommitError>>);
 
 impl CommitOutcome {
-    /// How many offsets were written.
+    /// Returns the number of offsets written.
     ///
     /// # Errors
-    /// The first partition's that failed; the others are stored all the same.
+    /// The error of the first partition that failed. Successful commits of other partitions remain stored.
     pub fn all(&self) -> Result<usize, CommitError> {
         let mut written = 0;
         for outcome in self.0.values() {
@@ -45,19 +45,19 @@ impl CommitOutcome {
         Ok(written)
     }
 
-    /// How it came out for one partition; none when it was not asked for, or has no position yet.
+    /// Returns the result for one partition, or `None` if it was not part of the commit or has no position yet.
     pub fn of(&self, topic: &str, partition: i32) -> Option<&Result<CommittedOffset, CommitError>> {
         self.0.get(&TopicPartition::new(topic, partition))
     }
 
-    /// All partitions, in order.
+    /// Iterates over the results, ordered by topic and partition.
     pub fn iter(
         &self,
     ) -> impl Iterator<Item = (&TopicPartition, &Result<CommittedOffset, CommitError>)> + '_ {
         self.0.iter()
     }
 
-    /// Adds those of another member of the same application.
+    /// Adds the results of another member of the same application.
     pub(crate) fn extend(&mut self, other: Self) {
         self.0.extend(other.0);
     }

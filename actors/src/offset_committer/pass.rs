@@ -1,4 +1,4 @@
-//! One commit after another.
+//! Runs commits one at a time and records their results.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -20,7 +20,7 @@ use crate::coordinator::RebalanceCoordinator;
 use crate::registry::{OwnedPartition, TopicRegistry};
 use crate::supervise::Slot;
 
-/// The stores, and what is told of them.
+/// The offset stores, with the commit lock and statistics.
 pub(super) struct Pass {
     pub(super) stores: Stores,
     inherited: Arc<Inherited>,
@@ -28,7 +28,7 @@ pub(super) struct Pass {
     commits: AtomicU64,
     failures: AtomicU64,
     last_error: Mutex<Option<String>>,
-    /// What fails now, by partition: what goes on and on is logged once.
+    /// The current failure of each partition, so that a repeated error is logged only once.
     failing: Mutex<BTreeMap<TopicPartition, FailingCommit>>,
 }
 
@@ -53,7 +53,7 @@ impl Pass {
         &self.inherited.turn
     }
 
-    /// Waits until this claim's position may be set to another. While the guard is held nobody else writes.
+    /// Acquires the commit lock exclusively, for a seek.
     pub(super) async fn turn_of_seek(
         &self,
         claim: &OwnedPartition,
@@ -61,7 +61,7 @@ impl Pass {
         self.turn().alone().await.ok_or_else(|| too_late(claim))
     }
 
-    /// Waits until the position that was made for this claim may be stored, beside those of other claims.
+    /// Acquires the commit lock for a reset, shared with resets of other partitions.
     pub(super) async fn turn_of_reset(
         &self,
         claim: &OwnedPartition,
@@ -69,7 +69,6 @@ impl Pass {
         self.turn().side_by_side().await.ok_or_else(|| too_late(claim))
     }
 
-    /// Its part of the status.
     pub(super) fn describe(&self) -> CommitterStatus {
         CommitterStatus {
             commits: self.commits.load(Relaxed),
@@ -83,8 +82,8 @@ impl Pass {
         }
     }
 
-    /// Commits each partition's acknowledged offset. Which they are is asked when it is our turn: a seek that we waited
-    /// for has put another claim in place.
+    /// Commits each partition's acknowledged offset. `partitions` is called under the lock, because an earlier seek may
+    /// replace a claim.
     pub(super) async fn run(
         &self,
         partitions: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
@@ -108,13 +107,13 @@ impl Pass {
         }
     }
 
-    /// The last commit of partitions that are given up: what fails is tried again until then at most. Whoever else
-    /// waits for its turn is not waited for beyond that, but a request in flight is.
+    /// Makes the final commit of revoked partitions. After `until`, nothing is retried and queued commits fail, but a
+    /// request in flight is still awaited.
     pub(super) async fn flush(&self, partitions: Vec<Arc<OwnedPartition>>, until: Instant) {
         let _for_those_before_us = self.turn().flush_until(until);
         let _for_retries = self.stores.flush_until(until);
         let _turn = self.turn().of_flush().await;
-        // a failure is logged; what it leaves uncommitted is delivered again
+        // a failure is logged, and the uncommitted records are redelivered
         let _ = self.commit_acknowledged(partitions, "the partitions are given up").await;
     }
 
@@ -123,7 +122,6 @@ impl Pass {
         self.commit(partitions.into_iter().map(acknowledged).collect(), why).await
     }
 
-    /// Commits these offsets.
     async fn commit(&self, offsets: Vec<(i64, Arc<OwnedPartition>)>, why: &str) -> CommitOutcome {
         let offsets: Vec<_> = offsets.into_iter().filter(|(offset, _)| *offset >= 0).collect();
         let span = commit_span::committing(&offsets, why);
@@ -152,7 +150,7 @@ impl Pass {
         outcome
     }
 
-    /// Commits the offsets that were asked for, as far as they may be.
+    /// Validates explicit offsets and commits the valid ones.
     pub(super) async fn run_asked(
         &self,
         offsets: BTreeMap<TopicPartition, i64>,
@@ -177,7 +175,7 @@ impl Pass {
         self.failing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a failure; says whether it is news, and not the last one over again.
+    /// Counts a failure and returns whether it differs from the partition's previous one.
     fn is_news(&self, partition: &TopicPartition, why: &str) -> bool {
         let mut failing = self.failing();
         let earlier = failing.get(partition);
@@ -208,13 +206,13 @@ impl Pass {
     }
 }
 
-/// For who has waited for its turn while partitions were given up.
+/// The error for a write that was still queued at a drain deadline.
 fn too_late(claim: &OwnedPartition) -> CommitError {
-    let why = "nothing was tried, for it waited behind other commits while partitions are given up, which must not take longer; ask again after the rebalance";
+    let why = "not committed, the deadline of a rebalance passed while the commit was queued; retry after the rebalance";
     CommitError::Store { partition: claim.topic_partition.clone(), why: why.to_owned() }
 }
 
-/// The claim whose offset is to be committed, if that may be.
+/// Validates an explicit offset and returns the claim to commit it under.
 fn may_commit(
     registry: &TopicRegistry,
     partition: &TopicPartition,
@@ -224,11 +222,11 @@ fn may_commit(
     let owned = registry.committable_one(partition).ok_or_else(not_owned)?;
     let (partition, stored, delivered) = (partition.clone(), owned.committed(), owned.delivered());
     if owned.is_of_earlier_topic() {
-        let why = "not committed, its topic was deleted and made again, or is gone".to_owned();
+        let why = "not committed, the topic was deleted or recreated".to_owned();
         return Err(CommitError::Store { partition, why });
     }
     if owned.is_superseded() {
-        let why = "not committed, it was set to another position, or is lost".to_owned();
+        let why = "not committed, the partition was repositioned or lost".to_owned();
         return Err(CommitError::Store { partition, why });
     }
     match commit::may_commit(offset, stored, delivered) {

@@ -1,4 +1,4 @@
-//! A position that was made.
+//! Stores and applies positions chosen by `auto.offset.reset`.
 
 use std::sync::Arc;
 
@@ -7,21 +7,21 @@ use actix::prelude::*;
 use super::{CommitError, OffsetCommitter};
 use crate::registry::OwnedPartition;
 
-/// A position made by `auto.offset.reset`: stored before its first record is delivered, when automatic commit
-/// is on (rule 8), and then the partition's. Answers the position that counts: this one, what was stored since the
-/// partition was claimed, or the one that it was given meanwhile.
+/// Applies a position chosen by `auto.offset.reset`. With automatic commit, it is stored before any record is delivered
+/// (rule 8). Returns the effective position: `offset`, an offset stored since the claim, or the result of a concurrent
+/// reset.
 #[derive(Message)]
 #[rtype(result = "Result<i64, CommitError>")]
 pub struct CommitReset {
     /// The claim.
     pub partition: Arc<OwnedPartition>,
-    /// The position in whose place it is made, or [`NO_OFFSET`](crate::registry::NO_OFFSET). If the partition has moved
-    /// from there, somebody has made one already, whose asker may have ended before it was answered; but not where the
-    /// topic was made again and the partition [has none yet](OwnedPartition::is_of_earlier_topic).
+    /// The position to replace, or [`NO_OFFSET`](crate::registry::NO_OFFSET). If the partition has moved on, an earlier
+    /// reset has already succeeded, unless the position still [belongs to a deleted
+    /// topic](OwnedPartition::is_of_earlier_topic).
     pub instead_of: i64,
-    /// The topic in which it is made, by its [number](OwnedPartition::topic_number).
+    /// The [topic number](OwnedPartition::topic_number) for which `offset` was chosen. Checked before each write.
     pub topic: u64,
-    /// Its new position.
+    /// The new position.
     pub offset: i64,
 }
 
@@ -40,13 +40,13 @@ impl Handler<CommitReset> for OffsetCommitter {
                 return answer;
             }
             if partition.has_unhandled() {
-                return Err(not_now(partition, "what was fetched is not handled yet".to_owned()));
+                return Err(not_now(partition, "fetched records are not handled yet".to_owned()));
             }
-            // a reader at the end of what it had would pass over what is from the new position on
+            // otherwise the stream's reader would keep its old position and skip records after the new one
             if !partition.end_round() {
-                return Err(not_now(partition, "its stream has a hand on it".to_owned()));
+                return Err(not_now(partition, "the stream is still reading the partition".to_owned()));
             }
-            // before it is our turn: others are not to wait while a coordinator loads
+            // read before taking the lock, so that a loading group coordinator does not block other commits
             let stands = if automatic { pass.stores.standing(partition).await } else { Ok(None) };
             let stands = stands.map_err(failed)?;
             let _turn = pass.turn_of_reset(partition).await?;
@@ -57,30 +57,30 @@ impl Handler<CommitReset> for OffsetCommitter {
                 true => pass.stores.reset(&asked, stands).await,
                 false => Ok(offset),
             };
-            // first: that it was given up meanwhile is no failure
+            // checked before the result, because a concurrent revocation is not a commit failure
             if let Some(answer) = overtaken(partition, instead_of, topic) {
                 return answer;
             }
             let position = position.map_err(failed)?;
             partition.set_unanswered(topic, None);
-            // at once: whoever asked may have ended, and must not have it made again
+            // applied here, because the requester may have exited and its successor must not repeat the reset
             partition.reset_in(topic, position);
             Ok(position)
         })
     }
 }
 
-/// The answer for a position that was asked for something that is so no more: none is made then, or another was. What
-/// moved a partition whose topic was made again was a chunk that was on its way, and it still has no position.
+/// Returns the reply to a reset that has become obsolete, or `None` if it can proceed. If a partition moved within a
+/// deleted topic, a chunk in transit moved it, and it still needs a reset.
 fn overtaken(partition: &OwnedPartition, from: i64, topic: u64) -> Option<Result<i64, CommitError>> {
     let now = partition.fetched();
     let why = match () {
-        () if partition.is_closed() => "given up meanwhile".to_owned(),
-        () if partition.topic_number() != topic => "its topic was made again meanwhile".to_owned(),
-        () if partition.is_on_the_way() => "a chunk is on its way to its stream".to_owned(),
+        () if partition.is_closed() => "the partition was revoked during the reset".to_owned(),
+        () if partition.topic_number() != topic => "the topic was recreated during the reset".to_owned(),
+        () if partition.is_on_the_way() => "a fetched chunk has not reached its stream yet".to_owned(),
         () if now == from => return None,
         () if !partition.is_of_earlier_topic() => return Some(Ok(now)),
-        () => format!("it has moved from {from} to {now} meanwhile, in the earlier topic"),
+        () => format!("the position in the deleted topic moved from {from} to {now} during the reset"),
     };
     Some(Err(not_now(partition, why)))
 }

@@ -1,4 +1,4 @@
-//! A position that somebody asked for.
+//! Stores and applies the target of a seek.
 
 use std::sync::Arc;
 
@@ -7,17 +7,18 @@ use actix::prelude::*;
 use super::{CommitError, OffsetCommitter};
 use crate::registry::{OwnedPartition, Unanswered};
 
-/// Renews a claim at another offset, and stores that when automatic commit is on: an explicit reset (rule 12), by which
-/// a stored offset may go down. Answers the claim as renewed; none, and nothing done, when `claim` is not the current
-/// one any more. One that is given up while it is stored is not renewed, and what was stored stands. After an error the
-/// store may hold either: the claim, [renewed](OwnedPartition::renewed) as it was, has its next commit write its own.
-/// In Kafka a commit that was given up before may be carried out after this, until the next one puts it right.
+/// Renews a claim at another offset, which may be lower (rule 12), and stores it if automatic commit is enabled.
+///
+/// Returns the renewed claim, or `None` if `claim` is no longer current. If the partition is revoked during the write,
+/// the offset stays stored and the returned claim is closed. After an error the store may hold either offset, until the
+/// next commit of the [renewed](OwnedPartition::renewed) claim. In Kafka, an abandoned earlier commit can also
+/// overwrite the seek until the next commit.
 #[derive(Message)]
 #[rtype(result = "Result<Option<Arc<OwnedPartition>>, CommitError>")]
 pub struct CommitSeek {
-    /// The claim, closed: what was fetched under it is of no effect.
+    /// The claim to replace. It must be closed, so that its fetched records are discarded.
     pub claim: Arc<OwnedPartition>,
-    /// Its new position.
+    /// The new position.
     pub offset: i64,
 }
 
@@ -29,14 +30,14 @@ impl Handler<CommitSeek> for OffsetCommitter {
         let (pass, registry) = (Arc::clone(&self.pass), Arc::clone(&self.parts.registry));
         let automatic = self.parts.automatic;
         Box::pin(async move {
-            // no commit of the earlier position may come between the new one and the new claim
+            // the old position must not be committed between storing the new one and replacing the claim
             let _turn = pass.turn_of_seek(&claim).await?;
             if !registry.get(&claim.topic_partition).is_some_and(|current| Arc::ptr_eq(&current, &claim)) {
                 return Ok(None);
             }
             let sought = Arc::new(claim.sought(offset));
             if automatic {
-                // first: should it be stored and nobody know of it, whoever goes on with the claim takes it back
+                // recorded first, so that the next commit undoes a write whose response was lost
                 claim.set_unanswered(sought.topic_number(), Some(Unanswered::Seek(offset)));
                 pass.stores
                     .seek(&claim, &sought, offset)
@@ -49,7 +50,7 @@ impl Handler<CommitSeek> for OffsetCommitter {
             }
             let is_given_up = registry.get(&claim.topic_partition).is_none();
             if automatic && is_given_up {
-                // it is the next owner's to go on from there
+                // the next owner resumes from the stored offset
                 sought.close();
                 claim.supersede();
                 return Ok(Some(sought));

@@ -1,11 +1,11 @@
 //! Where offsets are stored: in ZooKeeper, in Kafka, or in both (`offsets.storage`, `dual.commit.enabled`).
 //!
-//! In both, ZooKeeper is written first, for it is the fence: who has lost the partition writes nothing to Kafka either.
-//! (The old consumer writes to Kafka first; readers take the larger, so that nobody sees the order.) What one store has
-//! taken stays when the other fails, and the error names that one.
+//! A dual commit writes ZooKeeper first, because it is the fence: a member that has lost the partition then writes
+//! nothing to Kafka. (The old consumer writes Kafka first. Readers use the larger offset, so the order is invisible.)
+//! If one store fails, the error names it and the other is not rolled back. Each store's offset is tracked separately,
+//! so a commit updates a store that is behind even if nothing was consumed.
 //!
-//! A position that is lower than what is stored, by a reset or a seek, is stored when both hold it: else the larger one
-//! would be read.
+//! A reset or seek to a lower offset takes effect only once both stores hold it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -21,19 +21,18 @@ use super::{CommitError, CommitReset, Stored, TopicNodes};
 use crate::fetcher_manager::BrokerAddress;
 use crate::registry::{NO_OFFSET, OwnedPartition, Position, Unanswered};
 
-/// What a write is for, and so what it does about a value that came meanwhile.
+/// The reason for a write, which determines how a conflicting stored value is handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The larger of both is written.
+    /// Writes the larger of the two values.
     Commit,
-    /// The other stands if it is a position that we made, whose answer was lost: to make it again would pass over what
-    /// came to the log since (rule 8: `largest` is resolved once). So does a late commit of the owner before us, as
-    /// long as we have no position. Else it is an offset that does not count any more, such as a commit of ours.
+    /// Keeps the stored value if it is our own unconfirmed reset, because choosing again could skip records (rule 8).
+    /// While we have no position, also keeps a late commit of the previous owner. Overwrites anything else.
     Reset {
-        /// In whose place it is made.
+        /// The position that the reset replaces.
         instead_of: i64,
     },
-    /// Ours, whatever it is: somebody asked for it.
+    /// Overwrites any stored value.
     Seek,
     /// Renews the retention of the offset that Kafka already holds.
     Refresh,
@@ -44,9 +43,8 @@ pub(super) struct Stores {
     zookeeper: ZookeeperStore,
     /// None with `offsets.storage=zookeeper`.
     pub(super) kafka: Option<KafkaStore>,
-    /// Offsets are stored in ZooKeeper, alone or as well; topics are looked up there in any case.
+    /// Whether offsets are stored in ZooKeeper. Topic nodes are read from it in either case.
     in_zookeeper: bool,
-    /// Offsets written.
     pub(super) written: Written,
 }
 
@@ -57,7 +55,7 @@ pub(super) struct Written {
     pub(super) to_kafka: AtomicU64,
 }
 
-/// How the commit of one claim came out: whether something was written.
+/// A claim and the result of its commit: whether anything was written.
 type Outcome = (Arc<OwnedPartition>, Result<bool, CommitError>);
 
 impl Stores {
@@ -65,36 +63,36 @@ impl Stores {
         Self { zookeeper, kafka: None, in_zookeeper: true, written: Written::default() }
     }
 
-    /// In Kafka, and with `dual` in ZooKeeper as well.
+    /// Stores offsets in Kafka, and with `dual` also in ZooKeeper.
     pub(super) fn kafka(zookeeper: ZookeeperStore, kafka: KafkaStore, dual: bool) -> Self {
         Self { zookeeper, kafka: Some(kafka), in_zookeeper: dual, written: Written::default() }
     }
 
-    /// Where the coordinator may be asked for.
+    /// Sets the brokers through which the group coordinator is looked up.
     pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
         if let Some(kafka) = &self.kafka {
             kafka.set_brokers(brokers);
         }
     }
 
-    /// The coordinator's address, while there is a connection to it.
+    /// The group coordinator's address, while connected.
     pub(super) fn coordinator(&self) -> Option<String> {
         self.kafka.as_ref()?.coordinator()
     }
 
-    /// As long as this is held, what fails is tried again until then at most.
+    /// Limits commit retries to `until` while the guard is held.
     pub(super) fn flush_until(&self, until: Instant) -> Option<FlushDeadline> {
         Some(self.kafka.as_ref()?.flush_until(until))
     }
 
-    /// Where the group stopped: the larger of both stores.
+    /// Reads the group's position, using the larger offset if there are two stores.
     pub(super) async fn read(
         &self,
         partition: &TopicPartition,
         topics: Option<TopicNodes>,
     ) -> Result<Stored, CommitError> {
         let stored = self.read_zookeeper(partition, topics).await?;
-        // Kafka after that, not beside it: a topic that is made again between the two is then seen to be later
+        // read Kafka second, so that a topic recreated between the reads is detected as newer
         let in_kafka = match &self.kafka {
             Some(kafka) => kafka.read(partition).await?,
             None => None,
@@ -118,7 +116,7 @@ impl Stores {
         }
     }
 
-    /// Stores these offsets, each if it is ahead of what is stored; Kafka is always written.
+    /// Commits `offsets`. ZooKeeper is written only where the offset advanced; Kafka also where it is unchanged.
     pub(super) async fn commit(&self, offsets: Vec<(i64, Arc<OwnedPartition>)>) -> Vec<Outcome> {
         let to_zookeeper = offsets.into_iter().map(async |(offset, claim)| {
             let written = match self.in_zookeeper {
@@ -128,7 +126,7 @@ impl Stores {
             self.written.to_zookeeper.fetch_add(u64::from(written == Ok(true)), Relaxed);
             (offset, claim, written)
         });
-        // all of them first: they are one request to Kafka then
+        // finish all ZooKeeper writes first, so that the Kafka commits share one request
         let to_kafka = join_all(to_zookeeper).await.into_iter().map(async |(offset, claim, written)| {
             let (Ok(before), Some(kafka)) = (&written, &self.kafka) else { return (claim, written) };
             let written = kafka.commit(&claim, offset).await;
@@ -138,7 +136,7 @@ impl Stores {
         join_all(to_kafka).await
     }
 
-    /// What stands in Kafka although we have no position: a late commit of the owner before us.
+    /// For a claim without a position, reads any late commit that the previous owner made in Kafka.
     pub(super) async fn standing(&self, claim: &OwnedPartition) -> Result<Option<i64>, CommitError> {
         match &self.kafka {
             Some(kafka) if has_none(claim) => kafka.read(&claim.topic_partition).await,
@@ -146,16 +144,17 @@ impl Stores {
         }
     }
 
-    /// Stores a position made by `auto.offset.reset`, which may be lower than what is stored. Gives the position that
-    /// counts: this one, or one that stands already; also one that was made before in the same place and whose storing
-    /// failed: it may be done yet, and what came to the log since would be passed over (rule 8:
-    /// `largest` is resolved once). But one that is lower counts more: the log was truncated once more.
+    /// Stores a position chosen by `auto.offset.reset`, possibly below the stored one. Returns the effective position.
+    ///
+    /// A late commit of the previous owner takes precedence. So does an unconfirmed reset from the same position in the
+    /// same topic: it may still be applied, and choosing again would skip records appended since (rule 8). A lower new
+    /// position overrides that reset, because the log was truncated again.
     pub(super) async fn reset(&self, asked: &CommitReset, stands: Option<i64>) -> Result<i64, CommitError> {
         let CommitReset { partition: claim, instead_of, topic, offset } = asked;
         let before = claim.made_before(*instead_of).filter(|before| before < offset);
         let Some(kafka) = &self.kafka else {
             return match before {
-                // a commit that came between has found it
+                // an intervening commit found that the earlier reset was stored
                 Some(before) if before == claim.in_zookeeper() => Ok(before),
                 _ => self.zookeeper.reset(asked, before.unwrap_or(*offset)).await,
             };
@@ -171,7 +170,7 @@ impl Stores {
         Ok(position)
     }
 
-    /// Stores a position that somebody asked for, whatever is stored: `sought` is to take the place of `claim`.
+    /// Stores the target of a seek unconditionally. `sought` will replace `claim`.
     pub(super) async fn seek(
         &self,
         claim: &Arc<OwnedPartition>,
@@ -188,8 +187,8 @@ impl Stores {
     }
 }
 
-/// What both stores say. Where ZooKeeper's offset is of an earlier topic of the name, the same one in Kafka is too, and
-/// another one is taken for one of the present topic: brokers from 0.10.2 drop what is stored for a deleted one.
+/// Combines both stores. If ZooKeeper's offset belongs to a deleted topic, so does an equal offset in Kafka. A
+/// different one is attributed to the current topic, because brokers from 0.10.2 drop a deleted topic's offsets.
 fn merged(in_zookeeper: Position, in_kafka: Option<i64>) -> Position {
     match in_zookeeper {
         Position { earlier_topic: true, offset, .. } if in_kafka.is_none() || in_kafka == offset => {

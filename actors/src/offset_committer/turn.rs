@@ -1,4 +1,4 @@
-//! Whose turn it is to write, and what one life of the committer leaves to the next.
+//! The commit lock, and the state that survives a restart of the committer.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use crate::fetcher_manager::BrokerAddress;
 
-/// What one life of a member's committer leaves to the next. What the last one began goes on after its panic, and the
-/// next writes nothing beside it; the brokers are told again after the next rebalance only.
+/// The state shared by successive instances of a member's committer: the commit lock, because writes in progress
+/// outlive a panic, and the broker list, because it is only sent during a rebalance.
 #[derive(Debug, Default)]
 pub struct Inherited {
     pub(super) turn: Turn,
@@ -25,35 +25,35 @@ impl Inherited {
     }
 }
 
-/// One commit at a time goes to the store; whoever comes meanwhile waits for it. Resets may go side by side, for each
-/// is of a partition of its own: one after the other they would hold up the first start of a group for seconds.
+/// Serializes commits. Resets share the lock: each concerns a different partition, and serializing them would delay a
+/// group's first start by seconds.
 #[derive(Debug, Default)]
 pub(super) struct Turn {
     lock: RwLock<()>,
-    /// Until when partitions that are given up may be waited for.
+    /// The drain deadlines of the revocations in progress.
     flush_deadlines: Mutex<Vec<Instant>>,
 }
 
 impl Turn {
-    /// To write with nobody beside us. None when the time is over in which partitions are given up: with each try of
-    /// those who have waited here the release would come later.
+    /// Acquires the lock exclusively. Returns `None` after a drain deadline, because each queued write would delay the
+    /// release further.
     pub(super) async fn alone(&self) -> Option<RwLockWriteGuard<'_, ()>> {
         let turn = self.lock.write().await;
         (!self.is_late()).then_some(turn)
     }
 
-    /// The same, beside others like us.
+    /// Acquires the lock in shared mode. Returns `None` after a drain deadline.
     pub(super) async fn side_by_side(&self) -> Option<RwLockReadGuard<'_, ()>> {
         let turn = self.lock.read().await;
         (!self.is_late()).then_some(turn)
     }
 
-    /// For the last commit of partitions that others wait for.
+    /// Acquires the lock for a final commit, regardless of deadlines.
     pub(super) async fn of_flush(&self) -> RwLockWriteGuard<'_, ()> {
         self.lock.write().await
     }
 
-    /// Others wait for partitions of ours, as long as this is held.
+    /// Registers a drain deadline until the guard is dropped.
     pub(super) fn flush_until(&self, until: Instant) -> FlushDeadline<'_> {
         self.flush_deadlines.lock().unwrap_or_else(PoisonError::into_inner).push(until);
         FlushDeadline { turn: self, until }

@@ -1,4 +1,4 @@
-//! Offsets in ZooKeeper: one node per partition, its data the next offset to consume in decimal.
+//! Stores offsets in ZooKeeper. Each partition's node holds the next offset to consume, in decimal.
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::commit::{self, Resolution};
@@ -12,7 +12,7 @@ use crate::registry::{NO_OFFSET, NO_VERSION, OwnedPartition, Position, Unanswere
 use crate::supervise::Slot;
 use crate::zk_session::{CreatePersistent, ReadData, SetData, ZkError, ZkSession, port::Stat};
 
-/// How often a commit is tried against others that write the same node.
+/// The number of attempts when other clients write the same node concurrently.
 const ATTEMPTS: usize = 4;
 
 /// Reads and writes the group's offset nodes through the session actor.
@@ -22,34 +22,32 @@ pub(super) struct ZookeeperStore {
 }
 
 impl ZookeeperStore {
-    /// The offsets of one group.
     pub(super) fn new(paths: GroupPaths, session: Slot<ZkSession>) -> Self {
         Self { paths, session }
     }
 
-    /// The stored offset and its node's version. One that cannot be read, or is not a number, is never taken for "no
-    /// offset".
+    /// Reads the offset and its node's version. A failed read or an invalid value is an error, never "no offset".
     pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Position, CommitError> {
         self.read_node(partition).await.map(|(position, _)| position)
     }
 
-    /// The same, and whether it was stored for an earlier topic of this name. Offset and topic stand in one ensemble,
-    /// which numbers all changes in one order.
+    /// Reads the offset and checks whether it predates the recreation of its topic. Both nodes are in one ensemble, so
+    /// their transaction ids are comparable.
     pub(super) async fn read_with_topic(
         &self,
         partition: &TopicPartition,
         nodes: TopicNodes,
     ) -> Result<Stored, CommitError> {
-        // the offset first: a topic that is made again between the reads is then seen to be later
+        // read the offset first, so that a topic recreated between the reads is detected as newer
         let (mut position, stored_in) = self.read_node(partition).await?;
         let since = self.since(partition, nodes).await?;
-        // 0 passes over nothing, and operators store it before a topic is made
+        // offset 0 skips nothing, and operators store it before they create a topic
         let may_be_earlier = position.offset != Some(0);
         position.earlier_topic = may_be_earlier && stored_in.is_some_and(|zxid| zxid < since);
         Ok(Stored { position, since: Some(since) })
     }
 
-    /// The transaction since which the present topic stands under its name; 0 without a node.
+    /// Returns the transaction that recorded the current topic, or 0 if it has no node.
     pub(super) async fn since(
         &self,
         partition: &TopicPartition,
@@ -62,7 +60,7 @@ impl ZookeeperStore {
         match (self.data(path).await, nodes) {
             (Ok((_, stat)), TopicNodes::Kafka) => Ok(stat.czxid),
             (Ok((_, stat)), TopicNodes::Group) => Ok(topic_ids::since(stat.version, stat.mzxid)),
-            // deleted just now, or never noted: any that comes is later
+            // just deleted or never recorded: any future topic is newer
             (Err(ZkError::NoNode(_)), _) => Ok(0),
             (Err(error), _) => {
                 Err(CommitError::Store { partition: partition.clone(), why: error.to_string() })
@@ -84,9 +82,9 @@ impl ZookeeperStore {
         }
     }
 
-    /// Stores an offset if it is ahead of what is stored; whether it wrote.
+    /// Stores an offset if it is ahead of the stored one or undoes a failed seek. Returns whether it wrote.
     pub(super) async fn commit(&self, partition: &OwnedPartition, offset: i64) -> Result<bool, CommitError> {
-        // an offset of an earlier topic, written now, would look like one of the present
+        // a deleted topic's offset, if written now, would be attributed to the recreated topic
         if !partition.may_commit() {
             return Ok(false);
         }
@@ -97,15 +95,15 @@ impl ZookeeperStore {
         self.write(partition, partition.topic_number(), offset, Purpose::Commit).await.map(|_| true)
     }
 
-    /// Stores a position made by `auto.offset.reset`, which may be lower than what is stored. Gives the position that
-    /// counts: this one, or what was stored since the partition was claimed.
+    /// Stores a position chosen by `auto.offset.reset`, possibly below the stored one. Returns the effective position:
+    /// `offset`, or an offset stored since the claim.
     pub(super) async fn reset(&self, asked: &CommitReset, offset: i64) -> Result<i64, CommitError> {
         let purpose = Purpose::Reset { instead_of: asked.instead_of };
         self.write(&asked.partition, asked.topic, offset, purpose).await
     }
 
-    /// Stores a position that somebody asked for, whatever is stored; once more where it is not known whether it was
-    /// done. `sought` is to take the place of `claim`, which is told when the topic is made again.
+    /// Stores the target of a seek, retrying once if the outcome is unknown. `sought` will replace `claim`, but only
+    /// `claim` is notified if the topic is recreated.
     pub(super) async fn seek(
         &self,
         claim: &OwnedPartition,
@@ -119,7 +117,7 @@ impl ZookeeperStore {
         }
     }
 
-    /// Gives what is stored then. Nothing of an earlier topic than the present one is written.
+    /// Writes an offset and returns the value now stored. Fails if `topic` is no longer the current topic number.
     async fn write(
         &self,
         partition: &OwnedPartition,
@@ -136,7 +134,7 @@ impl ZookeeperStore {
                 return Err(CommitError::Fenced(tp.clone()));
             }
             if partition.topic_number() != topic {
-                let why = "its topic was made again meanwhile".to_owned();
+                let why = "not committed, the topic was recreated".to_owned();
                 return Err(CommitError::Store { partition: tp.clone(), why });
             }
             if let Purpose::Reset { instead_of } = purpose {
@@ -155,11 +153,11 @@ impl ZookeeperStore {
                         (Purpose::Reset { instead_of }, Some(stored))
                             if stands(partition, instead_of, stored, offset) =>
                         {
-                            tracing::warn!(partition = %tp, stored, offset, why = "stored meanwhile", "no new position");
+                            tracing::warn!(partition = %tp, stored, offset, why = "stored meanwhile", "using the stored offset instead of resetting");
                             partition.set_in_zookeeper(stored, version);
                             return Ok(stored);
                         }
-                        // else it may be of a seek of ours which was taken for failed, of the last or one before
+                        // after failed seeks the stored value may come from any of them, so it is overwritten
                         (Purpose::Commit, Some(_)) if !matches!(unanswered, Some(Unanswered::Seek(_))) => {}
                         _ => value = offset,
                     }
@@ -169,7 +167,7 @@ impl ZookeeperStore {
                 }
             }
         }
-        let why = format!("{path}: others keep writing it");
+        let why = format!("{path}: too many concurrent writes by other clients");
         Err(CommitError::Store { partition: tp.clone(), why })
     }
 
@@ -193,15 +191,15 @@ impl ZookeeperStore {
         Ok(stat.version)
     }
 
-    /// Somebody else wrote the node: what is stored, and what to write with which version, if the partition is still
-    /// ours.
+    /// Resolves a version conflict. Returns the stored offset and the value and version to write, or an error if the
+    /// partition is lost.
     async fn resolve(
         &self,
         partition: &OwnedPartition,
         ours: i64,
     ) -> Result<(Option<i64>, i64, i32), CommitError> {
         let tp = &partition.topic_partition;
-        // the offset first, the owner THEN: else a write of the next owner could be overwritten (rule 10)
+        // read the offset BEFORE the owner, or a commit of the next owner could be overwritten (rule 10)
         let stored = self.read(tp).await?;
         let owner = self.owner(tp).await?;
         let known = (stored.offset, stored.version);
@@ -234,17 +232,17 @@ impl ZookeeperStore {
     }
 }
 
-/// Whether what was stored meanwhile counts more than a position that is made now.
+/// Whether a concurrently stored offset takes precedence over a reset to `offset`.
 fn stands(partition: &OwnedPartition, instead_of: i64, stored: i64, offset: i64) -> bool {
     has_none(partition) || (partition.made_before(instead_of) == Some(stored) && stored <= offset)
 }
 
-/// Whether it has no position yet, not even one that does not count.
+/// Whether the partition has no position at all, not even one in a deleted topic.
 pub(super) fn has_none(partition: &OwnedPartition) -> bool {
     partition.acked() == NO_OFFSET && !partition.is_of_earlier_topic()
 }
 
-/// The session actor is being restarted.
+/// The error for a request that failed because the session actor is restarting.
 fn gone(path: &str) -> ZkError {
     ZkError::ConnectionLoss(crate::zk_session::ZkCall::new("ask the session actor for", path))
 }

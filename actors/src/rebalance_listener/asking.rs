@@ -1,4 +1,4 @@
-//! Asks the listener, and waits for it no longer than is right.
+//! Calls the rebalance listener with a timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,22 +15,22 @@ use tokio::time::timeout;
 use super::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason};
 use crate::registry::{NO_OFFSET, OwnedPartition};
 
-/// The listener of one member, and what it was told. It outlives the coordinator, so that a restarted one knows that.
+/// A member's listener and its call history, which survive a restart of the rebalance coordinator.
 pub(crate) struct RebalanceListener {
     /// The actor's type, for logs.
     name: &'static str,
     releasing: Recipient<BeforeReleasingPartitions>,
     starting: Recipient<BeforeStartingPartitions>,
     lost: Recipient<OwnershipLost>,
-    /// How long a start waits for the answer.
+    /// How long a start waits for the listener.
     start_limit: Duration,
     told: Mutex<Told>,
 }
 
-/// Partitions with the rebalance that started them: one that is lost and started again is not the same.
+/// Partitions with the rebalance that started them, which distinguishes a later start of the same partition.
 pub(crate) type Started = BTreeMap<TopicPartition, Generation>;
 
-/// What the listener was told, and how it answered.
+/// The partitions announced to the listener, and call statistics.
 #[derive(Default)]
 struct Told {
     /// Started, and neither released nor lost since.
@@ -39,22 +39,21 @@ struct Told {
     late: u64,
     failed: u64,
     last_error: String,
-    /// The last question, if it was not answered in time and is not answered since.
+    /// The error of the last call, until the listener replies to it or to a later call.
     failing: String,
 }
 
-/// Under which rebalance of which member something is told.
+/// The member and rebalance to which a listener call belongs.
 pub(crate) struct Occasion {
     pub(crate) consumer_id: String,
     pub(crate) generation: Generation,
 }
 
 impl RebalanceListener {
-    /// How long a start waits when nothing else is set: time to load state, far below what an operator would call a
-    /// standstill.
+    /// The default start timeout: long enough to load state, short enough not to look like an outage.
     pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
 
-    /// The actor; a start waits for it for at most 30 s.
+    /// Wraps `listener` with the default start timeout.
     pub(crate) fn new<A>(listener: &Addr<A>) -> Self
     where
         A: Handler<BeforeReleasingPartitions> + Handler<BeforeStartingPartitions> + Handler<OwnershipLost>,
@@ -72,7 +71,7 @@ impl RebalanceListener {
         }
     }
 
-    /// The same, with another limit.
+    /// Sets the start timeout.
     pub(crate) fn waiting_for(self, start_limit: Duration) -> Self {
         Self { start_limit, ..self }
     }
@@ -81,7 +80,7 @@ impl RebalanceListener {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks before these partitions start: now; the answer is waited for in the future.
+    /// Sends [`BeforeStartingPartitions`] immediately. The returned future waits for the reply.
     pub(crate) fn before_starting(
         self: &Arc<Self>,
         occasion: Occasion,
@@ -102,7 +101,7 @@ impl RebalanceListener {
         async move { this.wait("start", &names, limit, answer).await }
     }
 
-    /// Tells that partitions are gone, as far as they were started.
+    /// Sends [`OwnershipLost`] for those of `partitions` that were started.
     pub(crate) fn lost(&self, occasion: Occasion, partitions: &BTreeSet<TopicPartition>, why: &str) {
         let partitions: BTreeSet<_> = self.end(self.started_of(partitions)).into_iter().collect();
         if !partitions.is_empty() {
@@ -111,7 +110,7 @@ impl RebalanceListener {
         }
     }
 
-    /// Takes out those that are still what they were.
+    /// Removes and returns the partitions of `started` that have not ended or started again since.
     fn end(&self, started: Started) -> Vec<TopicPartition> {
         let mut told = self.told();
         let is_same = |(tp, since): &(TopicPartition, Generation)| told.started.get(tp) == Some(since);
@@ -120,7 +119,7 @@ impl RebalanceListener {
         same
     }
 
-    /// All that were started and not ended since.
+    /// The partitions that were started and neither released nor lost since.
     pub(crate) fn started(&self) -> Started {
         self.told().started.clone()
     }
@@ -153,7 +152,7 @@ impl RebalanceListener {
             }
             Ok(Err(_)) => {
                 told.failed += 1;
-                "it panicked or stopped".to_owned()
+                "the listener panicked or stopped".to_owned()
             }
         };
         let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
@@ -168,11 +167,11 @@ impl RebalanceListener {
             listener = self.name,
             partitions,
             why,
-            "rebalance listener failed; the {step} goes on"
+            "rebalance listener failed; continuing with the {step}"
         );
     }
 
-    /// It is failing until it answers. (It answers in order: what it was asked later is then to be waited for.)
+    /// Clears the failure when a late reply arrives, unless a later call has failed too.
     async fn is_late(self: Arc<Self>, error: String, answer: impl Future<Output = Result<(), MailboxError>>) {
         let answered = answer.await.is_ok();
         let mut told = self.told();
@@ -194,8 +193,8 @@ impl RebalanceListener {
     }
 }
 
-/// What is to be asked before a release. It names what was started when the release was decided: what is lost until
-/// the question is put, and perhaps started again, is another claim.
+/// A pending [`BeforeReleasingPartitions`] call for the starts that were current at revocation. While handlers drain,
+/// the session may expire and a partition start again. That new claim must not be reported as released.
 pub(crate) struct ReleaseQuestion {
     listener: Option<Arc<RebalanceListener>>,
     occasion: Occasion,
@@ -203,7 +202,7 @@ pub(crate) struct ReleaseQuestion {
 }
 
 impl ReleaseQuestion {
-    /// About those of these partitions that were started.
+    /// Prepares a call for those of `partitions` that were started.
     pub(crate) fn about(
         listener: Option<Arc<RebalanceListener>>,
         occasion: Occasion,
@@ -213,18 +212,18 @@ impl ReleaseQuestion {
         Self { listener, occasion, started }
     }
 
-    /// About all that were started.
+    /// Prepares a call for all started partitions.
     pub(crate) fn about_all(listener: Option<Arc<RebalanceListener>>, occasion: Occasion) -> Self {
         let started = listener.as_ref().map(|it| it.started()).unwrap_or_default();
         Self { listener, occasion, started }
     }
 
-    /// How much of the time that a release may take (rule 6) handlers may use: a quarter is kept for the listener.
+    /// The handlers' share of the drain time (rule 6). A quarter is reserved if the listener will be called.
     pub(crate) fn share_of_handlers(&self, limit: Duration) -> Duration {
         if self.started.is_empty() { limit } else { limit * 3 / 4 }
     }
 
-    /// Asks, and waits for the answer, if there is anything to ask. `stopped` say how far they are.
+    /// Calls the listener if any partitions remain, and waits up to `limit`. `stopped` supplies their positions.
     pub(crate) async fn ask(self, stopped: &[Arc<OwnedPartition>], why: ReleaseReason, limit: Duration) {
         let Self { listener, occasion: Occasion { consumer_id, generation }, started } = self;
         let Some(listener) = listener else { return };

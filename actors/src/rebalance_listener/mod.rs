@@ -1,23 +1,22 @@
-//! Rebalance listener: an actor of the application that is asked before partitions are given up and before they start
+//! The rebalance listener: an application actor that is called before partitions start and before they are released
 //! (`ConsumerRebalanceListener` of the old consumer, Kafka 0.9 to 1.1).
 //!
-//! The coordinator sends it three messages; each partition that was started is ended by exactly one of the other two:
+//! The listener receives three messages. Each start of a partition is followed by exactly one release or loss:
 //!
-//! | message | when | awaited for |
+//! | message | sent | timeout |
 //! |---|---|---|
-//! | [`BeforeStartingPartitions`] | after the claim, the position is read; before the first record is handed over | [`Builder::rebalance_listener_timeout`] |
-//! | [`BeforeReleasingPartitions`] | delivery has stopped, the last acknowledgements are in; before the last flush and the release | what handlers leave of `troupe.drain.timeout.ms`, at least a quarter |
-//! | [`OwnershipLost`] | the partitions are somebody else's already, or may be | not at all |
+//! | [`BeforeStartingPartitions`] | after the partition is claimed and its position read, before the first record is delivered | [`Builder::rebalance_listener_timeout`] |
+//! | [`BeforeReleasingPartitions`] | after handlers have finished, before the final commit and the release | the rest of `troupe.drain.timeout.ms`, at least a quarter of it |
+//! | [`OwnershipLost`] | when another member may already own the partitions | not awaited |
 //!
-//! Partitions that stay are not named, and flow on while the listener thinks. (The old consumer stopped everything and
-//! named all partitions in each rebalance, with an empty map in the first.) A partition that moves to another thread of
-//! this member is released and started.
+//! Partitions that the member keeps are not listed, and their delivery continues while the listener runs. (The old
+//! consumer stopped and listed all partitions in each rebalance, with an empty map in the first.) A partition that
+//! moves to another thread of this member is released and started.
 //!
-//! A listener that does not answer in time holds nothing up: a warning names it, the
-//! [status](kafka_troupe_proto::schemas::status::v1::RebalanceListener) counts it, and the release or start goes on.
-//! The same holds for one that panicked or stopped; run it under an actix `Supervisor` to have it back. (An exception
-//! in the old listener failed the attempt, after ownership was taken.) What a listener must not do is wait for the
-//! member to finish a rebalance or to shut down: that waits for the listener.
+//! If the listener times out, panics or has stopped, the release or start proceeds. The failure is logged and counted
+//! in the [status](kafka_troupe_proto::schemas::status::v1::RebalanceListener). (In the old consumer, an exception
+//! failed the rebalance attempt after ownership was taken.) An actix `Supervisor` can restart a stopped listener. A
+//! listener must not wait for the member to finish a rebalance or to shut down, because both wait for the listener.
 //!
 //! ```
 //! use actix::prelude::*;
@@ -45,7 +44,7 @@
 //! }
 //!
 //! impl Handler<BeforeReleasingPartitions> for Sums {
-//!     type Result = ResponseFuture<()>; // what takes time is a future: the release waits for it
+//!     type Result = ResponseFuture<()>; // return a future for slow work: the release waits for it
 //!
 //!     fn handle(&mut self, releasing: BeforeReleasingPartitions, _: &mut Context<Self>) -> Self::Result {
 //!         Box::pin(async move {
@@ -77,7 +76,7 @@
 //! ```
 //!
 //! With `auto.commit.enable=false` a listener that holds the [`ConsumerHandle`] may
-//! [commit](crate::ConsumerHandle::commit) in `BeforeReleasingPartitions`: the partitions that it names are included.
+//! [commit](crate::ConsumerHandle::commit) in `BeforeReleasingPartitions`. The commit includes the revoked partitions.
 //!
 //! [`Builder::rebalance_listener_timeout`]: crate::consumer_system::Builder::rebalance_listener_timeout
 //! [`ConsumerHandle`]: crate::ConsumerHandle
@@ -95,75 +94,75 @@ use kafka_troupe_proto::group::assignor::Plan;
 
 pub(crate) use asking::{Occasion, RebalanceListener, ReleaseQuestion};
 
-/// Delivery of these partitions has stopped and every acknowledgement is in; when this is answered (or
-/// [`answer_within`](Self::answer_within) has passed) their offsets are flushed if `auto.commit.enable`, then they are
-/// given up.
+/// Announces revoked partitions, after delivery has stopped and handlers have finished or timed out. Once the listener
+/// replies or [`answer_within`](Self::answer_within) elapses, their offsets are committed (with `auto.commit.enable`)
+/// and they are released.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 #[non_exhaustive]
 pub struct BeforeReleasingPartitions {
-    /// The member: the name of its node under `ids`.
+    /// The member's id, which is the name of its node under `ids`.
     pub consumer_id: String,
-    /// The rebalance that gives them up, by this member's count.
+    /// This member's sequence number for the rebalance that revokes the partitions.
     pub generation: Generation,
-    /// Those that go, each with the next offset that would be handed over here: all before it is handled. None when
-    /// nothing of it ever was.
+    /// The revoked partitions, each with the next offset to consume: all earlier records are acknowledged. `None` if
+    /// the partition never had a position.
     pub partitions: BTreeMap<TopicPartition, Option<i64>>,
-    /// Why they go.
+    /// The reason for the release.
     pub why: ReleaseReason,
-    /// How long the answer is waited for.
+    /// How long the member waits for the listener's reply.
     pub answer_within: Duration,
 }
 
-/// Why partitions are given up.
+/// Why partitions are released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReleaseReason {
-    /// They are another member's now, or another thread's of this one.
+    /// The partitions were assigned to another member, or to another thread of this member.
     Rebalance,
     /// This member leaves the group.
     Shutdown,
-    /// The coordinator of this member was restarted after a panic, and starts them anew.
+    /// The rebalance coordinator was restarted after a panic, and will start the partitions again.
     Restarted,
-    /// They could not be started after all; they are tried again after `rebalance.backoff.ms`.
+    /// The partitions failed to start. The start is retried after `rebalance.backoff.ms`.
     StartFailed,
 }
 
-/// These partitions are claimed and their positions read; when this is answered (or
-/// [`answer_within`](Self::answer_within) has passed) they are delivered. Each partition starts by itself, so several
-/// of these may come in one rebalance, and be under way at a time.
+/// Announces claimed partitions and their positions. Delivery begins once the listener replies or
+/// [`answer_within`](Self::answer_within) elapses. Partitions start independently, so one rebalance may send several of
+/// these messages concurrently.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 #[non_exhaustive]
 pub struct BeforeStartingPartitions {
-    /// The member: the name of its node under `ids`.
+    /// The member's id, which is the name of its node under `ids`.
     pub consumer_id: String,
-    /// The rebalance that starts them, by this member's count.
+    /// This member's sequence number for the rebalance that starts the partitions.
     pub generation: Generation,
-    /// Those that start, each with its stored offset: the next to be handed over. None when nothing is stored:
-    /// `auto.offset.reset` (or `troupe.new.partitions.reset`) makes a position after this.
+    /// The starting partitions, each with its stored offset, which is the next to deliver. `None` if no offset is
+    /// stored: `auto.offset.reset` (or `troupe.new.partitions.reset`) chooses the position afterwards.
     pub partitions: BTreeMap<TopicPartition, Option<i64>>,
-    /// What the whole group is to own, as planned: partition to consumer thread, of all members. With
-    /// `partition.assignment.strategy=range` of the topics of this member only.
+    /// The planned assignment of partitions to consumer threads, for all members. With
+    /// `partition.assignment.strategy=range` it covers only this member's topics.
     pub assignment: Arc<Plan>,
-    /// How long the answer is waited for.
+    /// How long the member waits for the listener's reply.
     pub answer_within: Duration,
 }
 
-/// These partitions are not this member's any more: its session has expired, or their owner nodes were taken.
-/// Delivery has stopped, nothing was flushed and nothing can be: the next owner may run already, from the last commit.
-/// A release that is being asked about when that happens is not told again.
+/// Reports partitions that were lost because the session expired or their owner nodes were taken. Delivery has stopped
+/// and no final commit is possible: the next owner may already be reading from the last commit. Partitions already
+/// announced by [`BeforeReleasingPartitions`] are not reported again.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 #[non_exhaustive]
 pub struct OwnershipLost {
-    /// The member: the name of its node under `ids`.
+    /// The member's id, which is the name of its node under `ids`.
     pub consumer_id: String,
-    /// The rebalance in which it was noticed, by this member's count.
+    /// This member's sequence number for the rebalance in which the loss was detected.
     pub generation: Generation,
-    /// Those that are lost.
+    /// The lost partitions.
     pub partitions: BTreeSet<TopicPartition>,
-    /// What happened, for people.
+    /// A human-readable reason.
     pub why: String,
 }
 

@@ -1,4 +1,4 @@
-//! What a listener is asked, when starts and losses overlap with a release.
+//! Tests of listener calls when starts and losses overlap with a release.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::{
     ReleaseQuestion, ReleaseReason,
 };
 
-/// Writes down the partition numbers of each message.
+/// Records the partition numbers of each message.
 struct Notes(Noted);
 
 type Noted = Arc<Mutex<Vec<(&'static str, Vec<i32>)>>>;

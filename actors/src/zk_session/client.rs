@@ -1,19 +1,19 @@
-//! The client port over the library `zookeeper-async` 5.0.0, with a guard for each of its hazards:
+//! Implements [`ZkClient`] with `zookeeper-async` 5.0.0, and works around the library's hazards:
 //!
-//! | the library | the guard |
+//! | the library | workaround |
 //! |---|---|
-//! | a dropped client reconnects for ever | its own runtime on its own thread, which ends with it |
-//! | after expiry it opens a new session and may run old requests in it | the listener ends the client; before the main future has been polled no new connection can stand |
-//! | no deadline on connect, on a request, on name look-up | deadlines here; servers are looked up, and dialled by [`Relay`], here |
-//! | notices a silent server after 4/3 of the timeout | the heartbeat leaves it after 1/3, through [`Relay`] |
-//! | calls a session closed before the server has read so | the server hangs up when it has; [`Relay`] sees it |
-//! | 64 queued requests can block its own ping | at most 32 are handed over, a request that timed out still counts |
-//! | pairs replies with the wrong requests after reading stale bytes | [`Relay`] lets no write fail; replies are checked (`Broken`), the heartbeat is the first judge |
-//! | logs the session password | [`ZOOKEEPER_LOG_FILTER`], and its thread has no subscriber at all |
-//! | asks a server without a quorum thousands of times a second | [`Relay`] pauses between connections |
+//! | keeps reconnecting after it is dropped | each client has its own thread and runtime, which end with it |
+//! | opens a new session after expiry and may run old requests in it | the state listener ends the runtime before a new connection can be established |
+//! | has no timeout for connects, requests or name resolution | we apply timeouts and resolve names, and [`Relay`] connects |
+//! | detects an unresponsive server only after 4/3 of the session timeout | the heartbeat switches servers after 1/3, through [`Relay`] |
+//! | reports a session closed before the server has read the request | [`Relay`] waits for the server to disconnect |
+//! | can block its own ping with 64 queued requests | at most 32 operations and 8 heartbeats are submitted, counting those that timed out |
+//! | pairs replies with the wrong requests after reading stale bytes | [`Relay`] prevents failed writes; replies, including the heartbeat's, are validated (`Broken`) |
+//! | logs the session password | its thread has no tracing subscriber; see also [`ZOOKEEPER_LOG_FILTER`] |
+//! | reconnects to a server without a quorum thousands of times a second | [`Relay`] pauses between connections |
 //! | does not report the negotiated session timeout | [`Relay`] reads each connect reply |
-//! | takes hosts in order | they are shuffled |
-//! | cuts the chroot off event paths by length | it is told none: paths are made here |
+//! | tries hosts in order | we shuffle them |
+//! | strips the chroot from event paths by length | we apply the chroot ourselves |
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,14 +29,13 @@ use super::port::{ConnectSpec, EventSink, NodeMode, Stat, ZkClient, ZkConnector,
 use super::relay::Relay;
 use super::servers::Servers;
 
-/// Directive for `tracing_subscriber::EnvFilter` that keeps the session password out of a log, should an
-/// application use `zookeeper-async` beside Troupe: the library logs it at info. Troupe's own clients run on
-/// threads without a subscriber, so nothing of theirs can leak.
+/// A `tracing_subscriber::EnvFilter` directive for applications that use `zookeeper-async` directly, which logs the
+/// session password at info level. Troupe's own clients do not need it: their threads have no subscriber.
 pub const ZOOKEEPER_LOG_FILTER: &str = "zookeeper_async=warn";
 
-/// Operations handed to the library at one time; its channel takes 64 and its own ping needs a place.
+/// The limit on concurrent operations. The library's channel holds 64 requests and needs room for its ping.
 const MAX_IN_FLIGHT: usize = 32;
-/// Heartbeats handed to it at one time, beside those.
+/// The separate limit on concurrent heartbeats.
 const MAX_BEATS: usize = 8;
 /// A data version that no node ever has.
 const IMPOSSIBLE_VERSION: i32 = i32::MIN;
@@ -59,7 +58,7 @@ pub(super) struct Client {
     library: Arc<ZooKeeper>,
     relay: Arc<Relay>,
     slots: Arc<Semaphore>,
-    /// The heartbeat's own, so that it never waits behind a queue of operations.
+    /// Reserved for heartbeats, so that they never wait behind queued operations.
     beat_slots: Arc<Semaphore>,
     operation_timeout: Duration,
 }
@@ -93,8 +92,8 @@ impl Client {
         self.call_with(&self.slots, self.operation_timeout, call, run)
     }
 
-    /// Runs one operation of the library on the client's runtime, and gives its answer or, at the deadline,
-    /// `Timeout`. A request that was handed over keeps its slot until the library lets go of it.
+    /// Runs one operation on the client's runtime, with a timeout. A submitted request keeps its slot until the library
+    /// completes it, even after the timeout.
     fn call_with<T, F, Fut>(
         &self,
         slots: &Arc<Semaphore>,
@@ -117,7 +116,7 @@ impl Client {
             let full = shared.full_path(&call.path);
             runtime.spawn(async move {
                 let slot = slots.acquire_owned().await;
-                // one whose caller has given up while it queued must not run late
+                // skip a request whose caller stopped waiting while it was queued
                 if slot.is_ok() && !reply.is_closed() {
                     let _ = reply.send(run(library, full).await);
                 }
@@ -189,7 +188,7 @@ impl ZkClient for Client {
     }
 
     fn close(&self) -> ZkFuture<()> {
-        // also when it is over for us, because a reply did not fit: it may still live on the server
+        // close even a client that is broken by a mismatched reply: its session may still be alive on the server
         let (library, relay, (done, closed)) = (self.library.clone(), self.relay.clone(), oneshot::channel());
         self.runtime.spawn(async move {
             let written = library.close().await;

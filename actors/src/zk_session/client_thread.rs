@@ -1,4 +1,4 @@
-//! The thread of a client: the library in a runtime of its own, its callbacks, and its end.
+//! Runs the client library on a dedicated thread and runtime, and translates its callbacks and errors.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,13 +20,13 @@ pub const CLIENT_THREAD: &str = "troupe-zk";
 /// Pause between two attempts of the library to reconnect; at 0 it would spin.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// What the client's thread, its library callbacks and its users share.
+/// The state shared by the client's thread, the library's callbacks and callers.
 pub(super) struct Shared {
     events: EventSink,
     servers: ConnectString,
-    /// Over, for whatever reason: every operation is refused.
+    /// Set once the client has ended. All further operations fail.
     over: AtomicBool,
-    /// Wakes the thread's main future, which returns and takes the runtime down.
+    /// Wakes the thread's main future, which shuts down the runtime.
     end: Notify,
     connected: watch::Sender<bool>,
 }
@@ -50,13 +50,13 @@ impl Shared {
         self.over.load(Ordering::Acquire)
     }
 
-    /// Refuses everything from now on and takes the runtime down.
+    /// Rejects further operations and shuts down the runtime.
     pub(super) fn end(&self) {
         self.over.store(true, Ordering::Release);
         self.end.notify_one();
     }
 
-    /// Reports the last event of all.
+    /// Reports the client's final event, at most once.
     fn report_end(&self, event: ZkEvent) {
         if !self.over.swap(true, Ordering::AcqRel) {
             (self.events)(event);
@@ -114,14 +114,14 @@ impl Shared {
         self.end();
     }
 
-    /// The runtime stays, for whoever hears of it to close the session.
+    /// Marks the client as broken. The runtime keeps running, so that the session can still be closed.
     fn broken(&self, call: ZkCall, what: String) -> ZkError {
         let error = ZkError::Protocol { call, what };
         self.report_end(ZkEvent::Broken { why: error.to_string() });
         error
     }
 
-    /// The library's answer as the port's error; ends what an impossible one shows to be over.
+    /// Converts a library error. Ends the client on expiry or on a reply that the request cannot have caused.
     pub(super) fn translate(&self, error: LibraryError, call: ZkCall) -> ZkError {
         match error {
             LibraryError::NoNode => ZkError::NoNode(call),
@@ -129,26 +129,26 @@ impl Shared {
             LibraryError::BadVersion => ZkError::BadVersion(call),
             LibraryError::NoAuth | LibraryError::AuthFailed => ZkError::NoAuth(call),
             LibraryError::NotEmpty => ZkError::NotEmpty(call),
-            // moved: a late request of an older connection of ours; this one goes on
+            // `SessionMoved` concerns a late request on an older connection; the session is intact
             LibraryError::ConnectionLoss | LibraryError::SessionMoved => ZkError::ConnectionLoss(call),
             LibraryError::SessionExpired => {
                 self.expired();
                 ZkError::SessionExpired(call)
             }
             LibraryError::MarshallingError => {
-                self.broken(call, "the reply does not fit the request".to_owned())
+                self.broken(call, "the reply does not match the request".to_owned())
             }
             LibraryError::BadArguments | LibraryError::NoChildrenForEphemerals | LibraryError::InvalidACL => {
                 ZkError::Protocol { call, what: format!("refused: {error}") }
             }
             // the library's name for every code that it does not know, such as throttled (-127) and over quota (-125)
             LibraryError::Unimplemented => ZkError::Refused(call),
-            other => self.broken(call, format!("unexpected answer {other:?}")),
+            other => self.broken(call, format!("unexpected reply {other:?}")),
         }
     }
 }
 
-/// Ends a half-open client whose opening was given up.
+/// Ends a half-open client if opening it is cancelled.
 struct EndOnDrop(Option<Arc<Shared>>);
 
 impl EndOnDrop {
@@ -165,14 +165,14 @@ impl Drop for EndOnDrop {
     }
 }
 
-/// What a client's thread has made: the library, its way to the servers, and the runtime of both.
+/// The handles that a client's thread returns once it has started.
 pub(super) struct Parts {
     pub(super) library: Arc<ZooKeeper>,
     pub(super) relay: Arc<Relay>,
     pub(super) runtime: Handle,
 }
 
-/// Starts the thread and waits until the session stands. Dropping the future ends the thread.
+/// Starts the thread and waits until the session is established. Dropping the future ends the thread.
 pub(super) async fn start(
     spec: &ConnectSpec,
     relay: Arc<Relay>,
@@ -185,7 +185,7 @@ pub(super) async fn start(
     std::thread::Builder::new()
         .name(CLIENT_THREAD.to_owned())
         .spawn(move || run(relay, asked, &thread_shared, started))
-        .map_err(|error| format!("no thread for the client: {error}"))?;
+        .map_err(|error| format!("cannot start the client's thread: {error}"))?;
     let parts = ready.await.map_err(|_| "the client's thread ended".to_owned())??;
     let mut connected = shared.connected.subscribe();
     connected.wait_for(|connected| *connected).await.map_err(|error| error.to_string())?;
@@ -206,7 +206,7 @@ fn run(
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            let _ = started.send(Err(format!("no runtime for the client: {error}")));
+            let _ = started.send(Err(format!("cannot start the client's runtime: {error}")));
             return;
         }
     };
@@ -223,7 +223,11 @@ fn run(
 }
 
 async fn serve(relay: Arc<Relay>, session_timeout: Duration, shared: &Arc<Shared>) -> Started {
-    let address = relay.clone().listen().await.map_err(|error| format!("no relay: {error}"))?;
+    let address = relay
+        .clone()
+        .listen()
+        .await
+        .map_err(|error| format!("cannot listen on the loopback interface: {error}"))?;
     let (address, watcher) = (address.to_string(), shared.clone());
     let on_watch = move |event: WatchedEvent| watcher.watch_fired(&event);
     let library = ZooKeeper::connect_with_retry_time(&address, session_timeout, on_watch, RETRY).await;

@@ -1,4 +1,4 @@
-//! What a ZooKeeper operation may end with, each naming the operation and the path.
+//! Errors of ZooKeeper operations.
 use std::fmt;
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use crate::lease::SessionEpoch;
 /// An operation and the path it was for, relative to the chroot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ZkCall {
-    /// What was asked, such as `create`.
+    /// The operation's name, such as `create`.
     pub operation: &'static str,
-    /// For which znode.
+    /// The znode's path.
     pub path: String,
 }
 
 impl ZkCall {
-    /// `operation` on `path`.
+    /// Describes `operation` on `path`.
     pub fn new(operation: &'static str, path: &str) -> Self {
         Self { operation, path: path.to_owned() }
     }
@@ -33,61 +33,63 @@ pub enum ZkError {
     /// The node, or for a create its parent, does not exist.
     #[error("{0}: no such node")]
     NoNode(ZkCall),
-    /// The node to create is already there.
+    /// The node to create already exists.
     #[error("{0}: the node exists")]
     NodeExists(ZkCall),
     /// The node changed since the version that the caller read.
     #[error("{0}: the node has another version")]
     BadVersion(ZkCall),
     /// The node's ACL does not allow this.
-    #[error("{0}: NoAuth: the access control list does not allow it; ask the ensemble's owner for the right")]
+    #[error(
+        "{0}: NoAuth: denied by the access control list; ask the ensemble's administrator for permission"
+    )]
     NoAuth(ZkCall),
     /// The node to delete has children.
     #[error("{0}: the node has children")]
     NotEmpty(ZkCall),
     /// The connection broke, or there is none: the operation may or may not have run.
-    #[error("{0}: the connection to the ensemble is lost; whether it ran is unknown")]
+    #[error("{0}: the connection to the ensemble is lost; the operation may or may not have run")]
     ConnectionLoss(ZkCall),
-    /// The session is over, with its ephemeral nodes.
+    /// The session has expired, and its ephemeral nodes are lost.
     #[error("{0}: the session has expired")]
     SessionExpired(ZkCall),
-    /// No answer within the operation's deadline: it may still run in this session.
+    /// The operation timed out. It may still run in this session.
     #[error("{call}: no answer within {after:?}; it may still run in this session")]
     Timeout {
-        /// What was asked.
+        /// The operation that timed out.
         call: ZkCall,
-        /// The deadline that passed.
+        /// The timeout.
         after: Duration,
     },
-    /// The operation was planned in another session than the one we have now; it was not sent.
-    #[error("{call}: planned in session {planned:?}, but now it is {current:?}; not sent")]
+    /// The operation was not sent, because it was planned in a session other than the current one.
+    #[error("{call}: planned in session {planned:?}, but the current session is {current:?}; not sent")]
     SessionMoved {
-        /// What was asked.
+        /// The rejected operation.
         call: ZkCall,
-        /// The session that planned it.
+        /// The session in which the operation was planned.
         planned: SessionEpoch,
-        /// The session we have.
+        /// The current session.
         current: SessionEpoch,
     },
-    /// Another living session holds our registration node (KAFKA-1387).
+    /// Another live session holds this member's registration node (KAFKA-1387).
     #[error(
         "{call}: id in use by session 0x{holder:x}: stop that consumer, or give this one another consumer.id"
     )]
     Held {
-        /// What was asked.
+        /// The failed registration.
         call: ZkCall,
         /// The session that holds the node.
         holder: i64,
     },
-    /// No server of the connect string took us on.
+    /// No server of the connect string granted a session.
     #[error("zookeeper.connect={connect}: {why}")]
     Connect {
         /// The connect string.
         connect: String,
-        /// What happened, with the server.
+        /// The reason, including the server's address if known.
         why: String,
     },
-    /// The chroot of the connect string does not exist. It is never made by us.
+    /// The chroot of the connect string does not exist. Troupe never creates it.
     #[error("zookeeper.connect={connect}: the chroot {chroot} does not exist; create it or correct the path")]
     NoChroot {
         /// The connect string.
@@ -95,15 +97,15 @@ pub enum ZkError {
         /// The missing path.
         chroot: String,
     },
-    /// A setting that cannot work.
+    /// A setting is invalid.
     #[error("{0}")]
     Config(String),
-    /// A reply that does not fit its request: the connection is not to be trusted any more.
+    /// The server rejected the request as invalid, or sent a mismatched reply, which makes the client unusable.
     #[error("{call}: {what}")]
     Protocol {
-        /// What was asked.
+        /// The failed operation.
         call: ZkCall,
-        /// What came back.
+        /// A description of the reply.
         what: String,
     },
     /// The server refused this one operation and did not run it. The session is intact.
@@ -115,7 +117,7 @@ pub enum ZkError {
 }
 
 impl ZkError {
-    /// Whether the operation may have run, or may still run, although no answer came.
+    /// Whether the outcome is unknown: no reply arrived, but the operation may have run or may still run.
     pub fn is_in_doubt(&self) -> bool {
         matches!(self, Self::ConnectionLoss(_) | Self::Timeout { .. })
     }

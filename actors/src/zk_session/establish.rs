@@ -1,4 +1,4 @@
-//! Opens a session within the connection timeout: look up, probe, connect, check the chroot.
+//! Opens a session within the connection timeout: resolves names, probes, connects and checks the chroot.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,10 +23,10 @@ pub(super) async fn establish(
     let refuse = |why| ZkError::Connect { connect: spec.servers.to_string(), why };
     let unresolved = servers.resolve(spec.connection_timeout).await.join("; ");
     if servers.count() == 0 {
-        return Err(refuse(format!("no server can be looked up: {unresolved}")));
+        return Err(refuse(format!("no server name can be resolved: {unresolved}")));
     }
     if !unresolved.is_empty() {
-        tracing::warn!(why = unresolved, "some zookeeper servers cannot be looked up");
+        tracing::warn!(why = unresolved, "some zookeeper server names cannot be resolved");
     }
     servers.prefer_reachable(spec.connection_timeout / 3).await;
     let first = first_server(&mut servers, &spec, deadline).await.map_err(refuse)?;
@@ -75,6 +75,6 @@ async fn check_chroot(client: &Client, spec: &ConnectSpec, deadline: Instant) ->
             Err(ZkError::NoChroot { connect, chroot: chroot.to_owned() })
         }
         Ok(Err(error)) => Err(ZkError::Connect { connect, why: error.to_string() }),
-        Err(_) => Err(ZkError::Connect { connect, why: format!("no answer about the chroot {chroot}") }),
+        Err(_) => Err(ZkError::Connect { connect, why: format!("timed out checking the chroot {chroot}") }),
     }
 }

@@ -1,14 +1,13 @@
-//! The heartbeat: an operation that passes the leader, changes nothing and fires no watch.
+//! The heartbeat: a write that goes through the leader, changes nothing and fires no watch.
 //!
-//! It sets data with a version that no node has. `BadVersion` says that the leader still honours the session; a
-//! follower that is cut off cannot say it. It runs beside the client, not in the actor, so that no mailbox delays
-//! it, and extends the lease itself.
+//! It sets data with an impossible version. `BadVersion` proves that the leader still honours the session, whereas an
+//! isolated follower can answer a read. The heartbeat runs on the client's runtime and extends the lease directly, so
+//! no mailbox delays it.
 //!
-//! An answer proves less than it seems. The leader learns that a follower's clients live only from the follower's
-//! answers to its pings, one each half tick; that a client writes does not count. So after a pause the leader may
-//! answer a heartbeat and still count the timeout from before the pause. What we rely on is older: a heartbeat that was
-//! answered a quarter of the timeout (half of the longest tick) before another was sent is known to the leader when it
-//! answers that other one. See [`Proof`].
+//! A reply does not prove that the leader restarted the session's timer. The leader learns of a follower's live clients
+//! only from ping replies, every half tick, and not from their writes. After a pause it may thus answer a heartbeat and
+//! still count from before the pause. So a reply only confirms earlier heartbeats: those answered at least a quarter of
+//! the timeout (half of the longest tick) before this one was sent. See [`Proof`].
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -24,14 +23,14 @@ use crate::lease::BootInstant;
 
 /// Heartbeats in one session timeout.
 const PER_TIMEOUT: u32 = 6;
-/// Where the heartbeat goes before we are registered.
+/// The heartbeat's path until the member is registered.
 const ROOT: &str = "/";
 
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     /// The leader honours the session.
     Alive,
-    /// So it does, but the node is gone.
+    /// The leader honours the session, but the node is missing.
     Missing,
     Unanswered,
     /// Counts as unanswered, because a server can refuse without asking the leader.
@@ -41,22 +40,21 @@ enum Verdict {
     Wrong(String),
 }
 
-/// How long the ensemble lets a session live, by the answers to its heartbeats.
+/// Derives from heartbeat replies how long the session is certain to live.
 struct Proof {
     session_timeout: Duration,
-    /// Send and answer of heartbeats: the last that the leader knows of for sure, and what came after it.
+    /// Send and reply times of the last heartbeat that the leader is known to have counted, and of all later ones.
     beats: VecDeque<(BootInstant, BootInstant)>,
 }
 
 impl Proof {
-    /// Of a session that the leader created or revalidated after `opened`.
+    /// Starts tracking a session that the leader created or revalidated after `opened`.
     fn new(session_timeout: Duration, opened: BootInstant) -> Self {
         Self { session_timeout, beats: [(opened, opened)].into() }
     }
 
-    /// Until when a lease may last, now that a heartbeat is answered: 2/3 of the timeout after its send, but not after
-    /// a timeout that began with the send of the last one that the leader knows of. A server grants no timeout under
-    /// two ticks unless told so.
+    /// Records a reply and returns the lease deadline: 2/3 of the timeout after `sent`, but at most one timeout after
+    /// the last confirmed heartbeat was sent. Assumes a timeout of at least two ticks, the server's default minimum.
     fn lease(&mut self, sent: BootInstant, answered: BootInstant) -> BootInstant {
         self.beats.push_back((sent, answered));
         let quarter = self.session_timeout / 4;
@@ -68,7 +66,7 @@ impl Proof {
     }
 }
 
-/// Beats until the session is over, extending the lease with each answer.
+/// Sends heartbeats until the session ends, and extends the lease with each reply.
 pub(super) async fn beat(live: Arc<Live>, opened: BootInstant, holder: Weak<ClientHolder>) {
     let mut session_timeout = live.client.session_timeout();
     let mut unanswered_since = None;
@@ -100,7 +98,7 @@ pub(super) async fn beat(live: Arc<Live>, opened: BootInstant, holder: Weak<Clie
         match verdict {
             Verdict::Alive | Verdict::Missing => {
                 unanswered_since = None;
-                // the answer may be from the connection before, and says nothing about the new timeout then
+                // a reply from the previous connection proves nothing about the new timeout
                 let is_outdated = negotiated >= Some(sent);
                 let lease = (!is_outdated).then(|| proof.lease(sent, BootInstant::now()));
                 if !answered(&live, &holder, lease, verdict == Verdict::Missing) {
@@ -118,14 +116,14 @@ pub(super) async fn beat(live: Arc<Live>, opened: BootInstant, holder: Weak<Clie
         }
         drop(holder);
         let next = (session_timeout / PER_TIMEOUT).saturating_sub(BootInstant::now().since(sent));
-        // until then, or until one is wanted
+        // sleep until the next heartbeat is due or requested
         let _ = timeout(next, live.wake.notified()).await;
     }
 }
 
-/// One heartbeat, answered within `patience` or not. A server that does not answer for a third of the timeout is left
-/// for another, which has at least a sixth of the timeout until the lease ends; a server without another is asked on a
-/// new connection after two thirds, when the lease is over anyway: its address may stand for several.
+/// Sends one heartbeat and waits up to `patience`. After a third of the timeout it switches servers, with at least a
+/// sixth left on the lease. With a single address, which may stand for several servers, it reconnects after two thirds,
+/// when the lease has expired anyway.
 async fn ask(live: &Live, patience: Duration) -> Verdict {
     let path = live.registered().unwrap_or_else(|| ROOT.to_owned());
     let mut answer = live.client.beat(&path);
@@ -143,20 +141,22 @@ async fn ask(live: &Live, patience: Duration) -> Verdict {
     if verdict == Verdict::Missing && live.forget_registered(&path) {
         return Verdict::Missing;
     }
-    // a node that nobody claims to have is no loss: the leader has answered
+    // a missing node that is not our registration still proves that the leader replied
     if verdict == Verdict::Missing { Verdict::Alive } else { verdict }
 }
 
 fn judge(answer: Result<Stat, ZkError>) -> Verdict {
     match answer {
-        // without the right to write the leader says so before it looks at the version
+        // the leader checks the ACL before the version
         Err(ZkError::BadVersion(_) | ZkError::NoAuth(_)) => Verdict::Alive,
         Err(ZkError::NoNode(_)) => Verdict::Missing,
         Err(ZkError::ConnectionLoss(_) | ZkError::Timeout { .. }) => Verdict::Unanswered,
         Err(ZkError::SessionExpired(_)) => Verdict::Expired,
         Err(error @ ZkError::Refused(_)) => Verdict::Refused(error),
         Err(other) => Verdict::Wrong(other.to_string()),
-        Ok(stat) => Verdict::Wrong(format!("a heartbeat was answered with a version: {}", stat.version)),
+        Ok(stat) => {
+            Verdict::Wrong(format!("a heartbeat write unexpectedly succeeded with version {}", stat.version))
+        }
     }
 }
 
@@ -191,7 +191,7 @@ mod tests {
         assert!(matches!(judge(Ok(Stat::new(1, 1, 7, 0))), Verdict::Wrong(_)));
     }
 
-    /// Leases of a session of 12 s, in seconds, by when it was opened, and send and answer of its heartbeats.
+    /// The lease deadlines of a 12 s session, given its start and each heartbeat's send and reply time, in seconds.
     fn leases<const N: usize>(opened: u64, beats: [(u64, u64); N]) -> [u64; N] {
         let second = |seconds| BootInstant::default() + Duration::from_secs(seconds);
         let mut proof = Proof::new(Duration::from_secs(12), second(opened));
@@ -207,11 +207,11 @@ mod tests {
 
     #[test]
     fn a_lease_ends_with_the_timeout_that_the_leader_counts() {
-        // stood still for 9 s, and a regular one again
+        // a pause of 9 s, then regular heartbeats
         assert_eq!(leases(0, [(0, 0), (2, 2), (11, 11), (13, 13), (15, 15)]), [8, 10, 14, 14, 23]);
-        // an answer that took 7 s: the one that it answers may have been told to the leader, or not
+        // a reply that took 7 s: the leader may not have counted that heartbeat yet
         assert_eq!(leases(0, [(0, 0), (2, 9), (9, 9), (11, 11), (13, 13)]), [8, 10, 12, 12, 21]);
-        // stood still between the session's creation and its first heartbeat
+        // a pause between the session's creation and its first heartbeat
         assert_eq!(leases(0, [(7, 7), (9, 9), (11, 11)]), [12, 12, 19]);
     }
 }

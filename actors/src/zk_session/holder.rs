@@ -1,5 +1,5 @@
-//! Keeps the client of the present session outside the actor: a restarted actor takes it over, else the nodes of
-//! the old session would conflict with its own.
+//! Keeps the current session's client outside the actor, so that a restarted actor can take it over. A new session
+//! would conflict with the old session's ephemeral nodes.
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,13 +14,13 @@ use super::port::{EventSink, NodeChange, ZkClient, ZkEvent};
 use super::watches::Watches;
 use crate::lease::{BootInstant, Lease, SessionEpoch};
 
-/// The client of the present session, the watches wanted and the lease. Make one per consumer and hand it to each
-/// start of its [`ZkSession`](super::ZkSession); dropping the last handle ends the client.
+/// Holds the current session's client, the requested watches and the lease. Create one per consumer and pass it to each
+/// instance of its [`ZkSession`](super::ZkSession). Dropping the last handle ends the client.
 pub struct ClientHolder {
     pub(super) lease: Arc<Lease>,
     pub(super) watches: Watches,
     pub(super) reconnects: AtomicU64,
-    /// Whether a session ever stood: before, a failed connect is final.
+    /// Whether a session was ever established. Until then, a failed connect is not retried.
     pub(super) stood: AtomicBool,
     inner: Mutex<Inner>,
 }
@@ -29,14 +29,14 @@ pub struct ClientHolder {
 struct Inner {
     last_session: SessionEpoch,
     live: Option<Arc<Live>>,
-    /// The actor that is running now. Not kept alive by us, as it keeps us alive.
+    /// The running actor. The reference is weak because the actor owns this holder.
     actor: Option<WeakRecipient<SessionNews>>,
     /// Ids of our earlier sessions: their nodes are not ours any more.
     past_ids: BTreeSet<i64>,
 }
 
 impl ClientHolder {
-    /// An empty holder that extends and closes `lease`.
+    /// Creates an empty holder that extends and closes `lease`.
     pub fn new(lease: Arc<Lease>) -> Arc<Self> {
         Arc::new(Self {
             lease,
@@ -70,7 +70,7 @@ impl ClientHolder {
         inner.last_session
     }
 
-    /// Where the client of `session` reports. It keeps no handle on the holder.
+    /// Returns the event sink for the client of `session`. The sink does not keep the holder alive.
     pub(super) fn sink(self: &Arc<Self>, session: SessionEpoch) -> EventSink {
         let holder = Arc::downgrade(self);
         Arc::new(move |event| {
@@ -80,7 +80,7 @@ impl ClientHolder {
         })
     }
 
-    /// Makes `client`, which began to connect at `opened`, the present one and starts its heartbeat.
+    /// Makes `client`, which began to connect at `opened`, the current one and starts its heartbeat.
     pub(super) fn install(
         self: &Arc<Self>,
         session: SessionEpoch,
@@ -93,7 +93,7 @@ impl ClientHolder {
         live.client.spawn(Box::pin(beat));
     }
 
-    /// Ends `session` for good: nothing may act for it from here on.
+    /// Closes the lease of `session` permanently and removes its client.
     pub(super) fn retire(&self, session: SessionEpoch) -> Option<Arc<Live>> {
         self.lease.close(session);
         let mut inner = self.inner();
@@ -102,7 +102,7 @@ impl ClientHolder {
         Some(live)
     }
 
-    /// Sends `news` to the actor. The end of the session is noted here as well: no actor may be running.
+    /// Notifies the actor. If the session has ended, closes the lease first, because no actor may be running.
     pub(super) fn tell(&self, session: SessionEpoch, news: News) {
         if news.ends_the_session() {
             self.lease.close(session);
@@ -110,14 +110,14 @@ impl ClientHolder {
                 live.over.store(true, Ordering::Release);
             }
         }
-        // the lock is let go before the message is sent: a full arbiter must not hold it
+        // release the lock before sending, so that a busy arbiter cannot prolong it
         let actor = self.inner().actor.as_ref().and_then(WeakRecipient::upgrade);
         if let Some(actor) = actor {
             actor.do_send(SessionNews { session, news });
         }
     }
 
-    /// The part of an event that must not wait for a mailbox, then the message.
+    /// Applies the part of an event that must not wait for a mailbox, then forwards the event to the actor.
     fn client_event(&self, session: SessionEpoch, event: ZkEvent) {
         if let Some(live) = self.live().filter(|live| live.session == session)
             && live.note(&event)
@@ -137,17 +137,17 @@ impl Drop for ClientHolder {
     }
 }
 
-/// One session: its client and what is known of it.
+/// The client and state of one session.
 pub(super) struct Live {
     pub(super) session: SessionEpoch,
     pub(super) client: Arc<dyn ZkClient>,
-    /// A heartbeat has been answered on the connection of now.
+    /// Whether a heartbeat has been answered on the current connection.
     verified: AtomicBool,
-    /// The session has ended, and no actor has heard of it yet.
+    /// Set when the session ends, so that a restarted actor notices.
     pub(super) over: AtomicBool,
-    /// Send a heartbeat now.
+    /// Requests an immediate heartbeat.
     pub(super) wake: Notify,
-    /// Look again whether the registration's node is free.
+    /// Wakes a registration that waits for another session's node to be deleted.
     pub(super) look_again: Notify,
     /// Owner nodes that are being claimed or released.
     claims: AtomicUsize,
@@ -156,11 +156,11 @@ pub(super) struct Live {
 
 #[derive(Default)]
 struct Facts {
-    /// The session's id, once a node of ours has shown it.
+    /// The session's id, once it has been read from one of our ephemeral nodes.
     id: Option<i64>,
     /// Our ids node, once registered.
     registered: Option<String>,
-    /// Creates whose answer has not come.
+    /// The paths of creates with an unknown outcome.
     in_doubt: BTreeSet<String>,
     past_ids: BTreeSet<i64>,
 }
@@ -183,18 +183,18 @@ impl Live {
         self.facts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A claim or a release is under way until what is returned is dropped.
+    /// Counts a claim or release as in flight until the guard is dropped.
     pub(super) fn claiming(self: &Arc<Self>) -> Claiming {
         self.claims.fetch_add(1, Ordering::AcqRel);
         Claiming(self.clone())
     }
 
-    /// How many are.
+    /// The number of claims and releases in flight.
     pub(super) fn claims(&self) -> usize {
         self.claims.load(Ordering::Acquire)
     }
 
-    /// Takes note of an event; true when it took our ids node away.
+    /// Applies an event. Returns whether it deleted our registration.
     fn note(&self, event: &ZkEvent) -> bool {
         match event {
             ZkEvent::Connected => {
@@ -214,7 +214,7 @@ impl Live {
         false
     }
 
-    /// Marks the connection as verified; true when it was not yet.
+    /// Marks the connection as verified. Returns whether it was unverified before.
     pub(super) fn verify(&self) -> bool {
         !self.verified.swap(true, Ordering::AcqRel)
     }
@@ -239,12 +239,12 @@ impl Live {
         self.facts().registered = Some(path.to_owned());
     }
 
-    /// Forgets the registration if it is at `path`; true when it was.
+    /// Forgets the registration if it is at `path`, and returns whether it was.
     pub(super) fn forget_registered(&self, path: &str) -> bool {
         self.facts().registered.take_if(|registered| registered == path).is_some()
     }
 
-    /// The answer of a create at `path` has not come: a node there may be ours.
+    /// Records that a create at `path` has an unknown outcome, so a node there may be ours.
     pub(super) fn doubt(&self, path: &str) {
         self.facts().in_doubt.insert(path.to_owned());
     }
@@ -253,15 +253,15 @@ impl Live {
         self.facts().in_doubt.remove(path);
     }
 
-    /// Whether a node at `path` that holds our data and is `owner`'s comes from a create of ours that was never
-    /// answered. Asked only while the session's id is unknown.
+    /// Whether a node with our data and this `owner` may stem from an unanswered create of ours. Used only while the
+    /// session's id is unknown.
     pub(super) fn may_be_ours(&self, path: &str, owner: i64) -> bool {
         let facts = self.facts();
         facts.in_doubt.contains(path) && owner != 0 && !facts.past_ids.contains(&owner)
     }
 }
 
-/// A claim that is under way.
+/// The guard of a claim or release in flight.
 pub(super) struct Claiming(Arc<Live>);
 
 impl Drop for Claiming {

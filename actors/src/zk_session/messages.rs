@@ -1,4 +1,4 @@
-//! What the session actor is asked, and what it tells its subscribers.
+//! The session actor's requests and events.
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -9,67 +9,65 @@ use crate::lease::SessionEpoch;
 
 // ---- requests
 
-/// Reads the names of the children, sorted, and with `watch` arms a watch on them in the same operation. With
-/// `watch` the answer `NoNode` has armed one as well, on the node's creation. A wanted watch is kept over
-/// reconnects and sessions until [`Unwatch`].
+/// Reads a node's children, sorted by name. With `watch`, the same operation sets a watch; if the result is `NoNode`,
+/// the node's creation is watched. Watches are restored after reconnects and in new sessions, until [`Unwatch`].
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<Vec<String>, ZkError>")]
 pub struct ReadChildren {
-    /// The parent.
+    /// The parent's path.
     pub path: String,
-    /// Whether to tell changes.
+    /// Whether to report changes to subscribers.
     pub watch: bool,
 }
 
-/// Reads data and stat; `watch` as with [`ReadChildren`].
+/// Reads a node's data and stat. `watch` works as in [`ReadChildren`].
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<(Vec<u8>, Stat), ZkError>")]
 pub struct ReadData {
-    /// The node.
+    /// The node's path.
     pub path: String,
-    /// Whether to tell changes.
+    /// Whether to report changes to subscribers.
     pub watch: bool,
 }
 
-/// Creates an ephemeral node, with persistent parents, in the session that planned it and in no other. Another's node
-/// that is in the way is watched, as by [`ReadData`].
+/// Creates an ephemeral node and any missing persistent parents. A conflicting node is watched, as by [`ReadData`].
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<Claim, ZkError>")]
 pub struct CreateEphemeral {
-    /// The session that planned it; when it is over the answer is `SessionMoved` and nothing was sent.
+    /// The session to run in. If it has ended, the request fails with `SessionMoved` and is not sent.
     pub session: SessionEpoch,
-    /// The node.
+    /// The node's path.
     pub path: String,
-    /// Its data.
+    /// The data to store.
     pub data: Vec<u8>,
 }
 
-/// What became of a [`CreateEphemeral`].
+/// The result of [`CreateEphemeral`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Claim {
-    /// The node is there with our data and is our session's.
+    /// The node exists with the requested data and belongs to our session.
     Created {
         /// Our session's id.
         owner: i64,
     },
-    /// Another node is there: another session's, or ours with other data (then `stat.ephemeral_owner` is our id).
+    /// The node belongs to another session, or belongs to ours but holds different data.
     Exists {
-        /// What it holds.
+        /// The existing node's data.
         data: Vec<u8>,
-        /// Whose it is.
+        /// The existing node's stat, whose `ephemeral_owner` identifies the session.
         stat: Stat,
     },
 }
 
-/// Creates a persistent node, with its parents; `NodeExists` when it is there.
+/// Creates a persistent node and any missing parents. Fails with `NodeExists` if the node exists.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<(), ZkError>")]
 pub struct CreatePersistent {
-    /// The session that planned it; in another one it is not sent (`SessionMoved`).
+    /// The session to run in. If it has ended, the request fails with `SessionMoved` and is not sent.
     pub session: SessionEpoch,
-    /// The node.
+    /// The node's path.
     pub path: String,
-    /// Its data.
+    /// The data to store.
     pub data: Vec<u8>,
 }
 
@@ -77,65 +75,65 @@ pub struct CreatePersistent {
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<Stat, ZkError>")]
 pub struct SetData {
-    /// The session that planned it; in another one it is not sent (`SessionMoved`).
+    /// The session to run in. If it has ended, the request fails with `SessionMoved` and is not sent.
     pub session: SessionEpoch,
-    /// The node.
+    /// The node's path.
     pub path: String,
-    /// Its data.
+    /// The data to store.
     pub data: Vec<u8>,
-    /// The version it must have.
+    /// The node's expected version.
     pub version: i32,
 }
 
-/// Deletes a node; one that is not there is as good.
+/// Deletes a node. Succeeds if the node does not exist.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<(), ZkError>")]
 pub struct Delete {
-    /// The session that planned it; in another one it is not sent (`SessionMoved`).
+    /// The session to run in. If it has ended, the request fails with `SessionMoved` and is not sent.
     pub session: SessionEpoch,
-    /// The node.
+    /// The node's path.
     pub path: String,
-    /// The version it must have; `None`: whatever it is.
+    /// The node's expected version; `None` matches any.
     pub version: Option<i32>,
 }
 
-/// Registers this member for as long as the session lasts; the heartbeat then watches over the node. While another
-/// session holds it, waits for at most 3/2 of the session timeout, then answers `Held`.
+/// Registers this member for the duration of the session. The heartbeat then monitors the node. If another session
+/// holds it, waits up to 3/2 of the session timeout and then fails with `Held`.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<Registered, ZkError>")]
 pub struct Register {
-    /// Our ids node.
+    /// The path of the member's node under `ids`.
     pub path: String,
     /// The registration record.
     pub data: Vec<u8>,
 }
 
-/// We are registered.
+/// The result of a successful [`Register`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Registered {
-    /// In which session.
+    /// The session that holds the registration.
     pub session: SessionEpoch,
-    /// Its id, the `ephemeral_owner` of all our nodes.
+    /// The ZooKeeper session id, which is the `ephemeral_owner` of the member's nodes.
     pub id: i64,
 }
 
-/// Forgets the watches on a node: nothing more is told of it.
+/// Stops reporting changes of a node.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct Unwatch {
-    /// The node.
+    /// The node's path.
     pub path: String,
 }
 
-/// Sends all further [`SessionEvent`]s, and at once the one that describes the present (`Connected` or `Failed`).
+/// Subscribes to [`SessionEvent`]s. If the state is `Connected` or `Failed`, that event is sent immediately.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct Subscribe(
-    /// Who is to hear them.
+    /// The subscriber.
     pub Recipient<SessionEvent>,
 );
 
-/// Answers when a session stands and its heartbeat has been answered, or with why the first connect failed.
+/// Waits until a session is established and a heartbeat answered. Fails if the first connect fails.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<SessionEpoch, ZkError>")]
 pub struct WaitConnected;
@@ -145,33 +143,33 @@ pub struct WaitConnected;
 #[rtype(result = "SessionStatus")]
 pub struct Describe;
 
-/// Closes the session, so that its ephemeral nodes go at once, and stops the actor. A second one does nothing.
-/// Answered with whether the server has heard of it; if not, the nodes stay until the session expires.
+/// Closes the session, which deletes its ephemeral nodes, and stops the actor. Repeating it has no effect. Returns
+/// whether the server received the close; if not, the nodes remain until the session expires.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "bool")]
 pub struct Shutdown;
 
-/// What the session is like now.
+/// A snapshot of the ZooKeeper session's state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SessionStatus {
-    /// Its state.
+    /// The connection state.
     pub state: SessionState,
-    /// Our number for it.
+    /// The session's local sequence number.
     pub session: Option<SessionEpoch>,
-    /// Its id in ZooKeeper, once a node of ours has shown it.
+    /// The ZooKeeper session id, known once the session has created an ephemeral node.
     pub id: Option<i64>,
-    /// Its timeout: the smaller of what was asked for and what was granted.
+    /// The smaller of the requested and the granted session timeout.
     pub session_timeout: Option<Duration>,
-    /// For how long we may act without another heartbeat.
+    /// How long the member may deliver and commit without another heartbeat.
     pub lease_remaining: Duration,
-    /// How often a connection was established again, in the same session or a new one.
+    /// The number of reconnects, to the same session or a new one.
     pub reconnects: u64,
     /// Messages that the actor has handled.
     pub messages: u64,
-    /// Operations handed to the client and not answered yet.
+    /// The number of operations awaiting a reply.
     pub in_flight: usize,
-    /// Of [`CreateEphemeral`] and [`Delete`]: those that will still be sent or sent again.
+    /// The number of [`CreateEphemeral`] and [`Delete`] requests that may still be sent or retried.
     pub claims: usize,
 }
 
@@ -183,54 +181,54 @@ pub enum SessionState {
     Connecting,
     /// Connected, and a heartbeat was answered on this connection.
     Connected,
-    /// The connection is lost; the session may live on.
+    /// The connection is lost, but the session may still be alive.
     Suspended,
-    /// The first connect failed; nothing more is tried.
+    /// The first connect failed and is not retried.
     Failed,
-    /// Shut down.
+    /// The session was shut down.
     Closed,
 }
 
 // ---- events to subscribers
 
-/// What subscribers hear.
+/// An event that the session actor sends to its subscribers.
 #[derive(Debug, Clone, PartialEq, Eq, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
 pub enum SessionEvent {
-    /// A new session stands, or the same one is connected again: read everything anew.
+    /// A session was established or reconnected. Subscribers should reread all nodes.
     Connected {
-        /// Which session.
+        /// The connected session.
         session: SessionEpoch,
     },
-    /// The connection is lost; the lease runs on.
+    /// The connection is lost. The lease remains valid until its deadline.
     Suspended,
-    /// The session is over and its nodes are not ours any more; a new one is being opened.
+    /// The session has ended and its ephemeral nodes are lost. A new session is being opened.
     Expired {
-        /// Which session.
+        /// The expired session.
         session: SessionEpoch,
     },
-    /// The children of a watched node changed, or it was created or deleted. Read again to watch on.
+    /// A watched node's children changed, or the node was created or deleted. Read it again to renew the watch.
     ChildrenChanged {
-        /// The node.
+        /// The node's path.
         path: String,
     },
-    /// The data of a watched node changed, or it was created (or deleted, while we were not connected). Read again to
-    /// watch on.
+    /// A watched node's data changed, or the node was created, or it was deleted while the client was disconnected.
+    /// Read it again to renew the watch.
     DataChanged {
-        /// The node.
+        /// The node's path.
         path: String,
     },
-    /// A node whose data was watched was deleted. Read again to watch on.
+    /// A node whose data was watched was deleted. Read it again to renew the watch.
     Deleted {
-        /// The node.
+        /// The node's path.
         path: String,
     },
-    /// Our ids node is gone though the session lives: register again.
+    /// The member's registration was deleted although the session is alive. The member must register again.
     RegistrationMissing,
-    /// No session could be opened. After the first try that is final, later ones go on.
+    /// Opening a session failed. This is retried only if an earlier session was established.
     Failed {
-        /// Why.
+        /// The cause of the failure.
         why: ZkError,
     },
 }

@@ -1,40 +1,31 @@
-//! The ZooKeeper session as an actor: reads, writes and watches of the group, and the heartbeat behind the lease.
+//! # ZkSession: the group's ZooKeeper reads, writes and watches, and the heartbeat that extends the lease
 //!
-//! One client is one session ([`port`]): an operation planned in one session never runs in the next. When a
-//! session ends, whoever ended it, the client goes with it and a new one is opened, and subscribers hear
-//! `Expired`, then `Connected` with a higher [`SessionEpoch`].
+//! Each client serves one session ([`port`]), so an operation planned in one session never runs in the next. When a
+//! session ends, the client is replaced. Subscribers receive `Expired`, then `Connected` with a higher
+//! [`SessionEpoch`].
 //!
-//! # Mailbox
-//! Requests: [`ReadChildren`], [`ReadData`], [`CreateEphemeral`], [`CreatePersistent`], [`SetData`],
-//! [`Delete`], [`Register`], [`Unwatch`], [`Subscribe`], [`WaitConnected`], [`Describe`], [`Shutdown`].
-//! Internal: `Opened`, `SessionNews`, `Closed`.
+//! - *Mailbox*: requests [`ReadChildren`], [`ReadData`], [`CreateEphemeral`], [`CreatePersistent`], [`SetData`],
+//!   [`Delete`], [`Register`], [`Unwatch`], [`Subscribe`], [`WaitConnected`], [`Describe`], [`Shutdown`]. Internal:
+//!   `Opened`, `SessionNews`, `Closed`.
+//! - *State*: subscribers, callers waiting for a session, and the reported state. The client, the requested watches and
+//!   the session counter are in a [`ClientHolder`], which outlives the actor.
+//! - *Supervision*: a restarted actor takes over the client, so the session, its ephemeral nodes and the lease survive.
+//!   Subscribers subscribe again, and receive `Connected` and then a change event for every watch.
+//! - *Talks to*: the ensemble, through a [`ZkConnector`]; subscribers ([`SessionEvent`]); the [`Lease`], which the
+//!   heartbeat extends from the client's runtime, so that no mailbox delays it.
 //!
-//! # State
-//! Little: the client, the wanted watches and the session counter live in a [`ClientHolder`] that outlives the
-//! actor. Its own are the subscribers, who is waiting for the first session, and the state that is shown.
-//!
-//! # Supervision
-//! A restarted actor takes over the live client from the holder: the session and its ephemeral nodes stay, the
-//! lease goes on. Subscribers subscribe again and hear `Connected` at once, on which they read everything anew, and
-//! then what of the wanted watches has changed meanwhile.
-//! The first connect that fails is final (`Failed`): a wrong address or chroot must be seen. Later ones are tried
-//! again for ever.
-//!
-//! # Talks to
-//! The ensemble, through a [`ZkConnector`], whose library reaches it through `relay`; its subscribers
-//! ([`SessionEvent`]); the [`Lease`], which the heartbeat extends from beside the client, so that no mailbox delays it.
-//!
-//! # Non-obvious
-//! * `Connected` is told after a heartbeat has been answered on the new connection, not when the socket stands: a
-//!   follower that is cut off from its leader accepts connections and answers reads; not ours, though, which wait
-//!   behind our unanswered heartbeat as ZooKeeper keeps a session's order (3.4 lets the reads of all sessions wait).
-//! * A server that does not answer the heartbeat for a third of the timeout is left for another, in the same session:
-//!   at least a sixth of the timeout is left of the lease then. With one address only it is connected to again after
-//!   two thirds.
+//! ## Connection handling
+//! * A failure of the first connect is final (`Failed`), to expose a wrong address or chroot. Later connects are
+//! retried indefinitely.
+//! * `Connected` is sent only after a heartbeat reply, because a follower that is isolated from its leader still
+//! accepts connections and serves reads. Our reads queue behind the unanswered heartbeat, since ZooKeeper orders a
+//! session's requests (3.4 blocks the reads of all sessions).
+//! * If a heartbeat is unanswered for a third of the timeout, the session moves to another server, with at least a
+//! sixth of the timeout left on the lease. With a single address, it reconnects after two thirds.
 //! * Any reconnect can shorten the session timeout, even one whose reply is lost; see `negotiation`.
-//! * A lost answer is settled by asking again through the leader; see `operations`.
-//! * At most 32 operations are handed to the client library, and one that timed out still counts until the library
-//!   lets go of it: a full request channel would block the library's own ping.
+//! * After a lost reply, another request through the leader determines the outcome; see `operations`.
+//! * At most 32 operations and 8 heartbeats are submitted to the library, including those that timed out but have not
+//! completed. A full request channel would block the library's ping.
 mod client;
 mod client_thread;
 mod config;
@@ -74,24 +65,24 @@ use crate::lease::BootInstant;
 pub use crate::lease::{Lease, SessionEpoch};
 use crate::supervise::ExitGuard;
 
-/// Pause before a new session is tried again.
+/// The delay before a failed connect is retried.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
-/// Longest wait for a session that is being given up to close properly.
+/// The time limit for each step of closing a session.
 const LAST_WORD: Duration = Duration::from_secs(1);
 
 // ---- internal messages
 
-/// What became of opening a session.
+/// The result of opening a session.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Opened {
     session: SessionEpoch,
-    /// When that began.
+    /// When the attempt began.
     at: BootInstant,
     result: Result<Arc<dyn ZkClient>, ZkError>,
 }
 
-/// Something happened in a session; ignored when the session is over.
+/// An event from a session's client or heartbeat. Ignored unless that session is current.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct SessionNews {
@@ -106,11 +97,11 @@ enum News {
     RegistrationMissing,
     /// A problem to log, from the client's thread, which has no subscriber.
     Warning(String),
-    /// The client is of no use any more.
+    /// The client is unusable.
     Lost {
         why: String,
     },
-    /// A watched node was found changed when it was read anew.
+    /// Rereading a watched node revealed a change.
     Changed(WatchKey),
 }
 
@@ -127,23 +118,20 @@ struct Closed;
 
 // ---- state
 
-/// The actor; see the module.
+/// The actor that owns the ZooKeeper session. See the [module documentation](self).
 pub struct ZkSession {
-    /// How to open the next session.
     config: SessionConfig,
-    /// With which library.
     connector: Arc<dyn ZkConnector>,
-    /// The client and what outlives us.
+    /// The state that survives a restart of this actor.
     holder: Arc<ClientHolder>,
-    /// Tells the parent of a panic; a session on its own has none.
+    /// Reports a panic to the parent, if there is one.
     guard: Option<ExitGuard>,
-    /// Who hears events.
     subscribers: Vec<Recipient<SessionEvent>>,
-    /// Who waits for the first session.
+    /// Pending [`WaitConnected`] requests.
     waiting: Vec<oneshot::Sender<Result<SessionEpoch, ZkError>>>,
-    /// What is shown, and whether an `Opened` is still wanted.
+    /// The reported state. Once it is `Closed`, an `Opened` is discarded.
     state: SessionState,
-    /// Why there is no session and never will be.
+    /// The error of a failed first connect.
     failure: Option<ZkError>,
     /// Messages handled, for the metrics.
     messages: u64,
@@ -177,14 +165,14 @@ impl ZkSession {
             ConnectSpec { lease: Some(self.holder.lease.clone()), ..ConnectSpec::new(session, &self.config) };
         let opening = self.connector.connect(spec, self.holder.sink(session));
         let actor = ctx.address();
-        // a client that comes too late for us is dropped with its message, and ends
+        // if the actor has stopped, the message is dropped, which ends the client
         actix::spawn(async move { actor.do_send(Opened { session, at, result: opening.await }) });
     }
 
-    /// Gives the session up and opens the next.
+    /// Abandons `session` and opens a new one.
     fn renew(&mut self, session: SessionEpoch, why: &str, ctx: &mut Context<Self>) {
         let Some(live) = self.holder.retire(session) else { return };
-        tracing::warn!(session = session.0, why, "zookeeper session is over");
+        tracing::warn!(session = session.0, why, "zookeeper session ended; opening a new one");
         close_in_passing(live);
         self.state = SessionState::Connecting;
         self.publish(&SessionEvent::Expired { session });
@@ -207,9 +195,9 @@ impl ZkSession {
 
     fn failed(&mut self, why: ZkError, ctx: &mut Context<Self>) {
         let again = self.holder.stood.load(Ordering::Relaxed);
-        // the first failure is the answer to whoever waits for it, who tells it better
+        // a waiting caller receives the first failure and reports it with more context
         if again || self.waiting.is_empty() {
-            tracing::error!(error = %why, again, "no zookeeper session");
+            tracing::error!(error = %why, again, "failed to open a zookeeper session");
         }
         self.publish(&SessionEvent::Failed { why: why.clone() });
         if again {
@@ -240,7 +228,7 @@ impl ZkSession {
 
     fn client_event(&mut self, session: SessionEpoch, event: ZkEvent, ctx: &mut Context<Self>) {
         match event {
-            ZkEvent::Connected => {} // told once a heartbeat is answered
+            ZkEvent::Connected => {} // published once a heartbeat is answered
             ZkEvent::Suspended => {
                 tracing::warn!(session = session.0, "zookeeper connection lost");
                 self.state = SessionState::Suspended;
@@ -261,13 +249,12 @@ impl ZkSession {
         }
     }
 
-    /// Why there is no session to ask.
+    /// The error for a request that arrives while there is no session.
     fn no_session(&self, call: ZkCall) -> ZkError {
         self.failure.clone().unwrap_or(ZkError::ConnectionLoss(call))
     }
 
-    /// Runs `work` beside the present client and answers with its result, within three operation timeouts and
-    /// `patience`.
+    /// Runs `work` on the current client's runtime, for up to three operation timeouts plus `patience`.
     fn run<T, W>(
         &self,
         call: ZkCall,
@@ -291,11 +278,11 @@ impl ZkSession {
         live.client.spawn(Box::pin(async move {
             let _ = reply.send(work.await);
         }));
-        // the work is dropped with the client, so with the session
+        // the task is dropped only when the client, and thus the session, ends
         Box::pin(async move { answer.await.unwrap_or(Err(ZkError::SessionExpired(call))) })
     }
 
-    /// [Runs](Self::run) what was planned in a session, and in no other (rule 3 of the design).
+    /// [Runs](Self::run) `work` only if `planned` is the current session (rule 3).
     fn run_in<T, W>(
         &self,
         planned: SessionEpoch,
@@ -307,7 +294,7 @@ impl ZkSession {
         W: Future<Output = Result<T, ZkError>> + Send + 'static,
     {
         let current = self.holder.live().map_or_else(SessionEpoch::default, |live| live.session);
-        // without a session that can come, the answer is why
+        // after a failed first connect, `run` returns that error instead
         if self.failure.is_none() && current != planned {
             return Box::pin(async move { Err(ZkError::SessionMoved { call, planned, current }) });
         }
@@ -315,7 +302,7 @@ impl ZkSession {
     }
 }
 
-/// A session that is given up may still live on the server with our nodes: try to close it, briefly.
+/// Tries briefly to close an abandoned session, which may still hold our nodes on the server.
 fn close_in_passing(live: Arc<Live>) {
     let client = live.client.clone();
     live.client.spawn(Box::pin(async move {
@@ -344,7 +331,7 @@ impl Actor for ZkSession {
     }
 }
 
-// ---- handlers; those of the requests are in `requests`
+// ---- internal handlers; request handlers are in `requests`
 
 impl Handler<Closed> for ZkSession {
     type Result = ();

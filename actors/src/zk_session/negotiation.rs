@@ -3,8 +3,8 @@
 //! A server applies its own bounds when it receives the connect request, and the session expires by the result whether
 //! or not the reply arrives. Three steps keep the lease shorter than the session:
 //!
-//! 1. The relay first asks the server for a throw-away session, and lowers the timeout to what that is granted. This
-//!    also covers a request that a stalled server processes much later.
+//! 1. The relay first opens a throw-away session, and lowers the timeout to the value that the server grants. This also
+//!    covers a request that a stalled server processes much later.
 //! 2. One address may stand for several servers. So before the request is sent, the lease is cut back to what the
 //!    shortest supported timeout allows. Only a heartbeat sent after that extends it again.
 //! 3. The timeout in the reply is applied before the library sees the reply.
@@ -16,7 +16,7 @@ use std::time::Duration;
 use super::port::ConnectSpec;
 use crate::lease::{Lease, SessionEpoch};
 
-/// Shortest session timeout the client library can keep: below it its read timeout becomes 0.
+/// The shortest session timeout that the client library supports: below it, its read timeout becomes 0.
 pub(super) const MIN_SESSION_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The timeout of one session, and the lease that depends on it.

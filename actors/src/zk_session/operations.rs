@@ -1,4 +1,4 @@
-//! What callers ask for, made of the port's single operations. Each runs beside the client, in one session.
+//! Composes the session actor's requests from single client operations. Each request runs within one session.
 use std::future::Future;
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use super::port::{NodeMode, Stat, ZkFuture};
 use super::watches::{WatchKey, WatchKind, Watches};
 use super::{Claim, Registered};
 
-/// Pause before asking again after a lost answer.
+/// The delay before a retry after a lost reply.
 const RETRY: Duration = Duration::from_millis(100);
 /// Longest pause before a refused step is retried; the next refusal fails the operation.
 const LAST_BACKOFF: Duration = Duration::from_millis(400);
-/// Attempts against nodes that come and go between two operations.
+/// The number of attempts when a node is created or deleted between two operations.
 const ATTEMPTS: usize = 8;
 
-/// `work`, ended with `Timeout` after `limit`.
+/// Runs `work`, failing with `Timeout` after `limit`.
 pub(super) async fn within<T>(
     limit: Duration,
     call: ZkCall,
@@ -26,7 +26,7 @@ pub(super) async fn within<T>(
     timeout(limit, work).await.unwrap_or(Err(ZkError::Timeout { call, after: limit }))
 }
 
-/// Names of the children. With `watch` the answer `NoNode` has armed a watch as well, on the node's creation.
+/// Lists a node's children. With `watch`, a missing node is watched for creation.
 pub(super) async fn read_children(live: &Live, path: &str, watch: bool) -> Result<Vec<String>, ZkError> {
     for _ in 0..ATTEMPTS {
         match live.client.children(path, watch).await {
@@ -37,7 +37,7 @@ pub(super) async fn read_children(live: &Live, path: &str, watch: bool) -> Resul
     Err(ZkError::NoNode(ZkCall::new("get children of", path)))
 }
 
-/// Data and stat. With `watch` the answer `NoNode` has armed a watch as well, on the node's creation.
+/// Reads a node's data and stat. With `watch`, a missing node is watched for creation.
 pub(super) async fn read_data(live: &Live, path: &str, watch: bool) -> Result<(Vec<u8>, Stat), ZkError> {
     for _ in 0..ATTEMPTS {
         match live.client.data(path, watch).await {
@@ -48,11 +48,10 @@ pub(super) async fn read_data(live: &Live, path: &str, watch: bool) -> Result<(V
     Err(ZkError::NoNode(ZkCall::new("get data of", path)))
 }
 
-/// Creates an ephemeral node, with its parents, or says whose node is there.
+/// Creates an ephemeral node and its parents, or returns the conflicting node, which is watched if `watches` is set.
 ///
-/// A lost answer is settled by asking again: the create passes the leader after the first, so it finds the node if
-/// the first has run, and the first cannot run any more if it has not. A node that stands there with our data and
-/// our session is ours. With `watches` a node that is in the way is watched.
+/// After a lost reply the create is repeated. The leader orders the retry after the first attempt, so either it finds
+/// the node or the first attempt can no longer run. An existing node with our data and session counts as created.
 pub(super) async fn create_ephemeral(
     live: &Live,
     path: &str,
@@ -88,8 +87,7 @@ async fn claim(live: &Live, path: &str, data: &[u8], watches: Option<&Watches>) 
     Err(ZkError::NoNode(ZkCall::new("create", path)))
 }
 
-/// Our session's id; while it is unknown, read from the node at `path` that was just made with `data`. `None`: the
-/// node is gone again.
+/// Returns our session id, reading it from the newly created node if necessary. `None` if that node has disappeared.
 async fn own_id(live: &Live, path: &str, data: &[u8]) -> Result<Option<i64>, ZkError> {
     if let Some(id) = live.id() {
         return Ok(Some(id));
@@ -104,7 +102,7 @@ async fn own_id(live: &Live, path: &str, data: &[u8]) -> Result<Option<i64>, ZkE
     }
 }
 
-/// Whose node stands at `path`; `None`: it is gone again.
+/// Reads who owns the node at `path`. Returns `None` if it has disappeared.
 async fn look_at_holder(
     live: &Live,
     path: &str,
@@ -112,7 +110,7 @@ async fn look_at_holder(
     watches: Option<&Watches>,
 ) -> Result<Option<Claim>, ZkError> {
     if let Some(watches) = watches {
-        // before the watch is set, or it could fire unheard
+        // register first, because the watch can fire before the reply is handled
         watches.want(WatchKey::new(path, WatchKind::Data));
     }
     let (held, stat) = match settled(|| live.client.data(path, watches.is_some())).await {
@@ -132,7 +130,7 @@ async fn look_at_holder(
     Ok(Some(Claim::Exists { data: held, stat }))
 }
 
-/// Asks until there is an answer, and retries a few refusals. For reads, and for writes that may run twice.
+/// Retries an idempotent operation until it gets a reply. Refusals are retried a few times.
 async fn settled<T>(ask: impl Fn() -> ZkFuture<T>) -> Result<T, ZkError> {
     let mut backoff = RETRY;
     loop {
@@ -147,7 +145,7 @@ async fn settled<T>(ask: impl Fn() -> ZkFuture<T>) -> Result<T, ZkError> {
     }
 }
 
-/// Creates an ephemeral node and its parents; after a lost answer again, so `NodeExists` may be our own.
+/// Creates an ephemeral node and its parents. Retries after a lost reply, so `NodeExists` may refer to our own node.
 async fn create_again(live: &Live, path: &str, data: &[u8]) -> Result<(), ZkError> {
     let mut orphaned = 0;
     loop {
@@ -165,7 +163,7 @@ async fn create_again(live: &Live, path: &str, data: &[u8]) -> Result<(), ZkErro
     }
 }
 
-/// Notes that a create's answer has not come, be it lost or waited for no longer.
+/// On drop, records the outcome of a create as unknown if its reply was lost or the wait was cancelled.
 struct Doubt<'a> {
     live: &'a Live,
     path: &'a str,
@@ -180,7 +178,7 @@ impl Drop for Doubt<'_> {
     }
 }
 
-/// Makes the missing parents of `path`, persistent and empty; never the chroot.
+/// Creates the missing parents of `path` as empty persistent nodes. Never creates the chroot.
 async fn make_parents(live: &Live, path: &str) -> Result<(), ZkError> {
     let mut missing = Vec::new();
     for parent in ancestors(path) {
@@ -205,7 +203,7 @@ fn ancestors(path: &str) -> impl Iterator<Item = &str> {
         .take_while(|parent| !parent.is_empty())
 }
 
-/// Creates a persistent node, with its parents. After a lost answer the node of this call counts as `NodeExists`.
+/// Creates a persistent node and its parents. A caller that retries after a lost reply may get `NodeExists`.
 pub(super) async fn create_persistent(live: &Live, path: &str, data: &[u8]) -> Result<(), ZkError> {
     for _ in 0..ATTEMPTS {
         match live.client.create(path, data.to_vec(), NodeMode::Persistent).await {
@@ -216,10 +214,10 @@ pub(super) async fn create_persistent(live: &Live, path: &str, data: &[u8]) -> R
     Err(ZkError::NoNode(ZkCall::new("create", path)))
 }
 
-/// Deletes a node; one that is not there is as good. After a lost answer an ephemeral node is deleted again only
-/// if it still is this session's: another's may stand there by now.
+/// Deletes a node, succeeding if it is missing. After a lost reply, retries only if the node still belongs to this
+/// session, because another session may have recreated it.
 pub(super) async fn delete(live: &Live, path: &str, version: Option<i32>) -> Result<(), ZkError> {
-    // first, else the heartbeat would miss what we take away ourselves
+    // forget it first, or the heartbeat would report our own deletion as a missing registration
     let registered = live.forget_registered(path);
     let deleted = delete_settled(live, path, version).await;
     if registered && deleted.is_err() {
@@ -244,8 +242,8 @@ async fn delete_settled(live: &Live, path: &str, version: Option<i32>) -> Result
     }
 }
 
-/// The stat of a node after everything that the leader has decided so far: a plain read on a lagging follower
-/// might miss a write that we sent over an earlier connection.
+/// Reads a node's stat after synchronizing with the leader. A plain read on a lagging follower could miss a write that
+/// we sent over an earlier connection.
 async fn stat_at_leader(live: &Live, path: &str) -> Result<Option<Stat>, ZkError> {
     match settled(|| live.client.beat(path)).await {
         Err(ZkError::NoNode(_)) => return Ok(None),
@@ -255,9 +253,9 @@ async fn stat_at_leader(live: &Live, path: &str) -> Result<Option<Stat>, ZkError
     settled(|| live.client.exists(path, false)).await
 }
 
-/// Registers this member: creates its ids node, and waits for that of a session which is about to end (a fixed
-/// `consumer.id` started again after a crash, KAFKA-1387) for at most 3/2 of the session timeout: a server rounds
-/// an expiry up to its next tick, and a tick is at most half the shortest session timeout it grants.
+/// Creates this member's node under `ids`. After a crash with a fixed `consumer.id`, the old session may still hold it
+/// (KAFKA-1387), so this waits up to 3/2 of the session timeout: a server rounds an expiry up to its next tick, which
+/// is at most half of the shortest timeout that it grants.
 pub(super) async fn register(live: &Live, path: &str, data: &[u8]) -> Result<Registered, ZkError> {
     let deadline = Instant::now() + register_wait(live.client.session_timeout());
     loop {
@@ -276,7 +274,7 @@ pub(super) async fn register(live: &Live, path: &str, data: &[u8]) -> Result<Reg
     }
 }
 
-/// Longest wait of a registration for another session's node.
+/// How long a registration waits for another session's node to be deleted.
 pub(super) fn register_wait(session_timeout: Duration) -> Duration {
     session_timeout * 3 / 2
 }
@@ -290,8 +288,8 @@ async fn registered(live: &Live, path: &str, id: i64) -> Result<Registered, ZkEr
     Ok(Registered { session: live.session, id })
 }
 
-/// Watches our ids node for its deletion, and says whether it stands and is ours, or there is none. The heartbeat
-/// alone would not see that another's node has taken its place.
+/// Watches our registration, if any, and returns `false` if it was deleted or replaced. The heartbeat alone cannot
+/// detect that another session's node has replaced it.
 pub(super) async fn still_registered(live: &Live) -> Result<bool, ZkError> {
     let Some(path) = live.registered() else { return Ok(true) };
     let stat = settled(|| live.client.exists(&path, true)).await?;

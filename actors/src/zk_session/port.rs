@@ -1,7 +1,7 @@
-//! The port: all that Troupe asks of a ZooKeeper client library.
+//! The interface that Troupe requires of a ZooKeeper client library.
 //!
-//! One client is one session: a client whose session is over refuses everything, so that an operation planned in
-//! one session never runs in the next. A new session is a new client.
+//! Each client serves one session and rejects all operations once that session ends, so an operation planned in one
+//! session never runs in the next.
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,37 +13,37 @@ use super::config::SessionConfig;
 use super::error::ZkError;
 use crate::lease::{Lease, SessionEpoch};
 
-/// The answer to an operation, some time later.
+/// The pending result of a ZooKeeper operation.
 pub type ZkFuture<T> = Pin<Box<dyn Future<Output = Result<T, ZkError>> + Send>>;
 
-/// Work that runs beside the client.
+/// A task that runs on the client's runtime.
 pub type ZkTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Where a client reports its events; called on the client's thread, must not block.
+/// The callback for a client's events. Runs on the client's thread and must not block.
 pub type EventSink = Arc<dyn Fn(ZkEvent) + Send + Sync>;
 
-/// What a znode's `Stat` says, as far as it is used.
+/// The fields of a znode's `Stat` that Troupe uses.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stat {
-    /// Transaction that created the node: tells a node from a later one of the same name.
+    /// The transaction that created the node, which distinguishes it from a recreated one.
     pub czxid: i64,
-    /// Transaction that last changed its data.
+    /// The transaction that last changed the node's data.
     pub mzxid: i64,
-    /// Number of data changes, for set-if-version.
+    /// The number of data changes, for conditional writes.
     pub version: i32,
     /// Session that holds an ephemeral node; 0 for a persistent one.
     pub ephemeral_owner: i64,
-    /// Milliseconds since the Unix epoch when it was created, by the server's clock.
+    /// The creation time in milliseconds since the Unix epoch, by the server's clock.
     pub ctime: i64,
-    /// Milliseconds since the Unix epoch when its data last changed.
+    /// The time of the last data change, in milliseconds since the Unix epoch.
     pub mtime: i64,
     /// Number of children.
     pub num_children: i32,
 }
 
 impl Stat {
-    /// A `Stat` of an adapter or a fake.
+    /// Creates a `Stat` whose other fields are zero, for adapters and fakes.
     pub fn new(czxid: i64, mzxid: i64, version: i32, ephemeral_owner: i64) -> Self {
         Self { czxid, mzxid, version, ephemeral_owner, ..Self::default() }
     }
@@ -52,69 +52,69 @@ impl Stat {
 /// How long a created node lives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeMode {
-    /// Until it is deleted.
+    /// The node exists until it is deleted.
     Persistent,
-    /// Until its session ends.
+    /// The node is deleted when its session ends.
     Ephemeral,
 }
 
 /// What happened to a watched node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeChange {
-    /// It was created.
+    /// The node was created.
     Created,
-    /// It was deleted.
+    /// The node was deleted.
     Deleted,
-    /// Its data was set.
+    /// The node's data was set.
     Data,
     /// A child was created or deleted.
     Children,
 }
 
-/// What a client reports of itself.
+/// A connection or watch event of a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ZkEvent {
-    /// Connected, for the first time or again in the same session. Watches of before are lost.
+    /// The client connected, or reconnected within the same session. Earlier watches are lost.
     Connected,
-    /// The connection is lost; the session may live on.
+    /// The connection is lost, but the session may still be alive.
     Suspended,
-    /// The ensemble has ended the session. The client refuses everything from now on.
+    /// The ensemble expired the session. The client rejects all further operations.
     Expired,
-    /// A reply did not fit its request: the client is not to be trusted any more.
+    /// A reply did not match its request, so the client is unusable.
     Broken {
-        /// The request and what came back.
+        /// A description of the request and the reply.
         why: String,
     },
-    /// A watch fired (once; reading again arms it again).
+    /// A watch fired. Watches fire once; read the node again to set a new one.
     Fired {
         /// The node, relative to the chroot.
         path: String,
-        /// What happened to it.
+        /// The kind of change.
         change: NodeChange,
     },
 }
 
-/// What a connector needs to open a session.
+/// The parameters for opening a session.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ConnectSpec {
-    /// Our number for the new session.
+    /// The local sequence number of the new session.
     pub session: SessionEpoch,
     /// Servers and chroot.
     pub servers: ConnectString,
     /// Session timeout to ask for (`zookeeper.session.timeout.ms`); the ensemble may grant another.
     pub session_timeout: Duration,
-    /// Longest time until the session stands (`zookeeper.connection.timeout.ms`).
+    /// The time limit for establishing the session (`zookeeper.connection.timeout.ms`).
     pub connection_timeout: Duration,
-    /// Longest time for the answer to one operation.
+    /// The time limit for one operation.
     pub operation_timeout: Duration,
     /// The lease to cut back whenever the session timeout is renegotiated.
     pub(super) lease: Option<Arc<Lease>>,
 }
 
 impl ConnectSpec {
-    /// What opens session number `session` as `config` says.
+    /// Creates the parameters for `session` from `config`.
     pub fn new(session: SessionEpoch, config: &SessionConfig) -> Self {
         Self {
             session,
@@ -129,40 +129,40 @@ impl ConnectSpec {
 
 /// Opens sessions.
 pub trait ZkConnector: Send + Sync + 'static {
-    /// Opens a session and checks that the chroot exists. Ends within the connection timeout, with an error that
-    /// names the connect string.
+    /// Opens a session and checks that the chroot exists. Completes within the connection timeout. Errors include the
+    /// connect string.
     fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>>;
 }
 
-/// One session. Paths are relative to the chroot; every answer comes within the operation timeout, that to the
-/// heartbeat within the session's.
+/// A client for one session. Paths are relative to the chroot. Operations complete within the operation timeout, and
+/// heartbeats within the session timeout.
 pub trait ZkClient: Send + Sync + 'static {
-    /// Names of the children, and with `watch` a watch on them, in one operation. `NoNode` arms nothing.
+    /// Lists a node's children and, with `watch`, atomically sets a watch. `NoNode` sets no watch.
     fn children(&self, path: &str, watch: bool) -> ZkFuture<Vec<String>>;
-    /// Data and stat, and with `watch` a watch on them, in one operation. `NoNode` arms nothing.
+    /// Reads a node's data and stat and, with `watch`, atomically sets a watch. `NoNode` sets no watch.
     fn data(&self, path: &str, watch: bool) -> ZkFuture<(Vec<u8>, Stat)>;
-    /// The stat, or `None`; with `watch` a watch is armed in either case.
+    /// Reads a node's stat, or `None` if it is missing. With `watch`, sets a watch in either case.
     fn exists(&self, path: &str, watch: bool) -> ZkFuture<Option<Stat>>;
     /// Creates a node with an open ACL.
     fn create(&self, path: &str, data: Vec<u8>, mode: NodeMode) -> ZkFuture<()>;
-    /// Sets the data if the version is `version` (`None`: whatever it is).
+    /// Sets a node's data if its version matches. `None` matches any version.
     fn set_data(&self, path: &str, data: Vec<u8>, version: Option<i32>) -> ZkFuture<Stat>;
-    /// The heartbeat: sets data with a version that no node has, which passes the leader and changes nothing. It
-    /// overtakes what is queued for want of a slot. Alive is `BadVersion`, `NoNode` and `NoAuth`.
+    /// Sends a heartbeat: a write with an impossible version, which goes through the leader and changes nothing. It
+    /// bypasses queued operations. `BadVersion`, `NoNode` and `NoAuth` all show that the session is alive.
     fn beat(&self, path: &str) -> ZkFuture<Stat>;
-    /// Deletes the node if its version is `version` (`None`: whatever it is).
+    /// Deletes a node if its version matches. `None` matches any version.
     fn delete(&self, path: &str, version: Option<i32>) -> ZkFuture<()>;
-    /// Closes the session, so that its ephemeral nodes go at once.
+    /// Closes the session, which deletes its ephemeral nodes immediately.
     fn close(&self) -> ZkFuture<()>;
-    /// Ends the client without a word to the ensemble: thread, socket and unanswered operations.
+    /// Drops the client's thread, socket and pending operations without closing the session.
     fn end(&self);
-    /// Leaves a server that does not answer for another, in the same session; without another address nothing happens,
-    /// unless it is to be connected to again.
+    /// Moves the session from an unresponsive server to another one. With a single address, reconnects to it if the
+    /// argument is `true` and otherwise does nothing.
     fn leave_server(&self, _or_connect_again: bool) {}
-    /// Runs `task` where the client runs; it is dropped when the client ends.
+    /// Runs `task` on the client's runtime. The task is dropped when the client ends.
     fn spawn(&self, task: ZkTask);
     /// The shortest session timeout that was requested or granted so far. A reconnect can lower it.
     fn session_timeout(&self) -> Duration;
-    /// Operations handed over and not answered yet.
+    /// The number of operations awaiting a reply.
     fn in_flight(&self) -> usize;
 }

@@ -1,5 +1,5 @@
-//! Learns what session timeout an ensemble grants, by a throw-away session over a socket of our own: the client
-//! library does not tell (asking 30 s of a server with a 500 ms tick gives 10 s).
+//! Opens a throw-away session to learn which timeout a server grants, which the client library does not report. For
+//! example, a server with a 500 ms tick grants 10 s when asked for 30 s.
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Longest time for a server to accept a connection, as there may be others.
+/// The TCP connect timeout. It is short because other servers may be available.
 const DIAL: Duration = Duration::from_secs(1);
 /// Longest wait for a server to close the connection of a throw-away session.
 const FAREWELL: Duration = Duration::from_millis(200);
@@ -21,17 +21,17 @@ pub(super) async fn dial(address: SocketAddr) -> io::Result<TcpStream> {
     Ok(socket)
 }
 
-/// The session timeout that the server at `address` grants when asked for `wanted`. The caller sets the deadline, and
-/// tries again: a server that is starting, or has no quorum, takes connections and closes them.
+/// Returns the session timeout that a server grants when asked for `wanted`. The caller must apply a timeout and retry:
+/// a server that is starting or has no quorum accepts connections and closes them.
 pub(super) async fn granted_timeout(address: SocketAddr, wanted: Duration) -> io::Result<Duration> {
     let mut socket = dial(address).await.map_err(hung_up)?;
     let wanted = i32::try_from(wanted.as_millis()).unwrap_or(i32::MAX);
     socket.write_all(&ConnectRequest::new_session(wanted).encode()).await.map_err(hung_up)?;
     let (_, granted) = connect_reply(&mut socket).await.map_err(hung_up)?;
     socket.write_all(&close_session(1)).await?;
-    // until then it counts towards maxClientCnxns, and could take the place of the real connection
+    // an open probe counts towards maxClientCnxns, and could displace the real connection
     let _ = timeout(FAREWELL, copy(&mut socket, &mut sink())).await;
-    granted.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it granted no session"))
+    granted.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the server granted no session"))
 }
 
 /// Reads a server's first frame. Returns its bytes and the granted timeout, which an expired session does not have.
@@ -50,8 +50,8 @@ pub(super) async fn connect_reply(
 fn hung_up(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
-            let what = "it closed the connection: it is starting, has no quorum, has reached its limit of \
-                        connections from this host (maxClientCnxns, 60 by default), or is no ZooKeeper server";
+            let what = "the server closed the connection: it is starting, has no quorum, has reached its limit of \
+                        connections from this host (maxClientCnxns, 60 by default), or is not a ZooKeeper server";
             io::Error::new(error.kind(), what)
         }
         _ => error,

@@ -1,11 +1,9 @@
-//! The way from the client library to the servers: a listener of ours on the loopback interface, the only address that
-//! the library knows.
+//! A loopback proxy between the client library and the servers. The library knows only the proxy's address.
 //!
-//! By itself the library notices a silent server after 4/3 of the session timeout, when the session is lost, and
-//! connects without a deadline. Here a server that does not answer can be left for another ([`Relay::leave`]), in the
-//! same session; each is dialled for a bounded time; and that a session was closed is known from the server, which
-//! hangs up when it has done so ([`Relay::drained`]). Who else connects to it, from this machine only, reaches the
-//! servers as if it had asked them itself.
+//! The library connects without a timeout, and detects an unresponsive server only after 4/3 of the session timeout,
+//! when the session is already lost. The relay bounds each connect, can move the session to another server
+//! ([`Relay::leave`]), and sees the server disconnect after closing a session ([`Relay::drained`]). Any other local
+//! process that connects to the relay reaches the servers as if it had connected directly.
 //!
 //! The relay also sees each handshake, and reports it to the [`Negotiation`] of the session timeout.
 use std::io;
@@ -26,21 +24,21 @@ use super::servers::{LONGEST_PROBE, Probed, Servers};
 /// The library abandons a connection that has no session after 2 s. One that has waited this long for a server is closed
 /// instead of forwarded, so that the next has time for its handshake and an abandoned request never reaches a server.
 const STALE: Duration = Duration::from_millis(500);
-/// Least time between two connections of the library: a server without a quorum closes each at once.
+/// The minimum interval between connections, because a server without a quorum closes each one immediately.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Longest time for the other side to hang up as well.
+/// How long to wait for the peer to close its side of a connection.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// Passes the library's connections on to one server after the other.
+/// Forwards each connection of the library to the next available server.
 pub(super) struct Relay {
     /// Locked for the duration of a search.
     search: Mutex<Search>,
     /// Whether there was more than one server at the last search.
     has_several: AtomicBool,
     pub(super) negotiation: Negotiation,
-    /// How often the server of now was left.
+    /// Incremented to drop the current server connection.
     left: watch::Sender<u64>,
-    /// Connections that are open.
+    /// The number of open connections.
     open: watch::Sender<usize>,
 }
 
@@ -50,7 +48,7 @@ struct Search {
     found: Option<Probed>,
 }
 
-/// Why a connection is over.
+/// The side that ended a connection.
 enum End {
     Library,
     Server,
@@ -76,7 +74,7 @@ impl Relay {
         Ok(address)
     }
 
-    /// Leaves the server of now for the next one, if there is another address; else only to connect to it again.
+    /// Drops the current connection if there is another address, or if `or_connect_again` is set.
     pub(super) fn leave(&self, or_connect_again: bool) {
         if self.has_several.load(Ordering::Relaxed) || or_connect_again {
             self.left.send_modify(|times| *times += 1);
@@ -85,7 +83,7 @@ impl Relay {
 
     /// Waits until no connection is open.
     pub(super) async fn drained(&self) {
-        // an error: the relay is gone, and we with it
+        // cannot fail: `self` holds the sender
         let _ = self.open.subscribe().wait_for(|open| *open == 0).await;
     }
 
@@ -97,7 +95,7 @@ impl Relay {
                     self.open.send_modify(|open| *open += 1);
                     tokio::spawn(self.clone().pass(library));
                 }
-                // as for want of file descriptors
+                // for example, out of file descriptors
                 Err(_) => sleep_until(begun + PAUSE).await,
             }
         }
@@ -106,7 +104,7 @@ impl Relay {
     async fn pass(self: Arc<Self>, mut library: TcpStream) {
         let begun = Instant::now();
         if let Some(mut server) = self.dial(begun).await {
-            // from here on: what was left meanwhile is the server before
+            // subscribe only now: earlier `leave` calls referred to the previous server
             let mut left = self.left.subscribe();
             let _ = library.set_nodelay(true);
             let (mut from_library, mut to_library) = library.split();
@@ -125,13 +123,13 @@ impl Relay {
                 _ = left.changed() => End::Server,
             };
             if matches!(end, End::Library) {
-                // what it has written, such as the close of its session, is to be read first
+                // let the server read the library's last requests, such as the close of the session
                 let _ = to_server.shutdown().await;
                 let _ = timeout(FAREWELL, copy(&mut from_server, &mut sink())).await;
             }
         }
         sleep_until(begun + PAUSE).await;
-        // without a reset: on a failed write the library would take what it has not read yet for the next server's answer
+        // avoid a TCP reset: after a failed write, the library would parse unread bytes as the next server's reply
         let _ = library.shutdown().await;
         let _ = timeout(FAREWELL, copy(&mut library, &mut sink())).await;
         self.open.send_modify(|open| *open -= 1);

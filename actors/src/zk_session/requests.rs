@@ -1,7 +1,7 @@
-//! The handlers of what callers ask for: each hands its operation to the client's side and answers with the result.
+//! The session actor's request handlers. Each runs its operation on the client's runtime.
 //!
-//! What a watching read has seen is noted here, where its answer is given, and not on the client's side: what a restart
-//! of the actor kept from its caller is still to be told.
+//! A watched read is recorded as seen here, where the reply is returned, and not on the client's runtime. If an actor
+//! restart loses the reply, the change must still be reported.
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -155,7 +155,7 @@ impl Handler<Subscribe> for ZkSession {
 
     fn handle(&mut self, Subscribe(subscriber): Subscribe, _: &mut Self::Context) {
         self.messages += 1;
-        // whatever was told, it was not told to this one
+        // the new subscriber missed earlier events, so report every watch as changed
         self.holder.watches.forget_seen();
         match (&self.failure, self.holder.live()) {
             (Some(why), _) => subscriber.do_send(SessionEvent::Failed { why: why.clone() }),
@@ -196,12 +196,12 @@ impl Handler<Shutdown> for ZkSession {
             std::mem::replace(&mut self.state, SessionState::Closed) == SessionState::Connected;
         let live = self.holder.live().and_then(|live| self.holder.retire(live.session));
         let actor = ctx.address();
-        // the last one was given up, and the server may keep it for a while
+        // without a current client, an abandoned session may still be alive on the server
         let stood = self.holder.stood.load(Ordering::Relaxed);
         Box::pin(async move {
             let mut is_closed = !stood;
             if let Some(live) = live {
-                // a library without a connection closes at once, and nobody hears of it
+                // a disconnected library reports a successful close without reaching the server
                 let is_heard = unregister(&live).await.unwrap_or(was_connected);
                 let closed = timeout(LAST_WORD, live.client.close()).await;
                 is_closed = is_heard && matches!(closed, Ok(Ok(())));
@@ -216,8 +216,8 @@ impl Handler<Shutdown> for ZkSession {
     }
 }
 
-/// Our registration goes first, and its end is waited for: those who stay must not plan for us until the session
-/// expires, should the server not hear of its end. Whether it is gone; none without one.
+/// Deletes the registration before the session is closed. If the close is lost, other members would otherwise assign us
+/// partitions until the session expires. Returns whether the node is gone, or `None` if not registered.
 async fn unregister(live: &Live) -> Option<bool> {
     let path = live.registered()?;
     let deleted = timeout(LAST_WORD, live.client.delete(&path, None)).await;

@@ -1,5 +1,7 @@
-//! The watches that are wanted. The client library arms none again after a reconnect, so each is read and armed
-//! anew and its contents are compared: a change of meanwhile is told as if the watch had fired (INV-8).
+//! Tracks the requested watches. The client library loses them on reconnect, so each node is reread and watched again,
+//! and any difference is reported as if the watch had fired (INV-8).
+//!
+//! Only `Unwatch` removes a watch. An operation that removed its own on completion could cancel a newer read's watch.
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,17 +14,16 @@ use super::holder::{ClientHolder, Live};
 use super::operations;
 use super::port::{NodeChange, Stat};
 
-/// Watches read anew at one time, so that callers' operations find slots beside them.
+/// The limit on concurrent rereads, which leaves slots for other operations.
 const REREADS: usize = 16;
 
-/// What of a node is watched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum WatchKind {
     Children,
     Data,
 }
 
-/// One wanted watch.
+/// Identifies a watch.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct WatchKey {
     pub(super) path: String,
@@ -35,12 +36,12 @@ impl WatchKey {
     }
 }
 
-/// What a node showed when it was read last.
+/// A node's state at its last read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Seen {
     Missing,
     Children(Vec<String>),
-    /// Which node, and its last change.
+    /// The transactions that created and last changed the node.
     Data {
         czxid: i64,
         mzxid: i64,
@@ -69,7 +70,7 @@ impl Seen {
     }
 }
 
-/// All wanted watches, with what was seen last; `None` until a read has been answered.
+/// The requested watches, each with the last state seen, or `None` before the first reply.
 #[derive(Debug, Default)]
 pub(super) struct Watches(Mutex<BTreeMap<WatchKey, Option<Seen>>>);
 
@@ -89,13 +90,12 @@ impl Watches {
         }
     }
 
-    /// Each is to be told as changed when it is read anew.
+    /// Makes the next reread report every watch as changed.
     pub(super) fn forget_seen(&self) {
         self.map().values_mut().for_each(|seen| *seen = None);
     }
 
-    /// Notes what was read; true when it differs from what was seen before. A watch that is not wanted any more
-    /// changes nothing.
+    /// Records a read and returns whether it differs from the previous one. Ignores nodes that are not watched.
     pub(super) fn saw(&self, key: &WatchKey, seen: Seen) -> bool {
         match self.map().get_mut(key) {
             Some(last) => last.replace(seen.clone()) != Some(seen),
@@ -103,7 +103,7 @@ impl Watches {
         }
     }
 
-    /// The wanted watches that `change` of `path` concerns.
+    /// Returns the watches that `change` of `path` triggers.
     pub(super) fn concerned(&self, path: &str, change: NodeChange) -> Vec<WatchKey> {
         let concerns = |kind| match change {
             NodeChange::Created | NodeChange::Deleted => true,
@@ -124,11 +124,11 @@ impl Watches {
     }
 }
 
-/// Reads and arms every wanted watch anew, and tells each change.
+/// Rereads all watched nodes, restores their watches and reports changes.
 pub(super) async fn reread(live: Arc<Live>, holder: Arc<ClientHolder>) {
     loop {
         match operations::still_registered(&live).await {
-            // it has backed off already, and nothing else would set this watch
+            // retry: `still_registered` has already backed off, and nothing else would set this watch
             Err(ZkError::Refused(_)) => {}
             Ok(false) => break holder.tell(live.session, News::RegistrationMissing),
             _ => break,
@@ -152,9 +152,9 @@ async fn reread_one(live: &Live, holder: &ClientHolder, key: WatchKey) {
     };
     let changed = match seen {
         Ok(seen) => holder.watches.saw(&key, seen),
-        // the next connection, or the next session, reads it anew
+        // the next connection or session rereads the node
         Err(Some(ZkError::ConnectionLoss(_) | ZkError::SessionExpired(_))) => false,
-        // not armed, and nothing else would read it again: its subscriber must
+        // the watch is not set, so report a change to make the subscriber read the node again
         Err(_) => true,
     };
     if changed {

@@ -1,4 +1,4 @@
-//! Finds the group's coordinator, and keeps the connection to it.
+//! Finds the group coordinator and maintains the connection to it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -14,32 +14,32 @@ use super::requests::hint;
 use crate::broker_connection::{BrokerConnection, ConnectionError, ConnectionProblem};
 use crate::fetcher_manager::{BrokerAddress, find_coordinator};
 
-/// How long a broker may take to say who the coordinator is, as with the old consumer; then the next is asked.
+/// The coordinator lookup timeout per broker, as in the old consumer.
 const LOOK_UP: Duration = Duration::from_secs(3);
 
 pub(super) struct Coordinator {
     settings: ChannelSettings,
     brokers: Vec<BrokerAddress>,
-    /// Which of them is asked next: the one that answered last.
+    /// The index of the broker for the next lookup.
     next: usize,
     connection: Option<BrokerConnection>,
-    /// It has answered something.
+    /// Whether the current connection has received a response.
     has_served: bool,
-    /// Whoever it was last, for messages.
+    /// The last coordinator that was connected, for messages.
     last: Option<String>,
-    /// Whom a broker named in the last look-up, reached or not.
+    /// The result of the last lookup, whether or not it was reachable.
     named: Option<String>,
-    /// Nobody is dialled before.
+    /// No connection is attempted before this time.
     rests_until: Instant,
     /// For the status: the address while there is a connection.
     address: Arc<Mutex<Option<String>>>,
-    /// Why there was none last, so that it is logged once.
+    /// The last connection error, so that it is logged only once.
     failed: Option<String>,
 }
 
 impl Coordinator {
     pub(super) fn new(mut settings: ChannelSettings, address: Arc<Mutex<Option<String>>>) -> Self {
-        // all that is waited for here ends before that, and says why
+        // let the channel's own timeouts fire first, because their errors are more specific
         settings.connect.socket_timeout *= 2;
         Self {
             settings,
@@ -55,7 +55,7 @@ impl Coordinator {
         }
     }
 
-    /// Those that were not known before are asked without a pause.
+    /// Updates the brokers. A changed list ends the backoff while there is no connection.
     pub(super) fn set_brokers(&mut self, brokers: Vec<BrokerAddress>) {
         if self.connection.is_none() && brokers != self.brokers {
             self.rests_until = Instant::now();
@@ -71,12 +71,12 @@ impl Coordinator {
         match (&self.connection, &self.named, &self.last) {
             (Some(connection), ..) => format!("coordinator {}", connection.address()),
             (None, Some(named), _) => format!("coordinator {named}"),
-            (None, None, Some(last)) => format!("coordinator {last} when it was found last"),
+            (None, None, Some(last)) => format!("last known coordinator {last}"),
             (None, None, None) => "coordinator not found yet".to_owned(),
         }
     }
 
-    /// Has a connection, if there is a coordinator.
+    /// Finds the group coordinator and connects to it, unless already connected.
     pub(super) async fn open(&mut self, limit: Duration) -> Result<(), Failure> {
         if self.connection.is_some() {
             return Ok(());
@@ -89,7 +89,7 @@ impl Coordinator {
             }
             Err(failure) => {
                 if self.failed.as_ref() != Some(&failure.why) {
-                    tracing::warn!(group = %self.settings.group, why = failure.why, "no coordinator for offsets in kafka");
+                    tracing::warn!(group = %self.settings.group, why = failure.why, "cannot reach the group coordinator that stores the offsets");
                     self.failed = Some(failure.why.clone());
                 }
                 self.rest();
@@ -101,14 +101,14 @@ impl Coordinator {
     fn found(&mut self, connection: BrokerConnection) {
         let address = Some(connection.address().to_owned());
         if self.last != address {
-            tracing::info!(group = %self.settings.group, coordinator = connection.address(), old = ?self.last, "offsets are kept by this coordinator");
+            tracing::info!(group = %self.settings.group, coordinator = connection.address(), old = ?self.last, "connected to the group coordinator that stores the offsets");
         }
         self.last.clone_from(&address);
         *self.address.lock().unwrap_or_else(PoisonError::into_inner) = address;
         (self.failed, self.has_served, self.connection) = (None, false, Some(connection));
     }
 
-    /// Asks brokers in turn until one knows, so long each.
+    /// Queries the brokers in turn, each for up to `patience`, and connects to the coordinator that one returns.
     async fn find(&mut self, patience: Duration) -> Result<BrokerConnection, Failure> {
         self.named = None;
         let (count, mut refusals) = (self.brokers.len(), Vec::new());
@@ -129,14 +129,14 @@ impl Coordinator {
                     ..
                 })) => {
                     let hint = hint(error);
-                    let why = format!("broker at {address} was asked for the coordinator: {error}{hint}");
+                    let why = format!("coordinator lookup at broker {address} failed: {error}{hint}");
                     let is_final = error.disposition() == Disposition::Fatal;
                     return Err(Failure { why, again: if is_final { Again::Never } else { Again::Later } });
                 }
                 Ok(Err(error)) => refusals.push(error.to_string()),
                 Err(_) => {
                     let BrokerAddress { id, host, port } = broker;
-                    refusals.push(format!("broker {id} at {host}:{port}: silent"));
+                    refusals.push(format!("broker {id} at {host}:{port}: no response"));
                 }
             }
         }
@@ -146,7 +146,7 @@ impl Coordinator {
         }
     }
 
-    /// The one that was asked may be it.
+    /// Connects to the coordinator, reusing the lookup connection if it leads there.
     async fn dial(
         &self,
         asked: BrokerConnection,
@@ -159,7 +159,7 @@ impl Coordinator {
         dialled.map_err(|error| Failure::later(error.to_string()))
     }
 
-    /// Asks it. The connection is gone if it fails, or if the wait is cut off.
+    /// Sends a request. The connection is dropped if the call fails or is cancelled.
     pub(super) async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
         let Some(mut connection) = self.connection.take() else {
             return Err(Failure::later("not connected".to_owned()));
@@ -178,13 +178,13 @@ impl Coordinator {
         }
     }
 
-    /// It did not answer in time. What it was asked may still be done.
+    /// Disconnects after a timeout. The broker may still execute the request.
     pub(super) fn silent(&mut self, why: String) -> Failure {
         self.lost(false);
         Failure::later(why)
     }
 
-    /// It says that it is not, or not any more.
+    /// Disconnects from a broker that reports that it is not the coordinator.
     pub(super) fn leave(&mut self) {
         self.lost(false);
     }
@@ -197,14 +197,14 @@ impl Coordinator {
         }
     }
 
-    /// For `offsets.channel.backoff.ms`.
+    /// Backs off for `offsets.channel.backoff.ms`.
     pub(super) fn rest(&mut self) {
         self.rests_until = Instant::now() + self.settings.backoff;
     }
 }
 
-/// Without the time that was left: the same each time, so that it is logged once.
+/// The connect timeout error. It omits the varying time limit, so that repeats are logged only once.
 fn unreached() -> Failure {
-    let why = "offsets.channel.socket.timeout.ms, or less where others wait or the lease ends";
+    let why = "offsets.channel.socket.timeout.ms, or less during a rebalance or near the end of the lease";
     Failure::later(format!("not reached in time ({why})"))
 }

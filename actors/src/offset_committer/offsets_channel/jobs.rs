@@ -1,4 +1,4 @@
-//! What waits for the next request.
+//! Queued offset reads and commits, and their retries.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,16 +12,15 @@ use crate::offset_committer::CommitError;
 use crate::offset_committer::stores::Purpose;
 use crate::registry::OwnedPartition;
 
-/// Below this a commit is not sent: its answer would hardly come before the lease ends.
+/// A commit is not sent with less lease left than this, because its response would probably come too late.
 const LEAST_LEASE: Duration = Duration::from_millis(100);
 
-/// An offset that is to be stored.
+/// An offset to store.
 pub(in crate::offset_committer) struct Commit {
-    /// The current one.
     pub(super) claim: Arc<OwnedPartition>,
     pub(super) offset: i64,
     purpose: Purpose,
-    /// In which topic of its name.
+    /// The claim's topic number when the commit was requested, to detect a recreation.
     topic: u64,
 }
 
@@ -35,14 +34,15 @@ impl Commit {
         Self { claim: Arc::clone(claim), offset, purpose, topic }
     }
 
-    /// Only what a commit may have stored is not taken back.
+    /// Records that an ordinary commit may be stored from now on, so that later commits do not write less.
     pub(super) fn sending(&self) {
         if self.purpose == Purpose::Commit {
             self.claim.sending_to_kafka(self.offset);
         }
     }
 
-    /// Why it may not be sent, or not again, if it may not.
+    /// Returns an error if the commit must not be sent. Checked before every attempt, because the partition can be lost
+    /// or its topic recreated between retries.
     pub(super) fn refused(&self) -> Option<CommitError> {
         let claim = &self.claim;
         if claim.lease_left() < LEAST_LEASE {
@@ -55,38 +55,39 @@ impl Commit {
         };
         (claim.topic_number() != self.topic || !may_be_stored).then(|| CommitError::Store {
             partition: claim.topic_partition.clone(),
-            why: "it was given up, lost, set to another position, or its topic made again meanwhile"
+            why: "not committed, the partition was revoked, lost or repositioned, or its topic was recreated"
                 .to_owned(),
         })
     }
 }
 
-/// A partition that is asked about.
+/// A pending read or commit for one partition.
 pub(super) struct Job<D, T> {
     pub(super) partition: TopicPartition,
     pub(super) detail: D,
     answer: oneshot::Sender<Result<T, CommitError>>,
     failed: u32,
     due: Instant,
-    /// Why it failed last.
+    /// The last error.
     why: String,
 }
 
-/// Why a try failed.
+/// A failed attempt.
 #[derive(Clone)]
 pub(super) struct Failure {
     pub(super) why: String,
     pub(super) again: Again,
 }
 
-/// When it may be tried again.
+/// Whether and when to retry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Again {
-    /// It cannot help.
+    /// The error is not retriable.
     Never,
-    /// After a pause, and so many times.
+    /// Retry after the backoff, up to the retry limit.
     Later,
-    /// A connection that had served was found closed, as brokers do with idle ones: it does not count.
+    /// The broker closed a working connection, as it does with idle ones. This attempt is not counted, or it could use
+    /// up a final commit's only attempt.
     AtOnce,
 }
 
@@ -95,23 +96,22 @@ impl Failure {
         Self { why, again: Again::Later }
     }
 
-    /// The same, which names where it was.
+    /// Prefixes the message with `place`.
     pub(super) fn at(self, place: &str) -> Self {
         Self { why: format!("{place}: {}", self.why), ..self }
     }
 }
 
-/// When to try again.
+/// The retry limit, backoff and deadline.
 pub(super) struct Pause {
     pub(super) most: u32,
     pub(super) backoff: Duration,
     pub(super) until: Option<Instant>,
 }
 
-/// What is stored is asked for; none is stored, or a negative one.
+/// Reads an offset. Yields `None` if the stored offset is missing or negative.
 pub(super) type ReadJob = Job<(), Option<i64>>;
 
-/// An offset is to be stored.
 pub(super) type CommitJob = Job<Commit, ()>;
 
 impl<D, T> Job<D, T> {
@@ -124,7 +124,7 @@ impl<D, T> Job<D, T> {
     }
 
     pub(super) fn answer(self, outcome: Result<T, CommitError>) {
-        // who asked may have gone
+        // the caller may have stopped waiting
         let _ = self.answer.send(outcome);
     }
 
@@ -138,7 +138,7 @@ impl<D, T> Job<D, T> {
     }
 }
 
-/// Jobs of one kind, in the order in which they came.
+/// Jobs of one kind, in arrival order.
 pub(super) struct Queue<D, T>(Vec<Job<D, T>>);
 
 impl<D, T> Default for Queue<D, T> {
@@ -156,7 +156,7 @@ impl<D, T> Queue<D, T> {
         self.0.iter().map(|job| job.due).min()
     }
 
-    /// Those for the next request: of one partition one at a time. What nobody waits for any more is dropped.
+    /// Takes the jobs for the next request, at most one per partition. Drops jobs whose caller has stopped waiting.
     pub(super) fn take_due(&mut self) -> Vec<Job<D, T>> {
         let now = Instant::now();
         self.0.retain(|job| !job.answer.is_closed());
@@ -164,7 +164,7 @@ impl<D, T> Queue<D, T> {
         self.0.extract_if(.., |job| job.due <= now && taken.insert(job.partition.clone())).collect()
     }
 
-    /// What has failed and would be tried again later than that has failed for good.
+    /// Fails the jobs whose next retry is due after `until`.
     pub(super) fn give_up_after(&mut self, until: Instant) {
         for mut job in self.0.extract_if(.., |job| job.failed > 0 && job.due > until) {
             let why = std::mem::take(&mut job.why);
@@ -172,7 +172,7 @@ impl<D, T> Queue<D, T> {
         }
     }
 
-    /// Answers what has come out, and keeps what is to be tried again.
+    /// Replies to finished jobs and requeues those to retry.
     pub(super) fn settle(
         &mut self,
         jobs: Vec<Job<D, T>>,

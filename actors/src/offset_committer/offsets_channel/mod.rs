@@ -1,36 +1,33 @@
-//! # The offsets channel: the one connection to the group's coordinator, which keeps its offsets in Kafka
+//! # The offsets channel: the connection to the group coordinator, for offsets in Kafka
 //!
-//! Takes single jobs (read this partition's offset; commit this one) and puts all that wait into the next request, so
-//! that a thousand partitions that start at once are few requests. One request is in flight.
+//! Batches per-partition reads and commits, so that starting a thousand partitions takes few requests. One request is
+//! in flight at a time.
 //!
-//! - The coordinator is looked up at any broker that is known, and kept until a connection fails or it says that it is
-//!   not the coordinator any more (`coordinator.rs`).
-//! - What fails is tried again, `offsets.commit.max.retries` times, after `offsets.channel.backoff.ms`; not what cannot
-//!   get better by that: a missing acl, or a group of Kafka's own consumers that is active under our name
-//!   (`requests.rs`). No error is ever taken for "no offset".
-//! - A commit is sent only while its claim's lease lives, and given up when that ends: the time for its answer ends with
-//!   the lease, as far as heartbeats extend that meanwhile. Nothing else fences it: a request that was sent may be
-//!   carried out later than we wait for it.
-//! - While partitions are being given up ([`OffsetsChannel::flush_until`]) commits are tried again until their time is over
-//!   and not longer; a commit in flight is waited for, a read is not.
+//! - The group coordinator is looked up through any known broker, and kept until the connection fails or it reports
+//!   that it is no longer the coordinator.
+//! - Failures are retried, except permanent ones: a missing ACL, or active consumers of Kafka's own group protocol with
+//!   the same `group.id`. An error is never treated as "no offset".
+//! - A broker may execute an abandoned commit late. Our next commit corrects that, but after a release it would rewind
+//!   the next owner. So commits are sent and awaited only while the lease is live, and a release waits for them.
+//! - While partitions are being revoked ([`OffsetsChannel::flush_until`]), all commit retries end at the drain
+//!   deadline. A commit in flight is awaited, but a read is cancelled.
 //!
-//! ## What a coordinator that is away holds up
-//! A *try* is to connect and to be answered: up to `offsets.channel.socket.timeout.ms` (10 s) each, to connect for a
-//! commit no longer than the lease has left. *All tries* are 1 + `offsets.commit.max.retries` (6), with
-//! `offsets.channel.backoff.ms` (1 s) after each. What comes out then is an error that names group, partition,
-//! coordinator and reason, and what to do.
+//! ## Delays when the group coordinator is unavailable
+//! An *attempt* connects and awaits the response, each for up to `offsets.channel.socket.timeout.ms` (10 s), and for a
+//! commit no longer than the lease. *All attempts* are 1 + `offsets.commit.max.retries` (6 in total), separated by
+//! `offsets.channel.backoff.ms` (1 s). The final error names the group, partition, coordinator, reason and remedy.
 //!
-//! | wait | bound |
+//! | operation | longest wait |
 //! |---|---|
-//! | start of a partition | all tries of a read, until the group is given up as `failing`; then once more |
-//! | commit: automatic, asked for, by a handler | the commits before it, and all tries; nothing is tried when its turn comes after the time to give partitions up |
-//! | position made by `auto.offset.reset` | all tries of a read, for which nobody else waits; then as a commit |
+//! | starting a partition | all attempts of a read; the start is then retried, and eventually reported as `failing` |
+//! | any commit | earlier commits, then all attempts; no attempt if a drain deadline passed while it was queued |
+//! | `auto.offset.reset` | all attempts of a read, without the commit lock; then as a commit |
 //! | seek | as a commit |
-//! | last commit of what is given up | the drain time; then the commit in flight, and one try, for which 1 s at least is given to connect |
-//! | shutdown | the drain time, two answers and 5 s; then the session ends all the same |
-//! | status | nothing: no request is made for it |
+//! | final commit | the drain time, the commit in flight, then one attempt with at least 1 s to connect |
+//! | shutdown | the drain time, two responses and 5 s; then the session is closed regardless |
+//! | status | none: it sends no request |
 //!
-//! The task ends with the last handle, and when the actor ends in whose context it runs.
+//! The task ends when the last handle is dropped or its actor stops.
 
 mod coordinator;
 mod jobs;
@@ -61,18 +58,18 @@ use task::Task;
 pub struct ChannelSettings {
     /// `group.id`.
     pub group: Arc<str>,
-    /// `client.id`, and `offsets.channel.socket.timeout.ms` (10 s) for connecting and each answer.
+    /// `client.id`, and `offsets.channel.socket.timeout.ms` (10 s) for connecting and for each response.
     pub connect: ConnectOptions,
     /// `offsets.commit.max.retries` (5).
     pub max_retries: u32,
-    /// `offsets.channel.backoff.ms` (1 s): before what failed is tried again.
+    /// `offsets.channel.backoff.ms` (1 s): the delay before a retry.
     pub backoff: Duration,
-    /// `dual.commit.enabled` (true): in ZooKeeper as well.
+    /// `dual.commit.enabled` (true): whether offsets are also stored in ZooKeeper.
     pub dual: bool,
 }
 
 impl ChannelSettings {
-    /// By the properties; none when `offsets.storage` is zookeeper.
+    /// Reads the settings from `config`. Returns `None` with `offsets.storage=zookeeper`.
     pub fn of(config: &ConsumerConfig) -> Option<Self> {
         (config.offsets_storage == OffsetsStorage::Kafka).then(|| Self {
             group: config.group_id.as_str().into(),
@@ -88,18 +85,18 @@ impl ChannelSettings {
     }
 }
 
-/// What the channel is told.
+/// A message to the channel's task.
 enum Told {
     Brokers(Vec<BrokerAddress>),
     Read(ReadJob),
     Commit(CommitJob),
-    /// Partitions are being given up: commits are tried again until then at most.
+    /// Adds a deadline for commit retries, because partitions are being revoked.
     Flushing(Instant),
-    /// That is over.
+    /// Removes that deadline.
     Flushed(Instant),
 }
 
-/// A handle of the channel.
+/// A handle to the channel's task.
 #[derive(Clone)]
 pub(super) struct OffsetsChannel {
     told: UnboundedSender<Told>,
@@ -107,7 +104,7 @@ pub(super) struct OffsetsChannel {
 }
 
 impl OffsetsChannel {
-    /// A channel, and the task that is to be run.
+    /// Returns a handle and the task, which the caller must spawn.
     pub(super) fn new(settings: ChannelSettings) -> (Self, impl Future<Output = ()>) {
         let (told, hears) = mpsc::unbounded_channel();
         let address = Arc::<Mutex<Option<String>>>::default();
@@ -115,17 +112,17 @@ impl OffsetsChannel {
         (Self { told, coordinator: address }, task.run())
     }
 
-    /// The brokers that are registered now.
+    /// Sets the brokers through which the group coordinator is looked up.
     pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
         self.tell(Told::Brokers(brokers));
     }
 
-    /// `host:port` of the coordinator, while there is a connection to it.
+    /// The `host:port` of the group coordinator, while connected.
     pub(super) fn coordinator(&self) -> Option<String> {
         self.coordinator.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The stored offset; none when there is none, or a negative one, which the old consumer stores.
+    /// Reads the stored offset. Returns `None` if it is missing or negative, as the old consumer may store it.
     pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Option<i64>, CommitError> {
         let (answer, answered) = oneshot::channel();
         self.tell(Told::Read(Job::new(partition.clone(), (), answer)));
@@ -139,14 +136,14 @@ impl OffsetsChannel {
         answered.await.unwrap_or(Err(CommitError::NotRunning))
     }
 
-    /// Others wait for partitions of ours: commits are tried again until then at most, as long as the guard lives.
+    /// Limits commit retries to `until` while the guard is held, because other members are waiting for partitions.
     pub(super) fn flush_until(&self, until: Instant) -> FlushDeadline {
         self.tell(Told::Flushing(until));
         FlushDeadline { channel: self.clone(), until }
     }
 
     fn tell(&self, told: Told) {
-        // a task that has ended answers nobody, who are told so
+        // if the task has ended, the job is dropped and its caller gets `NotRunning`
         let _ = self.told.send(told);
     }
 }

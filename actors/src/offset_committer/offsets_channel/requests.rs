@@ -1,4 +1,4 @@
-//! One request for many jobs, and what its answer says of each.
+//! Builds one request from many jobs, and splits the response by partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,32 +12,32 @@ use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchRes
 
 use super::jobs::{Again, CommitJob, Failure, Job, ReadJob};
 
-/// What an answer says, partition by partition.
+/// The per-partition results of a response.
 pub(super) struct Outcomes<T> {
     by_partition: BTreeMap<TopicPartition, Result<T, ErrorCode>>,
-    /// Of the request as a whole.
+    /// The top-level error code.
     error: ErrorCode,
 }
 
 impl<T> Outcomes<T> {
-    /// It, or what it is to us, has moved: it must be looked up.
+    /// Whether the group coordinator must be looked up again.
     pub(super) fn coordinator_is_lost(&self) -> bool {
         let errors = self.by_partition.values().filter_map(|outcome| outcome.as_ref().err());
         errors.chain([&self.error]).any(|error| error.disposition() == Disposition::Reconnect)
     }
 
-    /// All of it, for reasons that do not pass by themselves: whoever asks again at once gets the same answer.
+    /// Whether the whole request failed with errors that are not retriable.
     pub(super) fn is_refused(&self) -> bool {
         let mut outcomes = self.by_partition.values().peekable();
         let is_refused = |outcome: &Result<T, ErrorCode>| outcome.as_ref().is_err_and(|it| is_final(*it));
         is_final(self.error) || outcomes.peek().is_some() && outcomes.all(is_refused)
     }
 
-    /// How it came out for one partition. What is left out has not come out.
+    /// Takes the result for one partition. A partition that the response omits is a retriable failure.
     pub(super) fn take(&mut self, partition: &TopicPartition) -> Result<T, Failure> {
         match self.error.ok().and_then(|()| self.by_partition.remove(partition).transpose()) {
             Ok(Some(done)) => Ok(done),
-            Ok(None) => Err(Failure::later("the answer leaves it out".to_owned())),
+            Ok(None) => Err(Failure::later("the response omits the partition".to_owned())),
             Err(error) => Err(Failure {
                 why: format!("{error}{}", hint(error)),
                 again: if is_final(error) { Again::Never } else { Again::Later },
@@ -46,17 +46,17 @@ impl<T> Outcomes<T> {
     }
 }
 
-/// Trying again does not help.
+/// Whether `error` is not retriable.
 fn is_final(error: ErrorCode) -> bool {
     matches!(error.disposition(), Disposition::Fatal | Disposition::Rebalance)
 }
 
-/// What to do about an error that does not pass by itself.
+/// Returns the remedy to append to a permanent error, or an empty string.
 pub(crate) fn hint(error: ErrorCode) -> &'static str {
     match error {
-        // without generation and member a commit is taken while the group has no members in Kafka
+        // Kafka accepts a commit without generation and member id only while the group has no members there
         ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress => {
-            "; consumers of Kafka's own group protocol (Java's, say) are active under this group.id: stop them, or use another group.id"
+            "; consumers of Kafka's own group protocol (such as the Java consumer) are active under this group.id: stop them, or use another group.id"
         }
         ErrorCode::GroupAuthorizationFailed => "; allow this client READ and DESCRIBE on the group",
         ErrorCode::TopicAuthorizationFailed => "; allow this client READ on the topic",

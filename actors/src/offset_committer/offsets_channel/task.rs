@@ -1,4 +1,4 @@
-//! The channel's task: what was told, what is due, one request at a time.
+//! The channel's task: queues commands and sends the due jobs, one request at a time.
 
 use std::future::pending;
 use std::pin::pin;
@@ -15,7 +15,7 @@ use super::coordinator::Coordinator;
 use super::jobs::{Commit, CommitJob, Failure, Pause, Queue};
 use super::{ChannelSettings, Told, requests};
 
-/// Connecting is given this long at least, however little time is left to those who wait for a partition.
+/// The minimum time to connect, even past a drain deadline.
 const LEAST_TO_CONNECT: Duration = Duration::from_secs(1);
 
 pub(super) struct Task {
@@ -24,7 +24,7 @@ pub(super) struct Task {
     coordinator: Coordinator,
     reads: Queue<(), Option<i64>>,
     commits: Queue<Commit, ()>,
-    /// Until when commits are tried again while partitions are given up.
+    /// The retry deadlines of the revocations in progress.
     flush_deadlines: Vec<Instant>,
 }
 
@@ -44,7 +44,7 @@ impl Task {
         }
     }
 
-    /// Until there is no handle any more.
+    /// Runs until all handles are dropped.
     pub(super) async fn run(mut self) {
         while self.hear().await.is_some() {
             self.commit_due().await;
@@ -52,7 +52,7 @@ impl Task {
         }
     }
 
-    /// Takes in all that was told, waiting for it as long as nothing is due; none when there is no handle any more.
+    /// Waits for a command or a due job, then applies all pending commands. Returns `None` if no handle is left.
     async fn hear(&mut self) -> Option<()> {
         let due = self.commits.next_due().into_iter().chain(self.reads.next_due()).min();
         let told = match due.map(|due| due.max(self.rests_until())) {
@@ -86,13 +86,13 @@ impl Task {
         }
     }
 
-    /// Nothing is asked before. A flush does not wait for it beyond the time to try again.
+    /// The end of the backoff, capped by the earliest drain deadline.
     fn rests_until(&self) -> Instant {
         let rests = self.coordinator.rests_until();
         self.flush_until().map_or(rests, |until| rests.min(until))
     }
 
-    /// The nearest deadline of partitions that are being given up, if any are.
+    /// The earliest drain deadline, if partitions are being revoked.
     fn flush_until(&self) -> Option<Instant> {
         self.flush_deadlines.iter().min().copied()
     }
@@ -140,7 +140,7 @@ impl Task {
         self.reads.settle(due, self.retries(None), &mut outcome);
     }
 
-    /// A commit that would come after the lease is of no use.
+    /// The connect timeout for a commit, capped by the lease and the drain deadline.
     fn time_to_connect(&self, due: &[CommitJob]) -> Duration {
         let limit = shortest_lease(due).min(self.settings.timeout());
         match self.flush_until() {
@@ -149,8 +149,8 @@ impl Task {
         }
     }
 
-    /// The answer is waited for as long as the lease lives, which is extended meanwhile: what nobody waits for may be
-    /// carried out all the same.
+    /// Waits for the response while the lease is live, including its extensions. Stopping earlier would let a release
+    /// proceed while the broker may still execute the request.
     async fn ask_within_lease<R: Request>(
         &mut self,
         request: &R,
@@ -175,8 +175,8 @@ impl Task {
         Err(self.coordinator.silent(why))
     }
 
-    /// Connects and asks. Who waits for partitions that are given up does not wait for this answer: it can be asked for
-    /// again.
+    /// Connects and sends a read. A drain deadline cancels it, because a read can be repeated and must not delay a
+    /// release.
     async fn ask_unless_flushing<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
         let (began, limit, mut told) = (Instant::now(), self.settings.timeout(), Vec::new());
         let mut deadlines = self.flush_deadlines.clone();
@@ -206,7 +206,7 @@ impl Task {
                         }
                         told.push(it);
                     }
-                    () = flush => break Err("cut off, for partitions are being given up".to_owned()),
+                    () = flush => break Err("cancelled because partitions are being revoked".to_owned()),
                 }
             }
         };
@@ -214,7 +214,7 @@ impl Task {
         cut.unwrap_or_else(|why| Err(self.coordinator.silent(why)))
     }
 
-    /// Says how a job came out, by partition.
+    /// Applies a response to the connection state, and returns a function that yields each partition's result.
     fn outcome<T>(
         &mut self,
         answered: Result<requests::Outcomes<T>, Failure>,
@@ -225,7 +225,7 @@ impl Task {
             self.coordinator.leave();
         }
         if answered.as_ref().is_ok_and(requests::Outcomes::is_refused) {
-            // whoever asked does so again at once, and there may be many
+            // back off even after a permanent error, because the caller for each partition retries immediately
             self.coordinator.rest();
         }
         let mut answered = answered;
@@ -247,7 +247,7 @@ fn no_answer_in(limit: Duration) -> String {
     format!("no answer in {limit:?} (offsets.channel.socket.timeout.ms)")
 }
 
-/// Those whose claim may still be committed, and has time to be; the others are told that it may not.
+/// Returns the jobs that may still be committed, and fails the others.
 fn fit_to_commit(jobs: Vec<CommitJob>) -> Vec<CommitJob> {
     let fit = |job: CommitJob| match job.detail.refused() {
         Some(error) => {
