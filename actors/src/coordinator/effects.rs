@@ -18,7 +18,7 @@ use super::{RebalanceCoordinator, snapshot};
 use crate::clock;
 use crate::fetcher_manager::{SetBrokers, StopFetching};
 use crate::offset_committer::FlushGeneration;
-use crate::rebalance_listener::{Occasion, ReleaseQuestion, ReleaseReason};
+use crate::rebalance_listener::{CallContext, ReleaseCall, ReleaseReason};
 use crate::registry::OwnedPartition;
 use crate::stream_queue::Clear;
 
@@ -40,7 +40,7 @@ impl RebalanceCoordinator {
             }
             Effect::SetTimer { generation, at } => {
                 let delay = Duration::from_millis(at.saturating_sub(self.now()));
-                ctx.run_later(delay, move |this, ctx| this.take(Input::TimerRang { generation }, ctx));
+                ctx.run_later(delay, move |this, ctx| this.step(Input::TimerRang { generation }, ctx));
             }
             Effect::Report(progress) => {
                 self.traces.note(&progress);
@@ -79,12 +79,12 @@ impl RebalanceCoordinator {
                 SessionNumber(registered.id)
             });
             this.answer_registered(&outcome);
-            this.take(Input::Registered { generation, outcome }, ctx);
+            this.step(Input::Registered { generation, outcome }, ctx);
         }));
     }
 
     fn read_group(&mut self, generation: Generation, ctx: &mut Context<Self>) {
-        self.turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+        self.node_locks.retain(|_, node_lock| Arc::strong_count(node_lock) > 1);
         let read = snapshot::read(
             self.znodes.clone(),
             self.source.clone(),
@@ -101,11 +101,11 @@ impl RebalanceCoordinator {
                 this.parts.fetchers.do_send(SetBrokers(read.brokers));
                 if generation == this.machine.generation() {
                     this.expect_of_peers(&read.snapshot, ctx);
-                    this.take_topics(read.topics, read.filtered);
+                    this.apply_topics(read.topics, read.filtered);
                 }
                 read.snapshot
             });
-            this.take(Input::GroupRead { generation, outcome }, ctx);
+            this.step(Input::GroupRead { generation, outcome }, ctx);
         }));
     }
 
@@ -131,20 +131,20 @@ impl RebalanceCoordinator {
         partitions.iter().for_each(|tp| self.parts.registry.forget(tp));
         partitions.iter().for_each(|tp| self.parts.registry.history.lost(tp));
         if let Some(listener) = &self.parts.listener {
-            listener.lost(self.occasion(self.machine.generation()), partitions, why);
+            listener.lost(self.call_context(self.machine.generation()), partitions, why);
         }
     }
 
-    pub(super) fn occasion(&self, generation: Generation) -> Occasion {
-        Occasion { consumer_id: self.parts.consumer_id.as_str().to_owned(), generation }
+    pub(super) fn call_context(&self, generation: Generation) -> CallContext {
+        CallContext { consumer_id: self.parts.consumer_id.as_str().to_owned(), generation }
     }
 
-    pub(super) fn release_question(
+    pub(super) fn release_call(
         &self,
         generation: Generation,
         partitions: &BTreeSet<TopicPartition>,
-    ) -> ReleaseQuestion {
-        ReleaseQuestion::about(self.parts.listener.clone(), self.occasion(generation), partitions)
+    ) -> ReleaseCall {
+        ReleaseCall::about(self.parts.listener.clone(), self.call_context(generation), partitions)
     }
 
     /// Revokes partitions in this order: stop delivery, wait for handlers, wait for the listener, make the final
@@ -161,7 +161,7 @@ impl RebalanceCoordinator {
         let end = now + Duration::from_millis(deadline.saturating_sub(self.now()));
         let end = stopped_by.get().map_or(end, |by| by.min(end));
         let limit = end.saturating_duration_since(now);
-        let question = self.release_question(generation, &partitions);
+        let call = self.release_call(generation, &partitions);
         let owned = self.close(&partitions);
         owned.iter().for_each(|partition| self.keep_unflushed_if_gone(partition));
         let (committer, registry) = (self.parts.committer.clone(), Arc::clone(&self.parts.registry));
@@ -170,13 +170,13 @@ impl RebalanceCoordinator {
             _ => ReleaseReason::Rebalance,
         };
         let io = async move {
-            let share = question.share_of_handlers(limit);
+            let share = call.share_of_handlers(limit);
             let drained = join_all(owned.iter().map(|partition| drain(partition, share)));
             if stopped_by.bound(drained).await.is_none() {
                 tracing::warn!(why = "the end was brought forward", "stopped waiting for handlers");
             }
             let end = stopped_by.get().map_or(end, |by| by.min(end));
-            question.ask(&owned, why, end.saturating_duration_since(Instant::now())).await;
+            call.ask(&owned, why, end.saturating_duration_since(Instant::now())).await;
             let flush = FlushGeneration { partitions: registry.settle(owned), until: end };
             // if the committer is restarting, nothing is committed and the records are redelivered
             let _ = committer.send(flush).await;
@@ -187,13 +187,13 @@ impl RebalanceCoordinator {
 
     fn release(&mut self, session: SessionNumber, partition: TopicPartition, ctx: &mut Context<Self>) {
         self.parts.registry.released(&partition);
-        let turn = self.turn(&partition);
+        let node_lock = self.node_lock(&partition);
         let (znodes, epoch) = (self.znodes.clone(), self.session);
         let io = async move {
             let outcome = znodes.release(epoch, session, &partition).await.map_err(|error| error.to_string());
             Input::Released { session, partition, outcome }
         };
-        self.spawn_in_turn(turn, io, ctx);
+        self.spawn_locked(node_lock, io, ctx);
     }
 
     fn claim(
@@ -203,13 +203,13 @@ impl RebalanceCoordinator {
         thread: ConsumerThreadId,
         ctx: &mut Context<Self>,
     ) {
-        let turn = self.turn(&partition);
+        let node_lock = self.node_lock(&partition);
         let (znodes, epoch) = (self.znodes.clone(), self.session);
         let io = async move {
             let answer = znodes.claim(epoch, &partition, &thread).await;
             Input::Claimed { session, partition, answer }
         };
-        self.spawn_in_turn(turn, io, ctx);
+        self.spawn_locked(node_lock, io, ctx);
     }
 
     fn rethread(
@@ -219,14 +219,14 @@ impl RebalanceCoordinator {
         thread: ConsumerThreadId,
         ctx: &mut Context<Self>,
     ) {
-        let turn = self.turn(&partition);
+        let node_lock = self.node_lock(&partition);
         let (znodes, epoch) = (self.znodes.clone(), self.session);
         let io = async move {
             let answer = znodes.rethread(epoch, session, &partition, &thread).await;
             let answer = answer.unwrap_or_else(|error| ClaimAnswer::Unknown(error.to_string()));
             Input::Claimed { session, partition, answer }
         };
-        self.spawn_in_turn(turn, io, ctx);
+        self.spawn_locked(node_lock, io, ctx);
     }
 
     fn read_owner(&mut self, session: SessionNumber, partition: TopicPartition, ctx: &mut Context<Self>) {
@@ -234,13 +234,13 @@ impl RebalanceCoordinator {
             // the failed claim has already read and watched the node
             return;
         }
-        let turn = self.turn(&partition);
+        let node_lock = self.node_lock(&partition);
         let znodes = self.znodes.clone();
         let io = async move {
             let outcome = znodes.owner(&partition, true).await.map_err(|error| error.to_string());
             Input::OwnerRead { session, partition, outcome }
         };
-        self.spawn_in_turn(turn, io, ctx);
+        self.spawn_locked(node_lock, io, ctx);
     }
 }
 

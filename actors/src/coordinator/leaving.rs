@@ -15,7 +15,7 @@ impl Handler<Shutdown> for RebalanceCoordinator {
         self.stopped_by.bring_forward(Instant::now() + drain);
         let (answer, done) = oneshot::channel();
         self.leaving.push(answer);
-        self.take(Input::Shutdown, ctx);
+        self.step(Input::Shutdown, ctx);
         // an error means that this actor has exited, so there is nothing to wait for
         Box::pin(async { done.await.unwrap_or(()) })
     }

@@ -18,15 +18,15 @@
 mod cluster;
 mod effects;
 mod leaving;
+mod node_locks;
 mod peers;
 mod rebalance_span;
 mod recovery;
-mod remade;
+mod recreated;
 mod report;
 mod snapshot;
 mod starting;
 mod topics;
-mod turns;
 mod znodes;
 
 use std::collections::BTreeMap;
@@ -161,7 +161,7 @@ pub struct RebalanceCoordinator {
     /// Whether any member subscribed with a filter at the last group read.
     filtered: bool,
     /// Serializes the operations on each owner node.
-    turns: BTreeMap<TopicPartition, Arc<Mutex<()>>>,
+    node_locks: BTreeMap<TopicPartition, Arc<Mutex<()>>>,
     /// Operations on owner nodes. They are separate tasks, because a context polls all its futures on every wake-up.
     operations: JoinSet<()>,
     /// Set while the machine handles a conflicting claim for this partition. That claim has read and watched the node,
@@ -194,11 +194,11 @@ impl RebalanceCoordinator {
             topics: BTreeMap::new(),
             incarnations: BTreeMap::new(),
             filtered: false,
-            turns: BTreeMap::new(),
+            node_locks: BTreeMap::new(),
             operations: JoinSet::new(),
             watched: None,
             traces: Traces::new(&parts.config.group_id, parts.consumer_id.as_str()),
-            peers: Peers::new(settings(&parts), topics::learnt_late(&parts.config)),
+            peers: Peers::new(settings(&parts), topics::metadata_delay(&parts.config)),
             waiting: Vec::new(),
             leaving: Vec::new(),
             stopped_by: Deadline::new(),
@@ -212,7 +212,7 @@ impl RebalanceCoordinator {
     }
 
     /// Feeds one input to the machine and runs its effects in order. All inputs go through here.
-    fn take(&mut self, input: Input, ctx: &mut Context<Self>) {
+    fn step(&mut self, input: Input, ctx: &mut Context<Self>) {
         let effects = self.machine.step(self.now(), input);
         for effect in effects {
             self.run(effect, ctx);
@@ -221,24 +221,24 @@ impl RebalanceCoordinator {
 
     /// Runs `io` without blocking the mailbox and feeds its result to the machine.
     fn spawn_input(&self, io: impl Future<Output = Input> + 'static, ctx: &mut Context<Self>) {
-        ctx.spawn(io.into_actor(self).map(|input, this, ctx| this.take(input, ctx)));
+        ctx.spawn(io.into_actor(self).map(|input, this, ctx| this.step(input, ctx)));
     }
 
     fn session_event(&mut self, event: SessionEvent, ctx: &mut Context<Self>) {
         match event {
             SessionEvent::Connected { session } if self.seen == Some(session) => {
-                self.take(Input::Reconnected, ctx);
+                self.step(Input::Reconnected, ctx);
             }
             SessionEvent::Connected { session } => {
                 self.seen = Some(session);
-                self.take(Input::SessionStarted, ctx);
+                self.step(Input::SessionStarted, ctx);
             }
-            SessionEvent::Expired { .. } => self.take(Input::SessionExpired, ctx),
+            SessionEvent::Expired { .. } => self.step(Input::SessionExpired, ctx),
             SessionEvent::ChildrenChanged { path } | SessionEvent::DataChanged { path } => {
                 self.changed(&path, ctx);
             }
             SessionEvent::Deleted { path } => self.deleted(&path, ctx),
-            SessionEvent::RegistrationMissing => self.take(Input::RegistrationMissing, ctx),
+            SessionEvent::RegistrationMissing => self.step(Input::RegistrationMissing, ctx),
             SessionEvent::Failed { why } => self.answer_registered(&Err(why.to_string())),
             // the lease stops delivery by itself
             SessionEvent::Suspended => {
@@ -261,7 +261,7 @@ impl RebalanceCoordinator {
             paths::BROKER_TOPICS => Reason::TopicsChanged,
             _ => Reason::PartitionsChanged,
         };
-        self.take(Input::Trigger(reason), ctx);
+        self.step(Input::Trigger(reason), ctx);
     }
 
     /// Handles a deleted node. An owner node that we wait for is not reread: the claim that follows reveals its state.
@@ -269,7 +269,7 @@ impl RebalanceCoordinator {
         let partition = self.znodes.owner_partition(path).filter(|tp| self.machine.waits_for(tp));
         match partition.zip(self.machine.session()) {
             Some((partition, session)) => {
-                self.take(Input::OwnerRead { session, partition, outcome: Ok(None) }, ctx);
+                self.step(Input::OwnerRead { session, partition, outcome: Ok(None) }, ctx);
             }
             None => self.changed(path, ctx),
         }
@@ -343,7 +343,7 @@ impl Handler<ActorRestarted> for RebalanceCoordinator {
             return;
         }
         self.parts.session.do_send(zk_session::Subscribe(ctx.address().recipient()));
-        self.take(Input::Trigger(Reason::Restarted), ctx);
+        self.step(Input::Trigger(Reason::Restarted), ctx);
     }
 }
 

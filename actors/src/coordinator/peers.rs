@@ -48,20 +48,20 @@ impl RebalanceCoordinator {
     /// Checks other members against `snapshot` from now on.
     pub(super) fn expect_of_peers(&mut self, snapshot: &GroupSnapshot, ctx: &mut Context<Self>) {
         self.peers.check.group_read(self.now(), snapshot);
-        self.plan_look(ctx);
+        self.schedule_peer_check(ctx);
     }
 
-    fn plan_look(&mut self, ctx: &mut Context<Self>) {
+    fn schedule_peer_check(&mut self, ctx: &mut Context<Self>) {
         if let Some(timer) = self.peers.timer.take() {
             ctx.cancel_future(timer);
         }
         if let Some(due) = self.peers.check.due() {
             let delay = Duration::from_millis(due.saturating_sub(self.now()));
-            self.peers.timer = Some(ctx.run_later(delay, Self::look_at_peers));
+            self.peers.timer = Some(ctx.run_later(delay, Self::run_peer_check));
         }
     }
 
-    fn look_at_peers(&mut self, ctx: &mut Context<Self>) {
+    fn run_peer_check(&mut self, ctx: &mut Context<Self>) {
         self.peers.timer = None;
         let Some((asked, look)) = self.peers.check.look(self.now()) else { return };
         // the owner nodes of our running partitions are already watched
@@ -73,15 +73,15 @@ impl RebalanceCoordinator {
             );
             let before = this.peers.faults().to_vec();
             if this.peers.check.owners_read(this.now(), asked, outcome) {
-                tell(&before, this.peers.faults());
+                log(&before, this.peers.faults());
             }
-            this.plan_look(ctx);
+            this.schedule_peer_check(ctx);
         }));
     }
 }
 
 /// Logs each fault once.
-fn tell(before: &[PeerFault], faults: &[PeerFault]) {
+fn log(before: &[PeerFault], faults: &[PeerFault]) {
     for fault in faults.iter().filter(|fault| !before.contains(fault)) {
         tracing::error!(member = fault.member, why = %fault, "another member does not follow the assignment");
     }

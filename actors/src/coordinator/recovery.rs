@@ -10,12 +10,12 @@ use tokio::time::{Instant, sleep};
 use super::{CoordinatorParts, Znodes};
 use crate::fetcher_manager::StopFetching;
 use crate::offset_committer::FlushGeneration;
-use crate::rebalance_listener::{Occasion, ReleaseQuestion, ReleaseReason};
+use crate::rebalance_listener::{CallContext, ReleaseCall, ReleaseReason};
 use crate::supervise::Slot;
 use crate::zk_session::{self, SessionEpoch, ZkError, ZkSession};
 
 /// The owner nodes that our session holds. Delivery from their partitions has stopped.
-pub(super) struct Found {
+pub(super) struct Recovered {
     pub(super) session: SessionNumber,
     pub(super) epoch: SessionEpoch,
     pub(super) generation: Generation,
@@ -31,7 +31,7 @@ const RETRY: Duration = Duration::from_millis(200);
 pub(super) fn recover(
     parts: &CoordinatorParts,
     znodes: Znodes,
-) -> impl Future<Output = Option<Found>> + use<> {
+) -> impl Future<Output = Option<Recovered>> + use<> {
     let (session, committer, fetchers) =
         (parts.session.clone(), parts.committer.clone(), parts.fetchers.clone());
     let (registry, consumer) = (parts.registry.clone(), parts.consumer_id.as_str().to_owned());
@@ -41,8 +41,8 @@ pub(super) fn recover(
         let left = registry.committable();
         let generation = left.iter().map(|partition| partition.generation).max().unwrap_or_default();
         let end = Instant::now() + limit;
-        let question =
-            ReleaseQuestion::about_all(listener, Occasion { consumer_id: consumer.clone(), generation });
+        let call =
+            ReleaseCall::about_all(listener, CallContext { consumer_id: consumer.clone(), generation });
         for partition in &left {
             partition.close();
             registry.retire(&partition.topic_partition);
@@ -51,15 +51,15 @@ pub(super) fn recover(
             fetchers.do_send(StopFetching(
                 left.iter().map(|partition| partition.topic_partition.clone()).collect(),
             ));
-            let share = question.share_of_handlers(limit);
+            let share = call.share_of_handlers(limit);
             join_all(left.iter().map(|partition| super::effects::drain(partition, share))).await;
         }
-        question.ask(&left, ReleaseReason::Restarted, end.saturating_duration_since(Instant::now())).await;
+        call.ask(&left, ReleaseReason::Restarted, end.saturating_duration_since(Instant::now())).await;
         // Flush even with no partitions: the previous instance's final commit may still be queued, and must finish
         // before any position is read or any partition released. Uncommitted records are redelivered.
         let _ = committer.send(FlushGeneration { partitions: registry.settle(left), until: end }).await;
         let found = find_all(&session, &znodes).await;
-        found.map(|(session, epoch, nodes)| Found { session, epoch, generation, nodes })
+        found.map(|(session, epoch, nodes)| Recovered { session, epoch, generation, nodes })
     }
 }
 

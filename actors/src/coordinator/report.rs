@@ -60,11 +60,11 @@ impl Traces {
     }
 
     /// Reports that a claimed partition has failed to start for too long.
-    pub(super) fn start_is_missing(&mut self, generation: Generation, why: &str) {
+    pub(super) fn report_start_failure(&mut self, generation: Generation, why: &str) {
         fail(&mut self.unstarted, generation, why, "a partition keeps failing to start; still retrying");
     }
 
-    pub(super) fn no_start_is_missing(&mut self) {
+    pub(super) fn clear_start_failure(&mut self) {
         self.unstarted = None;
     }
 
@@ -73,11 +73,11 @@ impl Traces {
             self.begin(generation.0, reasons.iter().map(|reason| reason.as_str().to_owned()).collect());
         }
         let span = self.current.as_ref().map_or_else(Span::none, |current| current.span.0.clone());
-        span.in_scope(|| self.tell(progress));
+        span.in_scope(|| self.log(progress));
     }
 
     /// Logs `progress` and updates the trace. Called inside the rebalance's span.
-    fn tell(&mut self, progress: &Progress) {
+    fn log(&mut self, progress: &Progress) {
         match progress {
             Progress::Started { generation, reasons } => {
                 let reasons: Vec<_> = reasons.iter().map(|reason| reason.as_str()).collect();
@@ -158,11 +158,11 @@ impl Traces {
 }
 
 /// Logs the first of consecutive failures and keeps the latest reason.
-fn fail(spell: &mut Option<String>, generation: Generation, why: &str, what: &str) {
-    if spell.is_none() {
+fn fail(failure: &mut Option<String>, generation: Generation, why: &str, what: &str) {
+    if failure.is_none() {
         tracing::error!(%generation, why, "{what}");
     }
-    *spell = Some(why.to_owned());
+    *failure = Some(why.to_owned());
 }
 
 fn count(number: usize) -> u32 {

@@ -69,7 +69,7 @@ impl RebalanceCoordinator {
 
     fn ready(&mut self, ready: Ready, ctx: &mut Context<Self>) {
         if self.parts.listener.is_none() {
-            return self.go(ready, ctx);
+            return self.finish_start(ready, ctx);
         }
         self.asked_next.push(ready);
         if self.asked_next.len() == 1 {
@@ -82,23 +82,23 @@ impl RebalanceCoordinator {
         let Some(generation) = ready.first().map(|ready| ready.start.generation) else { return };
         let positions = ready.iter().map(|it| (it.partition.clone(), it.position.offset)).collect();
         let assignment = Arc::clone(self.peers.plan());
-        let answer = listener.before_starting(self.occasion(generation), positions, assignment);
+        let answer = listener.before_starting(self.call_context(generation), positions, assignment);
         ctx.spawn(answer.into_actor(self).map(|(), this, ctx| {
             for ready in ready {
                 if this.is_starting(&ready.start, &ready.partition) {
-                    this.go(ready, ctx);
+                    this.finish_start(ready, ctx);
                 }
             }
         }));
     }
 
-    fn go(&mut self, ready: Ready, ctx: &mut Context<Self>) {
-        if let Err(why) = self.deliver(&ready) {
+    fn finish_start(&mut self, ready: Ready, ctx: &mut Context<Self>) {
+        if let Err(why) = self.register_and_fetch(&ready) {
             self.start_failed(&ready.start, ready.partition, why, ctx);
         } else {
             self.starting.remove(&ready.partition);
             if self.unstarted.remove(&ready.partition).is_some() {
-                self.look_at_unstarted();
+                self.update_start_failure();
             }
         }
     }
@@ -112,24 +112,27 @@ impl RebalanceCoordinator {
     fn note_unstarted(&mut self, generation: Generation, partition: &TopicPartition, why: &str) {
         let since = *self.unstarted.entry(partition.clone()).or_insert_with(Instant::now);
         if self.is_late(since) {
-            self.traces.start_is_missing(generation, why);
+            self.traces.report_start_failure(generation, why);
         }
     }
 
     /// Forgets the failed starts of partitions that this member no longer holds.
     pub(super) fn forget_unstarted(&mut self) {
         self.unstarted.retain(|tp, _| self.machine.holds(tp));
-        self.look_at_unstarted();
+        self.update_start_failure();
     }
 
     /// Clears the reported failure once no start is overdue.
-    fn look_at_unstarted(&mut self) {
+    fn update_start_failure(&mut self) {
         if !self.unstarted.values().any(|since| self.is_late(*since)) {
-            self.traces.no_start_is_missing();
+            self.traces.clear_start_failure();
         }
     }
 
-    fn deliver(&mut self, Ready { start, partition, position, incarnation }: &Ready) -> Result<(), String> {
+    fn register_and_fetch(
+        &mut self,
+        Ready { start, partition, position, incarnation }: &Ready,
+    ) -> Result<(), String> {
         let mut position = *position;
         position.earlier_topic |=
             self.begin_under(partition, *incarnation) && position.offset.is_some_and(|at| at > 0);
@@ -165,10 +168,10 @@ impl RebalanceCoordinator {
         self.starting.remove(&partition);
         let generation = start.generation;
         self.note_unstarted(generation, &partition, &why);
-        let told = self.release_question(generation, &[partition.clone()].into());
+        let call = self.release_call(generation, &[partition.clone()].into());
         let limit = self.parts.config.drain_timeout;
         let io = async move {
-            told.ask(&[], ReleaseReason::StartFailed, limit).await;
+            call.ask(&[], ReleaseReason::StartFailed, limit).await;
             Input::StartFailed { generation, partition, why }
         };
         self.spawn_input(io, ctx);

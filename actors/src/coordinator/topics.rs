@@ -13,7 +13,7 @@ use kafka_troupe_proto::zk::broker::{BrokerRegistration, SecurityProtocol};
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 use kafka_troupe_proto::zk::{paths, topic};
 
-use super::remade::NotNoted;
+use super::recreated::TopicIdError;
 use super::{RebalanceCoordinator, Znodes};
 use crate::fetcher_manager::BrokerAddress;
 use crate::lease::SessionEpoch;
@@ -44,7 +44,7 @@ pub(super) struct Topic {
 
 /// How much later other members may learn of a topic change. ZooKeeper notifies all at once, but members that poll can
 /// plan differently for `metadata.max.age.ms`. They are waited for like any owner, and not reported as faulty.
-pub(super) fn learnt_late(config: &ConsumerConfig) -> Duration {
+pub(super) fn metadata_delay(config: &ConsumerConfig) -> Duration {
     if config.bootstrap_servers.is_empty() { Duration::ZERO } else { config.metadata_max_age }
 }
 
@@ -136,8 +136,8 @@ impl Reading {
                 let reads = wanted.into_iter().map(async |name| {
                     let topic = match known_topic(znodes, *session, picture, &name).await {
                         Ok(topic) => topic,
-                        Err((_, NotNoted::Failed(why))) => return Err(why),
-                        Err((id, NotNoted::Outdated(why))) => {
+                        Err((_, TopicIdError::Failed(why))) => return Err(why),
+                        Err((id, TopicIdError::Outdated(why))) => {
                             metadata.do_send(Outdated { topic: Arc::clone(&name), id });
                             outdated(&name, &why, before)
                         }
@@ -178,14 +178,14 @@ async fn known_topic(
     session: SessionEpoch,
     picture: &Picture,
     name: &Arc<str>,
-) -> Result<Topic, (TopicId, NotNoted)> {
+) -> Result<Topic, (TopicId, TopicIdError)> {
     let Some(topic) = picture.topics.get(name) else {
         tracing::warn!(topic = %name, "topic does not exist, or an ACL denies DESCRIBE on it; waiting for it to be created");
         return Ok(Topic::default());
     };
     let incarnation = match topic.id {
         Some(id) => {
-            let since = znodes.note_topic(session, name, id).await;
+            let since = znodes.record_topic_id(session, name, id).await;
             Some(Incarnation(since.map_err(|why| (id, why))?))
         }
         None => None,
@@ -248,7 +248,7 @@ impl Handler<Changes> for RebalanceCoordinator {
             (concerned && !changes.partitions.is_empty(), Reason::PartitionsChanged),
         ];
         for (_, reason) in reasons.into_iter().filter(|(is_it, _)| *is_it) {
-            self.take(Input::Trigger(reason), ctx);
+            self.step(Input::Trigger(reason), ctx);
         }
     }
 }

@@ -79,12 +79,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_not_delivered_is_told_also_where_there_is_no_position_yet() {
-        let told = |delivered| {
+    fn not_delivered_explains_a_missing_position() {
+        let message = |delivered| {
             let partition = TopicPartition::new("t", 0);
             CommitError::NotDelivered { partition, delivered, offset: 7 }.to_string()
         };
-        assert!(told(3).contains("records from 3 on"), "{}", told(3));
-        assert!(told(-1).contains("no position yet") && !told(-1).contains("-1"), "{}", told(-1));
+        assert!(message(3).contains("records from 3 on"), "{}", message(3));
+        assert!(message(-1).contains("no position yet") && !message(-1).contains("-1"), "{}", message(-1));
     }
 }

@@ -19,16 +19,16 @@
 //! Commits run one at a time, and reply once the stores have responded. A commit that is queued behind a seek or a
 //! reset writes the resulting position.
 
+mod commit_lock;
+mod commit_queue;
 mod commit_span;
 mod error;
 mod kafka_store;
 mod offsets_channel;
 mod outcome;
-mod pass;
 mod resetting;
 mod seeking;
 mod stores;
-mod turn;
 mod zookeeper_store;
 
 use std::sync::Arc;
@@ -40,22 +40,22 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
 
+pub use commit_lock::Inherited;
 pub use error::CommitError;
 pub use offsets_channel::ChannelSettings;
 pub(crate) use offsets_channel::hint;
 pub use outcome::{CommitOutcome, CommittedOffset, ToCommit};
 pub use resetting::CommitReset;
 pub use seeking::CommitSeek;
-pub use turn::Inherited;
 
 use crate::coordinator::RebalanceCoordinator;
 use crate::fetcher_manager::SetBrokers;
 use crate::registry::{OwnedPartition, Position, TopicRegistry};
 use crate::supervise::{ExitGuard, Slot};
 use crate::zk_session::ZkSession;
+use commit_queue::CommitQueue;
 use kafka_store::KafkaStore;
 use offsets_channel::OffsetsChannel;
-use pass::Pass;
 use stores::Stores;
 use zookeeper_store::ZookeeperStore;
 
@@ -194,7 +194,7 @@ pub struct CommitterParts {
 /// The actor that reads and commits offsets. See the [module documentation](self).
 pub struct OffsetCommitter {
     parts: CommitterParts,
-    pass: Arc<Pass>,
+    queue: Arc<CommitQueue>,
     /// The offsets channel's task, until it is spawned.
     channel: Option<LocalBoxFuture<'static, ()>>,
     /// Whether a periodic commit is queued or running.
@@ -216,16 +216,17 @@ impl OffsetCommitter {
             }
         };
         stores.set_brokers(parts.inherited.brokers());
-        let pass = Arc::new(Pass::new(stores, parts.coordinator.clone(), Arc::clone(&parts.inherited)));
-        Self { parts, pass, channel, is_committing: false, messages: 0 }
+        let queue =
+            Arc::new(CommitQueue::new(stores, parts.coordinator.clone(), Arc::clone(&parts.inherited)));
+        Self { parts, queue, channel, is_committing: false, messages: 0 }
     }
 
     fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
-        let (pass, registry) = (Arc::clone(&self.pass), Arc::clone(&self.parts.registry));
+        let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
         Box::pin(async move {
             match what {
-                ToCommit::Acknowledged => pass.run(|| registry.committable(), why).await,
-                ToCommit::Offsets(offsets) => pass.run_asked(offsets, &registry, why).await,
+                ToCommit::Acknowledged => queue.run(|| registry.committable(), why).await,
+                ToCommit::Offsets(offsets) => queue.run_explicit(offsets, &registry, why).await,
             }
         })
     }
@@ -240,11 +241,11 @@ impl Actor for OffsetCommitter {
             ctx.spawn(channel.into_actor(self));
         }
         if self.parts.kafka.is_some() && self.parts.interval.is_none_or(|interval| interval > REFRESH * 2) {
-            let (pass, registry) = (Arc::clone(&self.pass), Arc::clone(&self.parts.registry));
+            let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
             ctx.spawn(fut::wrap_future(async move {
                 loop {
                     tokio::time::sleep(REFRESH).await;
-                    pass.refresh(&registry).await;
+                    queue.refresh(&registry).await;
                 }
             }));
         }
@@ -265,8 +266,8 @@ impl Handler<ReadPosition> for OffsetCommitter {
 
     fn handle(&mut self, asked: ReadPosition, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        let pass = Arc::clone(&self.pass);
-        Box::pin(async move { pass.stores.read(&asked.partition, asked.topics).await })
+        let queue = Arc::clone(&self.queue);
+        Box::pin(async move { queue.stores.read(&asked.partition, asked.topics).await })
     }
 }
 
@@ -284,11 +285,11 @@ impl Handler<FlushGeneration> for OffsetCommitter {
 
     fn handle(&mut self, flush: FlushGeneration, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        let pass = Arc::clone(&self.pass);
+        let queue = Arc::clone(&self.queue);
         let automatic = self.parts.automatic;
         Box::pin(async move {
             let partitions = if automatic { flush.partitions } else { Vec::new() };
-            pass.flush(partitions, flush.until).await;
+            queue.flush(partitions, flush.until).await;
         })
     }
 }
@@ -298,7 +299,7 @@ impl Handler<Describe> for OffsetCommitter {
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        MessageResult(CommitterStatus { messages: self.messages, ..self.pass.describe() })
+        MessageResult(CommitterStatus { messages: self.messages, ..self.queue.describe() })
     }
 }
 
@@ -308,7 +309,7 @@ impl Handler<SetBrokers> for OffsetCommitter {
     fn handle(&mut self, SetBrokers(brokers): SetBrokers, _: &mut Self::Context) {
         self.messages += 1;
         self.parts.inherited.set_brokers(&brokers);
-        self.pass.stores.set_brokers(brokers);
+        self.queue.stores.set_brokers(brokers);
     }
 }
 

@@ -30,13 +30,13 @@ impl Handler<CommitReset> for OffsetCommitter {
 
     fn handle(&mut self, asked: CommitReset, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        let pass = Arc::clone(&self.pass);
+        let queue = Arc::clone(&self.queue);
         let automatic = self.parts.automatic;
         Box::pin(async move {
             let CommitReset { ref partition, instead_of, topic, offset } = asked;
-            let failed = |error| pass.failed(&partition.topic_partition, error, "auto.offset.reset");
+            let failed = |error| queue.failed(&partition.topic_partition, error, "auto.offset.reset");
             let _making = partition.making().await;
-            if let Some(answer) = overtaken(partition, instead_of, topic) {
+            if let Some(answer) = reply_if_obsolete(partition, instead_of, topic) {
                 return answer;
             }
             if partition.has_unhandled() {
@@ -47,18 +47,18 @@ impl Handler<CommitReset> for OffsetCommitter {
                 return Err(not_now(partition, "the stream is still reading the partition".to_owned()));
             }
             // read before taking the lock, so that a loading group coordinator does not block other commits
-            let stands = if automatic { pass.stores.standing(partition).await } else { Ok(None) };
-            let stands = stands.map_err(failed)?;
-            let _turn = pass.turn_of_reset(partition).await?;
-            if let Some(answer) = overtaken(partition, instead_of, topic) {
+            let late_commit = if automatic { queue.stores.late_commit(partition).await } else { Ok(None) };
+            let late_commit = late_commit.map_err(failed)?;
+            let _guard = queue.lock_for_reset(partition).await?;
+            if let Some(answer) = reply_if_obsolete(partition, instead_of, topic) {
                 return answer;
             }
             let position = match automatic {
-                true => pass.stores.reset(&asked, stands).await,
+                true => queue.stores.reset(&asked, late_commit).await,
                 false => Ok(offset),
             };
             // checked before the result, because a concurrent revocation is not a commit failure
-            if let Some(answer) = overtaken(partition, instead_of, topic) {
+            if let Some(answer) = reply_if_obsolete(partition, instead_of, topic) {
                 return answer;
             }
             let position = position.map_err(failed)?;
@@ -72,7 +72,7 @@ impl Handler<CommitReset> for OffsetCommitter {
 
 /// Returns the reply to a reset that has become obsolete, or `None` if it can proceed. If a partition moved within a
 /// deleted topic, a chunk in transit moved it, and it still needs a reset.
-fn overtaken(partition: &OwnedPartition, from: i64, topic: u64) -> Option<Result<i64, CommitError>> {
+fn reply_if_obsolete(partition: &OwnedPartition, from: i64, topic: u64) -> Option<Result<i64, CommitError>> {
     let now = partition.fetched();
     let why = match () {
         () if partition.is_closed() => "the partition was revoked during the reset".to_owned(),

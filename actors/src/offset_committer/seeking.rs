@@ -27,11 +27,11 @@ impl Handler<CommitSeek> for OffsetCommitter {
 
     fn handle(&mut self, CommitSeek { claim, offset }: CommitSeek, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        let (pass, registry) = (Arc::clone(&self.pass), Arc::clone(&self.parts.registry));
+        let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
         let automatic = self.parts.automatic;
         Box::pin(async move {
             // the old position must not be committed between storing the new one and replacing the claim
-            let _turn = pass.turn_of_seek(&claim).await?;
+            let _guard = queue.lock_for_seek(&claim).await?;
             if !registry.get(&claim.topic_partition).is_some_and(|current| Arc::ptr_eq(&current, &claim)) {
                 return Ok(None);
             }
@@ -39,10 +39,11 @@ impl Handler<CommitSeek> for OffsetCommitter {
             if automatic {
                 // recorded first, so that the next commit undoes a write whose response was lost
                 claim.set_unanswered(sought.topic_number(), Some(Unanswered::Seek(offset)));
-                pass.stores
+                queue
+                    .stores
                     .seek(&claim, &sought, offset)
                     .await
-                    .map_err(|error| pass.failed(&claim.topic_partition, error, "seek"))?;
+                    .map_err(|error| queue.failed(&claim.topic_partition, error, "seek"))?;
                 claim.set_unanswered(sought.topic_number(), None);
             }
             if registry.renew(&claim, Arc::clone(&sought)) {

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::kafka_store::KafkaStore;
 use super::offsets_channel::FlushDeadline;
-use super::zookeeper_store::{ZookeeperStore, has_none};
+use super::zookeeper_store::{ZookeeperStore, has_no_position};
 use super::{CommitError, CommitReset, Stored, TopicNodes};
 use crate::fetcher_manager::BrokerAddress;
 use crate::registry::{NO_OFFSET, OwnedPartition, Position, Unanswered};
@@ -137,9 +137,9 @@ impl Stores {
     }
 
     /// For a claim without a position, reads any late commit that the previous owner made in Kafka.
-    pub(super) async fn standing(&self, claim: &OwnedPartition) -> Result<Option<i64>, CommitError> {
+    pub(super) async fn late_commit(&self, claim: &OwnedPartition) -> Result<Option<i64>, CommitError> {
         match &self.kafka {
-            Some(kafka) if has_none(claim) => kafka.read(&claim.topic_partition).await,
+            Some(kafka) if has_no_position(claim) => kafka.read(&claim.topic_partition).await,
             _ => Ok(None),
         }
     }
@@ -149,7 +149,11 @@ impl Stores {
     /// A late commit of the previous owner takes precedence. So does an unconfirmed reset from the same position in the
     /// same topic: it may still be applied, and choosing again would skip records appended since (rule 8). A lower new
     /// position overrides that reset, because the log was truncated again.
-    pub(super) async fn reset(&self, asked: &CommitReset, stands: Option<i64>) -> Result<i64, CommitError> {
+    pub(super) async fn reset(
+        &self,
+        asked: &CommitReset,
+        late_commit: Option<i64>,
+    ) -> Result<i64, CommitError> {
         let CommitReset { partition: claim, instead_of, topic, offset } = asked;
         let before = claim.made_before(*instead_of).filter(|before| before < offset);
         let Some(kafka) = &self.kafka else {
@@ -159,10 +163,10 @@ impl Stores {
                 _ => self.zookeeper.reset(asked, before.unwrap_or(*offset)).await,
             };
         };
-        let mut position = stands.unwrap_or(before.unwrap_or(*offset));
+        let mut position = late_commit.unwrap_or(before.unwrap_or(*offset));
         if self.in_zookeeper {
             let in_zookeeper = self.zookeeper.reset(asked, position).await?;
-            position = in_zookeeper.max(stands.unwrap_or(NO_OFFSET));
+            position = in_zookeeper.max(late_commit.unwrap_or(NO_OFFSET));
         }
         let made = Unanswered::Reset { instead_of: *instead_of, made: position };
         claim.set_unanswered(*topic, Some(made));

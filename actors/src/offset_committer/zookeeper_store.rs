@@ -151,7 +151,7 @@ impl ZookeeperStore {
                     (stored, value, version) = self.resolve(partition, offset).await?;
                     match (purpose, stored) {
                         (Purpose::Reset { instead_of }, Some(stored))
-                            if stands(partition, instead_of, stored, offset) =>
+                            if keeps_stored(partition, instead_of, stored, offset) =>
                         {
                             tracing::warn!(partition = %tp, stored, offset, why = "stored meanwhile", "using the stored offset instead of resetting");
                             partition.set_in_zookeeper(stored, version);
@@ -233,12 +233,12 @@ impl ZookeeperStore {
 }
 
 /// Whether a concurrently stored offset takes precedence over a reset to `offset`.
-fn stands(partition: &OwnedPartition, instead_of: i64, stored: i64, offset: i64) -> bool {
-    has_none(partition) || (partition.made_before(instead_of) == Some(stored) && stored <= offset)
+fn keeps_stored(partition: &OwnedPartition, instead_of: i64, stored: i64, offset: i64) -> bool {
+    has_no_position(partition) || (partition.made_before(instead_of) == Some(stored) && stored <= offset)
 }
 
 /// Whether the partition has no position at all, not even one in a deleted topic.
-pub(super) fn has_none(partition: &OwnedPartition) -> bool {
+pub(super) fn has_no_position(partition: &OwnedPartition) -> bool {
     partition.acked() == NO_OFFSET && !partition.is_of_earlier_topic()
 }
 

@@ -81,7 +81,7 @@
 //! [`Builder::rebalance_listener_timeout`]: crate::consumer_system::Builder::rebalance_listener_timeout
 //! [`ConsumerHandle`]: crate::ConsumerHandle
 
-mod asking;
+mod calls;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -92,7 +92,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::Generation;
 use kafka_troupe_proto::group::assignor::Plan;
 
-pub(crate) use asking::{Occasion, RebalanceListener, ReleaseQuestion};
+pub(crate) use calls::{CallContext, RebalanceListener, ReleaseCall};
 
 /// Announces revoked partitions, after delivery has stopped and handlers have finished or timed out. Once the listener
 /// replies or [`answer_within`](Self::answer_within) elapses, their offsets are committed (with `auto.commit.enable`)

@@ -8,8 +8,8 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::Generation;
 
 use super::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, Occasion, OwnershipLost, RebalanceListener,
-    ReleaseQuestion, ReleaseReason,
+    BeforeReleasingPartitions, BeforeStartingPartitions, CallContext, OwnershipLost, RebalanceListener,
+    ReleaseCall, ReleaseReason,
 };
 
 /// Records the partition numbers of each message.
@@ -57,8 +57,8 @@ fn tp(partition: i32) -> TopicPartition {
     TopicPartition::new("t", partition)
 }
 
-fn in_rebalance(number: u64) -> Occasion {
-    Occasion { consumer_id: "g_a".to_owned(), generation: Generation(number) }
+fn in_rebalance(number: u64) -> CallContext {
+    CallContext { consumer_id: "g_a".to_owned(), generation: Generation(number) }
 }
 
 async fn start(listener: &Arc<RebalanceListener>, number: u64, partitions: &[i32]) {
@@ -66,9 +66,9 @@ async fn start(listener: &Arc<RebalanceListener>, number: u64, partitions: &[i32
     listener.before_starting(in_rebalance(number), positions, Arc::default()).await;
 }
 
-fn question(listener: &Arc<RebalanceListener>, number: u64, partitions: &[i32]) -> ReleaseQuestion {
+fn call(listener: &Arc<RebalanceListener>, number: u64, partitions: &[i32]) -> ReleaseCall {
     let partitions = partitions.iter().map(|partition| tp(*partition)).collect();
-    ReleaseQuestion::about(Some(Arc::clone(listener)), in_rebalance(number), &partitions)
+    ReleaseCall::about(Some(Arc::clone(listener)), in_rebalance(number), &partitions)
 }
 
 fn listener() -> (Arc<RebalanceListener>, Noted) {
@@ -78,13 +78,13 @@ fn listener() -> (Arc<RebalanceListener>, Noted) {
 }
 
 #[actix::test]
-async fn only_what_was_started_is_asked_about_and_once() {
+async fn only_started_partitions_are_released_and_only_once() {
     let (listener, notes) = listener();
     start(&listener, 1, &[0, 1, 2]).await;
-    question(&listener, 2, &[1, 2, 3]).ask(&[], ReleaseReason::Rebalance, LIMIT).await;
-    question(&listener, 3, &[1]).ask(&[], ReleaseReason::Shutdown, LIMIT).await;
+    call(&listener, 2, &[1, 2, 3]).ask(&[], ReleaseReason::Rebalance, LIMIT).await;
+    call(&listener, 3, &[1]).ask(&[], ReleaseReason::Shutdown, LIMIT).await;
     listener.lost(in_rebalance(3), &[tp(2)].into(), "test");
-    let rest = ReleaseQuestion::about_all(Some(Arc::clone(&listener)), in_rebalance(4));
+    let rest = ReleaseCall::about_all(Some(Arc::clone(&listener)), in_rebalance(4));
     rest.ask(&[], ReleaseReason::Restarted, LIMIT).await;
     assert_eq!(
         *notes.lock().unwrap(),
@@ -94,16 +94,16 @@ async fn only_what_was_started_is_asked_about_and_once() {
 
 /// While a release waits for its handlers, the session may expire, and the partition start again.
 #[actix::test]
-async fn what_was_lost_and_started_again_is_not_released_by_the_earlier_question() {
+async fn a_pending_release_omits_a_partition_that_was_lost_and_restarted() {
     let (listener, notes) = listener();
     start(&listener, 1, &[0, 1]).await;
-    let earlier = question(&listener, 2, &[0, 1]);
+    let earlier = call(&listener, 2, &[0, 1]);
     listener.lost(in_rebalance(2), &[tp(0)].into(), "test");
     start(&listener, 3, &[0]).await;
     earlier.ask(&[], ReleaseReason::Rebalance, LIMIT).await;
     let expected = [("start", vec![0, 1]), ("lost", vec![0]), ("start", vec![0]), ("release", vec![1])];
     assert_eq!(*notes.lock().unwrap(), expected);
-    question(&listener, 4, &[0]).ask(&[], ReleaseReason::Rebalance, LIMIT).await;
+    call(&listener, 4, &[0]).ask(&[], ReleaseReason::Rebalance, LIMIT).await;
     assert_eq!(notes.lock().unwrap().last(), Some(&("release", vec![0])));
 }
 
@@ -111,13 +111,9 @@ async fn what_was_lost_and_started_again_is_not_released_by_the_earlier_question
 async fn handlers_leave_a_quarter_of_the_time_to_a_listener_that_is_asked() {
     let (listener, _) = listener();
     start(&listener, 1, &[0]).await;
-    assert_eq!(
-        question(&listener, 2, &[0]).share_of_handlers(Duration::from_secs(4)),
-        Duration::from_secs(3)
-    );
-    let unasked =
-        [question(&listener, 2, &[1]), ReleaseQuestion::about(None, in_rebalance(2), &[tp(0)].into())];
-    for question in unasked {
-        assert_eq!(question.share_of_handlers(Duration::from_secs(4)), Duration::from_secs(4));
+    assert_eq!(call(&listener, 2, &[0]).share_of_handlers(Duration::from_secs(4)), Duration::from_secs(3));
+    let unasked = [call(&listener, 2, &[1]), ReleaseCall::about(None, in_rebalance(2), &[tp(0)].into())];
+    for call in unasked {
+        assert_eq!(call.share_of_handlers(Duration::from_secs(4)), Duration::from_secs(4));
     }
 }

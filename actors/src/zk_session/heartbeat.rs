@@ -81,19 +81,19 @@ pub(super) async fn beat(live: Arc<Live>, opened: BootInstant, holder: Weak<Clie
         let (granted, negotiated) = (live.client.session_timeout(), holder.lease.shortened_at(live.session));
         if granted < session_timeout {
             if let Err(why) = check_granted(granted) {
-                return holder.tell(live.session, News::Lost { why });
+                return holder.notify(live.session, News::Lost { why });
             }
             let what = format!(
                 "a zookeeper server shortened the session timeout from {session_timeout:?} to {granted:?}; \
                  check its maxSessionTimeout"
             );
-            holder.tell(live.session, News::Warning(what));
+            holder.notify(live.session, News::Warning(what));
             (session_timeout, proof) = (granted, Proof::new(granted, negotiated.unwrap_or(opened)));
         }
         if let Verdict::Refused(error) = &verdict
             && since == sent
         {
-            holder.tell(live.session, News::Warning(error.to_string()));
+            holder.notify(live.session, News::Warning(error.to_string()));
         }
         match verdict {
             Verdict::Alive | Verdict::Missing => {
@@ -109,10 +109,10 @@ pub(super) async fn beat(live: Arc<Live>, opened: BootInstant, holder: Weak<Clie
                 if BootInstant::now().since(since) < session_timeout => {}
             Verdict::Unanswered | Verdict::Refused(_) => {
                 let why = format!("no heartbeat answered for {session_timeout:?}");
-                return holder.tell(live.session, News::Lost { why });
+                return holder.notify(live.session, News::Lost { why });
             }
-            Verdict::Expired => return holder.tell(live.session, News::Client(ZkEvent::Expired)),
-            Verdict::Wrong(why) => return holder.tell(live.session, News::Lost { why }),
+            Verdict::Expired => return holder.notify(live.session, News::Client(ZkEvent::Expired)),
+            Verdict::Wrong(why) => return holder.notify(live.session, News::Lost { why }),
         }
         drop(holder);
         let next = (session_timeout / PER_TIMEOUT).saturating_sub(BootInstant::now().since(sent));
@@ -165,11 +165,11 @@ fn answered(live: &Live, holder: &ClientHolder, lease: Option<BootInstant>, miss
     match lease {
         None => live.wake.notify_one(),
         Some(until) if !holder.lease.extend_to(live.session, until) => return false,
-        Some(_) if live.verify() => holder.tell(live.session, News::Verified),
+        Some(_) if live.verify() => holder.notify(live.session, News::Verified),
         Some(_) => {}
     }
     if missing {
-        holder.tell(live.session, News::RegistrationMissing);
+        holder.notify(live.session, News::RegistrationMissing);
     }
     true
 }

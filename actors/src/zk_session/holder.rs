@@ -21,7 +21,7 @@ pub struct ClientHolder {
     pub(super) watches: Watches,
     pub(super) reconnects: AtomicU64,
     /// Whether a session was ever established. Until then, a failed connect is not retried.
-    pub(super) stood: AtomicBool,
+    pub(super) ever_connected: AtomicBool,
     inner: Mutex<Inner>,
 }
 
@@ -42,7 +42,7 @@ impl ClientHolder {
             lease,
             watches: Watches::default(),
             reconnects: AtomicU64::new(0),
-            stood: AtomicBool::new(false),
+            ever_connected: AtomicBool::new(false),
             inner: Mutex::default(),
         })
     }
@@ -103,7 +103,7 @@ impl ClientHolder {
     }
 
     /// Notifies the actor. If the session has ended, closes the lease first, because no actor may be running.
-    pub(super) fn tell(&self, session: SessionEpoch, news: News) {
+    pub(super) fn notify(&self, session: SessionEpoch, news: News) {
         if news.ends_the_session() {
             self.lease.close(session);
             if let Some(live) = self.live().filter(|live| live.session == session) {
@@ -122,9 +122,9 @@ impl ClientHolder {
         if let Some(live) = self.live().filter(|live| live.session == session)
             && live.note(&event)
         {
-            self.tell(session, News::RegistrationMissing);
+            self.notify(session, News::RegistrationMissing);
         }
-        self.tell(session, News::Client(event));
+        self.notify(session, News::Client(event));
     }
 }
 
@@ -148,7 +148,7 @@ pub(super) struct Live {
     /// Requests an immediate heartbeat.
     pub(super) wake: Notify,
     /// Wakes a registration that waits for another session's node to be deleted.
-    pub(super) look_again: Notify,
+    pub(super) retry_registration: Notify,
     /// Owner nodes that are being claimed or released.
     claims: AtomicUsize,
     facts: Mutex<Facts>,
@@ -173,7 +173,7 @@ impl Live {
             verified: AtomicBool::new(false),
             over: AtomicBool::new(false),
             wake: Notify::new(),
-            look_again: Notify::new(),
+            retry_registration: Notify::new(),
             claims: AtomicUsize::new(0),
             facts: Mutex::new(Facts { past_ids, ..Facts::default() }),
         }
@@ -200,13 +200,13 @@ impl Live {
             ZkEvent::Connected => {
                 self.verified.store(false, Ordering::Release);
                 self.wake.notify_one();
-                self.look_again.notify_one();
+                self.retry_registration.notify_one();
             }
             ZkEvent::Suspended | ZkEvent::Expired | ZkEvent::Broken { .. } => {
                 self.verified.store(false, Ordering::Release);
             }
             ZkEvent::Fired { change: NodeChange::Deleted, path } => {
-                self.look_again.notify_one();
+                self.retry_registration.notify_one();
                 return self.forget_registered(path);
             }
             ZkEvent::Fired { .. } => {}

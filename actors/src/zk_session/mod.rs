@@ -68,7 +68,7 @@ use crate::supervise::ExitGuard;
 /// The delay before a failed connect is retried.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// The time limit for each step of closing a session.
-const LAST_WORD: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 // ---- internal messages
 
@@ -173,14 +173,14 @@ impl ZkSession {
     fn renew(&mut self, session: SessionEpoch, why: &str, ctx: &mut Context<Self>) {
         let Some(live) = self.holder.retire(session) else { return };
         tracing::warn!(session = session.0, why, "zookeeper session ended; opening a new one");
-        close_in_passing(live);
+        close_in_background(live);
         self.state = SessionState::Connecting;
         self.publish(&SessionEvent::Expired { session });
         self.open(ctx);
     }
 
     fn verified(&mut self, session: SessionEpoch, live: Arc<Live>) {
-        if self.holder.stood.swap(true, Ordering::Relaxed) {
+        if self.holder.ever_connected.swap(true, Ordering::Relaxed) {
             self.holder.reconnects.fetch_add(1, Ordering::Relaxed);
         }
         self.state = SessionState::Connected;
@@ -194,7 +194,7 @@ impl ZkSession {
     }
 
     fn failed(&mut self, why: ZkError, ctx: &mut Context<Self>) {
-        let again = self.holder.stood.load(Ordering::Relaxed);
+        let again = self.holder.ever_connected.load(Ordering::Relaxed);
         // a waiting caller receives the first failure and reports it with more context
         if again || self.waiting.is_empty() {
             tracing::error!(error = %why, again, "failed to open a zookeeper session");
@@ -303,10 +303,10 @@ impl ZkSession {
 }
 
 /// Tries briefly to close an abandoned session, which may still hold our nodes on the server.
-fn close_in_passing(live: Arc<Live>) {
+fn close_in_background(live: Arc<Live>) {
     let client = live.client.clone();
     live.client.spawn(Box::pin(async move {
-        let _ = timeout(LAST_WORD, client.close()).await;
+        let _ = timeout(CLOSE_TIMEOUT, client.close()).await;
         client.end();
     }));
 }

@@ -77,7 +77,7 @@ async fn claim(live: &Live, path: &str, data: &[u8], watches: Option<&Watches>) 
                 }
             }
             Err(ZkError::NodeExists(_)) => {
-                if let Some(claim) = look_at_holder(live, path, data, watches).await? {
+                if let Some(claim) = read_holder(live, path, data, watches).await? {
                     return Ok(claim);
                 }
             }
@@ -103,7 +103,7 @@ async fn own_id(live: &Live, path: &str, data: &[u8]) -> Result<Option<i64>, ZkE
 }
 
 /// Reads who owns the node at `path`. Returns `None` if it has disappeared.
-async fn look_at_holder(
+async fn read_holder(
     live: &Live,
     path: &str,
     data: &[u8],
@@ -268,7 +268,7 @@ pub(super) async fn register(live: &Live, path: &str, data: &[u8]) -> Result<Reg
             Claim::Exists { stat, .. } => stat.ephemeral_owner,
         };
         let gone = settled(|| live.client.exists(path, true)).await?.is_none();
-        if !gone && timeout_at(deadline, live.look_again.notified()).await.is_err() {
+        if !gone && timeout_at(deadline, live.retry_registration.notified()).await.is_err() {
             return Err(ZkError::Held { call: ZkCall::new("register", path), holder });
         }
     }

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 /// The TCP connect timeout. It is short because other servers may be available.
 const DIAL: Duration = Duration::from_secs(1);
 /// Longest wait for a server to close the connection of a throw-away session.
-const FAREWELL: Duration = Duration::from_millis(200);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Opens a TCP connection to a server.
 pub(super) async fn dial(address: SocketAddr) -> io::Result<TcpStream> {
@@ -30,7 +30,7 @@ pub(super) async fn granted_timeout(address: SocketAddr, wanted: Duration) -> io
     let (_, granted) = connect_reply(&mut socket).await.map_err(hung_up)?;
     socket.write_all(&close_session(1)).await?;
     // an open probe counts towards maxClientCnxns, and could displace the real connection
-    let _ = timeout(FAREWELL, copy(&mut socket, &mut sink())).await;
+    let _ = timeout(CLOSE_TIMEOUT, copy(&mut socket, &mut sink())).await;
     granted.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the server granted no session"))
 }
 

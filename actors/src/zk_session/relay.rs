@@ -27,7 +27,7 @@ const STALE: Duration = Duration::from_millis(500);
 /// The minimum interval between connections, because a server without a quorum closes each one immediately.
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long to wait for the peer to close its side of a connection.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Forwards each connection of the library to the next available server.
 pub(super) struct Relay {
@@ -125,13 +125,13 @@ impl Relay {
             if matches!(end, End::Library) {
                 // let the server read the library's last requests, such as the close of the session
                 let _ = to_server.shutdown().await;
-                let _ = timeout(FAREWELL, copy(&mut from_server, &mut sink())).await;
+                let _ = timeout(CLOSE_TIMEOUT, copy(&mut from_server, &mut sink())).await;
             }
         }
         sleep_until(begun + PAUSE).await;
         // avoid a TCP reset: after a failed write, the library would parse unread bytes as the next server's reply
         let _ = library.shutdown().await;
-        let _ = timeout(FAREWELL, copy(&mut library, &mut sink())).await;
+        let _ = timeout(CLOSE_TIMEOUT, copy(&mut library, &mut sink())).await;
         self.open.send_modify(|open| *open -= 1);
     }
 

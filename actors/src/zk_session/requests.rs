@@ -17,7 +17,7 @@ use super::messages::{
 };
 use super::port::Stat;
 use super::watches::{Seen, WatchKey, WatchKind};
-use super::{Closed, LAST_WORD, ZkSession, operations, watches};
+use super::{CLOSE_TIMEOUT, Closed, ZkSession, operations, watches};
 use crate::lease::SessionEpoch;
 
 impl Handler<ReadChildren> for ZkSession {
@@ -176,14 +176,16 @@ impl Handler<WaitConnected> for ZkSession {
 
     fn handle(&mut self, _: WaitConnected, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         match (&self.failure, self.holder.live()) {
-            (Some(why), _) => drop(tell.send(Err(why.clone()))),
-            (None, Some(live)) if self.state == SessionState::Connected => drop(tell.send(Ok(live.session))),
-            (None, _) => self.waiting.push(tell),
+            (Some(why), _) => drop(sender.send(Err(why.clone()))),
+            (None, Some(live)) if self.state == SessionState::Connected => {
+                drop(sender.send(Ok(live.session)))
+            }
+            (None, _) => self.waiting.push(sender),
         }
         let stopped = ZkError::ConnectionLoss(ZkCall::new("connect", "/"));
-        Box::pin(async move { told.await.unwrap_or(Err(stopped)) })
+        Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
     }
 }
 
@@ -197,14 +199,14 @@ impl Handler<Shutdown> for ZkSession {
         let live = self.holder.live().and_then(|live| self.holder.retire(live.session));
         let actor = ctx.address();
         // without a current client, an abandoned session may still be alive on the server
-        let stood = self.holder.stood.load(Ordering::Relaxed);
+        let ever_connected = self.holder.ever_connected.load(Ordering::Relaxed);
         Box::pin(async move {
-            let mut is_closed = !stood;
+            let mut is_closed = !ever_connected;
             if let Some(live) = live {
                 // a disconnected library reports a successful close without reaching the server
-                let is_heard = unregister(&live).await.unwrap_or(was_connected);
-                let closed = timeout(LAST_WORD, live.client.close()).await;
-                is_closed = is_heard && matches!(closed, Ok(Ok(())));
+                let reached_server = unregister(&live).await.unwrap_or(was_connected);
+                let closed = timeout(CLOSE_TIMEOUT, live.client.close()).await;
+                is_closed = reached_server && matches!(closed, Ok(Ok(())));
                 if !is_closed {
                     tracing::warn!("zookeeper session not closed: its nodes stay until it expires");
                 }
@@ -220,7 +222,7 @@ impl Handler<Shutdown> for ZkSession {
 /// partitions until the session expires. Returns whether the node is gone, or `None` if not registered.
 async fn unregister(live: &Live) -> Option<bool> {
     let path = live.registered()?;
-    let deleted = timeout(LAST_WORD, live.client.delete(&path, None)).await;
+    let deleted = timeout(CLOSE_TIMEOUT, live.client.delete(&path, None)).await;
     let is_gone = matches!(deleted, Ok(Ok(()) | Err(ZkError::NoNode(_))));
     if !is_gone {
         tracing::warn!(path, "registration not deleted: it stays until the session ends");

@@ -130,7 +130,7 @@ pub(super) async fn reread(live: Arc<Live>, holder: Arc<ClientHolder>) {
         match operations::still_registered(&live).await {
             // retry: `still_registered` has already backed off, and nothing else would set this watch
             Err(ZkError::Refused(_)) => {}
-            Ok(false) => break holder.tell(live.session, News::RegistrationMissing),
+            Ok(false) => break holder.notify(live.session, News::RegistrationMissing),
             _ => break,
         }
     }
@@ -158,7 +158,7 @@ async fn reread_one(live: &Live, holder: &ClientHolder, key: WatchKey) {
         Err(_) => true,
     };
     if changed {
-        holder.tell(live.session, News::Changed(key));
+        holder.notify(live.session, News::Changed(key));
     }
 }
 
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_concerns_what_is_wanted() {
+    fn an_event_triggers_only_requested_watches() {
         let watches = Watches::default();
         let (children, data) =
             (WatchKey::new("/a", WatchKind::Children), WatchKey::new("/a", WatchKind::Data));

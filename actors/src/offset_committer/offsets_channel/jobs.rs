@@ -13,7 +13,7 @@ use crate::offset_committer::stores::Purpose;
 use crate::registry::OwnedPartition;
 
 /// A commit is not sent with less lease left than this, because its response would probably come too late.
-const LEAST_LEASE: Duration = Duration::from_millis(100);
+const MIN_LEASE: Duration = Duration::from_millis(100);
 
 /// An offset to store.
 pub(in crate::offset_committer) struct Commit {
@@ -45,7 +45,7 @@ impl Commit {
     /// or its topic recreated between retries.
     pub(super) fn refused(&self) -> Option<CommitError> {
         let claim = &self.claim;
-        if claim.lease_left() < LEAST_LEASE {
+        if claim.lease_left() < MIN_LEASE {
             return Some(CommitError::Fenced(claim.topic_partition.clone()));
         }
         let may_be_stored = match self.purpose {
@@ -76,12 +76,12 @@ pub(super) struct Job<D, T> {
 #[derive(Clone)]
 pub(super) struct Failure {
     pub(super) why: String,
-    pub(super) again: Again,
+    pub(super) retry: Retry,
 }
 
 /// Whether and when to retry.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Again {
+pub(super) enum Retry {
     /// The error is not retriable.
     Never,
     /// Retry after the backoff, up to the retry limit.
@@ -93,7 +93,7 @@ pub(super) enum Again {
 
 impl Failure {
     pub(super) fn later(why: String) -> Self {
-        Self { why, again: Again::Later }
+        Self { why, retry: Retry::Later }
     }
 
     /// Prefixes the message with `place`.
@@ -103,8 +103,8 @@ impl Failure {
 }
 
 /// The retry limit, backoff and deadline.
-pub(super) struct Pause {
-    pub(super) most: u32,
+pub(super) struct RetryPolicy {
+    pub(super) max_retries: u32,
     pub(super) backoff: Duration,
     pub(super) until: Option<Instant>,
 }
@@ -176,22 +176,22 @@ impl<D, T> Queue<D, T> {
     pub(super) fn settle(
         &mut self,
         jobs: Vec<Job<D, T>>,
-        pause: Pause,
+        policy: RetryPolicy,
         mut outcome: impl FnMut(&TopicPartition) -> Result<T, Failure>,
     ) {
         let now = Instant::now();
         for mut job in jobs {
             match outcome(&job.partition) {
                 Ok(answer) => job.answer(Ok(answer)),
-                Err(Failure { why, again: Again::Never }) => job.fail(why),
-                Err(Failure { again: Again::AtOnce, .. }) => {
+                Err(Failure { why, retry: Retry::Never }) => job.fail(why),
+                Err(Failure { retry: Retry::AtOnce, .. }) => {
                     job.due = now;
                     self.0.push(job);
                 }
-                Err(Failure { why, again: Again::Later }) => {
+                Err(Failure { why, retry: Retry::Later }) => {
                     job.failed += 1;
-                    job.due = now + pause.backoff;
-                    if job.failed > pause.most || pause.until.is_some_and(|until| job.due > until) {
+                    job.due = now + policy.backoff;
+                    if job.failed > policy.max_retries || policy.until.is_some_and(|until| job.due > until) {
                         job.fail(why);
                     } else {
                         job.why = why;

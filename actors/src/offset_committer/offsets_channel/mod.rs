@@ -29,7 +29,7 @@
 //!
 //! The task ends when the last handle is dropped or its actor stops.
 
-mod coordinator;
+mod group_coordinator;
 mod jobs;
 mod requests;
 mod task;
@@ -86,7 +86,7 @@ impl ChannelSettings {
 }
 
 /// A message to the channel's task.
-enum Told {
+enum Command {
     Brokers(Vec<BrokerAddress>),
     Read(ReadJob),
     Commit(CommitJob),
@@ -99,22 +99,22 @@ enum Told {
 /// A handle to the channel's task.
 #[derive(Clone)]
 pub(super) struct OffsetsChannel {
-    told: UnboundedSender<Told>,
+    commands: UnboundedSender<Command>,
     coordinator: Arc<Mutex<Option<String>>>,
 }
 
 impl OffsetsChannel {
     /// Returns a handle and the task, which the caller must spawn.
     pub(super) fn new(settings: ChannelSettings) -> (Self, impl Future<Output = ()>) {
-        let (told, hears) = mpsc::unbounded_channel();
+        let (commands, inbox) = mpsc::unbounded_channel();
         let address = Arc::<Mutex<Option<String>>>::default();
-        let task = Task::new(settings, hears, Arc::clone(&address));
-        (Self { told, coordinator: address }, task.run())
+        let task = Task::new(settings, inbox, Arc::clone(&address));
+        (Self { commands, coordinator: address }, task.run())
     }
 
     /// Sets the brokers through which the group coordinator is looked up.
     pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
-        self.tell(Told::Brokers(brokers));
+        self.send(Command::Brokers(brokers));
     }
 
     /// The `host:port` of the group coordinator, while connected.
@@ -125,26 +125,26 @@ impl OffsetsChannel {
     /// Reads the stored offset. Returns `None` if it is missing or negative, as the old consumer may store it.
     pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Option<i64>, CommitError> {
         let (answer, answered) = oneshot::channel();
-        self.tell(Told::Read(Job::new(partition.clone(), (), answer)));
+        self.send(Command::Read(Job::new(partition.clone(), (), answer)));
         answered.await.unwrap_or(Err(CommitError::NotRunning))
     }
 
     /// Stores an offset.
     pub(super) async fn commit(&self, commit: Commit) -> Result<(), CommitError> {
         let (answer, answered) = oneshot::channel();
-        self.tell(Told::Commit(Job::new(commit.claim.topic_partition.clone(), commit, answer)));
+        self.send(Command::Commit(Job::new(commit.claim.topic_partition.clone(), commit, answer)));
         answered.await.unwrap_or(Err(CommitError::NotRunning))
     }
 
     /// Limits commit retries to `until` while the guard is held, because other members are waiting for partitions.
     pub(super) fn flush_until(&self, until: Instant) -> FlushDeadline {
-        self.tell(Told::Flushing(until));
+        self.send(Command::Flushing(until));
         FlushDeadline { channel: self.clone(), until }
     }
 
-    fn tell(&self, told: Told) {
+    fn send(&self, command: Command) {
         // if the task has ended, the job is dropped and its caller gets `NotRunning`
-        let _ = self.told.send(told);
+        let _ = self.commands.send(command);
     }
 }
 
@@ -156,6 +156,6 @@ pub(super) struct FlushDeadline {
 
 impl Drop for FlushDeadline {
     fn drop(&mut self) {
-        self.channel.tell(Told::Flushed(self.until));
+        self.channel.send(Command::Flushed(self.until));
     }
 }

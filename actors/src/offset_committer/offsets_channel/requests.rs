@@ -10,7 +10,7 @@ use kafka_troupe_proto::kafka::offset_commit::{
 };
 use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 
-use super::jobs::{Again, CommitJob, Failure, Job, ReadJob};
+use super::jobs::{CommitJob, Failure, Job, ReadJob, Retry};
 
 /// The per-partition results of a response.
 pub(super) struct Outcomes<T> {
@@ -40,7 +40,7 @@ impl<T> Outcomes<T> {
             Ok(None) => Err(Failure::later("the response omits the partition".to_owned())),
             Err(error) => Err(Failure {
                 why: format!("{error}{}", hint(error)),
-                again: if is_final(error) { Again::Never } else { Again::Later },
+                retry: if is_final(error) { Retry::Never } else { Retry::Later },
             }),
         }
     }

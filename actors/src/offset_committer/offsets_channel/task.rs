@@ -11,17 +11,17 @@ use tokio::select;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::coordinator::Coordinator;
-use super::jobs::{Commit, CommitJob, Failure, Pause, Queue};
-use super::{ChannelSettings, Told, requests};
+use super::group_coordinator::GroupCoordinator;
+use super::jobs::{Commit, CommitJob, Failure, Queue, RetryPolicy};
+use super::{ChannelSettings, Command, requests};
 
 /// The minimum time to connect, even past a drain deadline.
-const LEAST_TO_CONNECT: Duration = Duration::from_secs(1);
+const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Task {
-    hears: UnboundedReceiver<Told>,
+    inbox: UnboundedReceiver<Command>,
     settings: ChannelSettings,
-    coordinator: Coordinator,
+    coordinator: GroupCoordinator,
     reads: Queue<(), Option<i64>>,
     commits: Queue<Commit, ()>,
     /// The retry deadlines of the revocations in progress.
@@ -31,12 +31,12 @@ pub(super) struct Task {
 impl Task {
     pub(super) fn new(
         settings: ChannelSettings,
-        hears: UnboundedReceiver<Told>,
+        inbox: UnboundedReceiver<Command>,
         address: Arc<Mutex<Option<String>>>,
     ) -> Self {
         Self {
-            hears,
-            coordinator: Coordinator::new(settings.clone(), address),
+            inbox,
+            coordinator: GroupCoordinator::new(settings.clone(), address),
             settings,
             reads: Queue::default(),
             commits: Queue::default(),
@@ -46,39 +46,39 @@ impl Task {
 
     /// Runs until all handles are dropped.
     pub(super) async fn run(mut self) {
-        while self.hear().await.is_some() {
+        while self.receive().await.is_some() {
             self.commit_due().await;
             self.read_due().await;
         }
     }
 
     /// Waits for a command or a due job, then applies all pending commands. Returns `None` if no handle is left.
-    async fn hear(&mut self) -> Option<()> {
+    async fn receive(&mut self) -> Option<()> {
         let due = self.commits.next_due().into_iter().chain(self.reads.next_due()).min();
-        let told = match due.map(|due| due.max(self.rests_until())) {
-            None => Some(self.hears.recv().await?),
-            Some(due) => match timeout_at(due, self.hears.recv()).await {
-                Ok(told) => Some(told?),
+        let command = match due.map(|due| due.max(self.backoff_until())) {
+            None => Some(self.inbox.recv().await?),
+            Some(due) => match timeout_at(due, self.inbox.recv()).await {
+                Ok(command) => Some(command?),
                 Err(_) => None,
             },
         };
-        told.into_iter().for_each(|told| self.take(told));
-        while let Ok(told) = self.hears.try_recv() {
-            self.take(told);
+        command.into_iter().for_each(|command| self.take(command));
+        while let Ok(command) = self.inbox.try_recv() {
+            self.take(command);
         }
         Some(())
     }
 
-    fn take(&mut self, told: Told) {
-        match told {
-            Told::Brokers(brokers) => self.coordinator.set_brokers(brokers),
-            Told::Read(read) => self.reads.push(read),
-            Told::Commit(commit) => self.commits.push(commit),
-            Told::Flushing(until) => {
+    fn take(&mut self, command: Command) {
+        match command {
+            Command::Brokers(brokers) => self.coordinator.set_brokers(brokers),
+            Command::Read(read) => self.reads.push(read),
+            Command::Commit(commit) => self.commits.push(commit),
+            Command::Flushing(until) => {
                 self.flush_deadlines.push(until);
                 self.commits.give_up_after(until);
             }
-            Told::Flushed(until) => {
+            Command::Flushed(until) => {
                 if let Some(at) = self.flush_deadlines.iter().position(|it| *it == until) {
                     self.flush_deadlines.swap_remove(at);
                 }
@@ -87,9 +87,9 @@ impl Task {
     }
 
     /// The end of the backoff, capped by the earliest drain deadline.
-    fn rests_until(&self) -> Instant {
-        let rests = self.coordinator.rests_until();
-        self.flush_until().map_or(rests, |until| rests.min(until))
+    fn backoff_until(&self) -> Instant {
+        let backoff = self.coordinator.backoff_until();
+        self.flush_until().map_or(backoff, |until| backoff.min(until))
     }
 
     /// The earliest drain deadline, if partitions are being revoked.
@@ -97,12 +97,12 @@ impl Task {
         self.flush_deadlines.iter().min().copied()
     }
 
-    fn is_resting(&self) -> bool {
-        self.rests_until() > Instant::now()
+    fn is_backing_off(&self) -> bool {
+        self.backoff_until() > Instant::now()
     }
 
     async fn commit_due(&mut self) {
-        if self.is_resting() {
+        if self.is_backing_off() {
             return;
         }
         let due = fit_to_commit(self.commits.take_due());
@@ -127,7 +127,7 @@ impl Task {
     }
 
     async fn read_due(&mut self) {
-        if self.is_resting() {
+        if self.is_backing_off() {
             return;
         }
         let due = self.reads.take_due();
@@ -144,7 +144,9 @@ impl Task {
     fn time_to_connect(&self, due: &[CommitJob]) -> Duration {
         let limit = shortest_lease(due).min(self.settings.timeout());
         match self.flush_until() {
-            Some(until) => limit.min(until.saturating_duration_since(Instant::now()).max(LEAST_TO_CONNECT)),
+            Some(until) => {
+                limit.min(until.saturating_duration_since(Instant::now()).max(MIN_CONNECT_TIMEOUT))
+            }
             None => limit,
         }
     }
@@ -172,16 +174,16 @@ impl Task {
                 }
             }
         };
-        Err(self.coordinator.silent(why))
+        Err(self.coordinator.timed_out(why))
     }
 
     /// Connects and sends a read. A drain deadline cancels it, because a read can be repeated and must not delay a
     /// release.
     async fn ask_unless_flushing<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
-        let (began, limit, mut told) = (Instant::now(), self.settings.timeout(), Vec::new());
+        let (began, limit, mut deferred) = (Instant::now(), self.settings.timeout(), Vec::new());
         let mut deadlines = self.flush_deadlines.clone();
         let cut = {
-            let (coordinator, hears) = (&mut self.coordinator, &mut self.hears);
+            let (coordinator, inbox) = (&mut self.coordinator, &mut self.inbox);
             let mut asked = pin!(async {
                 match coordinator.open(limit).await {
                     Ok(()) => timeout(limit, coordinator.call(request)).await.ok(),
@@ -189,7 +191,7 @@ impl Task {
                 }
             });
             loop {
-                let until = deadlines.iter().min().map(|until| (began + LEAST_TO_CONNECT).max(*until));
+                let until = deadlines.iter().min().map(|until| (began + MIN_CONNECT_TIMEOUT).max(*until));
                 let flush = async {
                     match until {
                         Some(until) => sleep_until(until).await,
@@ -198,20 +200,20 @@ impl Task {
                 };
                 select! {
                     answer = &mut asked => break answer.ok_or_else(|| no_answer_in(limit)),
-                    Some(it) = hears.recv() => {
+                    Some(it) = inbox.recv() => {
                         match &it {
-                            Told::Flushing(until) => deadlines.push(*until),
-                            Told::Flushed(until) => deadlines.retain(|it| it != until),
+                            Command::Flushing(until) => deadlines.push(*until),
+                            Command::Flushed(until) => deadlines.retain(|it| it != until),
                             _ => {}
                         }
-                        told.push(it);
+                        deferred.push(it);
                     }
                     () = flush => break Err("cancelled because partitions are being revoked".to_owned()),
                 }
             }
         };
-        told.into_iter().for_each(|told| self.take(told));
-        cut.unwrap_or_else(|why| Err(self.coordinator.silent(why)))
+        deferred.into_iter().for_each(|command| self.take(command));
+        cut.unwrap_or_else(|why| Err(self.coordinator.timed_out(why)))
     }
 
     /// Applies a response to the connection state, and returns a function that yields each partition's result.
@@ -226,7 +228,7 @@ impl Task {
         }
         if answered.as_ref().is_ok_and(requests::Outcomes::is_refused) {
             // back off even after a permanent error, because the caller for each partition retries immediately
-            self.coordinator.rest();
+            self.coordinator.back_off();
         }
         let mut answered = answered;
         move |partition| {
@@ -238,8 +240,8 @@ impl Task {
         }
     }
 
-    fn retries(&self, until: Option<Instant>) -> Pause {
-        Pause { most: self.settings.max_retries, backoff: self.settings.backoff, until }
+    fn retries(&self, until: Option<Instant>) -> RetryPolicy {
+        RetryPolicy { max_retries: self.settings.max_retries, backoff: self.settings.backoff, until }
     }
 }
 

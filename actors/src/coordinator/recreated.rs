@@ -36,7 +36,7 @@ const ATTEMPTS: usize = 4;
 
 /// Why a topic id could not be recorded.
 #[derive(Debug)]
-pub(super) enum NotNoted {
+pub(super) enum TopicIdError {
     /// Another member has recorded a newer id. The message includes the remedy.
     Outdated(String),
     /// A ZooKeeper operation failed.
@@ -46,12 +46,12 @@ pub(super) enum NotNoted {
 impl Znodes {
     /// Records the topic's id in the group's node and returns the transaction since which that id is current. The node
     /// is watched, so all members learn of a recreation from the first that notices it.
-    pub(super) async fn note_topic(
+    pub(super) async fn record_topic_id(
         &self,
         session: SessionEpoch,
         name: &str,
         id: TopicId,
-    ) -> Result<i64, NotNoted> {
+    ) -> Result<i64, TopicIdError> {
         let path = self.paths.topic(name);
         for _ in 0..ATTEMPTS {
             let noted = match self.data(&path, true).await {
@@ -60,7 +60,7 @@ impl Znodes {
                     match known.standing(id.0) {
                         Standing::Present => return Ok(topic_ids::since(stat.version, stat.mzxid)),
                         Standing::Earlier => {
-                            return Err(NotNoted::Outdated(format!(
+                            return Err(TopicIdError::Outdated(format!(
                                 "{path} shows that topic {name} was recreated, but the brokers still report its old id; \
                                  if the group was moved back to another cluster, delete this node"
                             )));
@@ -77,17 +77,17 @@ impl Znodes {
             match noted {
                 // the next iteration reads and watches the node
                 Ok(()) | Err(ZkError::BadVersion(_) | ZkError::NodeExists(_) | ZkError::NoNode(_)) => {}
-                Err(error) => return Err(NotNoted::Failed(error.to_string())),
+                Err(error) => return Err(TopicIdError::Failed(error.to_string())),
             }
         }
-        Err(NotNoted::Failed(format!("{path}: too many concurrent writes by other clients; retrying")))
+        Err(TopicIdError::Failed(format!("{path}: too many concurrent writes by other clients; retrying")))
     }
 }
 
 impl RebalanceCoordinator {
     /// Applies the topics of a group read. Unwatches those that no longer matter, such as deleted topics of a filter
     /// and topics of a member that left.
-    pub(super) fn take_topics(&mut self, topics: BTreeMap<Arc<str>, Topic>, filtered: bool) {
+    pub(super) fn apply_topics(&mut self, topics: BTreeMap<Arc<str>, Topic>, filtered: bool) {
         self.filtered = filtered;
         for topic in std::mem::replace(&mut self.topics, topics).keys() {
             if !self.topics.contains_key(topic) {
@@ -98,7 +98,7 @@ impl RebalanceCoordinator {
         let existing = self.topics.iter().filter(|(_, topic)| topic.exists);
         self.parts.registry.history.set_topics(existing.map(|(name, it)| (Arc::clone(name), it.identity)));
         self.keep_outdated_uncommitted();
-        self.tell_remade();
+        self.mark_recreated();
         self.parts.registry.unflushed().iter().for_each(|partition| self.keep_unflushed_if_gone(partition));
     }
 
@@ -127,14 +127,14 @@ impl RebalanceCoordinator {
         if last.is_some() && incarnation > last {
             self.parts.registry.history.topic_recreated(&partition.topic);
         }
-        let is_remade = last.zip(incarnation).is_some_and(|(last, begun)| last > begun);
-        self.incarnations.insert(partition.clone(), if is_remade { last } else { incarnation.or(last) });
-        is_remade
+        let is_recreated = last.zip(incarnation).is_some_and(|(last, begun)| last > begun);
+        self.incarnations.insert(partition.clone(), if is_recreated { last } else { incarnation.or(last) });
+        is_recreated
     }
 
     /// Marks the partitions of recreated topics. They are not committed until they have a position in the new topic.
-    fn tell_remade(&mut self) {
-        let mut remade = Vec::new();
+    fn mark_recreated(&mut self) {
+        let mut recreated = Vec::new();
         // revoked partitions are kept until their final commit is done
         self.incarnations.retain(|partition, _| self.parts.registry.may_be_written(partition));
         for (partition, begun) in &mut self.incarnations {
@@ -146,12 +146,12 @@ impl RebalanceCoordinator {
             if now > *began {
                 *began = now;
                 tracing::warn!(%partition, "topic was deleted and recreated; resetting the position");
-                remade.push(partition.clone());
+                recreated.push(partition.clone());
             }
         }
-        remade.iter().for_each(|partition| self.parts.registry.topic_remade(partition));
-        if !remade.is_empty() {
-            self.parts.fetchers.do_send(TopicsRemade(remade));
+        recreated.iter().for_each(|partition| self.parts.registry.topic_remade(partition));
+        if !recreated.is_empty() {
+            self.parts.fetchers.do_send(TopicsRemade(recreated));
         }
     }
 

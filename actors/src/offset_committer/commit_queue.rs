@@ -11,9 +11,9 @@ use tokio::sync::{RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
 use tracing::Instrument;
 
+use super::commit_lock::{CommitLock, Inherited};
 use super::commit_span;
 use super::stores::Stores;
-use super::turn::{Inherited, Turn};
 use super::{CommitError, CommitOutcome, CommittedOffset, CommitterStatus, FailingCommit, PartitionsLost};
 use crate::clock;
 use crate::coordinator::RebalanceCoordinator;
@@ -21,7 +21,7 @@ use crate::registry::{OwnedPartition, TopicRegistry};
 use crate::supervise::Slot;
 
 /// The offset stores, with the commit lock and statistics.
-pub(super) struct Pass {
+pub(super) struct CommitQueue {
     pub(super) stores: Stores,
     inherited: Arc<Inherited>,
     coordinator: Slot<RebalanceCoordinator>,
@@ -32,7 +32,7 @@ pub(super) struct Pass {
     failing: Mutex<BTreeMap<TopicPartition, FailingCommit>>,
 }
 
-impl Pass {
+impl CommitQueue {
     pub(super) fn new(
         stores: Stores,
         coordinator: Slot<RebalanceCoordinator>,
@@ -49,24 +49,24 @@ impl Pass {
         }
     }
 
-    fn turn(&self) -> &Turn {
-        &self.inherited.turn
+    fn commit_lock(&self) -> &CommitLock {
+        &self.inherited.commit_lock
     }
 
     /// Acquires the commit lock exclusively, for a seek.
-    pub(super) async fn turn_of_seek(
+    pub(super) async fn lock_for_seek(
         &self,
         claim: &OwnedPartition,
     ) -> Result<RwLockWriteGuard<'_, ()>, CommitError> {
-        self.turn().alone().await.ok_or_else(|| too_late(claim))
+        self.commit_lock().exclusive().await.ok_or_else(|| too_late(claim))
     }
 
     /// Acquires the commit lock for a reset, shared with resets of other partitions.
-    pub(super) async fn turn_of_reset(
+    pub(super) async fn lock_for_reset(
         &self,
         claim: &OwnedPartition,
     ) -> Result<RwLockReadGuard<'_, ()>, CommitError> {
-        self.turn().side_by_side().await.ok_or_else(|| too_late(claim))
+        self.commit_lock().shared().await.ok_or_else(|| too_late(claim))
     }
 
     pub(super) fn describe(&self) -> CommitterStatus {
@@ -89,9 +89,9 @@ impl Pass {
         partitions: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
         why: &str,
     ) -> CommitOutcome {
-        let turn = self.turn().alone().await;
+        let guard = self.commit_lock().exclusive().await;
         let partitions = partitions();
-        if turn.is_none() {
+        if guard.is_none() {
             let refused = |it: Arc<OwnedPartition>| (it.topic_partition.clone(), Err(too_late(&it)));
             return partitions.into_iter().map(refused).collect();
         }
@@ -100,7 +100,9 @@ impl Pass {
 
     /// Rewrites the offsets that Kafka holds for the owned partitions. It commits no progress.
     pub(super) async fn refresh(&self, registry: &TopicRegistry) {
-        let (Some(kafka), Some(_turn)) = (&self.stores.kafka, self.turn().alone().await) else { return };
+        let (Some(kafka), Some(_guard)) = (&self.stores.kafka, self.commit_lock().exclusive().await) else {
+            return;
+        };
         let outcomes = join_all(registry.all().iter().map(|claim| kafka.refresh(claim))).await;
         if let Some(error) = outcomes.into_iter().find_map(Result::err) {
             tracing::warn!(%error, "stored offsets were not refreshed; they expire if this lasts for offsets.retention.minutes");
@@ -110,9 +112,9 @@ impl Pass {
     /// Makes the final commit of revoked partitions. After `until`, nothing is retried and queued commits fail, but a
     /// request in flight is still awaited.
     pub(super) async fn flush(&self, partitions: Vec<Arc<OwnedPartition>>, until: Instant) {
-        let _for_those_before_us = self.turn().flush_until(until);
+        let _for_those_before_us = self.commit_lock().flush_until(until);
         let _for_retries = self.stores.flush_until(until);
-        let _turn = self.turn().of_flush().await;
+        let _guard = self.commit_lock().for_flush().await;
         // a failure is logged, and the uncommitted records are redelivered
         let _ = self.commit_acknowledged(partitions, "the partitions are given up").await;
     }
@@ -151,17 +153,17 @@ impl Pass {
     }
 
     /// Validates explicit offsets and commits the valid ones.
-    pub(super) async fn run_asked(
+    pub(super) async fn run_explicit(
         &self,
         offsets: BTreeMap<TopicPartition, i64>,
         registry: &TopicRegistry,
         why: &str,
     ) -> CommitOutcome {
-        let turn = self.turn().alone().await;
+        let guard = self.commit_lock().exclusive().await;
         let (mut allowed, mut refused) = (Vec::new(), Vec::new());
         for (partition, offset) in offsets {
             match may_commit(registry, &partition, offset) {
-                Ok(owned) if turn.is_none() => refused.push((partition, Err(too_late(&owned)))),
+                Ok(owned) if guard.is_none() => refused.push((partition, Err(too_late(&owned)))),
                 Ok(owned) => allowed.push((offset, owned)),
                 Err(error) => refused.push((partition, Err(error))),
             }
@@ -176,10 +178,10 @@ impl Pass {
     }
 
     /// Counts a failure and returns whether it differs from the partition's previous one.
-    fn is_news(&self, partition: &TopicPartition, why: &str) -> bool {
+    fn is_new_failure(&self, partition: &TopicPartition, why: &str) -> bool {
         let mut failing = self.failing();
         let earlier = failing.get(partition);
-        let is_news = earlier.is_none_or(|earlier| earlier.why != why);
+        let is_new_failure = earlier.is_none_or(|earlier| earlier.why != why);
         let failure = FailingCommit {
             partition: partition.clone(),
             why: why.to_owned(),
@@ -187,12 +189,12 @@ impl Pass {
             attempts: earlier.map_or(0, |earlier| earlier.attempts) + 1,
         };
         failing.insert(partition.clone(), failure);
-        is_news
+        is_new_failure
     }
 
     pub(super) fn failed(&self, partition: &TopicPartition, error: CommitError, why: &str) -> CommitError {
         let text = error.to_string();
-        if self.is_news(partition, &text) {
+        if self.is_new_failure(partition, &text) {
             tracing::warn!(%error, why, "commit failed");
         } else {
             tracing::debug!(%error, why, "commit failed again");

@@ -11,7 +11,7 @@ use crate::fetcher_manager::BrokerAddress;
 /// outlive a panic, and the broker list, because it is only sent during a rebalance.
 #[derive(Debug, Default)]
 pub struct Inherited {
-    pub(super) turn: Turn,
+    pub(super) commit_lock: CommitLock,
     brokers: Mutex<Vec<BrokerAddress>>,
 }
 
@@ -28,35 +28,35 @@ impl Inherited {
 /// Serializes commits. Resets share the lock: each concerns a different partition, and serializing them would delay a
 /// group's first start by seconds.
 #[derive(Debug, Default)]
-pub(super) struct Turn {
+pub(super) struct CommitLock {
     lock: RwLock<()>,
     /// The drain deadlines of the revocations in progress.
     flush_deadlines: Mutex<Vec<Instant>>,
 }
 
-impl Turn {
+impl CommitLock {
     /// Acquires the lock exclusively. Returns `None` after a drain deadline, because each queued write would delay the
     /// release further.
-    pub(super) async fn alone(&self) -> Option<RwLockWriteGuard<'_, ()>> {
-        let turn = self.lock.write().await;
-        (!self.is_late()).then_some(turn)
+    pub(super) async fn exclusive(&self) -> Option<RwLockWriteGuard<'_, ()>> {
+        let guard = self.lock.write().await;
+        (!self.is_late()).then_some(guard)
     }
 
     /// Acquires the lock in shared mode. Returns `None` after a drain deadline.
-    pub(super) async fn side_by_side(&self) -> Option<RwLockReadGuard<'_, ()>> {
-        let turn = self.lock.read().await;
-        (!self.is_late()).then_some(turn)
+    pub(super) async fn shared(&self) -> Option<RwLockReadGuard<'_, ()>> {
+        let guard = self.lock.read().await;
+        (!self.is_late()).then_some(guard)
     }
 
     /// Acquires the lock for a final commit, regardless of deadlines.
-    pub(super) async fn of_flush(&self) -> RwLockWriteGuard<'_, ()> {
+    pub(super) async fn for_flush(&self) -> RwLockWriteGuard<'_, ()> {
         self.lock.write().await
     }
 
     /// Registers a drain deadline until the guard is dropped.
     pub(super) fn flush_until(&self, until: Instant) -> FlushDeadline<'_> {
         self.flush_deadlines.lock().unwrap_or_else(PoisonError::into_inner).push(until);
-        FlushDeadline { turn: self, until }
+        FlushDeadline { commit_lock: self, until }
     }
 
     fn is_late(&self) -> bool {
@@ -65,15 +65,15 @@ impl Turn {
     }
 }
 
-/// See [`Turn::flush_until`].
+/// See [`CommitLock::flush_until`].
 pub(super) struct FlushDeadline<'a> {
-    turn: &'a Turn,
+    commit_lock: &'a CommitLock,
     until: Instant,
 }
 
 impl Drop for FlushDeadline<'_> {
     fn drop(&mut self) {
-        let mut deadlines = self.turn.flush_deadlines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut deadlines = self.commit_lock.flush_deadlines.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(at) = deadlines.iter().position(|it| *it == self.until) {
             deadlines.swap_remove(at);
         }

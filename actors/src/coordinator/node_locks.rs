@@ -14,22 +14,22 @@ use super::RebalanceCoordinator;
 impl RebalanceCoordinator {
     /// Returns the lock of an owner node. It makes results reach the machine in ZooKeeper's order: a read that preceded
     /// a create must not be reported after it.
-    pub(super) fn turn(&mut self, partition: &TopicPartition) -> Arc<Mutex<()>> {
-        Arc::clone(self.turns.entry(partition.clone()).or_default())
+    pub(super) fn node_lock(&mut self, partition: &TopicPartition) -> Arc<Mutex<()>> {
+        Arc::clone(self.node_locks.entry(partition.clone()).or_default())
     }
 
-    pub(super) fn spawn_in_turn(
+    pub(super) fn spawn_locked(
         &mut self,
-        turn: Arc<Mutex<()>>,
+        node_lock: Arc<Mutex<()>>,
         io: impl Future<Output = Input> + 'static,
         ctx: &mut Context<Self>,
     ) {
         while self.operations.try_join_next().is_some() {}
         let actor = ctx.address();
         self.operations.spawn_local(async move {
-            let turn = turn.lock_owned().await;
+            let node_lock = node_lock.lock_owned().await;
             let result = AssertUnwindSafe(io).catch_unwind().await;
-            actor.do_send(Ended { result, _turn: turn });
+            actor.do_send(OperationDone { result, _guard: node_lock });
         });
     }
 }
@@ -37,22 +37,22 @@ impl RebalanceCoordinator {
 /// The result of an operation on an owner node. The node stays locked until the machine has handled it.
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Ended {
+struct OperationDone {
     result: std::thread::Result<Input>,
-    _turn: OwnedMutexGuard<()>,
+    _guard: OwnedMutexGuard<()>,
 }
 
-impl Handler<Ended> for RebalanceCoordinator {
+impl Handler<OperationDone> for RebalanceCoordinator {
     type Result = ();
 
-    fn handle(&mut self, Ended { result, _turn }: Ended, ctx: &mut Self::Context) {
+    fn handle(&mut self, OperationDone { result, _guard }: OperationDone, ctx: &mut Self::Context) {
         self.messages += 1;
         // propagate a panic, or the machine would wait for the result forever
         let input = result.unwrap_or_else(|panic| resume_unwind(panic));
         if let Input::Claimed { partition, answer: ClaimAnswer::Held(_), .. } = &input {
             self.watched = Some(partition.clone());
         }
-        self.take(input, ctx);
+        self.step(input, ctx);
         self.watched = None;
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct RebalanceListener {
     lost: Recipient<OwnershipLost>,
     /// How long a start waits for the listener.
     start_limit: Duration,
-    told: Mutex<Told>,
+    history: Mutex<CallHistory>,
 }
 
 /// Partitions with the rebalance that started them, which distinguishes a later start of the same partition.
@@ -32,7 +32,7 @@ pub(crate) type Started = BTreeMap<TopicPartition, Generation>;
 
 /// The partitions announced to the listener, and call statistics.
 #[derive(Default)]
-struct Told {
+struct CallHistory {
     /// Started, and neither released nor lost since.
     started: Started,
     asked: u64,
@@ -44,7 +44,7 @@ struct Told {
 }
 
 /// The member and rebalance to which a listener call belongs.
-pub(crate) struct Occasion {
+pub(crate) struct CallContext {
     pub(crate) consumer_id: String,
     pub(crate) generation: Generation,
 }
@@ -67,7 +67,7 @@ impl RebalanceListener {
             starting: listener.clone().recipient(),
             lost: listener.clone().recipient(),
             start_limit: Self::START_LIMIT,
-            told: Mutex::default(),
+            history: Mutex::default(),
         }
     }
 
@@ -76,20 +76,20 @@ impl RebalanceListener {
         Self { start_limit, ..self }
     }
 
-    fn told(&self) -> MutexGuard<'_, Told> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    fn history(&self) -> MutexGuard<'_, CallHistory> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends [`BeforeStartingPartitions`] immediately. The returned future waits for the reply.
     pub(crate) fn before_starting(
         self: &Arc<Self>,
-        occasion: Occasion,
+        call_context: CallContext,
         partitions: BTreeMap<TopicPartition, Option<i64>>,
         assignment: Arc<Plan>,
     ) -> impl Future<Output = ()> + use<> {
-        let Occasion { consumer_id, generation } = occasion;
+        let CallContext { consumer_id, generation } = call_context;
         let (names, limit) = (partitions.keys().cloned().collect::<Vec<_>>(), self.start_limit);
-        self.told().started.extend(names.iter().map(|tp| (tp.clone(), generation)));
+        self.history().started.extend(names.iter().map(|tp| (tp.clone(), generation)));
         let message = BeforeStartingPartitions {
             consumer_id,
             generation,
@@ -102,26 +102,26 @@ impl RebalanceListener {
     }
 
     /// Sends [`OwnershipLost`] for those of `partitions` that were started.
-    pub(crate) fn lost(&self, occasion: Occasion, partitions: &BTreeSet<TopicPartition>, why: &str) {
+    pub(crate) fn lost(&self, call_context: CallContext, partitions: &BTreeSet<TopicPartition>, why: &str) {
         let partitions: BTreeSet<_> = self.end(self.started_of(partitions)).into_iter().collect();
         if !partitions.is_empty() {
-            let Occasion { consumer_id, generation } = occasion;
+            let CallContext { consumer_id, generation } = call_context;
             self.lost.do_send(OwnershipLost { consumer_id, generation, partitions, why: why.to_owned() });
         }
     }
 
     /// Removes and returns the partitions of `started` that have not ended or started again since.
     fn end(&self, started: Started) -> Vec<TopicPartition> {
-        let mut told = self.told();
-        let is_same = |(tp, since): &(TopicPartition, Generation)| told.started.get(tp) == Some(since);
+        let mut history = self.history();
+        let is_same = |(tp, since): &(TopicPartition, Generation)| history.started.get(tp) == Some(since);
         let same: Vec<_> = started.into_iter().filter(is_same).map(|(tp, _)| tp).collect();
-        told.started.retain(|tp, _| !same.contains(tp));
+        history.started.retain(|tp, _| !same.contains(tp));
         same
     }
 
     /// The partitions that were started and neither released nor lost since.
     pub(crate) fn started(&self) -> Started {
-        self.told().started.clone()
+        self.history().started.clone()
     }
 
     fn started_of(&self, partitions: &BTreeSet<TopicPartition>) -> Started {
@@ -139,29 +139,29 @@ impl RebalanceListener {
     ) {
         let mut answer = Box::pin(answer);
         let in_time = timeout(limit, answer.as_mut()).await;
-        let mut told = self.told();
-        told.asked += 1;
+        let mut history = self.history();
+        history.asked += 1;
         let why = match in_time {
             Ok(Ok(())) => {
-                told.failing.clear();
+                history.failing.clear();
                 return;
             }
             Err(_) => {
-                told.late += 1;
+                history.late += 1;
                 format!("no answer within {} ms", limit.as_millis())
             }
             Ok(Err(_)) => {
-                told.failed += 1;
+                history.failed += 1;
                 "the listener panicked or stopped".to_owned()
             }
         };
         let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
         let partitions = partitions.join(", ");
         let error = format!("before the {step} of {partitions}: {why}");
-        (told.last_error, told.failing) = (error.clone(), error.clone());
-        drop(told);
+        (history.last_error, history.failing) = (error.clone(), error.clone());
+        drop(history);
         if in_time.is_err() {
-            actix::spawn(Arc::clone(self).is_late(error, answer));
+            actix::spawn(Arc::clone(self).await_late_reply(error, answer));
         }
         tracing::warn!(
             listener = self.name,
@@ -172,50 +172,54 @@ impl RebalanceListener {
     }
 
     /// Clears the failure when a late reply arrives, unless a later call has failed too.
-    async fn is_late(self: Arc<Self>, error: String, answer: impl Future<Output = Result<(), MailboxError>>) {
+    async fn await_late_reply(
+        self: Arc<Self>,
+        error: String,
+        answer: impl Future<Output = Result<(), MailboxError>>,
+    ) {
         let answered = answer.await.is_ok();
-        let mut told = self.told();
-        if answered && told.failing == error {
-            told.failing.clear();
+        let mut history = self.history();
+        if answered && history.failing == error {
+            history.failing.clear();
         }
     }
 
     pub(crate) fn describe(&self) -> status::RebalanceListener {
-        let told = self.told();
+        let history = self.history();
         status::RebalanceListener {
             name: self.name.to_owned(),
-            asked: told.asked,
-            late: told.late,
-            failed: told.failed,
-            last_error: told.last_error.clone(),
-            failing: told.failing.clone(),
+            asked: history.asked,
+            late: history.late,
+            failed: history.failed,
+            last_error: history.last_error.clone(),
+            failing: history.failing.clone(),
         }
     }
 }
 
 /// A pending [`BeforeReleasingPartitions`] call for the starts that were current at revocation. While handlers drain,
 /// the session may expire and a partition start again. That new claim must not be reported as released.
-pub(crate) struct ReleaseQuestion {
+pub(crate) struct ReleaseCall {
     listener: Option<Arc<RebalanceListener>>,
-    occasion: Occasion,
+    call_context: CallContext,
     started: Started,
 }
 
-impl ReleaseQuestion {
+impl ReleaseCall {
     /// Prepares a call for those of `partitions` that were started.
     pub(crate) fn about(
         listener: Option<Arc<RebalanceListener>>,
-        occasion: Occasion,
+        call_context: CallContext,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Self {
         let started = listener.as_ref().map(|it| it.started_of(partitions)).unwrap_or_default();
-        Self { listener, occasion, started }
+        Self { listener, call_context, started }
     }
 
     /// Prepares a call for all started partitions.
-    pub(crate) fn about_all(listener: Option<Arc<RebalanceListener>>, occasion: Occasion) -> Self {
+    pub(crate) fn about_all(listener: Option<Arc<RebalanceListener>>, call_context: CallContext) -> Self {
         let started = listener.as_ref().map(|it| it.started()).unwrap_or_default();
-        Self { listener, occasion, started }
+        Self { listener, call_context, started }
     }
 
     /// The handlers' share of the drain time (rule 6). A quarter is reserved if the listener will be called.
@@ -225,7 +229,7 @@ impl ReleaseQuestion {
 
     /// Calls the listener if any partitions remain, and waits up to `limit`. `stopped` supplies their positions.
     pub(crate) async fn ask(self, stopped: &[Arc<OwnedPartition>], why: ReleaseReason, limit: Duration) {
-        let Self { listener, occasion: Occasion { consumer_id, generation }, started } = self;
+        let Self { listener, call_context: CallContext { consumer_id, generation }, started } = self;
         let Some(listener) = listener else { return };
         let names = listener.end(started);
         if names.is_empty() {

@@ -9,15 +9,15 @@ use kafka_troupe_proto::kafka::frame::Request;
 use tokio::time::{Instant, timeout};
 
 use super::ChannelSettings;
-use super::jobs::{Again, Failure};
+use super::jobs::{Failure, Retry};
 use super::requests::hint;
 use crate::broker_connection::{BrokerConnection, ConnectionError, ConnectionProblem};
 use crate::fetcher_manager::{BrokerAddress, find_coordinator};
 
 /// The coordinator lookup timeout per broker, as in the old consumer.
-const LOOK_UP: Duration = Duration::from_secs(3);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) struct Coordinator {
+pub(super) struct GroupCoordinator {
     settings: ChannelSettings,
     brokers: Vec<BrokerAddress>,
     /// The index of the broker for the next lookup.
@@ -30,14 +30,14 @@ pub(super) struct Coordinator {
     /// The result of the last lookup, whether or not it was reachable.
     named: Option<String>,
     /// No connection is attempted before this time.
-    rests_until: Instant,
+    backoff_until: Instant,
     /// For the status: the address while there is a connection.
     address: Arc<Mutex<Option<String>>>,
     /// The last connection error, so that it is logged only once.
     failed: Option<String>,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     pub(super) fn new(mut settings: ChannelSettings, address: Arc<Mutex<Option<String>>>) -> Self {
         // let the channel's own timeouts fire first, because their errors are more specific
         settings.connect.socket_timeout *= 2;
@@ -49,7 +49,7 @@ impl Coordinator {
             has_served: false,
             last: None,
             named: None,
-            rests_until: Instant::now(),
+            backoff_until: Instant::now(),
             address,
             failed: None,
         }
@@ -58,13 +58,13 @@ impl Coordinator {
     /// Updates the brokers. A changed list ends the backoff while there is no connection.
     pub(super) fn set_brokers(&mut self, brokers: Vec<BrokerAddress>) {
         if self.connection.is_none() && brokers != self.brokers {
-            self.rests_until = Instant::now();
+            self.backoff_until = Instant::now();
         }
         self.brokers = brokers;
     }
 
-    pub(super) fn rests_until(&self) -> Instant {
-        self.rests_until
+    pub(super) fn backoff_until(&self) -> Instant {
+        self.backoff_until
     }
 
     pub(super) fn describe(&self) -> String {
@@ -81,7 +81,7 @@ impl Coordinator {
         if self.connection.is_some() {
             return Ok(());
         }
-        let found = timeout(limit, self.find(LOOK_UP.min(limit / 2))).await;
+        let found = timeout(limit, self.find(LOOKUP_TIMEOUT.min(limit / 2))).await;
         match found.unwrap_or_else(|_| Err(unreached())) {
             Ok(connection) => {
                 self.found(connection);
@@ -92,7 +92,7 @@ impl Coordinator {
                     tracing::warn!(group = %self.settings.group, why = failure.why, "cannot reach the group coordinator that stores the offsets");
                     self.failed = Some(failure.why.clone());
                 }
-                self.rest();
+                self.back_off();
                 Err(failure)
             }
         }
@@ -131,7 +131,7 @@ impl Coordinator {
                     let hint = hint(error);
                     let why = format!("coordinator lookup at broker {address} failed: {error}{hint}");
                     let is_final = error.disposition() == Disposition::Fatal;
-                    return Err(Failure { why, again: if is_final { Again::Never } else { Again::Later } });
+                    return Err(Failure { why, retry: if is_final { Retry::Never } else { Retry::Later } });
                 }
                 Ok(Err(error)) => refusals.push(error.to_string()),
                 Err(_) => {
@@ -172,14 +172,14 @@ impl Coordinator {
             Err(error) => {
                 let at_once = self.has_served && error.problem.is_hang_up();
                 self.lost(at_once);
-                let again = if at_once { Again::AtOnce } else { Again::Later };
-                Err(Failure { why: error.problem.to_string(), again })
+                let retry = if at_once { Retry::AtOnce } else { Retry::Later };
+                Err(Failure { why: error.problem.to_string(), retry })
             }
         }
     }
 
     /// Disconnects after a timeout. The broker may still execute the request.
-    pub(super) fn silent(&mut self, why: String) -> Failure {
+    pub(super) fn timed_out(&mut self, why: String) -> Failure {
         self.lost(false);
         Failure::later(why)
     }
@@ -193,13 +193,13 @@ impl Coordinator {
         self.connection = None;
         *self.address.lock().unwrap_or_else(PoisonError::into_inner) = None;
         if !at_once {
-            self.rest();
+            self.back_off();
         }
     }
 
     /// Backs off for `offsets.channel.backoff.ms`.
-    pub(super) fn rest(&mut self) {
-        self.rests_until = Instant::now() + self.settings.backoff;
+    pub(super) fn back_off(&mut self) {
+        self.backoff_until = Instant::now() + self.settings.backoff;
     }
 }
 
