@@ -35,7 +35,7 @@ macro_rules! crashes {
             type Result = ();
 
             fn handle(&mut self, _: Crash, _: &mut Self::Context) {
-                panic!("injected panic in {}", stringify!($actor));
+                panic!("{} was told to panic", stringify!($actor));
             }
         }
 

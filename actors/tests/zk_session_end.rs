@@ -50,7 +50,7 @@ async fn nothing_is_left_of_a_session() {
     session.arbiter.join().unwrap();
     let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
     assert!(log.contains("zookeeper connected session=1"), "{log}");
-    assert!(log.contains("zookeeper session is over session=1"), "{log}");
+    assert!(log.contains("zookeeper session ended; opening a new one session=1"), "{log}");
     assert!(!log.contains("passwd"), "{log}");
     assert!(!log.contains("zookeeper_async"), "{log}");
 }

@@ -276,7 +276,7 @@ async fn a_session_timeout_that_cannot_work_is_refused() {
     config.session_timeout = Duration::from_millis(1400);
     let session = Session::start(config).await;
     let why = session.ask(WaitConnected).await.unwrap_err().to_string();
-    assert_eq!(why, "zookeeper.session.timeout.ms: 1.4s is too short; at least 1.5s");
+    assert_eq!(why, "zookeeper.session.timeout.ms: 1.4s is too short; use at least 1.5s");
 }
 
 #[actix::test]

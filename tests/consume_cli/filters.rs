@@ -119,8 +119,8 @@ fn b11_a_a_filter_of_scala_beyond_our_engine_is_left_alone(cluster: &Cluster) {
     await_owners(&znodes, group, "ahead-live", "bb");
     let ended = Troupe::consume(cluster, group, "ahead-live", &[]).end();
     assert_eq!(exit_code(&ended), 3, "{ended:?}");
-    let why = "troupe: could not join the group: no plan can be made while /consumers/ahead/ids/ahead_b is in \
-               the group, for its topics cannot be told: topic filter \"ahead-(?!tmp)[a-z]+\" uses look-ahead";
+    let why = "troupe: could not join the group: cannot compute the assignment while /consumers/ahead/ids/ahead_b is in \
+               the group, because its topic filter is unsupported: topic filter \"ahead-(?!tmp)[a-z]+\" uses look-ahead";
     assert!(ended.said().starts_with(why), "{}", ended.said());
     assert_eq!(znodes.members(group), ["ahead_b"]);
     await_owners(&znodes, group, "ahead-live", "bb");

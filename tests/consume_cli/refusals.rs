@@ -32,7 +32,7 @@ fn refusal_at(connect: &str) -> String {
 fn a_host_that_cannot_be_looked_up() {
     let line = refusal_at("no-such-host.invalid:2181");
     let expected =
-        "zookeeper.connect=no-such-host.invalid:2181: no server can be looked up: no-such-host.invalid";
+        "zookeeper.connect=no-such-host.invalid:2181: no server name can be resolved: no-such-host.invalid";
     assert!(line.starts_with(expected), "{line}");
 }
 

@@ -61,8 +61,8 @@ impl Znodes {
                         Standing::Present => return Ok(topic_ids::since(stat.version, stat.mzxid)),
                         Standing::Earlier => {
                             return Err(TopicIdError::Outdated(format!(
-                                "{path} shows that topic {name} was recreated, but the brokers still report its old id; \
-                                 if the group was moved back to another cluster, delete this node"
+                                "{path} shows that topic {name} was recreated, but the brokers still report its \
+                                 old id; if the group was moved back to another cluster, delete this node"
                             )));
                         }
                         Standing::New => {}

@@ -210,7 +210,8 @@ impl CommitQueue {
 
 /// The error for a write that was still queued at a drain deadline.
 fn too_late(claim: &OwnedPartition) -> CommitError {
-    let why = "not committed, the deadline of a rebalance passed while the commit was queued; retry after the rebalance";
+    let why =
+        "not committed, the deadline of a rebalance passed while the commit was queued; retry afterwards";
     CommitError::Store { partition: claim.topic_partition.clone(), why: why.to_owned() }
 }
 

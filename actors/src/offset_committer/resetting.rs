@@ -75,7 +75,7 @@ impl Handler<CommitReset> for OffsetCommitter {
 fn reply_if_obsolete(partition: &OwnedPartition, from: i64, topic: u64) -> Option<Result<i64, CommitError>> {
     let now = partition.fetched();
     let why = match () {
-        () if partition.is_closed() => "the partition was revoked during the reset".to_owned(),
+        () if partition.is_closed() => "the partition was revoked or lost during the reset".to_owned(),
         () if partition.topic_number() != topic => "the topic was recreated during the reset".to_owned(),
         () if partition.is_on_the_way() => "a fetched chunk has not reached its stream yet".to_owned(),
         () if now == from => return None,

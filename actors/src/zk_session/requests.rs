@@ -180,7 +180,7 @@ impl Handler<WaitConnected> for ZkSession {
         match (&self.failure, self.holder.live()) {
             (Some(why), _) => drop(sender.send(Err(why.clone()))),
             (None, Some(live)) if self.state == SessionState::Connected => {
-                drop(sender.send(Ok(live.session)))
+                drop(sender.send(Ok(live.session)));
             }
             (None, _) => self.waiting.push(sender),
         }

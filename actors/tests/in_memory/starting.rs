@@ -48,7 +48,8 @@ fn a_partition_that_cannot_start_is_reported_once_until_it_starts_or_is_another_
     on_paused_clock(async |world| {
         let (log, _logged) = Log::begin();
         let reports = || {
-            let lines = log.lines().filter(|line| line.contains("ERROR") && line.contains("could not start"));
+            let lines =
+                log.lines().filter(|line| line.contains("ERROR") && line.contains("failing to start"));
             lines.inspect(|line| assert!(line.contains(OFFSET), "{line}")).count()
         };
         // not a number: whoever wrote it

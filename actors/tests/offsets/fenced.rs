@@ -127,7 +127,10 @@ async fn against_others_that_never_stop_writing_a_commit_fails_and_writes_nothin
         member.zk.before(step, move || other.commit(offset.fetch_add(1, Ordering::SeqCst)));
     }
     let failed = member.commit(&partition, 100).await;
-    assert!(matches!(&failed, Err(CommitError::Store { why, .. }) if why.contains("others")), "{failed:?}");
+    assert!(
+        matches!(&failed, Err(CommitError::Store { why, .. }) if why.contains("concurrent writes")),
+        "{failed:?}"
+    );
     assert_eq!(other.stored(), Some((9, 4)));
     assert_eq!(partition.committed(), 5);
     // and what was not committed is tried again

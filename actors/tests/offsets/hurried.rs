@@ -40,7 +40,7 @@ async fn a_flush_does_not_wait_for_a_try_of_each_commit_that_is_queued_before_it
     let (outcomes, took) = join(commits, flush).await;
     assert!(took < Duration::from_secs(5), "{took:?}");
     let errors: Vec<String> = outcomes.into_iter().map(|outcome| why(outcome.all())).collect();
-    let untried = errors.iter().filter(|error| error.contains("partitions are given up")).count();
+    let untried = errors.iter().filter(|error| error.contains("deadline of a rebalance")).count();
     assert!(untried >= 10, "{errors:?}");
 }
 

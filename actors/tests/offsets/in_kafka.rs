@@ -340,7 +340,8 @@ async fn a_commit_that_is_tried_again_looks_again_whether_it_may_be() {
             _ => member.seek(&claimed, 30).await.map(drop),
         };
         let error = outcome.expect_err(purpose);
-        assert!(error.to_string().contains("meanwhile"), "{error}");
+        let cause = if happens == "remade" { "was recreated" } else { "was revoked" };
+        assert!(error.to_string().contains(cause), "{error}");
         assert_eq!((brokers.seen(), brokers.stored(0)), (vec!["commit 0=30".to_owned()], Some(20)));
     }
 }

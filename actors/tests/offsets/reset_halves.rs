@@ -266,7 +266,7 @@ async fn an_explicit_commit_in_a_topic_that_was_made_again_is_refused() {
         acknowledge(&claimed, 30);
         claimed.topic_remade();
         let refused = commit_explicitly(&member, 30).await.expect_err("nothing is stored").to_string();
-        assert!(refused.contains("made again"), "{refused}");
+        assert!(refused.contains("recreated"), "{refused}");
         assert_eq!((in_zookeeper(&other), brokers.stored(0)), (Some(20), Some(20)));
     }
 }

@@ -316,7 +316,7 @@ fn a_listener_that_panics_holds_up_nothing(version: KafkaVersion) {
         owners(cluster, name, &SHARED).await;
         let (asked, late, failed, why) = listener(&one.metrics().await.unwrap());
         assert_eq!((late, failed), (0, asked));
-        assert_eq!(why, "before the release of panicking-2, panicking-3: it panicked or stopped");
+        assert_eq!(why, "before the release of panicking-2, panicking-3: the listener panicked or stopped");
         cluster.produce(name, numbered(400)).unwrap();
         log.wait_for_all(cluster, name).await;
         let begun = now_ms();
