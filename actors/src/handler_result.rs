@@ -1,4 +1,4 @@
-//! What a handler answers.
+//! The result and error types of handlers.
 
 use std::error::Error;
 use std::fmt;
@@ -6,20 +6,20 @@ use std::fmt;
 use crate::decoder::{DecodeError, with_causes};
 use crate::record::Record;
 
-/// What a handler answers: done, or why not; then the subscription's
-/// [failure policy](kafka_troupe_proto::group::FailurePolicy) says what becomes of the record.
+/// The result of a handler. `Ok` acknowledges the record or batch, and `Err` applies the subscription's [failure
+/// policy](kafka_troupe_proto::group::FailurePolicy).
 pub type HandlerResult = Result<(), HandlerError>;
 
-/// Any error, as a handler's answer; made by `?`.
+/// An error that a handler returns. The `?` operator converts any boxable error to it.
 ///
-/// A handler of batches says at which record it failed with [`at`](Self::at); all before that record is then handled.
+/// A batch handler can name the failed record with [`at`](Self::at), which acknowledges the records before it.
 ///
 /// `{}` prints the error, and `{:#}` adds its chain of causes. Logs, health, status and dead letters show the chain.
 pub struct HandlerError(Box<dyn Error + Send + Sync>);
 
 impl HandlerError {
-    /// An error of this record, out of a batch: all before it is handled, the failure policy is applied to this one, and
-    /// what follows comes again with the next batch.
+    /// Attributes an error to one record of a batch. Earlier records are acknowledged, the failure policy applies to
+    /// this record, and later records are redelivered in the next batch.
     ///
     /// ```
     /// # use kafka_troupe_actors::{HandlerError, HandlerResult, RecordBatch};
@@ -36,12 +36,12 @@ impl HandlerError {
         Self(Box::new(At { topic, partition, offset: record.offset(), error: error.into() }))
     }
 
-    /// The same, but an error that has a place already keeps it.
+    /// Attributes the error to `record`, unless it already names a record.
     pub(crate) fn at_record<T>(self, record: &Record<T>) -> Self {
         if self.place().is_some() { self } else { Self::at(record, self.0) }
     }
 
-    /// The record at which it happened, where the error says so: topic, partition and offset.
+    /// Returns the topic, partition and offset of the failed record, if the error names one.
     pub fn place(&self) -> Option<(&str, i32, i64)> {
         if let Some(At { topic, partition, offset, .. }) = self.0.downcast_ref() {
             return Some((topic, *partition, *offset));
@@ -50,7 +50,7 @@ impl HandlerError {
         Some((topic, *partition, *offset))
     }
 
-    /// That a record could not be decoded, if that is it.
+    /// Returns the underlying [`DecodeError`], if decoding caused this error.
     pub fn decode_error(&self) -> Option<&DecodeError> {
         self.source_of().downcast_ref()
     }
@@ -66,12 +66,12 @@ impl HandlerError {
         self.0
     }
 
-    /// Whether this is what happened.
+    /// Whether the underlying error is an `E`.
     pub(crate) fn is<E: Error + 'static>(&self) -> bool {
         self.source_of().is::<E>()
     }
 
-    /// What happened, without the place.
+    /// The underlying error, without the record's location.
     fn source_of(&self) -> &(dyn Error + Send + Sync + 'static) {
         self.0.downcast_ref::<At>().map_or(&*self.0, |at| &*at.error)
     }

@@ -1,4 +1,4 @@
-//! What a handler or puller is given: one [`Record`], a view into the response as it came from the broker.
+//! [`Record`], a zero-copy view into a fetch response, and the error for unreadable records.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use crate::decoder::{DecodeError, Decoder, Protobuf};
 use crate::handler_result::HandlerResult;
 use crate::registry::OwnedPartition;
 
-/// One record: its batch, shared with the batch's other records, and where it stands in it. Cheap to clone;
-/// a clone keeps the response it came in alive.
+/// A Kafka record. It shares memory with the other records of its batch, so cloning copies no record bytes, but every
+/// clone can keep the whole fetch response in memory.
 ///
-/// With a [`Decoder`](crate::Decoder), `T` is what it made of the record: see [`decoded`](Self::decoded). The bytes are
-/// there all the same.
+/// `T` is the output of the subscription's [`Decoder`](crate::Decoder); see [`decoded`](Self::decoded). The raw bytes
+/// remain available.
 #[derive(Clone)]
 pub struct Record<T = ()> {
     batch: Arc<SharedBatch>,
@@ -74,10 +74,10 @@ impl Record {
         Self::new(Arc::new(SharedBatch { batch, from: Arc::clone(claim).into() }), raw)
     }
 
-    /// The record with what a decoder makes of it: what a subscription does with its own, for a record that was pulled.
+    /// Decodes the record with `decoder`. Use this for pulled records, which a subscription does not decode.
     ///
     /// # Errors
-    /// [`DecodeError`], which names the record.
+    /// Returns a [`DecodeError`] that names the record if the decoder fails.
     ///
     /// ```
     /// # use kafka_troupe_actors::{DecodeError, Record, decoder::Utf8};
@@ -97,24 +97,24 @@ impl Record {
 }
 
 impl<T> Record<T> {
-    /// What the subscription's decoder made of the record.
+    /// Returns the value that the decoder produced.
     #[inline]
     pub fn decoded(&self) -> &T {
         &self.decoded
     }
 
-    /// The same, to keep.
+    /// Consumes the record and returns its decoded value.
     #[inline]
     pub fn into_decoded(self) -> T {
         self.decoded
     }
 
-    /// The record without it.
+    /// Returns a clone of the record without its decoded value.
     pub fn undecoded(&self) -> Record {
         Record::new(Arc::clone(&self.batch), self.raw)
     }
 
-    /// The claim under which it was read; none without a group.
+    /// The claim under which the record was read; `None` without a group.
     pub(crate) fn claim(&self) -> Option<&Arc<OwnedPartition>> {
         self.batch.from.claim()
     }
@@ -135,57 +135,57 @@ impl<T> Record<T> {
         self.raw.offset
     }
 
-    /// Milliseconds since 1970: the producer's time or the broker's, as [`timestamp_type`](Self::timestamp_type)
-    /// says; none in message format 0, or where the producer gave none.
+    /// The timestamp in milliseconds since the Unix epoch; see also [`timestamp_type`](Self::timestamp_type). Returns
+    /// `None` in message format 0, or if the producer set no timestamp.
     #[inline]
     pub fn timestamp(&self) -> Option<i64> {
         (self.raw.timestamp >= 0).then_some(self.raw.timestamp)
     }
 
-    /// Whose time [`timestamp`](Self::timestamp) is, as the topic's `message.timestamp.type` said when the record was
-    /// written.
+    /// Whether the producer or the broker set the [`timestamp`](Self::timestamp). This reflects the topic's
+    /// `message.timestamp.type` when the record was written.
     pub fn timestamp_type(&self) -> TimestampType {
         self.batch.batch.timestamp_type
     }
 
-    /// The key; none is not the same as empty.
+    /// The key, or `None` if it is null. An empty key is `Some`.
     #[inline]
     pub fn key(&self) -> Option<&[u8]> {
         self.raw.key(&self.batch.batch.payload)
     }
 
-    /// The value; none (a tombstone) is not the same as empty.
+    /// The value, or `None` for a tombstone. An empty value is `Some`.
     #[inline]
     pub fn value(&self) -> Option<&[u8]> {
         self.raw.value(&self.batch.batch.payload)
     }
 
-    /// The value as a slice that can be kept, without copying.
+    /// The value as [`Bytes`] that can outlive the record, without copying.
     pub fn value_bytes(&self) -> Option<Bytes> {
         self.value().map(|value| self.batch.batch.payload.slice_ref(value))
     }
 
-    /// The value as text; a value that is not UTF-8 has its wrong bytes replaced by U+FFFD.
+    /// The value as text, with invalid UTF-8 replaced by U+FFFD. A tombstone gives the empty string.
     pub fn text(&self) -> std::borrow::Cow<'_, str> {
         String::from_utf8_lossy(self.value().unwrap_or_default())
     }
 
-    /// The value as a Protobuf message.
+    /// Decodes the value as a Protobuf message.
     ///
     /// # Errors
-    /// [`DecodeError`], which names the record, when the value is absent or no such message.
+    /// Returns a [`DecodeError`] that names the record if the value is null or not a valid `M`.
     pub fn decode<M: prost::Message + Default + 'static>(&self) -> Result<M, DecodeError> {
         self.undecoded().decode_with(&Protobuf::<M>::new()).map(Record::into_decoded)
     }
 
-    /// Headers in the order they were written; a key may come twice, a value may be null.
+    /// The headers in the order they were written. Keys may repeat, and values may be null.
     pub fn headers(&self) -> impl Iterator<Item = Header<'_>> {
         self.raw.headers(&self.batch.batch.payload)
     }
 
-    /// The partition is not ours any more, or its lease has ended: another member may be handling this
-    /// record. To be asked before an effect that must not happen twice. Never so of a record that was read without a
-    /// group.
+    /// Whether another member may be handling this record, because the claim on its partition has ended or the lease
+    /// has expired. Check this before a side effect that must not happen twice. Always `false` for a record read
+    /// without a group.
     pub fn is_fenced(&self) -> bool {
         self.claim().is_some_and(|claim| claim.is_fenced())
     }
@@ -201,15 +201,14 @@ impl<T: 'static> actix::Message for Record<T> {
     type Result = HandlerResult;
 }
 
-/// A record, or a batch, that cannot be read: damaged, of an unknown format, or in a codec that is not built in. What
-/// came before it has been delivered; nothing after it is, and nothing is skipped: it is fetched again after a pause,
-/// which grows to 30 s, until the data or the position changes.
+/// A record or batch is unreadable: it is corrupt, has an unknown format, or uses a codec that is not compiled in.
+/// Earlier records have been delivered. The partition skips nothing: it refetches the data, with a backoff of up to 30
+/// s, until the data is readable or the position changes.
 ///
-/// To step over it, give the partition another position: [`seek`](crate::ConsumerHandle::seek) to
-/// [`resume_at`](Self::resume_at).
+/// To skip the data, [`seek`](crate::ConsumerHandle::seek) to [`resume_at`](Self::resume_at).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "cannot read {topic}-{partition} at offset {offset}: {why}; to step over it, seek({topic:?}, {partition}, {resume_at})"
+    "cannot read {topic}-{partition} at offset {offset}: {why}; to skip it, seek({topic:?}, {partition}, {resume_at})"
 )]
 #[non_exhaustive]
 pub struct ConsumeError {
@@ -219,9 +218,9 @@ pub struct ConsumeError {
     pub partition: i32,
     /// The first offset that cannot be read.
     pub offset: i64,
-    /// Where reading may go on: after the damaged record or batch, as far as its header can be trusted.
+    /// The offset after the unreadable record or batch, as far as its header can be trusted.
     pub resume_at: i64,
-    /// What is wrong.
+    /// Why the data is unreadable.
     pub why: String,
 }
 

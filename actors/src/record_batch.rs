@@ -1,4 +1,4 @@
-//! Records of one partition, handed over together and walked lazily.
+//! Records of one partition, delivered together and parsed lazily.
 
 use std::fmt;
 use std::iter::Cloned;
@@ -13,13 +13,13 @@ use crate::handler_result::HandlerResult;
 use crate::record::{Record, SharedBatch};
 use crate::registry::OwnedPartition;
 
-/// Records of one partition, in order: what is there of it now, and at most as many as the subscription says. A batch is
-/// never waited for to fill, and may span several of the producer's batches. Records are read as they are walked, so a
-/// batch costs next to nothing until then.
+/// Consecutive records of one partition, up to the subscription's limit. A batch holds records that are already
+/// fetched, without waiting for more, and may span several producer batches. Records are parsed and decoded only as you
+/// iterate.
 ///
-/// Handled means all of it, walked or not. A handler that fails at one record says so by
-/// [`HandlerError::at`](crate::HandlerError::at), or does it by [`try_for_each`](Self::try_for_each); then all before it
-/// is handled. After any other error, the failure policy is applied to the whole batch.
+/// Returning `Ok` acknowledges the whole batch, even records that were not visited. To fail at one record and
+/// acknowledge those before it, use [`HandlerError::at`](crate::HandlerError::at) or
+/// [`try_for_each`](Self::try_for_each). An error that names no record applies the failure policy to the whole batch.
 ///
 /// ```
 /// use actix::prelude::*;
@@ -39,7 +39,7 @@ use crate::registry::OwnedPartition;
 ///
 ///     fn handle(&mut self, batch: RecordBatch<String>, _: &mut Context<Self>) -> HandlerResult {
 ///         for record in &batch {
-///             self.bytes += record?.decoded().len(); // an undecodable record: those before it are handled
+///             self.bytes += record?.decoded().len(); // a decode error acknowledges the earlier records
 ///         }
 ///         println!("{}-{} up to {}", batch.topic(), batch.partition(), batch.next_offset());
 ///         Ok(())
@@ -52,17 +52,17 @@ pub struct RecordBatch<T = ()> {
     decoder: Arc<dyn Decoder<Output = T>>,
 }
 
-/// The same, before a decoder is there.
+/// The contents of a [`RecordBatch`], without the decoder.
 pub(crate) struct Portion {
     pub(crate) segments: Vec<Segment>,
     pub(crate) first: i64,
     pub(crate) next: i64,
     pub(crate) records: u32,
-    /// The first record that cannot be read, once somebody has met it.
+    /// The error of the first unreadable record, set when an iterator reaches it.
     pub(crate) fault: Arc<OnceLock<RecordsError>>,
 }
 
-/// Some records in a row of one of the producer's batches.
+/// Consecutive records of one producer batch.
 #[derive(Clone)]
 pub(crate) struct Segment {
     pub(crate) batch: Arc<SharedBatch>,
@@ -89,37 +89,37 @@ impl<T: 'static> RecordBatch<T> {
         self.partition.topic_partition.partition
     }
 
-    /// How many records it has; never 0.
-    #[expect(clippy::len_without_is_empty, reason = "it is never empty")]
+    /// The number of records in the batch, which is never 0.
+    #[expect(clippy::len_without_is_empty, reason = "a batch is never empty")]
     pub fn len(&self) -> usize {
         self.portion.records as usize
     }
 
-    /// The offset of the first record, or one before it.
+    /// The offset at which the batch starts. The first record's offset is higher if the log has a gap there.
     pub fn first_offset(&self) -> i64 {
         self.portion.first
     }
 
-    /// The offset after the batch: where the partition goes on, and what is committed once the batch is handled.
+    /// The offset after the batch, which becomes the position to commit once the batch is acknowledged.
     pub fn next_offset(&self) -> i64 {
         self.portion.next
     }
 
-    /// As [`Record::is_fenced`].
+    /// Whether another member may be handling these records; see [`Record::is_fenced`].
     pub fn is_fenced(&self) -> bool {
         self.partition.is_fenced()
     }
 
-    /// Walks the records in order; each is decoded on the way, and one that cannot be is an error item. May be called
-    /// again, and decodes again.
+    /// Iterates over the records in order and decodes each. An undecodable record yields an error. Every call decodes
+    /// the records again.
     pub fn iter(&self) -> Iter<'_, T> {
         let walk = Walk::new(self.portion.segments.iter().cloned(), &self.portion.fault);
         Iter { walk, decoder: &*self.decoder }
     }
 
-    /// Calls `each` with every record in order, until one fails: the error then says at which record, so that all before
-    /// it is handled. A record that cannot be decoded is such an error, too. The cheapest way to walk: the record is
-    /// lent.
+    /// Calls `each` for every record in order, and stops at the first error from `each` or the decoder. The error names
+    /// its record, so returning it from the handler acknowledges the earlier records. This is the fastest way to
+    /// iterate, because records are passed by reference.
     ///
     /// ```
     /// # use kafka_troupe_actors::{HandlerResult, RecordBatch};
@@ -133,7 +133,7 @@ impl<T: 'static> RecordBatch<T> {
     /// ```
     ///
     /// # Errors
-    /// The first of `each`, or of the decoder, with its record's place.
+    /// Returns the first error from `each` or the decoder, with the location of its record.
     pub fn try_for_each(&self, mut each: impl FnMut(&Record<T>) -> HandlerResult) -> HandlerResult {
         for record in self {
             let record = record?;
@@ -144,7 +144,7 @@ impl<T: 'static> RecordBatch<T> {
 }
 
 impl RecordBatch {
-    /// Walks the records of a batch that is not decoded, where nothing can fail.
+    /// Iterates over the records of a batch that has no decoder, so the items need no `Result`.
     pub fn records(&self) -> impl Iterator<Item = Record> + use<'_> {
         Walk::new(self.portion.segments.iter().cloned(), &self.portion.fault)
     }
@@ -180,7 +180,7 @@ impl<'a, T: 'static> IntoIterator for &'a RecordBatch<T> {
     }
 }
 
-/// Made by [`RecordBatch::iter`].
+/// A borrowing iterator over decoded records. Created by [`RecordBatch::iter`].
 pub struct Iter<'a, T> {
     walk: Walk<Cloned<slice::Iter<'a, Segment>>>,
     decoder: &'a dyn Decoder<Output = T>,
@@ -195,7 +195,7 @@ impl<T: 'static> Iterator for Iter<'_, T> {
     }
 }
 
-/// Made by the [`into_iter`](RecordBatch::into_iter) of a [`RecordBatch`], of which it keeps all that is not walked yet.
+/// An owning iterator over decoded records. Created by [`RecordBatch::into_iter`].
 pub struct IntoIter<T> {
     walk: Walk<vec::IntoIter<Segment>>,
     decoder: Arc<dyn Decoder<Output = T>>,
@@ -210,7 +210,7 @@ impl<T: 'static> Iterator for IntoIter<T> {
     }
 }
 
-/// Walks segments, and ends at a record that cannot be read, which the stream then knows of.
+/// Iterates over segments. Stops at an unreadable record, and reports it to the stream through `fault`.
 struct Walk<I> {
     segments: I,
     current: Option<Segment>,
@@ -223,7 +223,7 @@ impl<I: Iterator<Item = Segment>> Walk<I> {
         Self { segments, current, fault: Arc::clone(fault) }
     }
 
-    /// The next of the current segment's.
+    /// The next record of the current segment.
     #[inline]
     fn raw(&mut self) -> Option<RawRecord> {
         let segment = self.current.as_mut()?;
@@ -231,13 +231,13 @@ impl<I: Iterator<Item = Segment>> Walk<I> {
         segment.cursor.next_usual().or_else(|| self.unusual())
     }
 
-    /// One of an old format, or malformed.
+    /// The slow path, for legacy formats and malformed records.
     #[inline(never)]
     fn unusual(&mut self) -> Option<RawRecord> {
         match self.current.as_mut()?.cursor.next()? {
             Ok(raw) => Some(raw),
             Err(error) => {
-                // what comes after lies past it
+                // nothing after the unreadable record may be delivered
                 self.segments.by_ref().for_each(drop);
                 let _ = self.fault.set(error);
                 None

@@ -1,4 +1,4 @@
-//! Members that were added while this one ran: they share its group, its [commits](super::offsets) and its end.
+//! Members added at runtime. They share this member's group, [commits](super::offsets) and shutdown.
 
 use std::future::Future;
 
@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::metrics::DESCRIBE;
 use super::{ConsumerHandle, ConsumerSystem, StartError};
 
-/// A second member is about to register: it is this system's from now on, before its handlers can ask for a commit.
+/// Attaches a second member before it registers, so before its handlers can request a commit.
 #[derive(Message)]
 #[rtype(result = "Result<(), StartError>")]
 pub(super) struct Added(pub(super) ConsumerHandle);
@@ -23,7 +23,7 @@ impl Handler<Added> for ConsumerSystem {
             return Err(StartError::Group("the consumer system has shut down".to_owned()));
         }
         self.forget_ended();
-        // since it was begun; it owns nothing before it has joined
+        // inherit the paused topics; the member owns no partition until it has joined
         member.registry.pause_as(&self.parts.registry);
         self.added.push(member);
         Ok(())
@@ -31,17 +31,17 @@ impl Handler<Added> for ConsumerSystem {
 }
 
 impl ConsumerSystem {
-    /// An added member may have been shut down alone.
+    /// Removes added members that were shut down separately.
     pub(super) fn forget_ended(&mut self) {
         self.added.retain(|member| member.address().connected());
     }
 
-    /// How the added ones stand; one that does not answer in time is left out of the picture.
+    /// Collects the snapshots of the added members, omitting any that time out.
     pub(super) fn describe_added(&mut self) -> impl Future<Output = Vec<StatusSnapshot>> + use<> {
         self.forget_ended();
         let added = self.added.clone();
         async move {
-            // each has to wait for its own actors first
+            // each member first waits for its own actors
             let asked = added.iter().map(|member| timeout(2 * DESCRIBE, member.metrics()));
             join_all(asked).await.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()
         }

@@ -19,7 +19,7 @@ impl Application {
     pub(super) fn current(life: &Life) -> Result<Self, StartError> {
         match System::try_current() {
             Some(system) if system.arbiter().alive() => Ok(Self { system, tokio: None }),
-            // a thread still knows a `System` that has stopped
+            // `try_current` also returns a `System` that has stopped
             Some(_) => Err(StartError::NoSystem),
             None => {
                 let tokio = Handle::try_current().map_err(|_| StartError::NoSystem)?;

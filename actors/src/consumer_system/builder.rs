@@ -1,4 +1,4 @@
-//! Assembling a member, and the handle by which an application holds it.
+//! Configures and starts a member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,17 +28,17 @@ use crate::subscription::Subscription;
 use crate::supervise::Slot;
 use crate::zk_session::{ClientHolder, ZkError, port::ZkConnector};
 
-/// Why a member could not start. Nothing of it is left running.
+/// Why a member could not start. A failed start leaves nothing running.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// ZooKeeper cannot be used: names the connect string, or the path.
+    /// ZooKeeper is unreachable or unusable. The error names the connect string or the path.
     #[error(transparent)]
     ZooKeeper(#[from] ZkError),
-    /// The member could not register: names the path.
+    /// The member could not register in its group.
     #[error("could not join the group: {0}")]
     Group(String),
-    /// The subscriptions make no sense.
+    /// The subscriptions are invalid.
     #[error("{0}")]
     Subscription(String),
     /// The caller has no tokio runtime, or its actix `System` has stopped.
@@ -47,15 +47,15 @@ pub enum StartError {
          and not after System::stop"
     )]
     NoSystem,
-    /// The operating system gives no thread.
-    #[error("no thread for the consumer system: {0}")]
+    /// The operating system could not spawn a thread.
+    #[error("could not spawn a thread for the consumer system: {0}")]
     Thread(#[source] io::Error),
 }
 
-/// Assembles a [`ConsumerSystem`].
+/// Configures and starts a [`ConsumerSystem`].
 ///
-/// One registration in ZooKeeper holds either topics by name or one filter, so a filter excludes every other
-/// subscription here, as it did in the old consumer; [`ConsumerHandle::subscribe`] adds more.
+/// As in the Scala consumer, a registration in ZooKeeper holds either named topics or one filter, so a filter must be
+/// the builder's only subscription. Use [`ConsumerHandle::subscribe`] to add more.
 pub struct Builder {
     config: ConsumerConfig,
     subscribed: Vec<Subscribed>,
@@ -63,9 +63,9 @@ pub struct Builder {
     listener: Option<RebalanceListener>,
     listener_start_limit: Duration,
     offsets: Offsets,
-    /// In records; 0: not by their number.
+    /// The number of records that triggers a commit; 0 disables the trigger.
     commit_after: u32,
-    /// The running system that this is added to.
+    /// The running system that the new member is added to.
     to: Option<Addr<ConsumerSystem>>,
 }
 
@@ -94,18 +94,17 @@ impl Builder {
         self
     }
 
-    /// Adds a subscription: what to read, decoded by what, handled by whom, one by one or in batches, and what becomes of
-    /// what fails.
+    /// Adds a [`Subscription`]: the topics to read, with their decoder, handler and failure policy.
     pub fn subscription(mut self, subscription: Subscribed) -> Self {
         self.subscribed.push(subscription);
         self
     }
 
-    /// Subscribes handler actors to a topic: `streams` of them, each made by `make` on a thread of its own. Each gets
-    /// the records of its partitions one by one, in order per partition; a record is acknowledged when its handler is
-    /// done. One that failed is handled again before the next, 10 times; then its partition stops, unless a
-    /// [`Subscription`] with another [failure policy](Subscription::on_failure) says otherwise. A handler that panics
-    /// or stops is made anew.
+    /// Subscribes to a topic with `streams` handler actors. `make` creates each actor on its own thread, and creates a
+    /// replacement if it panics or stops.
+    ///
+    /// Records are delivered one at a time, in order per partition, and acknowledged when the handler succeeds. A
+    /// failed record is retried 10 times, then its partition stops; see [`Subscription::on_failure`] to change that.
     pub fn handle<H>(
         self,
         topic: impl Into<String>,
@@ -119,10 +118,9 @@ impl Builder {
         self.subscription(Subscription::topic(topic).streams(streams).handle(make))
     }
 
-    /// Subscribes handler actors to every topic that a filter allows (`createMessageStreamsByFilter`), those that are
-    /// created later too: `streams` of them in all, each with partitions of every topic. A topic that appears while
-    /// the member runs is read from its beginning. Kafka's own topics are left out, unless `exclude.internal.topics`
-    /// is false.
+    /// Subscribes `streams` handler actors to every current and future topic that matches `filter`, like
+    /// `createMessageStreamsByFilter`. All matching topics share these streams. A topic created while the member runs
+    /// is read from its beginning. Internal topics are excluded unless `exclude.internal.topics` is false.
     pub fn handle_matching<H>(
         self,
         filter: TopicFilter,
@@ -136,20 +134,20 @@ impl Builder {
         self.subscription(Subscription::matching(filter).streams(streams).handle(make))
     }
 
-    /// Subscribes streams to be pulled: take them with [`ConsumerHandle::streams`].
+    /// Subscribes to a topic with streams that the application pulls. Get them from [`ConsumerHandle::streams`].
     pub fn pull(self, topic: impl Into<String>, streams: u32) -> Self {
         self.subscription(Subscription::topic(topic).streams(streams).pull())
     }
 
-    /// Subscribes streams to be pulled to every topic that a filter allows, as
-    /// [`handle_matching`](Self::handle_matching) does: take them with [`ConsumerHandle::matching_streams`].
+    /// Subscribes to the topics that match `filter`, like [`handle_matching`](Self::handle_matching), with streams that
+    /// the application pulls. Get them from [`ConsumerHandle::matching_streams`].
     pub fn pull_matching(self, filter: TopicFilter, streams: u32) -> Self {
         self.subscription(Subscription::matching(filter).streams(streams).pull())
     }
 
-    /// An actor that is asked before partitions are released and before they start, and told when they are lost
-    /// (`setConsumerRebalanceListener`): see [`rebalance_listener`](crate::rebalance_listener). None by default; a
-    /// member that is [added](ConsumerHandle::subscribe) has its own.
+    /// Sets the actor that is notified before partitions start or are released, and after they are lost, like
+    /// `setConsumerRebalanceListener`. See [`rebalance_listener`](crate::rebalance_listener). There is none by default,
+    /// and an [added](ConsumerHandle::subscribe) member does not inherit it.
     pub fn rebalance_listener<A>(mut self, listener: Addr<A>) -> Self
     where
         A: Handler<BeforeReleasingPartitions> + Handler<BeforeStartingPartitions> + Handler<OwnershipLost>,
@@ -161,45 +159,44 @@ impl Builder {
         self
     }
 
-    /// How long the start of partitions waits for the rebalance listener (default 30 s); then they start anyway, with a
-    /// warning. Long: more time to load state. Short: a listener that hangs keeps partitions that nobody else may read
-    /// for less time. (The time for a release is `troupe.drain.timeout.ms`, because others wait for it.)
+    /// Sets how long new partitions wait for the rebalance listener (default 30 s) before they start anyway, with a
+    /// warning. A longer timeout leaves more time to load state, but lets a hung listener block the partitions for
+    /// longer. Releases use `troupe.drain.timeout.ms` instead, because other members wait for them.
     pub fn rebalance_listener_timeout(mut self, before_start: Duration) -> Self {
         self.listener_start_limit = before_start;
         self
     }
 
-    /// Commits offsets, for handlers and other actors: it can be given to them now, and commits once the member runs.
+    /// Returns a handle for committing offsets. Handlers can be given it now; it works once the member has started.
     ///
-    /// Of an [added](ConsumerHandle::subscribe) member, it commits that member's partitions; that of the first commits
-    /// those of all.
+    /// The handle of an [added](ConsumerHandle::subscribe) member commits only that member's partitions. The handle of
+    /// the first member also commits those of all added members.
     pub fn offsets(&self) -> Offsets {
         self.offsets.clone()
     }
 
-    /// Has what is acknowledged committed at the latest when so many `records` were acknowledged, on all streams of the
-    /// member together, since it was last committed because of this; up to a sixteenth earlier, as each stream counts
-    /// by itself for a while. 0, the default, is never. One commit at a time: what is acknowledged while one is under
-    /// way is for the next.
+    /// Commits after every `records` acknowledged records, counted over all streams of the member. The default, 0,
+    /// disables this. A commit may start up to a sixteenth early, because streams report their counts in batches. One
+    /// commit runs at a time; records acknowledged meanwhile count towards the next.
     ///
-    /// It comes beside `auto.commit.interval.ms`, or, with `auto.commit.enable=false`, in its place: whatever else
-    /// automatic commit does, such as the commit of partitions that are given up, is done then as well.
+    /// These commits are in addition to those of `auto.commit.interval.ms`. With `auto.commit.enable=false` they
+    /// replace the timer, and the other automatic commits, such as that of a revoked partition, still happen.
     ///
-    /// After a crash, these are handled again: at most `records`, what was acknowledged while commits were under way,
-    /// and the record that each stream had in hand; `records` more for each commit before it that failed.
+    /// A crash redelivers at most `records` records, plus those acknowledged during commits, plus the record that each
+    /// stream was handling. Each failed commit before the crash adds another `records`.
     pub fn commit_after(mut self, records: u32) -> Self {
         self.commit_after = records;
         self
     }
 
-    /// Another ZooKeeper client than the default one.
+    /// Replaces the default ZooKeeper client.
     pub fn connector(mut self, connector: Arc<dyn ZkConnector>) -> Self {
         self.ports.connector = connector;
         self
     }
 
-    /// Brokers in memory, which know the member by its `client.id`, and all actors on the thread that starts the
-    /// member: one that runs a paused clock.
+    /// Uses in-memory brokers, which identify the member by its `client.id`. All actors then run on the thread that
+    /// starts the member, so that a test can pause the clock.
     #[cfg(feature = "testkit")]
     pub fn in_memory(mut self, brokers: crate::testkit::MemoryBrokers) -> Self {
         let client = self.config.client_id.clone();
@@ -211,17 +208,16 @@ impl Builder {
     /// Starts the member and waits until it is registered in its group. Call it under `#[actix::main]` or
     /// `#[tokio::main]`; either way, each handler runs on a thread of its own.
     ///
-    /// When that runtime ends first, by `System::stop` or because its main future returns, the member leaves its group as
-    /// by [`ConsumerHandle::shutdown`], and the end of the runtime waits for it, at most
-    /// `troupe.shutdown.timeout.ms`. (Not so when the process exits without it, by `std::process::exit`, or by a signal
-    /// that nobody handles: see [`ConsumerHandle::run_until_terminated`].)
+    /// If that runtime ends first (`System::stop`, or its main future returns), the member leaves its group as in
+    /// [`ConsumerHandle::shutdown`], and the runtime waits up to `troupe.shutdown.timeout.ms` for it.
+    /// `std::process::exit` and unhandled signals bypass this; see [`ConsumerHandle::run_until_terminated`].
     ///
-    /// A start that is dropped before it is done, as by a time-out, leaves nothing running either.
+    /// If the start fails or its future is dropped, for example by a timeout, nothing is left running.
     ///
     /// # Errors
-    /// [`StartError`]: no runtime, no ensemble at the connect string, a missing chroot, a consumer id in use, a
-    /// subscription that makes no sense. Nothing is left running then. A topic or broker that is missing is no error:
-    /// it may come, and a warning names it.
+    /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the consumer id
+    /// is in use, or a subscription is invalid. A missing topic or broker only logs a warning, since it may appear
+    /// later.
     pub async fn start(self) -> Result<ConsumerHandle, StartError> {
         self.check()?;
         if !self.ports.threads.are_own() && !System::is_registered() {
@@ -292,10 +288,10 @@ impl Builder {
             registry,
             added: Arc::default(),
         };
-        let mut given_up = GivenUp(Some(handle.system.clone()));
+        let mut start_guard = StartGuard(Some(handle.system.clone()));
         match join(&handle, self.to).await {
             Ok(()) => {
-                given_up.0 = None;
+                start_guard.0 = None;
                 Ok(handle)
             }
             Err(error) => {
@@ -314,7 +310,7 @@ impl Builder {
         (self.commit_after > 0).then(|| CommitAfter::new(self.commit_after, streams, self.offsets.system()))
     }
 
-    /// Thread = queue = stream; a stream with a handler has a thread of its own.
+    /// Creates one stream per consumer thread id, and an OS thread for each stream that has a handler.
     fn lay_out(&self, system: &System, life: &Life) -> io::Result<LaidOut> {
         let (mut streams, mut handlers, mut places) = (Streams::default(), BTreeMap::new(), BTreeMap::new());
         for Subscribed { topics, streams: count, handler } in &self.subscribed {
@@ -336,13 +332,13 @@ impl Builder {
     }
 }
 
-/// Streams; the handlers and the arbiters of those that have them, by name.
+/// The streams, with their handler factories and arbiters by stream name.
 type LaidOut = (Arc<Streams>, BTreeMap<String, HandlerFactory>, BTreeMap<String, ArbiterHandle>);
 
-/// Dropped with a start that nobody waits for any more, it has the member leave: nobody holds it.
-struct GivenUp(Option<Addr<ConsumerSystem>>);
+/// Shuts the member down if `start` is cancelled. Otherwise a member without a handle would keep claiming partitions.
+struct StartGuard(Option<Addr<ConsumerSystem>>);
 
-impl Drop for GivenUp {
+impl Drop for StartGuard {
     fn drop(&mut self) {
         if let Some(system) = &self.0 {
             system.do_send(Shutdown { within: None, why: "its start was given up, or failed" });
@@ -350,7 +346,7 @@ impl Drop for GivenUp {
     }
 }
 
-/// Registers; a system that is running takes the new one under its wing before.
+/// Attaches the member to the running system, if there is one, and waits until it is registered.
 async fn join(handle: &ConsumerHandle, to: Option<Addr<ConsumerSystem>>) -> Result<(), StartError> {
     let ended = |_| StartError::Group("the consumer system has shut down".to_owned());
     if let Some(system) = to {
@@ -365,9 +361,9 @@ fn consumer_id(config: &ConsumerConfig) -> ConsumerId {
         return ConsumerId::configured(&config.group_id, id);
     }
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    // the machine's clock, whatever tests hold: no two members have the same id
+    // the real clock, even in tests that pause time, so that ids stay unique
     let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    // the hasher's keys are the operating system's random numbers
+    // `RandomState` is seeded by the operating system
     let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), millis);
     ConsumerId::generate(&config.group_id, &host, u64::try_from(millis).unwrap_or_default(), random)
 }

@@ -18,7 +18,7 @@ use crate::topic_metadata::{Changes, TopicMetadata, TopicMetadataParts};
 use crate::zk_session::{SessionConfig, ZkSession};
 use kafka_troupe_proto::zk::paths::GroupPaths;
 
-// their names, also in status; `proto::health` knows those that a member needs
+// the children's names as the status shows them; `proto::health` lists the essential ones
 pub(super) const SESSION: &str = "zk-session";
 pub(super) const METADATA: &str = "topic-metadata";
 pub(super) const COORDINATOR: &str = "rebalance-coordinator";
@@ -59,7 +59,7 @@ impl ConsumerSystem {
             COMMITTER => {
                 self.start_committer(ctx);
                 if self.parts.config.offsets_storage == OffsetsStorage::Kafka {
-                    // it needs to know the brokers
+                    // the new committer needs the broker list
                     self.parts.coordinator.do_send(ActorRestarted);
                 }
             }
@@ -89,7 +89,7 @@ impl ConsumerSystem {
         }
     }
 
-    /// Its fetchers go with the manager, its handlers with their streams, when they find all gates closed.
+    /// Ends all children without cleanup. Fetchers end with their manager, and handlers with their streams.
     #[cfg(feature = "chaos")]
     pub(crate) fn vanish(&self) {
         use crate::chaos::Vanish;
@@ -128,7 +128,7 @@ impl ConsumerSystem {
         parts.session.set(ZkSession::start(&parts.control, session, connector, holder, Some(guard)));
     }
 
-    /// Without `bootstrap.servers` there is none.
+    /// Starts the topic metadata actor if `bootstrap.servers` is set.
     fn start_metadata(&mut self, ctx: &mut Context<Self>) {
         if self.parts.config.bootstrap_servers.is_empty() {
             return;
@@ -200,7 +200,7 @@ impl ConsumerSystem {
         parts.fetchers.set(FetcherManager::start_in_arbiter(&parts.control, start));
     }
 
-    /// Where no subscription names a dead-letter topic there is none.
+    /// Starts the dead-letter writer if a subscription names a dead-letter topic.
     fn start_letters(&mut self, ctx: &mut Context<Self>) {
         if self.parts.dead_letter_topics.is_empty() {
             return;
@@ -251,13 +251,14 @@ impl ConsumerSystem {
         stream.queue.set(StreamQueue::start_in_arbiter(arbiter, start));
     }
 
-    /// The stream's partitions are claimed once more, so that whatever the old life still holds is of no effect.
+    /// Restarts a stream and renews its claims, so that records held by the old instance have no effect. Renewal also
+    /// recomputes the halts, because the old instance may have missed a resume or the retry of an unreadable batch.
     fn restart_stream(&mut self, child: &str, ctx: &mut Context<Self>) {
         let streams = Arc::clone(&self.parts.streams);
         let name = child.strip_prefix(STREAM).unwrap_or(child);
         let Some(stream) = streams.all().find(|stream| stream.name == name) else { return };
         if self.has_lost_its_arbiter(name) {
-            tracing::error!(stream = name, "the arbiter of its handler has ended");
+            tracing::error!(stream = name, "the handler's arbiter has stopped; shutting down the member");
             return ctx.notify(Shutdown { within: None, why: "the arbiter of a handler has ended" });
         }
         self.start_stream(stream, ctx);
@@ -269,15 +270,15 @@ impl ConsumerSystem {
         self.fetch_again(is_its);
     }
 
-    /// Where the stream lived has ended, and with it all that its handler needs: what it owns is for others. One that is
-    /// pulled can live elsewhere.
+    /// Whether the arbiter of the stream's handler has stopped. An actor started there would end at once, so the member
+    /// leaves its group instead of restarting it forever. A pulled stream can move to another arbiter.
     fn has_lost_its_arbiter(&self, stream: &str) -> bool {
         let has_ended = |arbiter: &ArbiterHandle| !arbiter.alive();
         self.parts.handlers.contains_key(stream)
             && self.parts.stream_arbiters.get(stream).is_some_and(has_ended)
     }
 
-    /// Has the fetchers go on with what is owned.
+    /// Restarts fetching for the owned partitions that `which` selects.
     pub(super) fn fetch_again(&self, which: impl Fn(&OwnedPartition) -> bool) {
         let assigned = self.parts.registry.all().into_iter().filter(|partition| which(partition)).filter_map(
             |partition| {

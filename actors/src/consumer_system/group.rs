@@ -1,4 +1,4 @@
-//! The view of the whole group, as a member of it is asked for it.
+//! Serves requests for a view of the whole group.
 
 use actix::prelude::*;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
@@ -21,7 +21,7 @@ impl Handler<Group> for ConsumerSystem {
         let asked = self.parts.group_reader.send(ReadGroup { own });
         let group = self.parts.config.group_id.clone();
         Box::pin(async move {
-            let why = "its reader is being restarted; ask again";
+            let why = "the group reader is being restarted; try again";
             asked.await.unwrap_or_else(|_| Err(GroupViewError::new(&group, why)))
         })
     }

@@ -1,4 +1,4 @@
-//! A running member, as an application holds it.
+//! The application's handle to a running member.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,12 +23,11 @@ use crate::offset_committer::{CommitError, CommitOutcome};
 use crate::registry::TopicRegistry;
 use crate::stream_queue::{CommitAfter, KafkaStream, ReadOptions, StreamHandle, Streams, Tally};
 
-/// A system whose actor has not gathered a picture within that hangs for good: each of those whom it asks has 1 s, and
-/// an added member 2 s.
-const UNTIL_IT_HANGS: Duration = Duration::from_secs(5);
+/// A system that returns no snapshot in this time is hung: it waits only 1 s for a child and 2 s for an added member.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A running member, as its application holds it. Dropping it does not end the member: [`shutdown`](Self::shutdown)
-/// does, and the end of the actix `System` that it was started in.
+/// A handle to a running member. Dropping the handle does not stop the member: it runs until
+/// [`shutdown`](Self::shutdown), or until the runtime that started it ends.
 #[derive(Clone)]
 pub struct ConsumerHandle {
     pub(super) system: Addr<ConsumerSystem>,
@@ -40,7 +39,7 @@ pub struct ConsumerHandle {
     pub(super) ports: Ports,
     pub(super) offsets: Offsets,
     pub(super) commit_after: Option<Arc<CommitAfter>>,
-    /// What it owns, also while nobody is there to tell.
+    /// The owned partitions, readable even when no actor responds.
     pub(super) registry: Arc<TopicRegistry>,
     /// How often [`subscribe`](Self::subscribe) was called.
     pub(super) added: Arc<AtomicU32>,
@@ -58,19 +57,19 @@ impl ConsumerHandle {
         &self.system
     }
 
-    /// What it was configured with.
+    /// Returns the member's configuration.
     pub fn config(&self) -> &ConsumerConfig {
         &self.config
     }
 
-    /// The streams of a topic that was subscribed to with [`Builder::pull`], for one consumer each. Call it once per
-    /// topic: a chunk goes to whichever stream of the same thread asked last.
+    /// Returns the streams of a topic subscribed to with [`Builder::pull`]. Call this once per topic: each stream
+    /// supports one consumer, and a second copy would compete with the first for its records.
     pub fn streams(&self, topic: &str) -> Vec<KafkaStream> {
         self.pulled(Some(topic))
     }
 
-    /// The streams of the filter of [`Builder::pull_matching`], for one consumer each, as [`streams`](Self::streams)
-    /// gives those of a topic.
+    /// Returns the streams of the [`Builder::pull_matching`] subscription. Like [`streams`](Self::streams), call this
+    /// only once.
     pub fn matching_streams(&self) -> Vec<KafkaStream> {
         self.pulled(None)
     }
@@ -87,16 +86,15 @@ impl ConsumerHandle {
         streams.map(stream).collect()
     }
 
-    /// Subscribes to more while running: give the builder its subscriptions and start it.
+    /// Returns a builder for adding subscriptions at runtime. Add them to the builder, then start it.
     ///
-    /// Other members read a registration once and do not watch it, so what is added is registered by a second member
-    /// of the group: with a consumer id of its own (`<consumer.id>.1` and so on, where one is configured), its own
-    /// session, fetchers and streams. It is part of this system: [`metrics`](Self::metrics) show it,
-    /// [`commit`](Self::commit) and [`shutdown`](Self::shutdown) include it. Its own handle gives its streams, and
-    /// shuts down what was added alone.
+    /// Other members do not watch a registration for changes, so the new subscriptions join the group as a second
+    /// member. That member has its own session, fetchers, streams and consumer id (`<consumer.id>.1` and so on, if one
+    /// is configured). This handle's [`metrics`](Self::metrics), [`commit`](Self::commit) and
+    /// [`shutdown`](Self::shutdown) include it. Use the new handle to get its streams or to shut it down separately.
     ///
-    /// Where both subscribe to a topic, they share its partitions as any two members do. What is added has the same
-    /// [`commit_after`](Builder::commit_after), counted by itself, unless it is given another.
+    /// If both members subscribe to a topic, they share its partitions like any two members. The new member inherits
+    /// [`commit_after`](Builder::commit_after) as a default, and counts its own records.
     pub fn subscribe(&self) -> Builder {
         let mut config = ConsumerConfig::clone(&self.config);
         let number = self.added.fetch_add(1, Ordering::Relaxed) + 1;
@@ -105,7 +103,7 @@ impl ConsumerHandle {
         Builder::new(config).commit_after(commit_after).add_to(self.system.clone(), self.ports.clone())
     }
 
-    /// How the member stands: session, partitions, streams, actors, rebalances.
+    /// Returns a snapshot of the member's session, partitions, streams, actors and rebalances.
     ///
     /// # Errors
     /// [`MailboxError`] when the system has shut down.
@@ -113,45 +111,44 @@ impl ConsumerHandle {
         self.system.send(Metrics).await
     }
 
-    /// The whole group as ZooKeeper shows it, members of other processes and makes too: who is registered, who owns
-    /// which partition and since when, how far each is. Read when asked, once a second at most.
+    /// Returns the whole group as ZooKeeper shows it, including other processes and clients: the members, and each
+    /// partition's owner and progress. The view is read on demand, at most once a second.
     ///
     /// # Errors
-    /// [`GroupViewError`]: ZooKeeper does not answer, or the system has shut down. What else cannot be read, such as
-    /// the end of a log, is left out, and named in [`GroupView::errors`].
+    /// Returns [`GroupViewError`] if ZooKeeper does not respond or the system has shut down. Other data that cannot be
+    /// read, such as an end offset, is omitted and listed in [`GroupView::errors`].
     pub async fn group(&self) -> Result<GroupView, GroupViewError> {
         let ended = |_| GroupViewError::new(&self.config.group_id, "the consumer system has shut down");
         self.system.send(Group).await.map_err(ended)?
     }
 
-    /// How the member and those [added](Self::subscribe) to it do, for routes of liveness and readiness: see
-    /// [`health`](kafka_troupe_proto::health) for what makes it what. [`Health::Ended`] when the system does not
-    /// answer any more, be it within 5 s.
+    /// Returns the health of this member and its [added](Self::subscribe) members, for liveness and readiness probes.
+    /// [`health`](kafka_troupe_proto::health) defines the states. The result is [`Health::Ended`] if the system has
+    /// shut down or does not respond within 5 s.
     pub async fn health(&self) -> Health {
-        match timeout(UNTIL_IT_HANGS, self.metrics()).await {
+        match timeout(HEALTH_TIMEOUT, self.metrics()).await {
             Ok(Ok(snapshot)) => Health::of(&snapshot),
             _ => Health::Ended,
         }
     }
 
-    /// Commits offsets from other places, such as other actors: see [`Builder::offsets`] for handlers.
+    /// Returns a handle for committing offsets from other tasks or actors. For handlers, see [`Builder::offsets`].
     pub fn offsets(&self) -> Offsets {
         self.offsets.clone()
     }
 
-    /// Commits what is acknowledged of every partition that is owned now or about to be released.
+    /// Commits the acknowledged position of every partition that is owned, or revoked but not yet released.
     ///
     /// # Errors
-    /// As [`Offsets::commit`].
+    /// See [`Offsets::commit`].
     pub async fn commit(&self) -> Result<CommitOutcome, CommitError> {
         self.offsets.commit().await
     }
 
-    /// Commits these offsets: of each partition the next one to consume. Records go on to be delivered from where they
-    /// were.
+    /// Commits the given offsets, each the next offset to consume in its partition. Delivery is not affected.
     ///
     /// # Errors
-    /// As [`Offsets::commit_offsets`].
+    /// See [`Offsets::commit_offsets`].
     pub async fn commit_offsets(
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, i64)>,
@@ -159,19 +156,18 @@ impl ConsumerHandle {
         self.offsets.commit_offsets(offsets).await
     }
 
-    /// Goes on with a partition at another offset, earlier or later: what was fetched before is dropped, the record in
-    /// hand is waited for (at most `troupe.drain.timeout.ms`; of a [`KafkaStream`], [`ack`](KafkaStream::ack) it
-    /// before), and the next record delivered is the first from `offset` on. By this a record that cannot be read is
-    /// stepped over: see [`ConsumeError`](crate::ConsumeError). Stored at once if offsets are committed automatically,
-    /// else by your next commit; a stored offset may go down by it. An offset that is not in the log goes by
-    /// `auto.offset.reset`, as always.
+    /// Moves a partition backwards or forwards, so that the next record delivered is the first at or after `offset`.
+    /// Use this also to skip an unreadable record; see [`ConsumeError`](crate::ConsumeError).
     ///
-    /// It takes topic and number as such, for that is how a [`Record`](crate::Record) and a
-    /// [`ConsumeError`](crate::ConsumeError) name their place.
+    /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled. With a
+    /// [`KafkaStream`], call [`ack`](KafkaStream::ack) first.
+    ///
+    /// With automatic commits the new position is committed at once, otherwise by your next commit. The committed
+    /// offset may decrease. If `offset` is out of range, `auto.offset.reset` applies.
     ///
     /// # Errors
-    /// [`SeekError`]: the partition is not this member's, or the position could not be stored. It then goes on as it
-    /// was; see [`SeekError::NotStored`].
+    /// Returns [`SeekError`] if this member does not own the partition, `offset` is negative, or the position could not
+    /// be committed. The partition then keeps its old position; see [`SeekError::NotStored`].
     pub async fn seek(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SeekError> {
         let partition = TopicPartition::new(topic, partition);
         let seek = Seek { partition: partition.clone(), offset };

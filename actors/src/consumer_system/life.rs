@@ -1,4 +1,7 @@
-//! How long a member lives: whoever waits for its end, and the end of the application's `System`.
+//! A member's lifetime: waiting for its shutdown, and leaving the group when the application's runtime ends.
+//!
+//! A runtime that ends drops all its tasks in any order, so the member runs on its own threads and puts only a
+//! [`Guard`] there. The guard's drop blocks the application's thread, so the shutdown must never need that thread.
 
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,31 +16,31 @@ use super::{ConsumerSystem, Shutdown};
 use crate::deadline::Deadline;
 use crate::stream_queue::{Stop, Streams};
 
-/// How a member's shutdown went.
+/// The result of a member's shutdown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShutdownOutcome {
-    /// What was not done in time, a line each, with the partition and offset where there is one. Logged as well.
+    /// One line for each step that did not finish in time, with its partition and offset if any. Each is also logged.
     pub cut_off: Vec<String>,
 }
 
 impl ShutdownOutcome {
-    /// Whether all was done: handlers had finished, offsets are stored, partitions released, the session is closed and
-    /// the threads have ended.
+    /// Whether the shutdown was clean: handlers finished, automatic commits succeeded, partitions were released, the
+    /// session closed and the threads ended.
     pub fn is_complete(&self) -> bool {
         self.cut_off.is_empty()
     }
 }
 
-/// What outlives the member's actors: its threads, and the word that it is over.
+/// The state that outlives the member's actors: its threads, shutdown deadlines and outcome.
 pub(super) struct Life {
     state: Mutex<State>,
     over: watch::Sender<Option<ShutdownOutcome>>,
-    /// By when offsets are to be flushed and owner nodes released.
+    /// The deadline for committing offsets and releasing partitions.
     pub(super) released: Deadline,
-    /// And the session closed, too.
+    /// The deadline for closing the session.
     pub(super) closed: Deadline,
-    /// By when the handlers must have returned from `Actor::stopped`.
+    /// The deadline for handlers to return from `Actor::stopped`.
     pub(super) stopped: Deadline,
     /// `troupe.shutdown.timeout.ms`.
     limit: Duration,
@@ -45,7 +48,7 @@ pub(super) struct Life {
 
 #[derive(Default)]
 struct State {
-    /// All but control, which ends them.
+    /// All threads except the control thread, which stops the others.
     threads: Vec<Thread>,
     cut_off: Vec<String>,
 }
@@ -74,14 +77,14 @@ impl Life {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A thread that is to end with the member.
+    /// Registers a thread to stop with the member.
     pub(super) fn add(&self, thread: Thread) {
         self.state().threads.push(thread);
     }
 
-    /// Something was given up.
+    /// Records a shutdown step that did not finish.
     pub(super) fn cut_off(&self, what: String) {
-        tracing::warn!(what, "not done before the end");
+        tracing::warn!(what, "shutdown step did not finish");
         self.state().cut_off.push(what);
     }
 
@@ -89,14 +92,14 @@ impl Life {
         self.over.borrow().clone()
     }
 
-    /// Waits for the end.
+    /// Waits until the shutdown is over.
     pub(super) async fn over(&self) -> ShutdownOutcome {
         let mut over = self.over.subscribe();
-        // we hold the sender
+        // cannot fail: `self` holds the sender
         over.wait_for(Option::is_some).await.ok().and_then(|over| over.clone()).unwrap_or_default()
     }
 
-    /// The actors have gone: ends the threads and tells whoever waits.
+    /// Stops the threads and publishes the outcome. Called after the actors have ended.
     pub(super) fn end(&self) {
         let threads = std::mem::take(&mut self.state().threads);
         let now = Instant::now();
@@ -104,18 +107,18 @@ impl Life {
         let until = || stopped().max(now + THREADS_END);
         threads.iter().for_each(Thread::stop);
         for name in threads.into_iter().filter_map(|thread| thread.join(until).err()) {
-            self.cut_off(format!("{name}: its thread is busy, and ends when that is done"));
+            self.cut_off(format!("{name}: the thread is still busy and will stop when its work finishes"));
         }
         let cut_off = std::mem::take(&mut self.state().cut_off);
         self.over.send_replace(Some(ShutdownOutcome { cut_off }));
     }
 }
 
-/// Held by the member's actor: when that is gone, however it went, so is the rest.
+/// Stops the rest of the member when the `ConsumerSystem` actor is dropped, even by a panic.
 pub(super) struct Alive {
     life: Arc<Life>,
     streams: Arc<Streams>,
-    /// None when the actors live on threads of others.
+    /// `None` if the actors run on the caller's thread.
     control: Option<System>,
     left: bool,
 }
@@ -129,7 +132,7 @@ impl Alive {
         &self.life
     }
 
-    /// The group has been left as it should.
+    /// Notes that the member left its group in an orderly way.
     pub(super) fn left(&mut self) {
         self.left = true;
     }
@@ -139,7 +142,7 @@ impl Drop for Alive {
     fn drop(&mut self) {
         if !self.left {
             self.life.cut_off("the consumer system ended without leaving its group".to_owned());
-            // those that are pulled live on threads of the application, which may wait for them
+            // end the pulled streams, or the application would wait on them forever
             for stream in self.streams.all() {
                 stream.queue.do_send(Stop);
                 stream.queue.clear();
@@ -152,12 +155,12 @@ impl Drop for Alive {
     }
 }
 
-/// Lives in the application's runtime, and is dropped with it: the member then leaves its group, and that drop, by
-/// which the process ends, waits for it.
+/// Dropped with the application's runtime. The drop makes the member leave its group, and blocks until it has, because
+/// the process may exit next.
 pub(super) struct Guard {
     pub(super) system: Addr<ConsumerSystem>,
     pub(super) life: Arc<Life>,
-    /// Disconnected when control has ended.
+    /// Disconnects when the control thread ends.
     pub(super) alive: Receiver<()>,
     /// `troupe.shutdown.timeout.ms`.
     pub(super) limit: Duration,
@@ -165,7 +168,7 @@ pub(super) struct Guard {
     pub(super) host: Option<System>,
 }
 
-/// All members that have a guard, with the number of the `System` that they were started in.
+/// All members that have a guard, with the id of the `System` that started them.
 static GUARDED: Mutex<Vec<Guarded>> = Mutex::new(Vec::new());
 
 struct Guarded {
@@ -196,8 +199,8 @@ impl Guard {
         });
     }
 
-    /// Has all members of the same `System` leave: guards are dropped one after the other, and each waits.
-    fn tell_all(&self) {
+    /// Starts the shutdown of every member of this `System` at once, because their guards drop and block one by one.
+    fn shut_down_all(&self) {
         let mut guarded = guarded();
         let own = guarded.iter().position(|it| it.system == self.system);
         let Some(Guarded { application, .. }) = own.map(|own| guarded.swap_remove(own)) else { return };
@@ -216,14 +219,14 @@ impl Drop for Guard {
     fn drop(&mut self) {
         // from here on, a handler that fails for lack of the application's runtime skips no record
         self.host.iter().for_each(System::stop);
-        self.tell_all();
+        self.shut_down_all();
         if self.life.outcome().is_some() {
             return;
         }
-        // the threads end after it
+        // the margin lets the threads end after the shutdown
         let until = Instant::now() + self.limit + MARGIN;
         if !has_ended(&self.alive, until) {
-            tracing::error!(limit = ?self.limit, why = "troupe.shutdown.timeout.ms", "the group is not left in time: what is not released is so when the session has expired");
+            tracing::error!(limit = ?self.limit, why = "troupe.shutdown.timeout.ms", "shutdown timed out; unreleased partitions stay owned until the session expires");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One picture of the member, gathered from the actors by message, and from the streams' shared reports.
+//! Builds the member's status snapshot from the actors' replies and the streams' shared reports.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -50,15 +50,16 @@ impl Handler<Metrics> for ConsumerSystem {
         Box::pin(async move {
             let (session, topics, group, committer, fetchers, letters, group_reader, added) =
                 tokio::join!(session, topics, group, committer, fetchers, letters, group_reader, added);
-            let asked = Asked { session, topics, group, committer, fetchers, letters, group_reader, streams };
+            let asked =
+                Replies { session, topics, group, committer, fetchers, letters, group_reader, streams };
             snapshot.actors =
                 restarts.into_iter().map(|(name, restarts)| asked.describe(name, restarts)).collect();
-            asked.tell(&mut snapshot);
+            asked.fill(&mut snapshot);
             describe_unwritten(&mut snapshot, &registry);
             (snapshot.records, snapshot.bytes) = registry.counted();
             snapshot.added = added;
             if is_leaving {
-                // also when those who would say so have ended
+                // actors that the shutdown has stopped do not reply, which must not count as a failure
                 snapshot.phase = "leaving".to_owned();
             }
             snapshot.health = Some(Health::of(&snapshot).into());
@@ -67,7 +68,7 @@ impl Handler<Metrics> for ConsumerSystem {
     }
 }
 
-/// What no actor needs to be asked for.
+/// The part of the snapshot that comes from shared state.
 fn begin(parts: &Parts) -> StatusSnapshot {
     StatusSnapshot {
         group: parts.config.group_id.clone(),
@@ -90,18 +91,17 @@ fn begin(parts: &Parts) -> StatusSnapshot {
 /// How long an actor may take to describe itself.
 pub(super) const DESCRIBE: Duration = Duration::from_secs(1);
 
-/// What an actor says of itself, and how long it took to.
+/// An actor's status and its response time.
 type Answer<T> = Option<(T, Duration)>;
 
-/// An actor that does not answer in time is left out of the picture.
+/// Waits for an actor's status; `None` if the actor is gone or times out.
 async fn ask<T>(answer: impl Future<Output = Result<T, MailboxError>>) -> Answer<T> {
     let asked = Instant::now();
     let answer = timeout(DESCRIBE, answer).await.ok()?.ok()?;
     Some((answer, asked.elapsed()))
 }
 
-/// What the actors say.
-struct Asked {
+struct Replies {
     session: Answer<SessionStatus>,
     topics: Answer<TopicMetadataStatus>,
     group: Answer<GroupStatus>,
@@ -112,7 +112,7 @@ struct Asked {
     streams: Vec<StreamStatus>,
 }
 
-impl Asked {
+impl Replies {
     fn describe(&self, name: String, restarts: u64) -> status::ActorStatus {
         let answer = match name.as_str() {
             children::SESSION => self.session.as_ref().map(|(session, took)| (session.messages, took)),
@@ -135,8 +135,8 @@ impl Asked {
         status::ActorStatus { name, restarts, handled, answered_in_ms }
     }
 
-    /// Puts it in the picture.
-    fn tell(&self, snapshot: &mut StatusSnapshot) {
+    /// Copies the replies into the snapshot.
+    fn fill(&self, snapshot: &mut StatusSnapshot) {
         snapshot.topic_metadata = self.topics.as_ref().map(|(topics, _)| describe_topics(topics));
         snapshot.session = self.session.as_ref().map(|(session, _)| describe_session(session));
         if let Some((group, _)) = &self.group {
@@ -193,7 +193,7 @@ fn describe_topics(topics: &TopicMetadataStatus) -> status::TopicMetadata {
     }
 }
 
-/// What was given up with a commit that failed is the next owner's.
+/// Omits failed commits of partitions that are no longer owned: this member can never retry them.
 fn describe_commits(committer: &CommitterStatus, owned: &[status::OwnedPartition]) -> status::Commits {
     let is_owned = |tp: &TopicPartition| {
         owned.iter().any(|owned| owned.partition == tp.partition && *owned.topic == *tp.topic)
@@ -272,7 +272,7 @@ fn describe_retried(parts: &Parts, partition: &OwnedPartition) -> Option<status:
     })
 }
 
-/// Also while the writer does not answer.
+/// Adds the pending dead letters from the registry, so that they show even if the writer does not respond.
 fn describe_unwritten(snapshot: &mut StatusSnapshot, registry: &TopicRegistry) {
     let unwritten: Vec<_> = registry.all().iter().flat_map(|partition| unwritten(partition)).collect();
     if !unwritten.is_empty() {

@@ -1,21 +1,21 @@
-//! # ConsumerSystem: one member of a group, assembled, supervised and observed
+//! # ConsumerSystem: starts, supervises and monitors one member of a group
 //!
 //! - *Mailbox*: requests [`Metrics`], [`Group`], [`Commit`], [`Seek`], [`Pause`], [`Resume`], [`PauseTopic`],
 //!   [`ResumeTopic`], [`Shutdown`], `Started`, `Details`; events [`ChildExited`],
-//!   `CommitDue`, `Added` (a second member, which holds what was subscribed to later).
-//! - *State*: what every child needs (`Parts`), a restart budget for each child, the added members, which handlers
-//!   are stuck (`stuck.rs`), which partitions are stalled (`stalls.rs`), connections that refresh the lag (`lag.rs`);
-//!   `alive`, which ends the threads when this actor is gone, however it went (`life`).
-//! - *Supervision*: restarts each of its children after a panic: the [`ZkSession`] takes
-//!   over the living client, the coordinator adopts the owner nodes of its session, the committer has no state, the
-//!   fetcher manager is given all partitions anew, a stream goes on at the acknowledged position, the writer of dead
-//!   letters and the group reader begin anew.
+//!   `CommitDue`, `Added` (a second member, for subscriptions added at runtime).
+//! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
+//!   (`stuck.rs`), stalled partitions (`stalls.rs`), connections that refresh the lag (`lag.rs`), and a guard that
+//!   stops the threads when this actor is dropped (`life.rs`).
+//! - *Supervision*: restarts any child that panics. The [`ZkSession`] takes over the live client, the rebalance
+//!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
+//!   receives all partitions again, and a stream resumes at the acknowledged position. The dead-letter writer and the
+//!   group reader start from scratch.
 //! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched).
 //!
-//! Threads: one for control (session, topic metadata, coordinator, committer, manager, group reader, this actor) and one
-//! for fetchers and dead letters, each an actix `System` of our own, so that they outlive the application's and can leave
-//! the group when that ends (`life`); and for each stream that has a handler an arbiter, so that a handler that blocks delays
-//! nobody else. The member ends those arbiters last; if one ends earlier, the member leaves its group.
+//! The control thread runs this actor, the session, topic metadata, rebalance coordinator, committer, fetcher manager
+//! and group reader. The fetch thread runs the fetchers and the dead-letter writer. Each has its own actix `System`, so
+//! the member can still leave its group after the application's runtime ends. Each handler has its own arbiter, so a
+//! blocking handler delays no other stream. These arbiters stop last; if one stops early, the member leaves its group.
 
 mod added;
 mod application;
@@ -89,12 +89,12 @@ pub struct Metrics;
 #[rtype(result = "Result<CommitOutcome, CommitError>")]
 pub struct Commit(pub ToCommit);
 
-/// Answers when the member is registered, or with why it cannot be.
+/// Resolves when the member has registered, or has failed to.
 #[derive(Message)]
 #[rtype(result = "Result<(), StartError>")]
 struct Started;
 
-/// What the children are made of, and what they share. All of it outlives every one of them.
+/// The configuration and state that the children share. It survives their restarts.
 struct Parts {
     config: Arc<ConsumerConfig>,
     consumer_id: ConsumerId,
@@ -104,16 +104,16 @@ struct Parts {
     streams: Arc<Streams>,
     /// Handler factories by stream name; streams without one are pulled.
     handlers: BTreeMap<String, HandlerFactory>,
-    /// Where each stream lives, by name.
+    /// The arbiter of each stream, by stream name.
     stream_arbiters: BTreeMap<String, ArbiterHandle>,
     listener: Option<Arc<RebalanceListener>>,
-    /// This actor, for whoever was given it before the start.
+    /// The commit handle that the builder gave out; receives this actor's address at the start.
     offsets: Offsets,
     commit_after: Option<Arc<CommitAfter>>,
     control: ArbiterHandle,
     fetching: ArbiterHandle,
     ports: Ports,
-    /// Keeps the ZooKeeper client beyond the life of its actor.
+    /// Keeps the ZooKeeper client alive across restarts of its actor.
     holder: Arc<ClientHolder>,
     session: Slot<ZkSession>,
     /// Empty without `bootstrap.servers`.
@@ -126,14 +126,14 @@ struct Parts {
     letters: Slot<DeadLetterWriter>,
     /// The dead-letter topics that subscriptions name.
     dead_letter_topics: Vec<String>,
-    /// As the coordinator read them last.
+    /// The brokers that the rebalance coordinator read last.
     brokers: Arc<KnownBrokers>,
-    /// What one life of the committer leaves to the next.
+    /// The committer state that survives its restarts.
     inherited: Arc<Inherited>,
 }
 
 impl Parts {
-    /// How brokers are spoken to: with `client.id` and `socket.timeout.ms`.
+    /// The options for broker connections.
     fn connect(&self) -> ConnectOptions {
         let mut connect = ConnectOptions::new(&self.config.client_id, self.config.socket_timeout);
         connect.transport = self.ports.transport.clone();
@@ -141,7 +141,7 @@ impl Parts {
         connect
     }
 
-    /// The way of streams to the writer of dead letters, where there is one.
+    /// A stream's handle to the dead-letter writer, if there is one.
     fn dead_letters(&self) -> Option<DeadLetters> {
         let letters =
             || DeadLetters::new(self.letters.clone(), &self.config.group_id, self.consumer_id.as_str());
@@ -149,12 +149,12 @@ impl Parts {
     }
 }
 
-/// See the [module's page](self).
+/// The actor that supervises one member of a consumer group. Start with [`ConsumerSystem::builder`].
 pub struct ConsumerSystem {
     parts: Arc<Parts>,
     budgets: BTreeMap<String, RestartBudget>,
     lives: BTreeMap<String, u64>,
-    /// Members with subscriptions that came while this one ran.
+    /// Members added by [`ConsumerHandle::subscribe`].
     added: Vec<ConsumerHandle>,
     stuck: StuckHandlers,
     stalls: Stalls,
@@ -164,8 +164,7 @@ pub struct ConsumerSystem {
 }
 
 impl ConsumerSystem {
-    /// Assembles one member of a group: its configuration, then its subscriptions, then
-    /// [`start`](Builder::start).
+    /// Returns a builder for one member of a group. Add subscriptions, then call [`start`](Builder::start).
     pub fn builder(config: ConsumerConfig) -> Builder {
         Builder::new(config)
     }
@@ -204,7 +203,11 @@ impl Handler<Started> for ConsumerSystem {
     fn handle(&mut self, _: Started, _: &mut Self::Context) -> Self::Result {
         let (session, coordinator) = (self.parts.session.clone(), self.parts.coordinator.clone());
         Box::pin(async move {
-            let ended = |_| StartError::Group("an actor ended while starting".to_owned());
+            let ended = |_| {
+                StartError::Group(
+                    "an internal actor stopped during startup; see the log for the cause".to_owned(),
+                )
+            };
             session.send(WaitConnected).await.map_err(ended)??;
             coordinator.send(WaitRegistered).await.map_err(ended)?.map_err(StartError::Group)?;
             Ok(())

@@ -1,4 +1,4 @@
-//! Commits that are asked for: from handlers, other actors and the application, of all members of the system.
+//! Commits that the application or `commit_after` requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,26 +18,25 @@ use crate::registry::{OwnedPartition, TopicRegistry};
 use crate::stream_queue::CommitDue;
 use crate::supervise::Slot;
 
-/// How long a commit waits for a committer that is being restarted, from when it was found to have ended: longer than
-/// the longest pause before a restart.
+/// How long a commit waits for the committer to restart. Must exceed the longest restart backoff.
 const RESTARTED: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Commits offsets, from wherever it is cloned into: made by [`Builder::offsets`](super::Builder::offsets) before there
-/// is a member, so that the factory of a handler can give it to each handler.
+/// A cloneable handle for committing offsets. [`Builder::offsets`](super::Builder::offsets) creates it before the
+/// member starts, so a handler factory can pass it to each handler.
 ///
-/// Nothing happens before a future is polled, and none borrows anything: a handler with a future awaits it, one
-/// without spawns it in its context (`ctx.wait` so that no record comes before it is done). A commit may be awaited
-/// while its partition is released, the system shuts down, or another position is sought: all of these wait for what a
-/// handler awaits (`troupe.drain.timeout.ms`), not for what it has spawned. One that comes too late is refused:
-/// [`CommitError::NotOwned`].
+/// The returned futures are `'static` and do nothing until polled. An async handler awaits them. A synchronous handler
+/// spawns them in its context, with `ctx.wait` if the next record should wait for the commit.
+///
+/// A revocation, seek or shutdown waits up to `troupe.drain.timeout.ms` for a commit that a handler awaits, but not for
+/// one that it has spawned. A commit that arrives too late fails with [`CommitError::NotOwned`].
 #[derive(Clone, Debug, Default)]
 pub struct Offsets {
     system: Slot<ConsumerSystem>,
 }
 
 impl Offsets {
-    /// The system is there, or about to be.
+    /// Connects this handle and its clones to the system.
     pub(super) fn set(&self, system: Addr<ConsumerSystem>) {
         self.system.set(system);
     }
@@ -46,23 +45,24 @@ impl Offsets {
         self.system.clone()
     }
 
-    /// Commits what is acknowledged of every partition that is owned now or about to be released. Asked by a handler,
-    /// that is without the record that it has in hand.
+    /// Commits the acknowledged position of every partition that is owned, or revoked but not yet released. When a
+    /// handler calls this, the position excludes the record that it is handling.
+    ///
+    /// With `offsets.storage=kafka`, a failing commit makes 1 + `offsets.commit.max.retries` attempts,
+    /// `offsets.channel.backoff.ms` apart, each limited by the lease and by `offsets.channel.socket.timeout.ms`.
     ///
     /// # Errors
-    /// [`CommitError::NotRunning`]: before the start, after the end, or the committer does not come back after a panic
-    /// (10 s); if that is one of several members, of its partitions. What failed for single partitions is in the
-    /// outcome. With `offsets.storage=kafka` that takes as long as its tries do: 1 + `offsets.commit.max.retries`, each
-    /// of what is left of the lease, or of `offsets.channel.socket.timeout.ms`, and `offsets.channel.backoff.ms`.
+    /// Returns [`CommitError::NotRunning`] before the start, after shutdown, or if a panicked committer is not back
+    /// within 10 s. Failures of single partitions, or of only one of several members, are reported in the outcome.
     pub fn commit(&self) -> BoxFuture<'static, Result<CommitOutcome, CommitError>> {
         self.commit_these(ToCommit::Acknowledged)
     }
 
-    /// Commits these offsets: of each partition the *next* one to consume, from what is stored up to what was handed
-    /// over. Records go on to be delivered from where they were, and no later commit takes them back.
+    /// Commits the given offsets, each the *next* offset to consume in its partition. An offset must lie between the
+    /// committed and the delivered position. Delivery is not affected, and later commits do not lower these offsets.
     ///
     /// # Errors
-    /// As [`commit`](Self::commit). In the outcome: [`CommitError::NotOwned`], or an offset that may not be stored.
+    /// See [`commit`](Self::commit). The outcome reports invalid offsets and [`CommitError::NotOwned`] per partition.
     pub fn commit_offsets(
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, i64)>,
@@ -70,12 +70,12 @@ impl Offsets {
         self.commit_these(ToCommit::Offsets(offsets.into_iter().collect()))
     }
 
-    /// Commits that this record is handled, and all before it in its partition: its offset + 1. One that is covered by
-    /// what is stored already is well. The record in a handler's hand may be committed before the handler is done; if
-    /// it fails then, the record comes again all the same, but not after a crash.
+    /// Commits the record's offset + 1, which covers the record and all earlier ones in its partition. Succeeds without
+    /// a write if a higher offset is already committed. A handler may commit its current record; if the handler then
+    /// fails, the record is still retried, but it is not redelivered after a crash.
     ///
     /// # Errors
-    /// [`CommitError`]: not stored, so it may be handled again, here or by the next owner.
+    /// Returns [`CommitError`] if the commit failed. The record may then be redelivered, here or to the next owner.
     pub fn commit_record(&self, record: &Record) -> BoxFuture<'static, Result<CommittedOffset, CommitError>> {
         let partition = TopicPartition::new(record.topic(), record.partition());
         let committing = self.commit_offsets([(partition.clone(), record.offset() + 1)]);
@@ -129,7 +129,7 @@ impl Handler<CommitDue> for ConsumerSystem {
         let committing = async move {
             loop {
                 after.begin();
-                // a failure is logged by the committer; what it leaves is covered by the next
+                // the committer logs failures, and the next commit covers these records
                 let _ = commit_by(&committer, &ToCommit::Acknowledged, "commit_after").await;
                 if !after.is_due_again() {
                     return;
@@ -140,19 +140,19 @@ impl Handler<CommitDue> for ConsumerSystem {
     }
 }
 
-/// How one member's commit came out; none when it has ended, and so owns nothing.
+/// The result of one member's commit; `None` if the member has shut down and so owns nothing.
 type Answer = Option<Result<CommitOutcome, CommitError>>;
 
-/// By a member's committer, by its next life if it panics. What is under way is waited for: its stores bound that, and
-/// to ask again beside it would pile commits up.
+/// Commits through a member's committer, and retries if the committer restarts. There is no timeout here: the offset
+/// stores have their own, and concurrent retries would pile up.
 async fn commit_by(committer: &Slot<OffsetCommitter>, what: &ToCommit, why: &'static str) -> Answer {
-    let (mut left, mut patience) = (what.clone(), Patience::default());
+    let (mut left, mut restart_wait) = (what.clone(), RestartWait::default());
     let mut done: Option<CommitOutcome> = None;
     while let Some(committer) = committer.get() {
         if let Ok(outcome) = committer.send(CommitNow { what: left.clone(), why }).await {
             let is_whole = !outcome.iter().any(|(_, outcome)| is_cut_off(outcome));
             if let ToCommit::Offsets(offsets) = &mut left {
-                // the others are done: to ask for them again could be to go back
+                // retry only interrupted partitions: repeating a finished one could request an outdated offset
                 offsets.retain(|it, _| outcome.of(&it.topic, it.partition).is_some_and(is_cut_off));
             }
             done.get_or_insert_default().extend(outcome);
@@ -160,39 +160,39 @@ async fn commit_by(committer: &Slot<OffsetCommitter>, what: &ToCommit, why: &'st
                 return done.map(Ok);
             }
         }
-        if !patience.lasts().await {
+        if !restart_wait.lasts().await {
             return Some(done.ok_or(CommitError::NotRunning));
         }
     }
     done.map(Ok)
 }
 
-/// The channel to Kafka ended with its committer while the commit was under way.
+/// Whether the commit was interrupted because the offsets channel ended with its committer.
 fn is_cut_off(outcome: &Result<CommittedOffset, CommitError>) -> bool {
     matches!(outcome, Err(CommitError::NotRunning))
 }
 
-/// By an added member, which may be shut down alone at any time.
+/// Commits through an added member, which may shut down separately at any time.
 async fn commit_by_added(member: &ConsumerHandle, what: &ToCommit) -> Answer {
-    let mut patience = Patience::default();
+    let mut restart_wait = RestartWait::default();
     loop {
         match member.offsets().commit_these(what.clone()).await {
             Err(CommitError::NotRunning) if !member.address().connected() => return None,
-            // its committer has ended, and it is about to
-            Err(CommitError::NotRunning) if patience.lasts().await => {}
+            // the member is shutting down, and its committer has already stopped
+            Err(CommitError::NotRunning) if restart_wait.lasts().await => {}
             outcome => return Some(outcome),
         }
     }
 }
 
-/// With an actor that has ended and may come back.
+/// Limits how long to wait for an actor to restart.
 #[derive(Default)]
-struct Patience {
+struct RestartWait {
     since: Option<Instant>,
 }
 
-impl Patience {
-    /// Pauses before it is asked again; whether it is to be.
+impl RestartWait {
+    /// Sleeps before the next attempt, or returns `false` if the time is up.
     async fn lasts(&mut self) -> bool {
         let lasts = self.since.get_or_insert_with(Instant::now).elapsed() < RESTARTED;
         if lasts {
@@ -202,7 +202,7 @@ impl Patience {
     }
 }
 
-/// Of one whose committer does not come back, beside others: what it would have committed.
+/// The outcome for a member whose committer did not restart: every requested partition fails.
 fn failed(registry: &TopicRegistry, what: &ToCommit) -> CommitOutcome {
     let is_asked_for = |it: &OwnedPartition| match what {
         ToCommit::Acknowledged => it.acked() >= 0,
@@ -212,8 +212,8 @@ fn failed(registry: &TopicRegistry, what: &ToCommit) -> CommitOutcome {
     its.map(|it| (it.topic_partition.clone(), Err(CommitError::NotRunning))).collect()
 }
 
-/// Of all members. A partition is one's: what that one says counts, and not that others do not own it. While it moves
-/// from one to the other, both may speak for it; the larger offset is the later.
+/// Merges the outcomes of two members. The owner's result overrides `NotOwned`. Both may report a partition that is
+/// moving between them; then the higher offset wins.
 fn merged(one: &CommitOutcome, other: &CommitOutcome) -> CommitOutcome {
     let mut all: BTreeMap<&TopicPartition, &Result<CommittedOffset, CommitError>> = one.iter().collect();
     for (partition, outcome) in other.iter() {
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_owner_speaks_for_a_partition_whoever_answers_last() {
+    fn the_owners_result_wins_in_either_merge_order() {
         let partition = |number| TopicPartition::new("t", number);
         let stored = |offset| Ok(CommittedOffset { offset, written: true });
         let not_owned = |number| Err(CommitError::NotOwned(partition(number)));

@@ -1,4 +1,4 @@
-//! Partitions and topics that the application does not want to be handed over for now.
+//! Pausing and resuming partitions and topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,34 +10,34 @@ use super::{ConsumerHandle, ConsumerSystem};
 use crate::registry::OwnedPartition;
 use crate::stream_queue::HaltsChanged;
 
-/// Hand over nothing more of these: see [`ConsumerHandle::pause`].
+/// Pauses partitions; see [`ConsumerHandle::pause`].
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "Result<(), PauseError>")]
 pub struct Pause(pub Vec<TopicPartition>);
 
-/// Go on with these: see [`ConsumerHandle::resume`].
+/// Resumes partitions; see [`ConsumerHandle::resume`].
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "Result<(), PauseError>")]
 pub struct Resume(pub Vec<TopicPartition>);
 
-/// Hand over nothing more of a topic: see [`ConsumerHandle::pause_topic`].
+/// Pauses a topic; see [`ConsumerHandle::pause_topic`].
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "Result<(), PauseError>")]
 pub struct PauseTopic(pub String);
 
-/// Go on with a topic: see [`ConsumerHandle::resume_topic`].
+/// Resumes a topic; see [`ConsumerHandle::resume_topic`].
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "Result<(), PauseError>")]
 pub struct ResumeTopic(pub String);
 
-/// Why not all that was to be paused or resumed was.
+/// Why a pause or resume did not apply to every requested partition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PauseError {
-    /// The others are paused, or resumed.
-    #[error("this member does not own {}; what it owns is done", list(.0))]
+    /// This member does not own the listed partitions. The other partitions were paused or resumed.
+    #[error("this member does not own {}; any other requested partitions were paused or resumed", list(.0))]
     NotOwned(Vec<TopicPartition>),
-    /// It owns nothing any more.
+    /// The consumer system has shut down.
     #[error("the consumer system has shut down")]
     NotRunning,
 }
@@ -47,15 +47,15 @@ fn list(partitions: &[TopicPartition]) -> String {
 }
 
 impl ConsumerHandle {
-    /// Hands over nothing more of these partitions: what was fetched of them is dropped, and they are not fetched. They
-    /// stay this member's, and the others of their streams go on. The record in hand is not waited for: it is
-    /// acknowledged when it is handled, also of a [`KafkaStream`](crate::KafkaStream), and is the last.
+    /// Stops fetching and delivering these partitions, and drops their queued records. The member keeps owning them,
+    /// and other partitions continue. The call does not wait for a record that a handler or a
+    /// [`KafkaStream`](crate::KafkaStream) consumer is handling; that record is acknowledged as usual.
     ///
-    /// It lasts until [`resume`](Self::resume), and as long as this member owns the partition: whoever owns it next,
-    /// this one too, begins to handle it. A [`seek`](Self::seek) changes the position of what is paused.
+    /// The pause lasts until [`resume`](Self::resume), or until the member stops owning the partition: the next owner
+    /// starts unpaused, even if it is this member. A [`seek`](Self::seek) moves a paused partition without resuming it.
     ///
     /// # Errors
-    /// [`PauseError::NotOwned`] names those that this member does not own; the others are paused all the same.
+    /// [`PauseError::NotOwned`] lists the partitions that this member does not own. The others are still paused.
     pub async fn pause(
         &self,
         partitions: impl IntoIterator<Item = TopicPartition>,
@@ -63,12 +63,12 @@ impl ConsumerHandle {
         self.system.send(Pause(partitions.into_iter().collect())).await.unwrap_or(Err(PauseError::NotRunning))
     }
 
-    /// Goes on with these partitions after the last record that is acknowledged, if they are
-    /// [paused](Self::pause), were stopped by their failure policy, or have a record that cannot be read: that record is
-    /// tried again. Those of a [topic that is paused](Self::pause_topic) wait for that as well.
+    /// Resumes partitions at their acknowledged position. This applies to [paused](Self::pause) partitions, and to
+    /// those stopped by the failure policy or by an unreadable record, which is then retried. Partitions of a [paused
+    /// topic](Self::pause_topic) stay paused until the topic is resumed.
     ///
     /// # Errors
-    /// [`PauseError::NotOwned`] names those that this member does not own; the others are resumed all the same.
+    /// [`PauseError::NotOwned`] lists the partitions that this member does not own. The others are still resumed.
     pub async fn resume(
         &self,
         partitions: impl IntoIterator<Item = TopicPartition>,
@@ -79,29 +79,28 @@ impl ConsumerHandle {
             .unwrap_or(Err(PauseError::NotRunning))
     }
 
-    /// Hands over nothing more of this topic, as [`pause`](Self::pause) does for partitions, also of partitions that this
-    /// member claims later, until [`resume_topic`](Self::resume_topic) or the end of the system. Other members are not
-    /// concerned; members that were [added](Self::subscribe) to this one are.
+    /// [Pauses](Self::pause) all partitions of a topic, including those claimed later, until
+    /// [`resume_topic`](Self::resume_topic) or shutdown. This applies to this member and its [added](Self::subscribe)
+    /// members, not to the rest of the group.
     ///
     /// # Errors
-    /// [`PauseError::NotRunning`].
+    /// Returns [`PauseError::NotRunning`] if the system has shut down.
     pub async fn pause_topic(&self, topic: impl Into<String>) -> Result<(), PauseError> {
         self.system.send(PauseTopic(topic.into())).await.unwrap_or(Err(PauseError::NotRunning))
     }
 
-    /// Goes on with this topic, as [`resume`](Self::resume) does for partitions. A partition that is paused by itself
-    /// stays so.
+    /// [Resumes](Self::resume) the partitions of a topic. Partitions that were paused individually stay paused.
     ///
     /// # Errors
-    /// [`PauseError::NotRunning`].
+    /// Returns [`PauseError::NotRunning`] if the system has shut down.
     pub async fn resume_topic(&self, topic: impl Into<String>) -> Result<(), PauseError> {
         self.system.send(ResumeTopic(topic.into())).await.unwrap_or(Err(PauseError::NotRunning))
     }
 }
 
 impl ConsumerSystem {
-    /// Has the streams look at these again.
-    pub(super) fn tell_halts(&self, claims: Vec<Arc<OwnedPartition>>) {
+    /// Notifies the streams of these claims that their halts have changed.
+    pub(super) fn notify_halts(&self, claims: Vec<Arc<OwnedPartition>>) {
         let mut by_stream: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for claim in claims {
             let topic = Arc::clone(&claim.topic_partition.topic);
@@ -114,7 +113,7 @@ impl ConsumerSystem {
         }
     }
 
-    /// Does it to those that are this member's own; gives the others.
+    /// Applies `change` to the partitions that this member owns, and returns the others.
     fn change(
         &self,
         partitions: Vec<TopicPartition>,
@@ -127,11 +126,11 @@ impl ConsumerSystem {
                 None => others.push(partition),
             }
         }
-        self.tell_halts(claims);
+        self.notify_halts(claims);
         others
     }
 
-    /// What is not this member's own may be an added one's.
+    /// Forwards the partitions that this member does not own to the added members.
     fn change_others<M>(
         &mut self,
         mut others: Vec<TopicPartition>,
@@ -158,8 +157,8 @@ impl ConsumerSystem {
         })
     }
 
-    /// One that ends meanwhile has nothing to pause.
-    fn tell_added<M>(&mut self, message: &M) -> Changing
+    /// Forwards a message to all added members, ignoring any that have shut down.
+    fn forward_to_added<M>(&mut self, message: &M) -> Changing
     where
         Self: Handler<M>,
         M: Message<Result = Result<(), PauseError>> + Clone + Send + 'static,
@@ -200,8 +199,8 @@ impl Handler<PauseTopic> for ConsumerSystem {
 
     fn handle(&mut self, pause: PauseTopic, _: &mut Self::Context) -> Self::Result {
         tracing::info!(topic = pause.0, why = "the application", "paused");
-        self.tell_halts(self.parts.registry.pause_topic(&pause.0));
-        self.tell_added(&pause)
+        self.notify_halts(self.parts.registry.pause_topic(&pause.0));
+        self.forward_to_added(&pause)
     }
 }
 
@@ -210,7 +209,7 @@ impl Handler<ResumeTopic> for ConsumerSystem {
 
     fn handle(&mut self, resume: ResumeTopic, _: &mut Self::Context) -> Self::Result {
         tracing::info!(topic = resume.0, why = "the application", "resumed");
-        self.tell_halts(self.parts.registry.resume_topic(&resume.0));
-        self.tell_added(&resume)
+        self.notify_halts(self.parts.registry.resume_topic(&resume.0));
+        self.forward_to_added(&resume)
     }
 }

@@ -1,4 +1,4 @@
-//! What a member is plugged into: its ZooKeeper client, the way to its brokers, and its threads.
+//! The parts of a member that tests can replace: its ZooKeeper client, broker transport and threads.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +13,6 @@ use super::threads::{CONTROL, FETCHING, Thread};
 use crate::broker_connection::Transport;
 use crate::zk_session::{ZooKeeperAsync, port::ZkConnector};
 
-/// What a member is plugged into.
 #[derive(Clone)]
 pub(super) struct Ports {
     pub(super) connector: Arc<dyn ZkConnector>,
@@ -33,7 +32,7 @@ impl Default for Ports {
 
 #[cfg(feature = "testkit")]
 impl Ports {
-    /// Brokers in memory know what their members are at.
+    /// Gives in-memory brokers access to the member's positions.
     pub(super) fn introduce(&self, group: &str, registry: &Arc<crate::registry::TopicRegistry>) {
         if let Transport::Memory { brokers, .. } = &self.transport {
             brokers.introduce(group, registry);
@@ -52,11 +51,11 @@ pub(super) enum Threads {
     Here,
 }
 
-/// Where a member's own actors live.
+/// The arbiters of a member's internal actors.
 pub(super) struct Places {
     pub(super) control: ArbiterHandle,
     pub(super) fetching: ArbiterHandle,
-    /// The thread of control: none where the actors live on that of whoever starts the member.
+    /// The control thread; `None` if the actors run on the caller's thread.
     pub(super) thread: Option<(System, Receiver<()>)>,
 }
 
@@ -66,7 +65,7 @@ impl Threads {
         matches!(self, Self::Own)
     }
 
-    /// For control, which ends the rest of `life` when it ends, and for fetching.
+    /// Starts the fetch thread and the control thread. The control thread calls [`Life::end`] when it stops.
     pub(super) fn start(self, life: &Arc<Life>) -> io::Result<Places> {
         match self {
             Self::Own => {

@@ -1,4 +1,4 @@
-//! Another position for a partition, while the member runs.
+//! Changes the position of a partition while the member runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,40 +12,42 @@ use crate::registry::TopicRegistry;
 use crate::stream_queue::{Clear, Streams};
 use crate::supervise::Slot;
 
-/// Go on with a partition at another offset: see [`ConsumerHandle::seek`].
+/// Moves a partition to another offset; see [`ConsumerHandle::seek`].
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "Result<(), SeekError>")]
 pub struct Seek {
-    /// Which; this member must own it.
+    /// The partition to move, which this member must own.
     pub partition: TopicPartition,
     /// The next offset to deliver.
     pub offset: i64,
 }
 
-/// Why a partition was not given another position; it keeps the one that it has.
+/// Why a seek failed. The partition keeps its position.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SeekError {
-    /// Another member owns it, or nobody does.
-    #[error("seek {0}: this member does not own it; ask the one that does, or wait until this one does")]
+    /// This member does not own the partition.
+    #[error(
+        "seek {0}: this member does not own the partition; seek on its owner, or wait until it is assigned here"
+    )]
     NotOwned(TopicPartition),
-    /// Offsets begin at 0.
-    #[error("seek {partition}: {offset} is no offset, they begin at 0")]
+    /// The requested offset is negative.
+    #[error("seek {partition}: invalid offset {offset}; use 0 or higher")]
     Negative {
-        /// Which.
+        /// The partition to move.
         partition: TopicPartition,
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
     },
-    /// The position could not be stored, or it is not known whether it was: the next commit stores where the partition
-    /// is. (Should the member die before that, the next owner may begin at the one that was asked for.)
+    /// The commit of the new position failed, or its result is unknown. The next commit stores the partition's actual
+    /// position. If the member dies before then, the next owner may start at the requested offset.
     #[error("seek {partition} to {offset}: {source}")]
     NotStored {
-        /// Which.
+        /// The partition to move.
         partition: TopicPartition,
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
-        /// Why.
+        /// Why the commit failed.
         source: CommitError,
     },
     /// The system has shut down.
@@ -73,15 +75,15 @@ impl Handler<Seek> for ConsumerSystem {
             }
         };
         Box::pin(sought.into_actor(self).map(move |outcome, this, _| {
-            // a stream that was stopped goes on with it
-            this.tell_halts(this.parts.registry.get(&partition).into_iter().collect());
+            // a seek also resumes a stopped stream
+            this.notify_halts(this.parts.registry.get(&partition).into_iter().collect());
             this.fetch_again(|owned| owned.topic_partition == partition);
             outcome
         }))
     }
 }
 
-/// The added member that owns it does it.
+/// Forwards the seek to the added member that owns the partition.
 async fn seek_in(added: &[ConsumerHandle], Seek { partition, offset }: Seek) -> Result<(), SeekError> {
     for member in added {
         match member.seek(&partition.topic, partition.partition, offset).await {
@@ -100,14 +102,13 @@ struct Seeking {
 }
 
 impl Seeking {
-    /// Whoever still holds the claim as it was (a chunk on its way, a record in hand) changes nothing any more: the
-    /// partition is claimed once more, at the new position.
+    /// Replaces the claim with one at the new position, so that chunks and records of the old claim have no effect.
     async fn seek(&self, Seek { partition, offset }: &Seek) -> Result<(), SeekError> {
         let (partition, offset) = (partition.clone(), *offset);
         if offset < 0 {
             return Err(SeekError::Negative { partition, offset });
         }
-        // again when a stream was made anew meanwhile, and with it the claim
+        // retry if a stream restart renewed the claim meanwhile
         loop {
             let claim =
                 self.registry.get(&partition).ok_or_else(|| SeekError::NotOwned(partition.clone()))?;
@@ -116,7 +117,7 @@ impl Seeking {
                 stream.queue.do_send(Clear(vec![partition.clone()]));
             }
             if !claim.drained(self.drain_timeout).await {
-                tracing::warn!(%partition, why = "seek", "the record in hand is not waited for any longer");
+                tracing::warn!(%partition, why = "seek", "timed out waiting for the handler; seeking anyway");
             }
             let sought = CommitSeek { claim: Arc::clone(&claim), offset };
             match self.committer.send(sought).await.unwrap_or(Err(CommitError::NotRunning)) {
@@ -126,7 +127,7 @@ impl Seeking {
                 }
                 Ok(None) => {}
                 Err(source) => {
-                    // the claim as it was goes on
+                    // continue at the old position
                     self.registry.renew(&claim, Arc::new(claim.renewed()));
                     return Err(SeekError::NotStored { partition, offset, source });
                 }

@@ -1,4 +1,5 @@
-//! Leaving the group, in order: delivery stops, offsets are flushed, owner nodes go, the session closes, threads end.
+//! Leaves the group: stops delivery, commits offsets, releases partitions, closes the session and stops the threads. A
+//! deadline shortens these steps but never reorders them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,23 +19,23 @@ use crate::{
     zk_session,
 };
 
-/// What a step may take beyond the time that handlers get to finish.
+/// The time for committing and releasing, on top of the drain timeout.
 const STEP: Duration = Duration::from_secs(5);
-/// How long the session's last words may take.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+/// The time reserved for closing the session.
+const SESSION_CLOSE: Duration = Duration::from_secs(2);
 
-/// Leave the group: stop, flush, release, close the session. Answered when that has begun; a second one may bring the
-/// end forward, and changes nothing else. [`ConsumerHandle::shutdown`] waits for the end.
+/// Starts a shutdown, and replies as soon as it has begun. A second message can only bring the deadline forward. Use
+/// [`ConsumerHandle::shutdown`] to wait for completion.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 pub struct Shutdown {
-    /// As [`ConsumerHandle::shutdown_within`]; none: as long as its steps need.
+    /// The time limit, as in [`ConsumerHandle::shutdown_within`]. With `None`, each step has its usual timeout.
     pub within: Option<Duration>,
-    /// For the log.
+    /// The reason to log.
     pub why: &'static str,
 }
 
-/// Why, where the application says no more.
+/// The reason logged when the application requests the shutdown.
 const ASKED: &str = "the application";
 
 impl Handler<Shutdown> for ConsumerSystem {
@@ -51,7 +52,7 @@ impl Handler<Shutdown> for ConsumerSystem {
 }
 
 impl ConsumerSystem {
-    /// What is under way is given less time, where this is less.
+    /// Brings the deadlines of a running shutdown forward, if `within` is sooner.
     fn hurry(&self, within: Duration, why: &'static str) {
         self.alive.life().stopped.bring_forward(Instant::now() + within);
         if end_within(self.alive.life(), Instant::now(), within) {
@@ -63,7 +64,7 @@ impl ConsumerSystem {
 
     fn leave(&mut self, Shutdown { within, why }: Shutdown) -> ResponseActFuture<Self, ()> {
         tracing::info!(why, ?within, "leaving the group");
-        // they are kept: what their handlers have in hand may still be committed by this one's handle
+        // keep the added members: their draining handlers may still commit through this member's handle
         let added = self.added.clone();
         let others = async move {
             join_all(added.iter().map(|member| async move { member.leave(within, why).await })).await
@@ -80,28 +81,28 @@ impl ConsumerSystem {
     }
 }
 
-/// All has to be over then, unless it has to be sooner already; whether that is a change.
+/// Sets the deadlines for a shutdown of length `all`; returns `false` if they were already earlier.
 fn end_within(life: &Life, begun: Instant, all: Duration) -> bool {
     let closed = begun + all;
-    life.released.bring_forward(closed - LAST_WORDS.min(all / 4));
+    life.released.bring_forward(closed - SESSION_CLOSE.min(all / 4));
     life.closed.bring_forward(closed)
 }
 
-/// What all steps may take. Without a session nothing can be released, so the wait for one is bounded as at the start:
-/// by two backoffs and `zookeeper.connection.timeout.ms`.
+/// The time limit for all steps. Nothing can be released without a session, and a shutdown must not hang, so the wait
+/// for a session is limited to two backoffs plus `zookeeper.connection.timeout.ms`.
 fn needed(config: &ConsumerConfig, is_connected: bool) -> Duration {
     if !is_connected {
         return config.drain_timeout.min(config.rebalance_backoff * 2) + config.zookeeper_connection_timeout;
     }
     let in_flight = match config.offsets_storage {
-        // nothing fences them, so answers are waited for: that of the commit in flight, and of the last
+        // commits to Kafka are not fenced, so wait for two responses: the commit in flight and the final one
         OffsetsStorage::Kafka => config.offsets_channel_socket_timeout * 2,
         _ => Duration::ZERO,
     };
-    config.drain_timeout + in_flight + STEP + LAST_WORDS
+    config.drain_timeout + in_flight + STEP + SESSION_CLOSE
 }
 
-/// An actor that is gone or hangs holds nothing up: closing the session releases what it left.
+/// Runs the shutdown steps. A dead or hung actor cannot block them: closing the session releases whatever remains.
 async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life>) {
     let begun = Instant::now();
     life.stopped.bring_forward(begun + within.unwrap_or(parts.config.shutdown_timeout));
@@ -113,10 +114,10 @@ async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life
     let drain = parts.config.drain_timeout.min(all / 2);
     let claims = parts.registry.committable();
     let released = life.released.bound(parts.coordinator.send(coordinator::Shutdown { drain })).await;
-    tell_unfinished(&parts, &claims, &life);
-    // a coordinator that has panicked answers as well, and has released nothing
+    report_unfinished(&parts, &claims, &life);
+    // a mailbox error means that the rebalance coordinator panicked and released nothing
     if !matches!(released, Some(Ok(_))) && !claims.is_empty() {
-        life.cut_off(format!("{} partitions: they are not released yet", claims.len()));
+        life.cut_off(format!("{} partitions were not released in time", claims.len()));
     }
     stop_children(&parts);
     let closed = life.closed.bound(parts.session.send(zk_session::Shutdown)).await;
@@ -134,7 +135,7 @@ fn stop_children(parts: &Parts) {
     parts.metadata.do_send(topic_metadata::Stop);
     parts.fetchers.do_send(fetcher_manager::Stop);
     parts.committer.do_send(offset_committer::Stop);
-    // whoever waits for its next life need not
+    // an empty slot stops pending commits from waiting for a restart
     parts.committer.clear();
     parts.group_reader.do_send(group_view::Stop);
     parts.group_reader.clear();
@@ -142,32 +143,34 @@ fn stop_children(parts: &Parts) {
     parts.letters.clear();
 }
 
-/// What the next owner will do again.
-fn tell_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life) {
+/// Reports the records that the next owner will handle again.
+fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life) {
     let automatic = parts.config.auto_commit_enable || parts.commit_after.is_some();
     for claim in claims {
         let (partition, acked) = (&claim.topic_partition, claim.acked());
         if claim.is_in_hand() {
-            life.cut_off(format!("{partition}: the record at offset {acked} is with its handler yet"));
+            life.cut_off(format!("{partition}: the record at offset {acked} is still being handled"));
         }
         let committed = claim.committed();
         if automatic && acked != NO_OFFSET && committed < acked {
-            life.cut_off(format!("{partition}: handled up to offset {acked}, stored is {committed}"));
+            life.cut_off(format!(
+                "{partition}: handled up to offset {acked}, but the committed offset is {committed}"
+            ));
         }
     }
 }
 
 impl ConsumerHandle {
-    /// Leaves the group: delivery stops, handlers finish (at most `troupe.drain.timeout.ms`), offsets are committed if
-    /// they are automatically, partitions are released, the session is closed, the threads end. Each handler's
-    /// `Actor::stopped` is waited for until `troupe.shutdown.timeout.ms` has passed. Added members do the same.
-    /// Called again, it waits for the first, and does nothing when that is done.
+    /// Leaves the group, together with any added members. Stops delivery, waits up to `troupe.drain.timeout.ms` for
+    /// handlers, commits offsets if commits are automatic, releases the partitions, closes the session and stops the
+    /// threads. Each handler's `Actor::stopped` may run until `troupe.shutdown.timeout.ms` has passed. Further calls
+    /// wait for the same shutdown and return its outcome.
     pub async fn shutdown(&self) -> ShutdownOutcome {
         self.leave(None, ASKED).await
     }
 
-    /// The same, within a deadline: handlers get at most half of it, and what cannot be done in time is cut off, which
-    /// the outcome tells. A shutdown that has begun already is brought forward by it, and is not put off.
+    /// Runs [`shutdown`](Self::shutdown) with a time limit, of which handlers get at most half. The outcome lists the
+    /// steps that did not finish. This can shorten a running shutdown, but never extends it.
     pub async fn shutdown_within(&self, deadline: Duration) -> ShutdownOutcome {
         self.leave(Some(deadline), ASKED).await
     }
@@ -178,6 +181,8 @@ impl ConsumerHandle {
         // the actor may be gone already, while a handler's thread is still waited for
         self.life.stopped.bring_forward(Instant::now() + deadline);
         let over = timeout(deadline + DESCRIBE, self.life.over()).await;
-        over.unwrap_or_else(|_| ShutdownOutcome { cut_off: vec!["the shutdown is not over yet".to_owned()] })
+        over.unwrap_or_else(|_| ShutdownOutcome {
+            cut_off: vec!["the shutdown is still in progress".to_owned()],
+        })
     }
 }

@@ -1,5 +1,5 @@
-//! Handlers that do not get on with a record, noticed by looking from time to time: no clock is read for a record, and
-//! it works while a handler blocks its thread.
+//! Detects handlers that make no progress on a record. Polling the registry costs no clock read per record, and works
+//! while a handler blocks its thread.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -12,26 +12,26 @@ use super::ConsumerSystem;
 use crate::clock;
 use crate::registry::{OwnedPartition, TopicRegistry};
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval between checks.
+const CHECK: Duration = Duration::from_secs(1);
 
-/// A partition of which a record has been in hand since the last look, at the same position.
+/// A partition whose handler has been busy at the same position since an earlier check.
 struct Waiting {
     claim: Arc<OwnedPartition>,
     acked: i64,
     since: (Instant, SystemTime),
-    /// For so long that it was told.
+    /// The limit has passed, and the warning was logged.
     is_stuck: bool,
 }
 
-/// What the looks have found.
+/// The partitions whose handlers were busy at the last check.
 #[derive(Default)]
 pub(super) struct StuckHandlers(Vec<Waiting>);
 
 impl StuckHandlers {
-    fn look(&mut self, registry: &TopicRegistry, limit: Duration) {
+    fn check(&mut self, registry: &TopicRegistry, limit: Duration) {
         let now = (Instant::now(), clock::now());
-        // whoever has the partition by now: the handler is with the record until it lets go of it
+        // keep claims that have left the registry (after a seek or a loss): their handler still blocks its stream
         self.0.retain_mut(|waiting| waiting.is_with_handler(now));
         for claim in registry.all().into_iter().chain(registry.unflushed()) {
             let is_known = self.0.iter().any(|waiting| Arc::ptr_eq(&waiting.claim, &claim));
@@ -42,7 +42,7 @@ impl StuckHandlers {
         self.0.iter_mut().for_each(|waiting| waiting.note(now.0, limit));
     }
 
-    /// Those that are stuck now.
+    /// The handlers that are stuck now.
     pub(super) fn describe(&self) -> Vec<status::StuckHandler> {
         let mut stuck: Vec<_> = self.0.iter().filter(|waiting| waiting.is_stuck).collect();
         stuck.sort_by_key(|waiting| (&waiting.claim.topic_partition, waiting.acked));
@@ -57,8 +57,7 @@ impl StuckHandlers {
     }
 }
 
-/// A handler that has given a record up is not kept by it: its dead letter is; nor by one that is tried again: others
-/// are in hand beside it. Both are told as what they are.
+/// Whether the partition waits for its handler. Waits for a dead letter or a retry are reported separately.
 fn is_with_handler(claim: &OwnedPartition) -> bool {
     let is_retried = || claim.retried().is_some_and(|retried| retried.offset == claim.acked());
     claim.is_in_hand() && !claim.has_letter_under_way() && !is_retried()
@@ -70,7 +69,7 @@ impl Waiting {
         Self { claim, acked, since, is_stuck: false }
     }
 
-    /// Whether a record still is, and since now if it is another.
+    /// Whether the handler is still busy. Restarts the timer if the position has advanced.
     fn is_with_handler(&mut self, now: (Instant, SystemTime)) -> bool {
         let (is_with_handler, has_moved) = (is_with_handler(&self.claim), self.claim.acked() != self.acked);
         if !is_with_handler || has_moved {
@@ -84,14 +83,14 @@ impl Waiting {
         if !self.is_stuck && now - self.since.0 >= limit {
             self.is_stuck = true;
             let Self { claim, acked, .. } = self;
-            tracing::warn!(partition = %claim.topic_partition, offset = *acked, thread = %claim.thread, ?limit, why = "troupe.handler.stuck.ms", "its handler does not get on with this record");
+            tracing::warn!(partition = %claim.topic_partition, offset = *acked, thread = %claim.thread, ?limit, why = "troupe.handler.stuck.ms", "handler is stuck on a record");
         }
     }
 
     fn moved_on(&self) {
         if self.is_stuck {
             let Self { claim, acked, since: (since, _), .. } = self;
-            tracing::info!(partition = %claim.topic_partition, offset = *acked, after = ?since.elapsed(), "its handler has got on");
+            tracing::info!(partition = %claim.topic_partition, offset = *acked, after = ?since.elapsed(), "handler is no longer stuck");
         }
     }
 }
@@ -100,7 +99,7 @@ impl ConsumerSystem {
     pub(super) fn look_for_stuck_handlers(&self, ctx: &mut Context<Self>) {
         let limit = self.parts.config.handler_stuck;
         if !limit.is_zero() {
-            ctx.run_interval(LOOK, move |this, _| this.stuck.look(&this.parts.registry, limit));
+            ctx.run_interval(CHECK, move |this, _| this.stuck.check(&this.parts.registry, limit));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a member is asked to subscribe to.
+//! Complete subscriptions and their validation.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,25 +8,24 @@ use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
 use crate::stream_queue::HandlerFactory;
 
-/// A [`Subscription`](crate::Subscription) that is complete: it says by whom the records are handled.
+/// A complete [`Subscription`](crate::Subscription), which has a handler or is pulled.
 #[derive(Debug)]
-#[must_use = "give it to Builder::subscription"]
+#[must_use = "pass the subscription to Builder::subscription"]
 pub struct Subscribed {
     pub(crate) topics: Topics,
     pub(crate) streams: u32,
-    /// None: they are pulled.
+    /// `None` if the streams are pulled.
     pub(crate) handler: Option<HandlerFactory>,
 }
 
 impl Subscribed {
-    /// What makes its handlers; none where the streams are pulled. For a stream that is run without a member, as the
-    /// benches do.
+    /// Returns the handler factory, or `None` if the streams are pulled. Use this to run a stream without a member, for
+    /// example in a benchmark.
     pub fn into_handler(self) -> Option<HandlerFactory> {
         self.handler
     }
 }
 
-/// Which topics.
 #[derive(Debug)]
 pub(crate) enum Topics {
     Named(String),
@@ -34,7 +33,7 @@ pub(crate) enum Topics {
 }
 
 impl Topics {
-    /// The topic; none when there may be many.
+    /// The topic's name; `None` for a filter.
     pub(super) fn name(&self) -> Option<&str> {
         match self {
             Self::Named(topic) => Some(topic),
@@ -53,15 +52,17 @@ impl fmt::Display for Topics {
     }
 }
 
-/// Why this makes no sense in one registration.
+/// Checks that the subscriptions are valid and fit in one registration.
 pub(super) fn check(all: &[Subscribed]) -> Result<(), String> {
     if all.is_empty() {
-        return Err("no topic is subscribed to".to_owned());
+        return Err("no topic is subscribed to; add a subscription before calling start".to_owned());
     }
     for (index, Subscribed { topics, streams, handler }) in all.iter().enumerate() {
         let handling = handler.as_ref().map(HandlerFactory::handling);
         if handling.is_some_and(|handling| handling.batched && !handling.in_flight.is_one()) {
-            return Err(format!("{topics}: several in flight are for records one by one, not for batches"));
+            return Err(format!(
+                "{topics}: a batch handler cannot have several batches in flight; remove in_flight"
+            ));
         }
         if *streams == 0 {
             return Err(format!("{topics}: at least one stream is needed"));
@@ -71,12 +72,12 @@ pub(super) fn check(all: &[Subscribed]) -> Result<(), String> {
         }
         if topics.name().is_none() && all.len() > 1 {
             return Err(format!(
-                "{topics} stands beside other subscriptions: a registration in ZooKeeper holds either topics by \
-                 name or one filter; add the others with ConsumerHandle::subscribe"
+                "{topics} cannot be combined with other subscriptions: a registration in ZooKeeper holds either \
+                 named topics or one filter; add the others with ConsumerHandle::subscribe"
             ));
         }
     }
-    // peers make the normal form of what they read once more, and all are stuck if it does not compile then
+    // other members normalize the filter again, and none can rebalance if the result does not compile
     registered(all).topic_filter().transpose().map_err(|error| error.to_string())?;
     Ok(())
 }
@@ -88,7 +89,7 @@ pub(super) fn dead_letter_topics(all: &[Subscribed]) -> Vec<String> {
     topics.map(ToString::to_string).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// What is written in ZooKeeper.
+/// The subscription as it is registered in ZooKeeper.
 pub(super) fn registered(all: &[Subscribed]) -> Subscription {
     let mut topics = Vec::new();
     for Subscribed { topics: its, streams, .. } in all {
@@ -128,9 +129,9 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_named() {
+    fn invalid_subscriptions_are_rejected_with_a_reason() {
         let refused = |all: &[Subscribed]| check(all).unwrap_err();
-        assert_eq!(refused(&[]), "no topic is subscribed to");
+        assert_eq!(refused(&[]), "no topic is subscribed to; add a subscription before calling start");
         assert_eq!(refused(&[named("a", 0)]), "topic a: at least one stream is needed");
         assert_eq!(refused(&[matching(white("a.*"), 0)]), "white list a.*: at least one stream is needed");
         assert_eq!(refused(&[named("a", 1), named("a", 1)]), "topic a is subscribed to twice");
@@ -140,11 +141,11 @@ mod tests {
             [matching(white("a.*"), 1), matching(white("a.*"), 1)],
         ] {
             let why = refused(&all);
-            assert!(why.starts_with("white list a.* stands beside other subscriptions: "), "{why}");
+            assert!(why.starts_with("white list a.* cannot be combined with other subscriptions: "), "{why}");
         }
     }
 
-    /// A tab before an asterisk is any number of tabs; trimmed, it is nothing that compiles.
+    /// The pattern is valid until normalization trims the tab before the asterisk.
     #[test]
     fn a_filter_that_peers_could_not_read_is_refused() {
         let filter = [matching(white("'\t*'"), 1)];

@@ -1,4 +1,4 @@
-//! The signals by which a process is told to end.
+//! Shuts a member down on SIGTERM or SIGINT.
 
 use std::io;
 use std::time::Duration;
@@ -8,17 +8,16 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{ConsumerHandle, ShutdownOutcome};
 
-/// One end may be told twice: to the process, and to its process group (`timeout` of coreutils, a terminal's Ctrl-C
-/// beside what a supervisor sends).
+/// Signals within this time count as one, because tools such as `timeout` signal both the process and its group.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
-/// What is left for the last commit and words when somebody is in a hurry.
+/// The time left for the final commit and for closing the session after a second signal.
 const CUT_SHORT: Duration = Duration::from_secs(1);
 
 impl ConsumerHandle {
     /// Waits for SIGTERM or SIGINT (Ctrl-C), then [shuts down within](Self::shutdown_within)
-    /// `troupe.shutdown.timeout.ms`; ends as well when the member is shut down otherwise. What `main` of a consumer ends
-    /// with. From the call on, these signals do not end the process by themselves any more; a second one, a second or
-    /// more after the first, leaves the shutdown one second, which the outcome tells.
+    /// `troupe.shutdown.timeout.ms`. Also returns if the member shuts down for another reason. Call this at the end of
+    /// `main`. From then on, these signals no longer kill the process. A second signal, at least 1 s after the first,
+    /// limits the rest of the shutdown to 1 s and is reported in the outcome.
     ///
     /// ```no_run
     /// # use kafka_troupe_actors::consumer_system::Builder;
@@ -33,7 +32,7 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// The signals cannot be waited for: no runtime with I/O, or refused by the operating system. Nothing is shut down.
+    /// Returns an error if the signal handlers cannot be installed. The member then keeps running.
     pub async fn run_until_terminated(&self) -> io::Result<ShutdownOutcome> {
         let mut signals = Signals::new()?;
         let first = tokio::select! {
@@ -41,7 +40,7 @@ impl ConsumerHandle {
             outcome = self.life.over() => return Ok(outcome),
         };
         let second = async {
-            signals.pass(SAME_SIGNAL).await;
+            signals.ignore_for(SAME_SIGNAL).await;
             signals.next().await
         };
         tokio::select! {
@@ -71,8 +70,8 @@ impl Signals {
         }
     }
 
-    /// Passes over those that come within this time.
-    async fn pass(&mut self, time: Duration) {
+    /// Ignores signals for this long.
+    async fn ignore_for(&mut self, time: Duration) {
         let until = Instant::now() + time;
         while timeout_at(until, self.next()).await.is_ok() {}
     }

@@ -1,4 +1,4 @@
-//! Threads of a member's own, and their end.
+//! Starts and stops a member's threads.
 
 use std::io;
 use std::sync::Arc;
@@ -8,18 +8,17 @@ use std::time::{Duration, Instant};
 
 use actix::{Arbiter, ArbiterHandle, System};
 
-/// Names of threads, as tools show them: session, coordinator and the like; fetchers; the `System` of an application
-/// that has none; one stream's handler.
+// thread names; `HOST` runs the `System` of an application that has none
 pub(super) const CONTROL: &str = "troupe-control";
 pub(super) const FETCHING: &str = "troupe-fetch";
 pub(super) const HOST: &str = "troupe-system";
 pub(super) const STREAM: &std::ffi::CStr = c"troupe-stream";
 
-/// A thread, as whoever ends it holds it.
+/// A handle for stopping and joining a thread.
 pub(super) struct Thread {
     name: String,
     kind: Kind,
-    /// Disconnected when all that lived on it has been dropped.
+    /// Disconnects when all of the thread's actors have been dropped.
     alive: Receiver<()>,
 }
 
@@ -27,12 +26,12 @@ enum Kind {
     /// A `System` of our own.
     Own(System, JoinHandle<()>),
     /// The arbiter of a handler.
-    Theirs(Arbiter),
+    Handler(Arbiter),
 }
 
 impl Thread {
-    /// An actix `System` of our own on a thread of our own: it ends when we say so, and not with that of the
-    /// application. `at_end` runs when all that lived there has been dropped.
+    /// Spawns a thread with an actix `System` that is independent of the application's. `at_end` runs after the
+    /// thread's actors have been dropped.
     pub(super) fn own(name: &str, at_end: impl FnOnce() + Send + 'static) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (tell, told) = channel();
@@ -43,7 +42,7 @@ impl Thread {
             drop(living);
         };
         let thread = Builder::new().name(name.to_owned()).spawn(run)?;
-        let system = told.recv().map_err(|_| io::Error::other("the thread ended"))?;
+        let system = told.recv().map_err(|_| io::Error::other("the thread exited during startup"))?;
         Ok(Self { name: name.to_owned(), kind: Kind::Own(system, thread), alive })
     }
 
@@ -52,7 +51,7 @@ impl Thread {
     pub(super) fn of_stream(stream: &str, application: System) -> io::Result<Self> {
         let (living, alive) = channel::<()>();
         let arbiter = detached_arbiter(move || {
-            // a name is for those who look; without it the thread does as well
+            // the name is only a debugging aid
             let _ = rustix::thread::set_name(STREAM);
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             // the runtime drops its tasks after the arbiter's local tasks, so after every `Actor::stopped`
@@ -63,21 +62,21 @@ impl Thread {
             Ok(runtime)
         })?;
         arbiter.spawn_fn(|| System::set_current(application));
-        Ok(Self { name: format!("handler of stream {stream}"), kind: Kind::Theirs(arbiter), alive })
+        Ok(Self { name: format!("handler of stream {stream}"), kind: Kind::Handler(arbiter), alive })
     }
 
     pub(super) fn arbiter(&self) -> ArbiterHandle {
         match &self.kind {
             Kind::Own(system, _) => system.arbiter().clone(),
-            Kind::Theirs(arbiter) => arbiter.handle(),
+            Kind::Handler(arbiter) => arbiter.handle(),
         }
     }
 
-    /// Has it end when what it is at is done.
+    /// Asks the thread to stop after its current work.
     pub(super) fn stop(&self) {
         match &self.kind {
             Kind::Own(system, _) => system.stop(),
-            Kind::Theirs(arbiter) => drop(arbiter.stop()),
+            Kind::Handler(arbiter) => drop(arbiter.stop()),
         }
     }
 
@@ -88,15 +87,15 @@ impl Thread {
                 return Err(self.name);
             }
         }
-        // that of a handler may have to wait for blocking work of the application yet
+        // a handler's thread is not joined: it may still wait for the application's blocking tasks
         if let Kind::Own(_, thread) = self.kind {
-            // a panic there is told by its actors
+            // the thread's actors report any panic
             let _ = thread.join();
         }
         Ok(())
     }
 
-    /// For who brings its end about, and who waits for it.
+    /// Returns the `System` that stops the thread, and the channel that signals its end.
     pub(super) fn into_parts(self) -> (Option<System>, Receiver<()>) {
         (self.system(), self.alive)
     }
@@ -105,7 +104,7 @@ impl Thread {
     pub(super) fn system(&self) -> Option<System> {
         match &self.kind {
             Kind::Own(system, _) => Some(system.clone()),
-            Kind::Theirs(_) => None,
+            Kind::Handler(_) => None,
         }
     }
 }
@@ -123,7 +122,7 @@ fn detached_arbiter(
     Builder::new().spawn(create)?.join().map_err(|_| io::Error::other("creating an arbiter panicked"))?
 }
 
-/// Waits until whatever holds the other side is gone; whether it is.
+/// Waits for the sender to be dropped; returns `false` at the deadline.
 pub(super) fn has_ended(alive: &Receiver<()>, until: Instant) -> bool {
     let left = until.saturating_duration_since(Instant::now());
     !matches!(alive.recv_timeout(left), Err(RecvTimeoutError::Timeout))
@@ -133,12 +132,12 @@ fn run_system(runtime: tokio::runtime::Runtime, tell: &Sender<System>) {
     let runtime = Arc::new(runtime);
     let shared = Arc::clone(&runtime);
     let runner = System::with_tokio_rt(move || shared);
-    // whoever asked waits for this
+    // cannot fail: `Thread::own` is waiting
     let _ = tell.send(System::current());
-    // the code with which it was stopped is ours
+    // only the member stops this `System`, so the exit code carries no information
     let _ = runner.run();
     if let Some(runtime) = Arc::into_inner(runtime) {
-        // a look-up of a name may take long yet
+        // do not wait for a slow DNS lookup
         runtime.shutdown_background();
     }
 }

@@ -8,8 +8,8 @@ use super::framed::{Framed, explained};
 use super::{Decoder, value};
 use crate::record::Record;
 
-/// The value as JSON text of a type that serde can read. Null (a tombstone) is an error, and so is what follows the
-/// JSON; the text `null` is whatever the type makes of it.
+/// Decodes the value as JSON with serde. A tombstone is an error, and so is trailing data. The JSON text `null` is
+/// deserialized like any other value.
 ///
 /// ```
 /// use kafka_troupe_actors::{Subscription, decoder::Json};
@@ -25,7 +25,7 @@ use crate::record::Record;
 pub struct Json<T>(PhantomData<fn() -> T>);
 
 impl<T: DeserializeOwned + 'static> Json<T> {
-    /// The type is all that it needs.
+    /// Creates a JSON decoder for `T`.
     pub fn new() -> Self {
         Self(PhantomData)
     }

@@ -1,19 +1,19 @@
-//! What a record's bytes mean: a [`Decoder`] per subscription, so that handlers are given values.
+//! Decoders turn a record's bytes into a typed value for the handler. Each subscription has one [`Decoder`].
 //!
-//! | decoder | makes |
+//! | decoder | output |
 //! |---|---|
 //! | none | nothing: the handler reads the bytes of a [`Record`] |
 //! | [`Utf8`] | a `String` |
 //! | [`Json<T>`](Json) (feature `json`) | a `T: serde::Deserialize` |
 //! | [`Protobuf<M>`](Protobuf) | an `M: prost::Message` |
 //! | either of those two with [`.framed()`](Framed) | a [`WithSchema`], from the wire format of a schema registry |
-//! | a closure, or a type of your own | what you like |
-//! | [`decoder.as_value()`](Decoder::as_value) | what any of these does, or the [`DecodeError`], for the handler to look at |
+//! | a closure, or a type of your own | any type |
+//! | [`decoder.as_value()`](Decoder::as_value) | a `Result`, so that the handler sees each [`DecodeError`] |
 //!
 //! ```
 //! use kafka_troupe_actors::{Decoder, Record};
 //!
-//! /// A temperature in text, by the unit that the first header names.
+//! /// Parses a temperature in the unit that the first header names.
 //! struct Celsius;
 //!
 //! impl Decoder for Celsius {
@@ -26,7 +26,7 @@
 //!     }
 //! }
 //!
-//! // the same as a closure
+//! // a closure is a decoder too
 //! let kelvin = |record: &Record| record.text().parse::<f64>().map(|degrees| degrees - 273.15);
 //! # fn takes(_: impl Decoder<Output = f64>) {}
 //! # takes(Celsius);
@@ -49,21 +49,20 @@ pub use utf8::Utf8;
 
 use crate::record::Record;
 
-/// Makes values of a subscription's records, where the handler runs. A closure from `&Record` to a `Result` is one.
+/// Decodes records on their stream's thread. Implemented for closures from `&Record` to a `Result`.
 pub trait Decoder: Send + Sync + 'static {
-    /// What a record is decoded to.
+    /// The decoded type.
     type Output: 'static;
 
-    /// Decodes one record: usually its value, but key, headers and topic are there as well.
+    /// Decodes one record. Most decoders read the value, but the key, headers and topic are also available.
     ///
     /// # Errors
-    /// Whatever is wrong with it. The handler does not see the record then; the failure policy says what becomes of it
-    /// ([`undecodable`](kafka_troupe_proto::group::FailurePolicy::undecodable)), and is told of a
-    /// [`DecodeError`] with the record's coordinates.
+    /// Return an error if the record is invalid. It becomes a [`DecodeError`], the handler does not receive the record,
+    /// and the failure policy's [`undecodable`](kafka_troupe_proto::group::FailurePolicy::undecodable) action applies.
     fn decode(&self, record: &Record) -> Result<Self::Output, Box<dyn Error + Send + Sync>>;
 
-    /// The same decoder, but its error is a value too: the handler gets a `Result` with every record.
-    #[expect(clippy::wrong_self_convention, reason = "it reads as what it does where subscriptions are made")]
+    /// Wraps this decoder so that the handler receives a `Result` for every record and handles errors itself.
+    #[expect(clippy::wrong_self_convention, reason = "the name reads well in a subscription chain")]
     fn as_value(self) -> AsValue<Self>
     where
         Self: Sized,
@@ -85,7 +84,7 @@ where
     }
 }
 
-/// Decodes nothing: the decoder of a subscription that is given none.
+/// The default decoder, which leaves records as bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Undecoded;
 
@@ -98,7 +97,7 @@ impl Decoder for Undecoded {
     }
 }
 
-/// Made by [`Decoder::as_value`].
+/// A decoder that passes its errors to the handler. Created by [`Decoder::as_value`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AsValue<D>(D);
 
@@ -110,7 +109,7 @@ impl<D: Decoder> Decoder for AsValue<D> {
     }
 }
 
-/// A record that is not what it was taken for.
+/// The error for a record that could not be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decode the value of {topic}-{partition} at offset {offset}: {why}")]
 #[non_exhaustive]
@@ -121,7 +120,7 @@ pub struct DecodeError {
     pub partition: i32,
     /// The record's offset.
     pub offset: i64,
-    /// What is wrong with it.
+    /// The decoder's error, with its causes.
     pub why: String,
 }
 
@@ -147,7 +146,7 @@ pub(crate) fn with_causes(error: &dyn Error) -> String {
     text
 }
 
-/// The value, which a decoder of values needs.
+/// Returns the record's value, or an error for a tombstone.
 fn value(record: &Record) -> Result<&[u8], &'static str> {
     record.value().ok_or("the value is null")
 }

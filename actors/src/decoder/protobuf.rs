@@ -6,11 +6,11 @@ use super::framed::{Framed, explained};
 use super::{Decoder, value};
 use crate::record::Record;
 
-/// The value as a Protobuf message, its whole. Null (a tombstone) is an error; empty is a message of defaults.
+/// Decodes the whole value as a Protobuf message. A tombstone is an error; an empty value is the default message.
 pub struct Protobuf<M>(PhantomData<fn() -> M>);
 
 impl<M: prost::Message + Default + 'static> Protobuf<M> {
-    /// The message's type is all that it needs.
+    /// Creates a Protobuf decoder for `M`.
     pub fn new() -> Self {
         Self(PhantomData)
     }

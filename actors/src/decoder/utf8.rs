@@ -3,8 +3,8 @@ use std::error::Error;
 use super::{Decoder, value};
 use crate::record::Record;
 
-/// The value as text. A value that is null (a tombstone) or not UTF-8 is an error; [`Record::text`] replaces what is
-/// wrong instead.
+/// Decodes the value as a `String`. A tombstone or invalid UTF-8 is an error. For a lossy conversion, use
+/// [`Record::text`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Utf8;
 

@@ -1,4 +1,4 @@
-//! What a handler answers, without a channel where its type tells how to get at it.
+//! Extracts a handler's result from its actix response, without a channel for the common response types.
 
 use std::any::Any;
 use std::future::Future;
@@ -13,21 +13,21 @@ use tracing::Span;
 use super::handler_span::note;
 use crate::handler_result::HandlerResult;
 
-/// A handler's answer, or how it will come.
+/// A handler's result, ready or pending.
 pub(super) enum Answer<H: Actor> {
     /// `type Result = HandlerResult`.
     Now(HandlerResult),
-    /// The handler is at work.
+    /// The handler is still running.
     Later(Later<H>),
 }
 
-/// How an answer comes. The futures are polled by the driver itself, which needs neither a task nor a channel.
+/// A pending result. The driver polls the futures itself, which saves a task and a channel.
 pub(super) enum Later<H: Actor> {
     Future(ResponseFuture<HandlerResult>),
     ActorFuture(ResponseActFuture<H, HandlerResult>),
     /// Any other response, such as `AtomicResponse`.
     Channel(oneshot::Receiver<HandlerResult>),
-    /// Any of these, in whose span it is polled.
+    /// A pending result with its span. The span is entered for each poll, because other records run between polls.
     InSpan(Box<(Span, Self)>),
 }
 
@@ -82,9 +82,9 @@ impl<H: Actor<Context = Context<H>>> Later<H> {
                 }
                 result
             }
-            Self::Channel(result) => Pin::new(result)
-                .poll(task)
-                .map(|answer| answer.unwrap_or_else(|_| Err("the handler dropped its answer".into()))),
+            Self::Channel(result) => Pin::new(result).poll(task).map(|answer| {
+                answer.unwrap_or_else(|_| Err("the handler dropped its response without a result".into()))
+            }),
         }
     }
 }

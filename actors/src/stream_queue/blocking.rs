@@ -14,26 +14,25 @@ use crate::record::{ConsumeError, Record};
 /// The least wait between two turns: a short `consumer.timeout.ms` must not expire in the middle of a backlog.
 const NEXT_TURN: Duration = Duration::from_secs(1);
 
-/// What a [`BlockingStream`] gives in place of a record. It goes on after either.
+/// An error from a [`BlockingStream`]. The stream remains usable afterwards.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PullError {
-    /// No record came within `consumer.timeout.ms`: `ConsumerTimeoutException` of the old consumer.
-    #[error("no record came within {0:?} (consumer.timeout.ms)")]
+    /// No record arrived within `consumer.timeout.ms`, like the Scala consumer's `ConsumerTimeoutException`.
+    #[error("no record arrived within {0:?} (consumer.timeout.ms)")]
     TimedOut(Duration),
     /// A record cannot be read: see [`KafkaStream`].
     #[error(transparent)]
     Consume(#[from] ConsumeError),
 }
 
-/// One stream of a subscription as an iterator, for a thread of the application's without a runtime, as the old
-/// consumer's `ConsumerIterator` was: made by [`KafkaStream::blocking`].
+/// A blocking iterator over one stream, for threads without an async runtime, like the Scala consumer's
+/// `ConsumerIterator`. Created by [`KafkaStream::blocking`].
 ///
-/// `next` blocks for as long as `consumer.timeout.ms` says, without end by default, and gives
-/// [`PullError::TimedOut`] then; asked again, it waits anew. It gives none, from then on for ever, when the consumer
-/// system has shut down.
+/// Each call to `next` blocks for up to `consumer.timeout.ms` (unlimited by default), then returns
+/// [`PullError::TimedOut`]. Once the consumer system has shut down, `next` always returns `None`.
 ///
-/// A record counts as handled when the next is asked for, also if none comes, or by [`ack`](Self::ack).
+/// A record is acknowledged by [`ack`](Self::ack) or by the next call to `next`, even if that call times out.
 ///
 /// ```no_run
 /// use kafka_troupe_actors::{ConsumerHandle, PullError};
@@ -56,25 +55,25 @@ pub enum PullError {
 /// ```
 ///
 /// # Panics
-/// `next`, in asynchronous code: it would block the thread of a runtime.
+/// `next` panics if it has to wait inside an async runtime.
 pub struct BlockingStream {
     stream: KafkaStream,
     timeout: Option<Duration>,
-    /// For timers alone; it has no thread. Made when it is needed first, by the thread that pulls.
+    /// A current-thread runtime for timers, created on first use.
     runtime: Option<Runtime>,
 }
 
 impl KafkaStream {
-    /// For a thread that has no runtime: see [`BlockingStream`].
+    /// Converts this stream to a [`BlockingStream`], for a thread without an async runtime.
     pub fn blocking(mut self) -> BlockingStream {
-        // a timer of the runtime that it came from
+        // this timer belongs to the previous runtime
         self.paused = None;
         BlockingStream { timeout: self.timeout, stream: self, runtime: None }
     }
 }
 
 impl BlockingStream {
-    /// The record that was given out last is handled.
+    /// Acknowledges the last record returned.
     pub fn ack(&mut self) {
         self.stream.ack();
     }
@@ -82,7 +81,7 @@ impl BlockingStream {
     fn wait(&mut self) -> Option<Result<Record, PullError>> {
         let runtime = self.runtime.get_or_insert_with(|| {
             let runtime = Builder::new_current_thread().enable_time().build();
-            runtime.expect("timers alone need nothing of the operating system")
+            runtime.expect("a runtime with only timers needs no OS resources")
         });
         let Some(limit) = self.timeout else {
             return runtime.block_on(self.stream.next()).map(|item| Ok(item?));
@@ -101,7 +100,7 @@ impl Iterator for BlockingStream {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        match self.stream.next_at_hand() {
+        match self.stream.next_ready() {
             Some(item) => Some(item.map_err(PullError::from)),
             None => self.wait(),
         }
@@ -113,7 +112,7 @@ impl FusedIterator for BlockingStream {}
 impl Drop for BlockingStream {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // allowed in asynchronous code as well
+            // unlike a plain drop, this is allowed in async code
             runtime.shutdown_background();
         }
     }

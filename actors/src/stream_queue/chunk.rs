@@ -1,4 +1,4 @@
-//! What travels from a fetcher to a stream: one message per partition and response, never per record.
+//! The message from a fetcher to a stream: one per partition and response, never one per record.
 
 use std::sync::Arc;
 
@@ -13,19 +13,18 @@ use crate::registry::{Joint, OwnedPartition, Round};
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct FetchedChunk {
-    /// The claim under which it was fetched.
+    /// The claim under which the chunk was fetched.
     pub partition: Arc<OwnedPartition>,
-    /// The offset that was asked for; earlier records in the first batch are skipped.
+    /// The requested offset. Earlier records in the first batch are not delivered.
     pub fetch_offset: i64,
-    /// Where the next fetch goes on: after the last complete batch.
+    /// The offset of the next fetch, after the last complete batch.
     pub next_offset: i64,
-    /// Record batches (or message sets), whole ones.
+    /// Complete record batches or message sets.
     pub records: Bytes,
-    /// Reading committed: whose batches among them to leave out.
+    /// The aborted transactions to filter out under `read_committed`.
     pub aborted: Vec<AbortedTransaction>,
-    /// In which it was taken in.
     round: Round,
-    /// Its stream has not taken it in.
+    /// The chunk has not reached its stream yet.
     on_the_way: bool,
     /// The chunk has had a turn that did not finish it.
     returned: bool,
@@ -40,14 +39,14 @@ struct Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        // first: the fetchers that `give_back` wakes look at it
+        // update the queue first: the fetchers that `give_back` wakes read it
         self.partition.queue.remove(self.bytes);
         self.partition.credit.give_back(self.bytes);
     }
 }
 
 impl FetchedChunk {
-    /// Takes the stream's credit.
+    /// Creates a chunk and charges it to its stream's credit.
     pub fn new(
         partition: Arc<OwnedPartition>,
         fetch_offset: i64,
@@ -90,7 +89,7 @@ impl FetchedChunk {
         self.returned
     }
 
-    /// It has come to its stream: says how it joins on to what came before, and moves the position on when it does.
+    /// Marks the chunk as received and compares it with the fetched position, which advances if the chunk is next.
     pub fn take_in(&mut self) -> Joint {
         self.round = self.partition.round();
         let joint = self.partition.take_in(self.fetch_offset, self.next_offset);
@@ -98,17 +97,17 @@ impl FetchedChunk {
         joint
     }
 
-    /// Its partition's round when it was taken in: handed over in no other.
+    /// The partition's round when the chunk was received. The chunk is delivered only in that round.
     pub(super) fn round(&self) -> Round {
         self.round
     }
 
-    /// Its partition has been neither given up nor halted since it was taken in.
+    /// Whether the claim has been neither closed nor halted since the chunk was received.
     pub(super) fn is_current(&self) -> bool {
         self.partition.is_delivered_in(self.round)
     }
 
-    /// After the position has moved.
+    /// Marks the chunk as no longer in transit. Must be called after the position is updated.
     fn arrive(&mut self) {
         if std::mem::take(&mut self.on_the_way) {
             self.partition.arrived();
@@ -118,7 +117,7 @@ impl FetchedChunk {
 
 impl Drop for FetchedChunk {
     fn drop(&mut self) {
-        // wherever it was dropped before its stream took it in
+        // the chunk may be dropped before it reaches its stream
         self.arrive();
     }
 }

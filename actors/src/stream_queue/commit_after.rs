@@ -1,4 +1,4 @@
-//! A commit after so many records, whichever of a member's streams they came by.
+//! Triggers a commit after a number of records, counted over all streams of a member.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::*};
@@ -8,25 +8,25 @@ use actix::Message;
 use crate::consumer_system::ConsumerSystem;
 use crate::supervise::Slot;
 
-/// A stream counts at most so many by itself before it tells the others: a shared counter per record would cost more
-/// than walking the record.
-const MOST_APART: u64 = 64;
+/// The most records that a stream counts locally. Updating the shared counter for each record would cost more than
+/// parsing the record.
+const MAX_UNREPORTED: u64 = 64;
 
-/// So many records are acknowledged and not committed: told to the `ConsumerSystem`, once until it has committed.
+/// Notifies the `ConsumerSystem` that the record count is reached. Not sent again until that commit finishes.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct CommitDue;
 
-/// [`Builder::commit_after`](crate::consumer_system::Builder::commit_after): what the streams of one member have
-/// acknowledged since it last committed because of it.
+/// The counter behind [`Builder::commit_after`](crate::consumer_system::Builder::commit_after): the records that a
+/// member has acknowledged since the last commit that this counter triggered.
 pub struct CommitAfter {
     records: u32,
     acknowledged: AtomicU64,
-    /// With all that streams may not have told, it is the number that was asked for.
+    /// The threshold: `records`, minus the most that the streams may not have reported yet.
     due: u64,
-    /// What a stream counts before it tells.
-    apart: u32,
-    /// Until the commit that was asked for is done: what comes meanwhile is for the next.
+    /// How many records a stream counts before it reports them.
+    report_every: u32,
+    /// A requested commit has not finished yet.
     asked: AtomicBool,
     system: Slot<ConsumerSystem>,
 }
@@ -34,18 +34,18 @@ pub struct CommitAfter {
 impl CommitAfter {
     pub(crate) fn new(records: u32, streams: u32, system: Slot<ConsumerSystem>) -> Self {
         let (number, streams) = (u64::from(records), u64::from(streams.max(1)));
-        let apart = (number / 16 / streams).clamp(1, MOST_APART);
+        let report_every = (number / 16 / streams).clamp(1, MAX_UNREPORTED);
         Self {
             records,
             acknowledged: AtomicU64::new(0),
-            due: number - (apart - 1) * streams,
-            apart: apart as u32,
+            due: number - (report_every - 1) * streams,
+            report_every: report_every as u32,
             asked: AtomicBool::new(false),
             system,
         }
     }
 
-    /// What was asked for.
+    /// The configured number of records.
     pub(crate) fn records(&self) -> u32 {
         self.records
     }
@@ -57,55 +57,55 @@ impl CommitAfter {
         }
     }
 
-    /// Whether a commit is to be made now, by whoever is told so.
+    /// Whether a commit is due. Only one caller gets `true`, and must start the commit.
     fn is_due(&self) -> bool {
         self.acknowledged.load(SeqCst) >= self.due && !self.asked.swap(true, SeqCst)
     }
 
-    /// A commit begins: it covers all that has been counted.
+    /// Resets the count when a commit begins.
     pub(crate) fn begin(&self) {
         self.acknowledged.store(0, SeqCst);
     }
 
-    /// It is done, well or not; whether the next is due.
+    /// Marks the commit as finished, successfully or not, and returns whether another is due.
     pub(crate) fn is_due_again(&self) -> bool {
         self.asked.store(false, SeqCst);
         self.is_due()
     }
 }
 
-/// What one stream has counted and not told.
+/// The acknowledgements that one stream has not yet reported to [`CommitAfter`].
 #[derive(Default)]
 pub(crate) struct Tally {
     count: u32,
-    /// 0 when nobody wants to know.
-    apart: u32,
+    /// 0 if `commit_after` is disabled.
+    report_every: u32,
     after: Option<Arc<CommitAfter>>,
 }
 
 impl Tally {
     pub(crate) fn new(after: Option<Arc<CommitAfter>>) -> Self {
-        Self { count: 0, apart: after.as_ref().map_or(0, |after| after.apart), after }
+        Self { count: 0, report_every: after.as_ref().map_or(0, |after| after.report_every), after }
     }
 
-    /// One more is acknowledged.
+    /// Counts one acknowledged record.
     #[inline]
     pub(super) fn add(&mut self) {
         self.count = self.count.wrapping_add(1);
-        if self.count == self.apart {
-            self.tell();
+        if self.count == self.report_every {
+            self.flush();
         }
     }
 
-    /// So many more are.
+    /// Counts several acknowledged records.
     pub(super) fn add_all(&mut self, records: u32) {
         self.count = self.count.saturating_add(records);
-        if self.apart > 0 && self.count >= self.apart {
-            self.tell();
+        if self.report_every > 0 && self.count >= self.report_every {
+            self.flush();
         }
     }
 
-    fn tell(&mut self) {
+    fn flush(&mut self) {
         let count = std::mem::take(&mut self.count);
         if let Some(after) = self.after.as_ref().filter(|_| count > 0) {
             after.add(count);
@@ -115,8 +115,8 @@ impl Tally {
 
 impl Drop for Tally {
     fn drop(&mut self) {
-        // the next of this stream begins with none
-        self.tell();
+        // the stream's next tally starts at zero
+        self.flush();
     }
 }
 
@@ -128,18 +128,18 @@ mod tests {
         Arc::new(CommitAfter::new(records, streams, Slot::default()))
     }
 
-    /// Nobody answers, so `asked` tells.
+    /// No system runs in these tests, so the flag stays set once a commit is requested.
     fn asked(after: &CommitAfter) -> bool {
         after.asked.load(SeqCst)
     }
 
     #[test]
-    fn it_is_due_by_the_last_of_the_records_however_they_are_spread_over_streams() {
+    fn a_commit_is_due_within_the_limit_for_any_number_of_streams() {
         for (records, streams) in
             [(1, 1), (1, 9), (7, 2), (16, 1), (100, 1), (100, 3), (10_000, 2), (u32::MAX, 1)]
         {
             let after = after(records, streams);
-            let spread = u64::from(after.apart - 1) * u64::from(streams);
+            let spread = u64::from(after.report_every - 1) * u64::from(streams);
             assert_eq!(after.due + spread, u64::from(records), "{records} records of {streams} streams");
             assert!(after.due >= u64::from(records) * 15 / 16, "{records} records of {streams} streams");
         }
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stream_has_counted_is_told_when_it_ends() {
+    fn a_dropped_tally_reports_its_count() {
         let after = after(1_600, 1);
         let mut tally = Tally::new(Some(Arc::clone(&after)));
         (0..10).for_each(|_| tally.add());
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn one_commit_is_asked_for_at_a_time_and_what_comes_meanwhile_is_for_the_next() {
+    fn records_acknowledged_during_a_commit_count_towards_the_next() {
         let after = after(2, 1);
         let mut tally = Tally::new(Some(Arc::clone(&after)));
         tally.add();

@@ -1,4 +1,4 @@
-//! What a stream has room for: the link by which a slow handler slows the fetchers, and nobody else.
+//! Backpressure: a slow handler limits the fetches for its own stream only.
 
 use std::sync::atomic::{AtomicUsize, Ordering::*};
 use std::sync::{Mutex, PoisonError};
@@ -28,7 +28,7 @@ pub struct Credit {
 }
 
 impl Credit {
-    /// `queued.max.message.chunks`, and bytes.
+    /// Creates a credit with the limits `queued.max.message.chunks` and `troupe.queued.max.bytes`.
     pub fn new(max_chunks: usize, max_bytes: usize) -> Self {
         Self {
             max_chunks,
@@ -77,7 +77,7 @@ impl Credit {
         self.chunks.load(SeqCst) < self.max_chunks && self.bytes.load(SeqCst) < self.max_bytes
     }
 
-    /// How many bytes more the stream would take.
+    /// How many more bytes the stream can queue.
     pub fn free_bytes(&self) -> usize {
         self.max_bytes.saturating_sub(self.bytes.load(SeqCst))
     }
@@ -87,7 +87,7 @@ impl Credit {
         (self.chunks.load(SeqCst), self.bytes.load(SeqCst))
     }
 
-    /// Has [`CreditGranted`] sent once there is room; `false` when there is room already.
+    /// Sends [`CreditGranted`] once there is room; returns `false` instead if there is room now.
     pub fn notify_when_room(&self, fetcher: Recipient<CreditGranted>) -> bool {
         self.notify_unless(fetcher, || self.has_room())
     }
@@ -102,19 +102,19 @@ impl Credit {
         if has_room() {
             return false;
         }
-        // a fetcher may ask again while it still waits for a stream that stays full; some have ended meanwhile
+        // remove stopped fetchers, and an earlier registration of this one
         waiting.retain(|other| other.connected() && *other != fetcher);
         waiting.push(fetcher);
         true
     }
 
-    /// A chunk is on its way to the stream.
+    /// Charges a chunk that is being sent to the stream.
     pub fn take(&self, bytes: usize) {
         self.chunks.fetch_add(1, SeqCst);
         self.bytes.fetch_add(bytes, SeqCst);
     }
 
-    /// A chunk is done with: handled, or dropped.
+    /// Returns the credit of a chunk that was handled or dropped.
     pub fn give_back(&self, bytes: usize) {
         self.chunks.fetch_sub(1, SeqCst);
         let before = self.bytes.fetch_sub(bytes, SeqCst);
@@ -200,8 +200,8 @@ mod tests {
         for _ in 0..3 {
             assert!(credit.notify_when_room(fetcher.clone().recipient()));
         }
-        assert_eq!(credit.waiting.lock().expect("no test panics with it").len(), 1);
+        assert_eq!(credit.waiting.lock().expect("the lock is not poisoned").len(), 1);
         credit.give_back(100);
-        assert!(credit.waiting.lock().expect("no test panics with it").is_empty());
+        assert!(credit.waiting.lock().expect("the lock is not poisoned").is_empty());
     }
 }

@@ -1,7 +1,7 @@
-//! Drives a user's handler from inside its own context: no message per record, and order, acknowledgement and
-//! retry come by themselves, since the next record (or batch) is taken when the one before is done.
+//! Drives a handler from inside its own context, without a message per record. Each record or batch is delivered after
+//! the previous one has finished, which keeps acknowledgements and retries in order.
 
-mod burying;
+mod dead_lettering;
 mod factory;
 mod failed;
 mod feed;
@@ -39,20 +39,19 @@ pub(crate) use factory::Handling;
 use feed::Feed;
 use waiting::{Unfinished, Waiting};
 
-/// After so many records (or batches) in a row the handler's mailbox is served.
+/// How many records or batches are delivered before the handler's mailbox is served.
 const RECORDS_PER_POLL: u32 = 256;
-/// How often a fenced stream looks whether its lease is back.
+/// How often a fenced stream checks whether the lease has been renewed.
 const FENCED_RETRY: Duration = Duration::from_millis(20);
 
-/// Where the driver stands. Whatever it is, dropping it (the handler is gone) tells the queue.
 enum State<H: Actor> {
-    /// A chunk was asked for.
+    /// Waiting for the next chunk.
     Asking(Pin<Box<Request<StreamQueue, NextChunk>>>),
-    /// In a chunk, before the next record, or before one that failed.
+    /// Ready to deliver the next record of the chunk.
     Reading,
-    /// A record is with the handler.
+    /// Waiting for the handler's result.
     Handling(Later<H>),
-    /// The lease has ended and may come back.
+    /// The lease has expired and may be renewed.
     Fenced(Pin<Box<Sleep>>),
 }
 
@@ -64,19 +63,19 @@ struct Driver<H: Actor, F: Feed> {
     feed: F,
     reader: Option<ChunkReader>,
     tally: Tally,
-    /// Its buffers are used again for every batch.
+    /// Reuses its buffers for every batch.
     decompressor: Decompressor,
     state: State<H>,
-    /// The record of this turn's partition that failed last, until it is done.
+    /// The unresolved failure of this turn's partition.
     failing: Option<FailedWith>,
-    /// Records with which earlier lives have ended.
+    /// Failures inherited from earlier instances of the handler.
     known: KnownFailures,
     /// The failed records of the other partitions.
     unfinished: BTreeMap<TopicPartition, Unfinished>,
     /// The backoffs and dead letters that partitions wait for.
     waiting: FuturesUnordered<Waiting>,
     letters: Option<DeadLetters>,
-    /// The stream ended as it should.
+    /// The stream ended normally. Otherwise, dropping the driver sends `HandlerGone`.
     ended: bool,
 }
 
@@ -148,34 +147,35 @@ where
     H: Actor<Context = Context<H>> + Handler<F::Message>,
     <H as Handler<F::Message>>::Result: 'static,
 {
-    /// Hands over the next record of the chunk, or asks for another chunk.
+    /// Delivers the next record of the chunk, or requests another chunk.
     #[inline]
     fn read(&mut self, act: &mut H, ctx: &mut Context<H>) {
         if handler_span::is_wanted() {
             return self.read_in_span(act, ctx);
         }
         let Some(reader) = &mut self.reader else { return self.ask() };
-        let hand_over = |given| Answer::of(act.handle(given, ctx), ctx);
-        let step = self.feed.step(reader, &mut self.decompressor, hand_over);
+        let deliver = |given| Answer::of(act.handle(given, ctx), ctx);
+        let step = self.feed.step(reader, &mut self.decompressor, deliver);
         self.stepped(step);
     }
 
-    /// Apart: a record that may go two ways is written down before, which costs as much as half its walk.
+    /// Separate from `read`, because branching after a record is built spills it to memory, at half the cost of
+    /// parsing.
     #[cold]
     #[inline(never)]
     fn read_in_span(&mut self, act: &mut H, ctx: &mut Context<H>) {
         let Some(reader) = &mut self.reader else { return self.ask() };
-        let hand_over = |given| handler_span::hand_over(act, given, ctx);
-        let step = self.feed.step(reader, &mut self.decompressor, hand_over);
+        let deliver = |given| handler_span::deliver(act, given, ctx);
+        let step = self.feed.step(reader, &mut self.decompressor, deliver);
         self.stepped(step);
     }
 
     #[inline(always)]
     fn stepped(&mut self, step: Step<Result<Answer<H>, DecodeError>>) {
         match step {
-            Step::HandedOver(Ok(Answer::Now(result))) => self.answered(result),
-            Step::HandedOver(Ok(Answer::Later(later))) => self.state = State::Handling(later),
-            Step::HandedOver(Err(error)) => self.failed(&error.into()),
+            Step::Delivered(Ok(Answer::Now(result))) => self.answered(result),
+            Step::Delivered(Ok(Answer::Later(later))) => self.state = State::Handling(later),
+            Step::Delivered(Err(error)) => self.failed(&error.into()),
             Step::FailedBefore => self.failed_before(),
             Step::Fenced => self.state = State::Fenced(Box::pin(sleep(FENCED_RETRY))),
             Step::TurnOver => self.end_turn(),
@@ -190,7 +190,7 @@ where
         }
     }
 
-    /// One step; pending when there is something to wait for, ready at the end of the stream.
+    /// Runs one step of the state machine.
     #[inline]
     fn advance(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
         match &mut self.state {
@@ -212,7 +212,7 @@ where
         Poll::Ready(Flow::GoOn)
     }
 
-    /// No record is with the handler until the next poll: whoever waits for that need wait no longer.
+    /// Ends this poll. Releases the hold on the partition unless the handler is running, so that a drain can finish.
     fn rest(&mut self, task: &mut Task<'_>) -> Poll<()> {
         if !self.waiting.is_empty() {
             self.poll_waiting(task);
@@ -250,7 +250,7 @@ where
                 }
                 Poll::Pending => return this.rest(task),
             }
-            // a handler that waits for something of its own, or stops, gets no more records
+            // deliver nothing while the handler is in `ctx.wait` or is stopping
             if ctx.waiting() {
                 break;
             }
@@ -264,7 +264,7 @@ impl<H: Actor, F: Feed> Drop for Driver<H, F> {
     fn drop(&mut self) {
         let others = self.unfinished.values().map(|it| it.failed.clone());
         let failed = self.ends_with().into_iter().chain(others).collect();
-        // first of all: the next life begins at the record that this one has in hand
+        // release the holds first: the next instance starts at the unacknowledged record
         self.reader = None;
         self.waiting.clear();
         if !self.ended {

@@ -1,5 +1,5 @@
-//! Handlers that end as soon as they are made, or cannot be made: no record is at fault, and without them nothing of the
-//! stream is handled.
+//! Tracks handlers that cannot be created, or that end right after they start. No record is at fault, so no failure
+//! policy applies: the handler is restarted indefinitely, and only this report shows that the stream is not consuming.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,24 +10,24 @@ use tokio::time::Instant;
 
 use crate::clock;
 
-/// A handler that has ended again and again, and was given nothing in between.
+/// A handler that keeps ending without handling any record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HandlerEnding {
-    /// When it ended first.
+    /// When the handler first ended.
     pub since: SystemTime,
-    /// How often it has.
+    /// How many times the handler has ended.
     pub times: u32,
-    /// Why the last time, as far as can be told.
+    /// The most recent cause, as far as it is known.
     pub why: String,
 }
 
-/// The lives of a stream's handler.
+/// The restart history of a stream's handler.
 #[derive(Default)]
 pub(super) struct Endings {
-    /// When the one that lives was made, and what the stream had handed over by then.
+    /// When the current handler was created, and the stream's record count at that time.
     made: Option<(Instant, u64)>,
-    /// With what the making of it has panicked.
+    /// The message of the factory's panic.
     panicked: Option<String>,
     last: Option<HandlerEnding>,
 }
@@ -36,16 +36,16 @@ impl Endings {
     /// Notes that a handler was created, or that its factory panicked with this text.
     pub(super) fn made(&mut self, handed_over: u64, panic: Option<String>) {
         self.made = Some((Instant::now(), handed_over));
-        self.panicked = panic.map(|panic| format!("it cannot be made, that panics: {panic}"));
+        self.panicked = panic.map(|panic| format!("the handler factory panicked: {panic}"));
     }
 
-    /// It ended, and not with a record in hand.
+    /// Notes that the handler ended with no record at fault.
     pub(super) fn ended(&mut self, handed_over: u64) {
         let did_well = |(at, before): (Instant, u64)| at.elapsed() >= GRACE || handed_over != before;
         if self.made.take().is_some_and(did_well) {
             self.last = None;
         }
-        let why = self.panicked.take().unwrap_or_else(|| "it panicked, or stopped".to_owned());
+        let why = self.panicked.take().unwrap_or_else(|| "the handler panicked or stopped".to_owned());
         let last = self.last.get_or_insert_with(|| HandlerEnding {
             since: clock::now(),
             times: 0,
@@ -54,7 +54,7 @@ impl Endings {
         (last.times, last.why) = (last.times.saturating_add(1), why);
     }
 
-    /// The handler that ends, until one has lived for [`GRACE`] or was given something.
+    /// The current restart loop, which is over once a handler survives for [`GRACE`] or handles a record.
     pub(super) fn now(&self, handed_over: u64) -> Option<HandlerEnding> {
         let is_well = self.made.is_some_and(|(at, before)| at.elapsed() >= GRACE || handed_over != before);
         self.last.clone().filter(|_| !is_well)
@@ -68,5 +68,6 @@ pub(super) fn panic_of(make: impl FnOnce()) -> Option<String> {
 
 fn text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "(without a text)".to_owned())
+    text.or_else(|| panic.downcast_ref::<String>().cloned())
+        .unwrap_or_else(|| "(no panic message)".to_owned())
 }

@@ -1,5 +1,4 @@
-//! What the failure policy has decided about a record, as its stream carries it out; nothing of this is met while
-//! records are handled as they should be.
+//! The stream's side of failures: stopping partitions, counting skips and dead letters, and restarting the handler.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,18 +17,19 @@ use crate::registry::{Halt, HaltReason, OwnedPartition};
 /// A record that could not be handled.
 #[derive(Clone)]
 pub struct Failure {
-    /// The claim.
+    /// The claim under which the record was read.
     pub partition: Arc<OwnedPartition>,
     /// The record's offset.
     pub offset: i64,
-    /// Why, as the handler or the decoder said it last.
+    /// The last error from the handler or the decoder.
     pub why: String,
-    /// How often it was tried.
+    /// The number of attempts to handle the record.
     pub attempts: u32,
 }
 
 impl Failure {
-    /// The policy has decided: whether the record comes again is told with its partition.
+    /// Notes on the claim whether the record is being retried. Between attempts it is neither stuck nor halted, so
+    /// nothing else would show it in the status.
     pub(super) fn decided(&self, decision: &Decision) {
         match decision {
             Decision::RetryAfter(_) => self.partition.set_retried(self.offset, self.attempts, &self.why),
@@ -46,17 +46,17 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The policy stops the partition: nothing more of it is handed over until somebody wants it to be tried again.
+/// The failure policy stops a partition until a resume or a seek.
 #[derive(Message, Clone)]
 #[rtype(result = "()")]
 pub struct PartitionFailed(pub Failure);
 
-/// The policy stops the stream: the same for all its partitions, also for those that it is given later.
+/// The failure policy stops all partitions of a stream, including those assigned later.
 #[derive(Message, Clone)]
 #[rtype(result = "()")]
 pub struct StreamFailed(pub Failure);
 
-/// The policy has the record passed over: it is acknowledged without having been handled.
+/// The failure policy skipped a record: it is acknowledged without having been handled.
 #[derive(Message, Clone)]
 #[rtype(result = "()")]
 pub struct Skipped(pub Failure);
@@ -66,24 +66,24 @@ pub struct Skipped(pub Failure);
 #[rtype(result = "()")]
 pub struct DeadLettered(pub Failure);
 
-/// Reasons to halt these partitions came or went.
+/// A halt was added to or removed from these partitions.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct HaltsChanged(pub Vec<Arc<OwnedPartition>>);
 
-/// A record that a policy has passed over.
+/// A record that the failure policy skipped or dead-lettered.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct PassedOver {
-    /// Which partition.
+    /// The record's partition.
     pub partition: TopicPartition,
     /// The record's offset.
     pub offset: i64,
-    /// Why it could not be handled.
+    /// The last error from the handler or the decoder.
     pub why: String,
-    /// How often it was tried.
+    /// The number of attempts to handle the record.
     pub attempts: u32,
-    /// When it was passed over.
+    /// When the record was skipped or dead-lettered.
     pub at: SystemTime,
 }
 
@@ -94,26 +94,26 @@ impl From<Failure> for PassedOver {
     }
 }
 
-/// The record with which a handler has ended, or the batch.
+/// The failure history of a record or batch.
 #[derive(Clone)]
 pub(super) struct FailedWith {
     pub(super) partition: Arc<OwnedPartition>,
-    /// Of the (first) record.
+    /// The offset of the first record.
     pub(super) offset: i64,
-    /// Behind what failed: each time, so that nothing is given up that was not tried as often.
+    /// The end of the range that every attempt included. The policy must not skip records that had fewer attempts.
     pub(super) next: i64,
-    /// How many there were.
+    /// The number of records.
     pub(super) records: u32,
-    /// In a row, over all lives of its handler.
+    /// Consecutive failures, counted across handler restarts.
     pub(super) failures: u32,
-    /// The last time by ending its handler: the policy is asked before it is handed over again.
+    /// The last attempt ended the handler, so the policy must decide before the next delivery.
     pub(super) ended_handler: bool,
     /// The reason and time of the last failure, once the policy has seen it. A handler restart must change neither.
     pub(super) last: Option<(String, Instant)>,
 }
 
 impl FailedWith {
-    /// It failed once more, if this is the same.
+    /// Adds this failure to `before`, if both have the same claim and offset.
     pub(super) fn after(self, before: Option<&Self>) -> Self {
         match before {
             Some(it) if it.offset == self.offset && Arc::ptr_eq(&it.partition, &self.partition) => Self {
@@ -134,9 +134,8 @@ impl fmt::Display for FailedWith {
     }
 }
 
-/// Records with which handlers have ended: one that ends its handler every time falls under the policy as well, which
-/// decides before the next handler gets it. Several of a partition, where several are in flight: each would be forgotten
-/// by the other, and none of them ever given up.
+/// Failures that survive handler restarts, so that the policy also applies to a record that always ends its handler.
+/// The key includes the offset: otherwise, records in flight together would erase each other's counts forever.
 #[derive(Clone, Default)]
 pub(super) struct KnownFailures(BTreeMap<(TopicPartition, i64), FailedWith>);
 
@@ -145,7 +144,7 @@ impl KnownFailures {
         self.0.insert((failed.partition.topic_partition.clone(), failed.offset), failed);
     }
 
-    /// Those that are past, or of a claim that is, count no more.
+    /// Removes the failures of acknowledged records and closed claims.
     pub(super) fn clean(&mut self) {
         self.0.retain(|_, failed| !failed.partition.is_closed() && failed.partition.acked() <= failed.offset);
     }
@@ -155,7 +154,7 @@ impl KnownFailures {
         self.0.values().find(|failed| Arc::ptr_eq(&failed.partition, partition))
     }
 
-    /// Whether it is known to have failed as often.
+    /// Whether at least this many failures of the record are already known.
     fn has(&self, failed: &FailedWith) -> bool {
         let known = self.0.get(&(failed.partition.topic_partition.clone(), failed.offset));
         known.is_some_and(|known| {
@@ -163,14 +162,14 @@ impl KnownFailures {
         })
     }
 
-    /// The first known of a partition; it is known no more.
+    /// Removes and returns the first failure of a partition.
     pub(super) fn take(&mut self, partition: &OwnedPartition) -> Option<FailedWith> {
         let mut known = self.0.keys().filter(|(of, _)| *of == partition.topic_partition);
         let first = known.next().cloned()?;
         self.0.remove(&first)
     }
 
-    /// What is known of this record; it is known no more.
+    /// Removes and returns the failure of one record.
     pub(super) fn take_at(&mut self, partition: &Arc<OwnedPartition>, offset: i64) -> Option<FailedWith> {
         if self.0.is_empty() {
             return None;
@@ -179,15 +178,15 @@ impl KnownFailures {
         Arc::ptr_eq(&known.partition, partition).then_some(known)
     }
 
-    /// None of a partition is known any more.
+    /// Removes all failures of a partition.
     fn forget(&mut self, partition: &OwnedPartition) {
         self.0.retain(|(of, _), _| *of != partition.topic_partition);
     }
 }
 
 impl StreamQueue {
-    /// Those that the stream has now, whether anything came of them or not.
-    pub(super) fn its_partitions(&self) -> Vec<Arc<OwnedPartition>> {
+    /// The partitions assigned to this stream, including those that have sent no chunk yet.
+    pub(super) fn assigned_partitions(&self) -> Vec<Arc<OwnedPartition>> {
         let all = self.parts.registry.all();
         all.into_iter().filter(|partition| Arc::ptr_eq(&partition.credit, &self.parts.credit)).collect()
     }
@@ -201,7 +200,7 @@ impl StreamQueue {
         self.drop_stale();
     }
 
-    /// A partition that comes to a stream that is stopped is stopped as well; whether it was.
+    /// Stops a partition that is new to a stopped stream; returns whether it did.
     pub(super) fn is_stopped_with_stream(&mut self, partition: &Arc<OwnedPartition>) -> bool {
         let Some(failure) = self.failed.clone() else { return false };
         let is_new = !self.partitions.contains_key(&partition.topic_partition);
@@ -211,13 +210,13 @@ impl StreamQueue {
         is_new
     }
 
-    /// What was fetched before its partition was halted or given up is never handed over.
+    /// Drops the chunks that were fetched before their claim was halted or closed.
     pub(super) fn drop_stale(&mut self) {
         self.queues.retain(super::FetchedChunk::is_current);
     }
 
-    /// Has it fetched again from the acknowledged position once nothing of it is in hand, if no reason to halt it is
-    /// left then.
+    /// Refetches a partition from its acknowledged position, if no halt remains. Waits for the handler first, because
+    /// rewinding while a record is being handled would deliver that record twice.
     pub(super) fn go_on(&self, partition: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
         let partition = Arc::clone(partition);
         let halted = Arc::clone(&partition);
@@ -233,7 +232,7 @@ impl StreamQueue {
 /// Why a partition is stopped with its stream.
 pub(super) fn stopped_with(failure: &Failure) -> String {
     let Failure { partition, offset, why, .. } = failure;
-    format!("its stream was stopped by {}@{offset}: {why}", partition.topic_partition)
+    format!("the stream was stopped by {}@{offset}: {why}", partition.topic_partition)
 }
 
 impl Handler<PartitionFailed> for StreamQueue {
@@ -245,7 +244,7 @@ impl Handler<PartitionFailed> for StreamQueue {
         if partition.is_closed() {
             return;
         }
-        tracing::error!(%failure, "the partition is stopped: resume or seek it to have the record tried again");
+        tracing::error!(%failure, "the partition is stopped: resume it to retry the record, or seek past the record");
         self.stop_partition(&failure, &partition, failure.why.clone());
     }
 }
@@ -259,8 +258,8 @@ impl Handler<StreamFailed> for StreamQueue {
             return;
         }
         let stream = &self.parts.name;
-        tracing::error!(stream, %failure, "the stream is stopped: resume its partitions to have the record tried again");
-        for partition in self.its_partitions() {
+        tracing::error!(stream, %failure, "the stream is stopped: resume its partitions to retry the record");
+        for partition in self.assigned_partitions() {
             let its_own = Arc::ptr_eq(&partition, &failure.partition);
             let why = if its_own { failure.why.clone() } else { stopped_with(&failure) };
             self.stop_partition(&failure, &partition, why);
@@ -275,7 +274,7 @@ impl Handler<Skipped> for StreamQueue {
 
     fn handle(&mut self, Skipped(failure): Skipped, _: &mut Self::Context) {
         self.report.count_message();
-        tracing::error!(%failure, "the record is skipped, as its failure policy says");
+        tracing::error!(%failure, "the record is skipped by the failure policy");
         self.known.take_at(&failure.partition, failure.offset);
         let status = &mut self.report.lock().status;
         status.skipped += 1;
@@ -303,7 +302,7 @@ impl Handler<HaltsChanged> for StreamQueue {
         self.drop_stale();
         for partition in &partitions {
             if partition.may_go_on() {
-                // resumed, or sought
+                // after a resume or a seek
                 self.failed = None;
                 self.report.lock().status.stopped = None;
             }
@@ -325,10 +324,10 @@ impl Handler<HandlerGone> for StreamQueue {
         self.life += 1;
         self.waiting = None;
         self.report.lock().status.handler_restarts += 1;
-        // one that waited to be tried again, and has not been, is no reason for the end
+        // a record that was only waiting for a retry is not at fault; blaming it would bypass the restart backoff
         let ended_with = failed.iter().find(|it| it.ended_handler && !self.known.has(it));
         let delay = match ended_with {
-            // the policy says how long to wait before this record comes again
+            // the failure policy supplies the backoff
             Some(_) => Duration::ZERO,
             None => self.budget.next_delay().unwrap_or(Duration::from_secs(5)),
         };
@@ -345,7 +344,7 @@ impl Handler<HandlerGone> for StreamQueue {
             failures,
             ?delay,
             why = "handler ended",
-            "making the handler anew"
+            "restarting the handler"
         );
         failed.into_iter().for_each(|failed| self.known.note(failed));
         ctx.run_later(delay, |this, ctx| {

@@ -1,7 +1,6 @@
-//! Hands over, inside a span that names the record where somebody wants it.
+//! Wraps each handler call in a tracing span that names the record.
 //!
-//! Whether anybody does is one load of a static and a comparison, as long as no subscriber listens at this level; all
-//! else is cold.
+//! While no subscriber enables the debug level, this costs one load of a static and one comparison.
 
 use actix::prelude::*;
 use tracing::{Span, field};
@@ -11,12 +10,12 @@ use crate::handler_result::HandlerResult;
 use crate::record::Record;
 use crate::record_batch::RecordBatch;
 
-/// Of the spans: to be named in filters, whatever the modules here are called.
+/// The spans' target. Users name it in filters, so it is independent of the module path.
 const TARGET: &str = "kafka_troupe::handler";
 
-/// What can be handed over.
+/// A record or batch that can be traced.
 pub(crate) trait Spanned {
-    /// Its span, with topic, partition and offset.
+    /// Creates a span with the topic, partition and offset.
     fn span(&self) -> Span;
 }
 
@@ -51,15 +50,15 @@ impl<T: 'static> Spanned for RecordBatch<T> {
     }
 }
 
-/// Whether somebody listens to these spans.
+/// Whether a subscriber has enabled these spans.
 #[inline(always)]
 pub(super) fn is_wanted() -> bool {
     tracing::span_enabled!(target: TARGET, tracing::Level::DEBUG)
 }
 
-/// Has the handler called, and says how its answer comes.
+/// Calls the handler, in a span if spans are enabled.
 #[inline(always)]
-pub(super) fn hand_over<H, M>(act: &mut H, given: M, ctx: &mut Context<H>) -> Answer<H>
+pub(super) fn deliver<H, M>(act: &mut H, given: M, ctx: &mut Context<H>) -> Answer<H>
 where
     M: Message<Result = HandlerResult> + Spanned,
     H: Actor<Context = Context<H>> + Handler<M>,
@@ -89,7 +88,7 @@ where
     }
 }
 
-/// The span says why its record will come again.
+/// Records the handler's error in the span.
 pub(super) fn note(span: &Span, result: &HandlerResult) {
     if let Err(error) = result {
         span.record("error", field::display(format_args!("{error:#}")));

@@ -1,12 +1,12 @@
-//! Drives a handler that has several records in flight ([`InFlight`]), from inside its own context. The sibling of
-//! `driver.rs`, which has one and needs none of this.
+//! Drives a handler that has several records in flight ([`InFlight`]), from inside its own context. `driver.rs` is the
+//! simpler driver for one record at a time.
 //!
-//! - Which record begins: `windows.rs`. How far each partition is acknowledged, and held: `claims.rs`.
-//! - Before each hand-over, also of a record that failed, the gate of its partition is asked (INV-1).
-//! - A chunk is given back when the last of its records is done, so what is in flight keeps room in the stream's queue.
-//!   A record that has failed, and those of its key behind it, are copied out of their chunks.
-//! - What is answered after its partition was given up, stopped or set back is of no effect. It counts as in flight
-//!   until then, and in its lane.
+//! - `windows.rs` decides which record starts next. `claims.rs` tracks each partition's acknowledgements and hold.
+//! - The partition's gate is checked before every delivery, including retries (INV-1).
+//! - A chunk keeps its credit until its last record finishes. A failed record and the later records of its key are
+//!   copied out of their chunks.
+//! - A result has no effect if its partition was released, lost or rewound meanwhile. Until the result arrives, the
+//!   record still occupies its window and lane.
 
 mod claims;
 mod failed;
@@ -48,14 +48,14 @@ use taken::{Awaited, Outcome, Pending, Taken};
 use walk::{Walk, Walked};
 use windows::Windows;
 
-/// After so many steps in a row the handler's mailbox is served.
+/// How many steps run before the handler's mailbox is served.
 const STEPS_PER_POLL: u32 = 256;
-/// How often a fenced stream looks whether its lease is back.
+/// How often a fenced stream checks whether the lease has been renewed.
 const FENCED_RETRY: Duration = Duration::from_millis(20);
 
 /// Where the next record comes from.
 enum Source {
-    /// A chunk was asked for.
+    /// Waiting for the next chunk.
     Asking(Pin<Box<Request<StreamQueue, NextChunk>>>),
     Reading(Box<Walk>),
 }
@@ -80,22 +80,22 @@ pub(super) struct InFlightDriver<H: Actor, D: Decoder> {
     handling: Arc<Handling>,
     options: ReadOptions,
     tally: Tally,
-    /// Its buffers are used again for every batch.
+    /// Reuses its buffers for every batch.
     decompressor: Decompressor,
     source: Source,
-    /// No record is taken before this is over: the lease has ended and may come back.
+    /// Delays the next record while the lease is expired.
     fenced: Option<Pin<Box<Sleep>>>,
     windows: Windows,
     pending: Slots<Pending<H>>,
     claims: Claims,
-    /// Records with which earlier lives have ended.
+    /// Failures inherited from earlier instances of the handler.
     known: KnownFailures,
     letters: Option<DeadLetters>,
     /// The record with which the handler is being called.
     called: Option<Taken>,
-    /// The one whose answer is being polled.
+    /// The slot whose future is being polled.
     polled: Option<usize>,
-    /// The stream ended as it should.
+    /// The stream ended normally. Otherwise, dropping the driver sends `HandlerGone`.
     ended: bool,
 }
 
@@ -133,7 +133,7 @@ impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
         let (partition, is_over) = (&walk.chunk.partition, walk.turn.is_over_at(clock::tick()));
         if !self.windows.has_room(&partition.topic_partition) {
             if !is_over && self.windows.expects_answer(&partition.topic_partition) {
-                ready!(walk.patience.get_or_insert_with(|| Box::pin(sleep(TURN))).as_mut().poll(task));
+                ready!(walk.window_timeout.get_or_insert_with(|| Box::pin(sleep(TURN))).as_mut().poll(task));
             }
             self.windows.wait_for_room(&partition.topic_partition, Wait::begin(partition, &self.queue));
         } else if !is_over {
@@ -145,13 +145,13 @@ impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
     }
 
     fn read(&mut self, chunk: FetchedChunk) {
-        match self.claims.meet(&chunk) {
+        match self.claims.register(&chunk) {
             Some(origin) => self.source = Source::Reading(Box::new(Walk::new(chunk, origin, &self.options))),
             None => self.ask(),
         }
     }
 
-    /// The next record of the chunk that is read, if it begins now.
+    /// Reads the next record of the chunk, and returns it if it can start now.
     fn take(&mut self) -> Option<Taken> {
         let Source::Reading(walk) = &mut self.source else { return None };
         let origin = walk.origin;
@@ -163,8 +163,17 @@ impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
                 let failures = known.as_ref().map_or(0, |it| it.failures);
                 let ended_handler = known.is_some_and(|it| it.ended_handler);
                 let (claim, chunk) = (Arc::clone(&chunk.partition), Some(chunk));
-                let taken =
-                    Taken { origin, record, size, lane, failures, ended_handler, burial: None, claim, chunk };
+                let taken = Taken {
+                    origin,
+                    record,
+                    size,
+                    lane,
+                    failures,
+                    ended_handler,
+                    letter_job: None,
+                    claim,
+                    chunk,
+                };
                 return self.windows.take(taken);
             }
             Walked::Record(..) => {}
@@ -175,46 +184,46 @@ impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
             }
             Walked::Failed(error) => {
                 let unreadable = self.claims.unreadable(origin, error);
-                self.tell(unreadable);
+                self.report_unreadable(unreadable);
                 self.ask();
             }
         }
         None
     }
 
-    fn tell(&self, unreadable: Option<ChunkFailed>) {
+    fn report_unreadable(&self, unreadable: Option<ChunkFailed>) {
         if let Some(unreadable) = unreadable {
             self.queue.do_send(unreadable);
         }
     }
 
-    /// A record is with the handler no longer. Gives the one that begins in its place.
+    /// Processes the handler's result. Returns the record that can start next, if any.
     fn answered(&mut self, taken: Taken, result: HandlerResult) -> Option<Taken> {
         self.claims.answered(taken.origin);
         match result {
             Ok(()) => {
                 self.finish(&taken);
-                self.let_go(taken)
+                self.retire(taken)
             }
             Err(error) => self.failed(taken, &error),
         }
     }
 
-    /// A record is done; whether that is of any effect.
+    /// Marks a record as finished; returns `false` if the result is stale.
     fn finish(&mut self, taken: &Taken) -> bool {
         let acknowledged = self.claims.finish(taken.origin, taken.record.offset(), taken.size);
         if taken.failures > 0 {
-            // of those before it some may be in flight yet, so the acknowledged position does not tell
+            // clear the retry explicitly: earlier records in flight may hold back the acknowledged position
             taken.claim.set_not_retried(taken.record.offset());
         }
         self.tally.add_all(acknowledged.unwrap_or(0));
         acknowledged.is_some()
     }
 
-    /// A record is in flight no longer. Gives the one that begins in its place.
-    fn let_go(&mut self, taken: Taken) -> Option<Taken> {
-        let unreadable = self.claims.let_go(taken.origin);
-        self.tell(unreadable);
+    /// Removes a record from its window. Returns the next record of its key.
+    fn retire(&mut self, taken: Taken) -> Option<Taken> {
+        let unreadable = self.claims.retire(taken.origin);
+        self.report_unreadable(unreadable);
         self.windows.finish(&taken)
     }
 
@@ -222,7 +231,7 @@ impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
         self.pending.insert(Pending { taken, what });
     }
 
-    /// Nothing more happens until the next poll.
+    /// Ends this poll and releases the holds on idle partitions.
     fn rest(&mut self) -> Poll<()> {
         self.claims.rest(self.source.origin());
         Poll::Pending
@@ -239,34 +248,34 @@ where
     H: Actor<Context = Context<H>> + Handler<Record<D::Output>>,
     <H as Handler<Record<D::Output>>>::Result: 'static,
 {
-    /// Hands a record over. If it is done at once, the next one of its key becomes ready.
+    /// Delivers a record. If it finishes at once, the next record of its key becomes ready.
     fn begin(&mut self, taken: Taken, act: &mut H, ctx: &mut Context<H>) {
-        let next = self.hand_over(taken, act, ctx);
+        let next = self.deliver(taken, act, ctx);
         self.windows.make_ready(next);
     }
 
-    fn hand_over(&mut self, taken: Taken, act: &mut H, ctx: &mut Context<H>) -> Option<Taken> {
+    fn deliver(&mut self, taken: Taken, act: &mut H, ctx: &mut Context<H>) -> Option<Taken> {
         match self.claims.open(taken.origin) {
             Gate::Open => {}
             Gate::Fenced => {
                 self.wait_for(FENCED_RETRY, taken);
                 return None;
             }
-            Gate::Halted | Gate::Closed => return self.let_go(taken),
+            Gate::Halted | Gate::Closed => return self.retire(taken),
         }
         if taken.ended_handler {
             self.claims.answered(taken.origin);
             return self.failed_before(taken);
         }
-        if taken.burial.is_some() {
+        if taken.letter_job.is_some() {
             self.write_letter(taken);
             return None;
         }
         let record = taken.record.clone();
-        // first: its decoder may end the handler as well
+        // set before decoding, so that a decoder panic is blamed on this record and not on another in flight
         self.called = Some(taken);
         let record = record.decode_with(&*self.decoder);
-        let answer = record.map(|record| handler_span::hand_over(act, record, ctx));
+        let answer = record.map(|record| handler_span::deliver(act, record, ctx));
         let taken = self.called.take()?;
         match answer {
             Err(error) => self.answered(taken, Err(error.into())),
@@ -279,8 +288,8 @@ where
         }
     }
 
-    /// Looks at a record in flight that was woken.
-    fn look(&mut self, slot: usize, waker: &Waker, act: &mut H, ctx: &mut Context<H>) {
+    /// Polls a pending record that was woken.
+    fn poll_slot(&mut self, slot: usize, waker: &Waker, act: &mut H, ctx: &mut Context<H>) {
         let mut task = Task::from_waker(waker);
         self.polled = Some(slot);
         let outcome = match self.pending.get_mut(slot) {
@@ -301,7 +310,7 @@ where
         self.windows.make_ready(next);
     }
 
-    /// Takes the next record of the stream, or what must come before.
+    /// Starts the stream's next record, after waiting for the lease, the window or a chunk as needed.
     fn go_on(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
         if let Some(fenced) = &mut self.fenced {
             ready!(fenced.as_mut().poll(task));
@@ -333,7 +342,7 @@ where
             return Poll::Ready(Flow::GoOn);
         }
         if let Some((slot, waker)) = self.pending.next_woken() {
-            self.look(slot, &waker, act, ctx);
+            self.poll_slot(slot, &waker, act, ctx);
             return Poll::Ready(Flow::GoOn);
         }
         if self.windows.is_handler_full() { Poll::Pending } else { self.go_on(act, ctx, task) }
@@ -360,7 +369,7 @@ where
                 }
                 Poll::Pending => return this.rest(),
             }
-            // a handler that waits for something of its own, or stops, gets no more records
+            // deliver nothing while the handler is in `ctx.wait` or is stopping
             if ctx.waiting() {
                 break;
             }
@@ -373,7 +382,7 @@ where
 impl<H: Actor, D: Decoder> Drop for InFlightDriver<H, D> {
     fn drop(&mut self) {
         let failed = self.failures();
-        // first of all what is with the handler, then the holds: the next life begins at what is not acknowledged
+        // cancel the handler's futures before releasing the holds: the next instance redelivers those records
         self.pending = Slots::default();
         self.claims.clear();
         if !self.ended {

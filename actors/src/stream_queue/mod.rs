@@ -1,21 +1,19 @@
 //! # StreamQueue: the chunks of one stream (= consumer thread), in a queue per partition
 //!
-//! Several partitions may share one stream. Chunks come from the fetchers against [`Credit`], and go one by
-//! one to whoever consumes the stream: a handler actor of the user's, made by a factory and driven in its own
-//! context, one record or batch after the other (`driver.rs`) or with several in flight (`in_flight.rs`), or a
-//! [`KafkaStream`] that pulls.
+//! Several partitions may share one stream. Fetchers send chunks while the stream has [`Credit`], and the queue passes
+//! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler actor, which is driven
+//! sequentially (`driver.rs`) or with several records in flight (`in_flight.rs`).
 //!
-//! - *Mailbox*: requests [`NextChunk`], [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`],
-//!   [`ChunkFailed`], [`HandlerGone`], [`HaltsChanged`], `TurnEnded`, `WaitEnded`; what the failure policy has decided
-//!   ([`PartitionFailed`], [`StreamFailed`], [`Skipped`], [`DeadLettered`]).
-//! - *State*: the queues, the one request waiting for a turn, the partitions that it serves, those with a gap to be
-//!   filled and those that cannot be read on, the handler's factory, the records with which handlers have ended, and
-//!   the one by which a policy has stopped the stream. The status is shared (`report.rs`), because this actor runs on
-//!   the handler's thread and cannot answer while the handler blocks.
-//! - *Supervision*: tells its parent of a panic by an [`ExitGuard`]; restarts its handler, within a budget,
-//!   and then goes on at the acknowledged position.
-//! - *Talks to*: the `FetcherManager`, to fetch a partition again from its acknowledged position; the registry, for
-//!   the partitions that it has; its drivers to the `DeadLetterWriter`.
+//! - *Mailbox*: requests [`NextChunk`], [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
+//!   [`HandlerGone`], [`HaltsChanged`], `TurnEnded`, `WaitEnded`; decisions of the failure policy ([`PartitionFailed`],
+//!   [`StreamFailed`], [`Skipped`], [`DeadLettered`]).
+//! - *State*: the queues, the consumer's pending request, the partitions with their gaps and read errors, the handler
+//!   factory, failures that survive handler restarts, and the failure that stopped the stream. The status is shared
+//!   (`report.rs`), because this actor runs on the handler's thread and cannot reply while the handler blocks.
+//! - *Supervision*: reports its own panic through an [`ExitGuard`]. Restarts its handler with a backoff, then resumes
+//!   at the acknowledged position.
+//! - *Talks to*: the `FetcherManager`, to refetch a partition, and the registry, to list its partitions. The drivers
+//!   talk to the `DeadLetterWriter`.
 //!
 //! # Scheduling
 //! The same rules apply to every way to consume.
@@ -37,8 +35,8 @@ mod credit;
 mod driver;
 mod ending;
 mod failing;
-mod hand;
 mod handler_span;
+mod hold;
 mod in_flight;
 mod pull;
 mod queues;
@@ -86,34 +84,33 @@ use crate::record::ConsumeError;
 use crate::registry::{Halt, HaltReason, Joint, OwnedPartition, TopicRegistry};
 use crate::supervise::{ExitGuard, RestartBudget, Slot};
 
-/// Asks for the next chunk; answered when there is one, with none at the end of the stream.
+/// Requests the next chunk. The reply waits until a chunk is ready, and is `None` at the end of the stream.
 #[derive(Message)]
 #[rtype(result = "Option<FetchedChunk>")]
 pub struct NextChunk;
 
-/// Forget the chunks of these partitions: they are given up.
+/// Drops the queued chunks of partitions whose claims were closed.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Clear(pub Vec<TopicPartition>);
 
-/// How it stands.
+/// Requests the stream's [`StreamStatus`].
 #[derive(Message)]
 #[rtype(result = "StreamStatus")]
 pub struct Describe;
 
-/// End the stream: its consumer is told so.
+/// Ends the stream and notifies its consumer.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// The rest of a chunk could not be read as records: its partition is fetched again after a pause, and nothing past it
-/// is handed over.
+/// The rest of a chunk is unreadable. The partition is refetched after a backoff, and no later record is delivered.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ChunkFailed {
-    /// The claim.
+    /// The claim under which the chunk was fetched.
     pub partition: Arc<OwnedPartition>,
-    /// Where and why.
+    /// The offset and cause of the failure.
     pub error: ConsumeError,
 }
 
@@ -122,34 +119,33 @@ pub struct ChunkFailed {
 #[rtype(result = "()")]
 pub struct HandlerGone {
     life: u64,
-    /// The record (or batch) with which it has ended: in its hand, or about to come to it again. And others that have
-    /// failed and are not done.
+    /// The record or batch that ended the handler, and any other unresolved failures.
     failed: Vec<FailedWith>,
 }
 
-/// What a stream is made of.
+/// The settings and dependencies of a [`StreamQueue`].
 pub struct StreamParts {
-    /// For logs and metrics.
+    /// The stream's name in logs and metrics.
     pub name: String,
-    /// Shared with the partitions of this stream and their fetchers.
+    /// The queue limits, shared with the stream's partitions and their fetchers.
     pub credit: Arc<Credit>,
     /// How chunks are turned into records.
     pub options: ReadOptions,
-    /// The user's handler; none for a stream that is pulled.
+    /// The handler factory; `None` for a pulled stream.
     pub handler: Option<HandlerFactory>,
-    /// Told of what the handler has done, if somebody wants to know.
+    /// The counter of acknowledged records, if `commit_after` is enabled.
     pub commit_after: Option<Arc<CommitAfter>>,
-    /// The way to the writer of dead letters, where a subscription names a topic for them.
+    /// The handle to the dead-letter writer, if a subscription names a dead-letter topic.
     pub letters: Option<DeadLetters>,
-    /// What the member owns.
+    /// The partitions that the member owns.
     pub registry: Arc<TopicRegistry>,
-    /// Where a partition is asked for again.
+    /// The fetcher manager, for refetching partitions.
     pub fetchers: Slot<FetcherManager>,
-    /// Tells the parent of a panic.
+    /// Reports a panic to the parent.
     pub guard: ExitGuard,
 }
 
-/// See the [module's page](self).
+/// The actor that queues one stream's chunks and supervises its handler. See the [module documentation](self).
 pub struct StreamQueue {
     parts: StreamParts,
     queues: Queues,
@@ -159,17 +155,17 @@ pub struct StreamQueue {
     next_eviction: Instant,
     /// A timer will call `make_room`.
     will_make_room: bool,
-    /// The one consumer, when the queue was empty.
+    /// The consumer's request, while no chunk is ready.
     waiting: Option<oneshot::Sender<Option<FetchedChunk>>>,
-    /// Partitions seen, to fetch them again after the handler is gone.
+    /// The partitions to refetch after a handler restart.
     partitions: BTreeMap<TopicPartition, Arc<OwnedPartition>>,
-    /// Partitions of which a chunk was missing, and which are fetched again because of it.
+    /// Partitions that are being refetched because a chunk was missing.
     gaps: BTreeSet<TopicPartition>,
-    /// Records with which handlers have ended.
+    /// Failures that survive handler restarts.
     known: KnownFailures,
-    /// The record by which a failure policy has stopped the stream.
+    /// The failure that stopped the stream.
     failed: Option<Failure>,
-    /// Which of the handler's lives this is.
+    /// The number of the current handler instance.
     life: u64,
     budget: RestartBudget,
     stopped: bool,
@@ -177,12 +173,12 @@ pub struct StreamQueue {
 }
 
 impl StreamQueue {
-    /// A stream that is not started yet.
+    /// Creates the actor without starting it.
     pub fn new(parts: StreamParts) -> Self {
         Self::reporting_to(parts, StreamReport::default())
     }
 
-    /// A stream that is not started yet, and publishes its status in `report`.
+    /// Creates an actor that publishes its status in `report`.
     pub(crate) fn reporting_to(parts: StreamParts, report: StreamReport) -> Self {
         *report.lock() = Reported::default();
         Self {
@@ -217,12 +213,12 @@ impl StreamQueue {
         }
     }
 
-    /// Records of the partitions that it has now.
+    /// The number of records handled from the stream's current partitions.
     fn handed_over(&self) -> u64 {
-        self.its_partitions().iter().map(|partition| self.parts.registry.counted_of(partition).0).sum()
+        self.assigned_partitions().iter().map(|partition| self.parts.registry.counted_of(partition).0).sum()
     }
 
-    /// Has what is missing fetched, once: until it comes, the chunks behind the gap are dropped.
+    /// Requests the missing records once. Chunks past the gap are dropped until they arrive.
     fn fill_gap(&mut self, partition: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
         if self.gaps.insert(partition.topic_partition.clone()) {
             let assigned = Assigned { partition: Arc::clone(partition), stream: ctx.address().recipient() };
@@ -230,7 +226,7 @@ impl StreamQueue {
         }
     }
 
-    /// Fetches all that is not halted again from the acknowledged position, dropping what is queued past it.
+    /// Drops the queued chunks, and refetches every partition that is not halted from its acknowledged position.
     fn refetch(&mut self, ctx: &mut Context<Self>) {
         self.partitions.retain(|_, partition| !partition.is_closed());
         let again: Vec<_> = self.partitions.values().filter(|it| it.begin_again()).cloned().collect();
@@ -267,7 +263,7 @@ impl Handler<FetchedChunk> for StreamQueue {
     fn handle(&mut self, mut chunk: FetchedChunk, ctx: &mut Self::Context) {
         self.report.count_message();
         let partition = Arc::clone(&chunk.partition);
-        // one that is halted is fetched again from before this chunk
+        // a halted partition refetches these records when it resumes
         if partition.is_closed() || partition.is_halted() || self.is_stopped_with_stream(&partition) {
             return;
         }
@@ -312,7 +308,7 @@ impl Handler<ChunkFailed> for StreamQueue {
         let Unreadable { error, since, attempts } = known;
         let halt = Halt { offset: Some(error.offset), since, why: error.to_string(), attempts };
         partition.halt(HaltReason::Unreadable, halt);
-        // what is queued lies past the error
+        // the queued chunks lie past the error
         self.drop_stale();
         ctx.run_later(unreadable::pause_after(attempts), move |this, ctx| {
             partition.try_to_read();
@@ -339,7 +335,7 @@ impl Handler<Stop> for StreamQueue {
         self.stopped = true;
         self.queues = Queues::default();
         if let Some(waiting) = self.waiting.take() {
-            // a consumer that is gone needs no end mark
+            // the consumer may already be gone
             let _ = waiting.send(None);
         }
         ctx.stop();

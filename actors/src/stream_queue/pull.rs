@@ -27,30 +27,28 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// One stream of a subscription, as [`futures::Stream`](Stream): in order per partition. Partitions with a backlog
 /// take turns of 100 ms.
 ///
-/// A record counts as handled when the *next* one is asked for, or [`ack`](Self::ack) is called; only then may
-/// a commit cover it. The stream ends when its consumer system shuts down. An error item names a record that cannot be
-/// read, and how to step over it. The stream goes on with its other partitions, and meets the error again whenever
-/// the record was fetched again in vain: after 1 s, doubling up to 30 s.
+/// A record is acknowledged when you request the *next* one or call [`ack`](Self::ack). Only then can an automatic
+/// commit cover it. The stream ends when its consumer system shuts down. An error item names an unreadable record and
+/// how to skip it. Other partitions continue, and the error repeats after each failed refetch, with a backoff that
+/// doubles from 1 s to 30 s.
 ///
-/// Cancel-safe: dropping the future of `next()` or [`next_batch`](Self::next_batch), at any point where it waits, loses
-/// nothing and acknowledges nothing but what was given out before it, so that it may stand in a loop of `select!` or
-/// under a time-out. What has arrived meanwhile is the next to be given out. Dropping the stream itself leaves its
-/// partitions owned and unread until the system shuts down; a record that was given out last and not
-/// [acknowledged](Self::ack) is not handled then.
+/// Use [`blocking`](Self::blocking) on threads without a runtime, and [`next_batch`](Self::next_batch) for throughput.
 ///
-/// For threads without a runtime there is [`blocking`](Self::blocking), for speed `next_batch`.
+/// # Cancel safety
+/// `next()` and `next_batch` are safe to use in `select!` or under a timeout. Dropping their future loses no record,
+/// and acknowledges only records returned earlier. Dropping the stream itself does not acknowledge the last record, and
+/// leaves the stream's partitions owned but unread until the system shuts down.
 pub struct KafkaStream {
     queue: Slot<StreamQueue>,
     options: ReadOptions,
     request: Option<Pin<Box<Request<StreamQueue, NextChunk>>>>,
     reader: Option<ChunkReader>,
     tally: Tally,
-    /// Its buffers are used again for every batch.
+    /// Reuses its buffers for every batch.
     decompressor: Decompressor,
-    /// Waits before it goes on: a record cannot be given out now (the lease has ended, and may come back), or the
-    /// queue has died and not come back yet.
+    /// The backoff while the lease is expired or the queue is restarting.
     pub(super) paused: Option<Pin<Box<Sleep>>>,
-    /// `consumer.timeout.ms`, of a [blocking](Self::blocking) iterator.
+    /// `consumer.timeout.ms`, which applies only to a [blocking](Self::blocking) iterator.
     pub(super) timeout: Option<Duration>,
     /// The last turn ended with records left, so the next one needs no fetch.
     pub(super) has_backlog: bool,
@@ -78,12 +76,12 @@ impl KafkaStream {
         }
     }
 
-    /// The stream of a queue that has no member around it.
+    /// Creates a stream that reads from a standalone queue, without a member.
     pub fn of(queue: Slot<StreamQueue>, options: ReadOptions) -> Self {
         Self::new(queue, options, Tally::default(), None)
     }
 
-    /// The record that was given out last is handled.
+    /// Acknowledges the last record or batch returned.
     pub fn ack(&mut self) {
         self.handled();
         if let Some(reader) = &mut self.reader {
@@ -101,17 +99,17 @@ impl KafkaStream {
         }
     }
 
-    /// The next record, if it can be given out without waiting: needs no runtime.
+    /// Returns the next record if it is available without waiting. Needs no runtime.
     #[inline]
-    pub(super) fn next_at_hand(&mut self) -> Option<Result<Record, ConsumeError>> {
+    pub(super) fn next_ready(&mut self) -> Option<Result<Record, ConsumeError>> {
         self.handled();
         if self.paused.is_some() {
             return None;
         }
         match self.reader.as_mut()?.step(&mut self.decompressor, |record| Some(Ok(record))) {
-            Step::HandedOver(item) => item,
+            Step::Delivered(item) => item,
             Step::Failed(error) => Some(Err(self.failed(error))),
-            // the latter says nothing: no failures are counted of what is pulled
+            // `FailedBefore` does not apply: pulled streams count no failures
             Step::Fenced | Step::FailedBefore => None,
             Step::TurnOver => {
                 self.end_turn();
@@ -124,7 +122,7 @@ impl KafkaStream {
         }
     }
 
-    /// The next chunk; an error when the queue has died and not come back yet.
+    /// Polls for the next chunk. Returns an error while the queue is restarting.
     fn poll_chunk(&mut self, task: &mut Context<'_>) -> Poll<Result<Option<FetchedChunk>, MailboxError>> {
         if self.request.is_none() {
             // an empty slot: the system has shut down
@@ -135,7 +133,7 @@ impl KafkaStream {
         let answer = ready!(request.as_mut().poll(task));
         self.request = None;
         Poll::Ready(match answer {
-            // a queue that panics lets go of the answer; the stream has ended only if no other life is to come
+            // a panicking queue also yields `None`; the stream has ended only if the slot is empty
             Ok(None) if self.queue.get().is_some() => Err(MailboxError::Closed),
             answer => answer,
         })
@@ -159,12 +157,11 @@ impl KafkaStream {
 }
 
 impl KafkaStream {
-    /// The next records of one partition together: what is there of it, at most `most`. For consumers that are fast, as
-    /// it spares what each item of the stream costs; a batch is not waited for to fill. All of it counts as handled
-    /// when more is asked for, or by [`ack`](Self::ack), whether it was walked or not. None at the end of the stream; an
-    /// error as the stream's items are.
+    /// Returns up to `most` consecutive records of one partition, without waiting for the batch to fill. This avoids
+    /// the per-item cost of the stream. The next request or [`ack`](Self::ack) acknowledges the whole batch, even
+    /// records that were not visited. Errors and the end of the stream are reported as by `next()`.
     ///
-    /// Cancel-safe, as `next()` is, and both may be used in turn.
+    /// This method is cancel-safe, and can be mixed with calls to `next()`.
     pub async fn next_batch(&mut self, most: usize) -> Option<Result<RecordBatch, ConsumeError>> {
         let most = u32::try_from(most).unwrap_or(u32::MAX).max(1);
         poll_fn(|task| {
@@ -178,7 +175,7 @@ impl KafkaStream {
         .await
     }
 
-    /// What is asked for first: what was given out last is handled.
+    /// Acknowledges the previous item, then polls for the next one.
     #[inline(always)]
     fn poll_with<T>(
         &mut self,
@@ -196,13 +193,13 @@ impl KafkaStream {
             }
             if let Some(reader) = &mut self.reader {
                 match step(reader, &mut self.decompressor) {
-                    Step::HandedOver(item) => return item,
+                    Step::Delivered(item) => return item,
                     Step::Fenced => {
                         self.paused = Some(Box::pin(sleep(PAUSE)));
                         continue;
                     }
                     Step::Failed(error) => return Poll::Ready(Some(Err(self.failed(error)))),
-                    // which says nothing: no failures are counted of what is pulled
+                    // does not apply: pulled streams count no failures
                     Step::FailedBefore => {
                         reader.again();
                         continue;

@@ -8,11 +8,11 @@ use kafka_troupe_proto::kafka::records::DecodeOptions;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct ReadOptions {
-    /// `check.crcs` (true).
+    /// The parsing options, from `check.crcs` (default true).
     pub decode: DecodeOptions,
-    /// `isolation.level=read_committed` (false): leaves out what aborted transactions wrote.
+    /// Whether to omit aborted transactions, from `isolation.level` (default false).
     pub read_committed: bool,
-    /// `troupe.decompressed.batch.max.bytes` (64 MiB): what one batch may come to.
+    /// The size limit of a decompressed batch, from `troupe.decompressed.batch.max.bytes` (default 64 MiB).
     pub decompressed_batch_max_bytes: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Turns a chunk into records and hands them over, one at a time or in portions, where the user's code runs.
+//! Parses a chunk on the consumer's thread, and delivers its records singly or in batches.
 
 mod portion;
 
@@ -9,58 +9,58 @@ use kafka_troupe_proto::kafka::records::{
     RawRecord, RecordBatch, RecordBatches, RecordCursor, RecordsError, RecordsProblem, TransactionFilter,
 };
 
-use super::hand::Hand;
+use super::hold::Hold;
 use super::turn::Turn;
 use super::{FetchedChunk, ReadOptions};
 use crate::record::{ConsumeError, Record, SharedBatch};
 use crate::registry::{Gate, NO_OFFSET, OwnedPartition};
 use portion::PortionInHand;
 
-/// The place reached in one chunk, during one turn.
+/// A cursor over one chunk, for one turn.
 pub(super) struct ChunkReader {
     chunk: FetchedChunk,
     options: ReadOptions,
-    hand: Hand,
+    hold: Hold,
     turn: Turn,
     batches: RecordBatches,
-    /// Reading committed.
+    /// Set under `read_committed`.
     filter: Option<TransactionFilter>,
-    /// The first offset to hand over.
+    /// The first offset to deliver.
     from: i64,
     current: Option<(Arc<SharedBatch>, RecordCursor)>,
     in_hand: Option<InHand>,
     portion_in_hand: Option<PortionInHand>,
-    /// What could not be read behind the portion that was handed over last.
+    /// A read error after the last delivered portion, which the next step reports.
     unread: Option<RecordsError>,
-    /// The offset of the record that is not to be handed over before its failures are looked at.
+    /// The offset of a record whose earlier failures the policy must see before it is delivered.
     known: i64,
-    /// The offset of a batch that failed, and how many records it had: it does not come as a larger one.
+    /// The offset and length of a failed batch. A retry must not grow, or the policy could skip untried records.
     pub(super) known_batch: (i64, u32),
 }
 
-/// The record that was handed over and is not handled.
+/// A record that is delivered but not yet acknowledged.
 #[derive(Clone, Copy)]
 struct InHand {
     offset: i64,
     size: u64,
 }
 
-/// What came next in a chunk.
+/// The result of one step through a chunk.
 pub(super) enum Step<T> {
-    /// A record was handed over, with this outcome; [`ChunkReader::handled`] or [`ChunkReader::again`] follows.
-    HandedOver(T),
-    /// The record (or batch) that is [known](ChunkReader::stop_before) to fail comes next, and counts as in hand: as if
-    /// it had just failed.
+    /// A record or batch was delivered, with this result. The caller must acknowledge, retry or skip it.
+    Delivered(T),
+    /// The next record or batch has [failed before](ChunkReader::stop_before). The reader's state is as if it had just
+    /// been delivered and failed again.
     FailedBefore,
-    /// Nothing now: the lease has ended, and may come back.
+    /// The lease has expired and may be renewed.
     Fenced,
-    /// The rest belongs to the next owner; or the partition is halted, and it is fetched again when that is over.
+    /// The claim is closed or halted. The rest is refetched by the next owner, or after the halt.
     Closed,
     /// The rest cannot be read.
     Failed(ConsumeError),
     /// The turn is over: the chunk goes back to its queue.
     TurnOver,
-    /// All of it is handled.
+    /// The whole chunk is acknowledged.
     End,
 }
 
@@ -69,14 +69,14 @@ impl ChunkReader {
         // not the delivered position: a record that failed in an earlier turn comes again
         let from = chunk.fetch_offset.max(chunk.partition.acked());
         let filter = filter(&chunk, options);
-        // control batches before `from` come as well: an abort marker that the filter does not see would have it leave
-        // out what the same producer committed later
+        // includes control batches before `from`: if the filter missed an abort marker, it would drop records that the
+        // same producer committed later
         let batches = RecordBatches::new(chunk.records.clone(), from, options.decode);
-        let hand = Hand::new(Arc::clone(&chunk.partition), chunk.round());
+        let hold = Hold::new(Arc::clone(&chunk.partition), chunk.round());
         Self {
             chunk,
             options: *options,
-            hand,
+            hold,
             turn: Turn::new(),
             batches,
             filter,
@@ -98,43 +98,42 @@ impl ChunkReader {
         &self.chunk
     }
 
-    /// Where it is, for logs: the record in hand, or the next.
+    /// The partition and offset of the current or next record, for debug output.
     pub(super) fn place(&self) -> String {
         let partition = &self.chunk.partition;
         let offset = self.first_in_hand().unwrap_or_else(|| partition.delivered());
         format!("{}@{offset}", partition.topic_partition)
     }
 
-    /// The record at this offset, or the batch of so many that begins there, is known to fail: [`Step::FailedBefore`]
-    /// comes once before it.
+    /// Makes the reader return [`Step::FailedBefore`] once, before the record or batch at `offset`.
     pub(super) fn stop_before(&mut self, offset: i64, records: u32) {
         (self.known, self.known_batch) = (offset, (offset, records));
     }
 
-    /// How many records are in hand.
+    /// The number of records in the unacknowledged delivery.
     pub(super) fn records_in_hand(&self) -> u32 {
         self.portion_in_hand.as_ref().map_or(1, |portion| portion.records)
     }
 
-    /// The offset behind what is in hand.
+    /// The offset after the unacknowledged delivery.
     pub(super) fn next_in_hand(&self) -> Option<i64> {
         let record = self.in_hand.map(|record| record.offset + 1);
         record.or_else(|| self.portion_in_hand.as_ref().map(|portion| portion.next))
     }
 
-    /// The first offset that was handed over and is not handled.
+    /// The first offset of the unacknowledged delivery.
     pub(super) fn first_in_hand(&self) -> Option<i64> {
         let record = self.in_hand.map(|record| record.offset);
         record.or_else(|| self.portion_in_hand.as_ref().map(|portion| portion.first))
     }
 
-    /// Hands over the next record by `hand_over`: a record that is given to a closure is written once, where the
-    /// user's code reads it. (Copying what was just written stalls the processor, for as long as the walk takes.)
+    /// Passes the next record to `deliver`. The closure lets the record be built where the handler reads it.
+    /// Returning it would copy freshly written memory, which stalls the CPU for as long as parsing takes.
     #[inline(always)]
     pub(super) fn step<T>(
         &mut self,
         decompressor: &mut Decompressor,
-        hand_over: impl FnOnce(Record) -> T,
+        deliver: impl FnOnce(Record) -> T,
     ) -> Step<T> {
         if self.current.is_none()
             && let Some(end) = self.first_batch(decompressor)
@@ -142,8 +141,8 @@ impl ChunkReader {
             return end;
         }
         loop {
-            match self.hand.open() {
-                Gate::Open if self.turn.is_over_at(self.hand.opened_at()) => return Step::TurnOver,
+            match self.hold.open() {
+                Gate::Open if self.turn.is_over_at(self.hold.opened_at()) => return Step::TurnOver,
                 Gate::Open => {}
                 Gate::Fenced => return Step::Fenced,
                 Gate::Closed | Gate::Halted => return Step::Closed,
@@ -163,7 +162,7 @@ impl ChunkReader {
                         self.known = NO_OFFSET;
                         return Step::FailedBefore;
                     }
-                    return Step::HandedOver(hand_over(Record::new(Arc::clone(batch), raw)));
+                    return Step::Delivered(deliver(Record::new(Arc::clone(batch), raw)));
                 }
             }
             if let Some(end) = self.next_batch(decompressor) {
@@ -174,20 +173,20 @@ impl ChunkReader {
 
     #[inline(never)]
     fn first_batch<T>(&mut self, decompressor: &mut Decompressor) -> Option<Step<T>> {
-        // what it passes over is acknowledged
-        match self.hand.open() {
+        // take the hold first, because `next_batch` acknowledges the batches that it filters out
+        match self.hold.open() {
             Gate::Open => {}
             Gate::Fenced => return Some(Step::Fenced),
             Gate::Closed | Gate::Halted => return Some(Step::Closed),
         }
-        // a portion that was handed over before has met it
+        // an earlier portion ended at this error
         if let Some(error) = self.unread.take() {
             return Some(self.failed(&error));
         }
         self.next_batch(decompressor)
     }
 
-    /// Goes on to the next batch, or says why there is none. All before it is handled.
+    /// Acknowledges the current batch and moves to the next. Returns the final step if there is none.
     #[inline(never)]
     fn next_batch<T>(&mut self, decompressor: &mut Decompressor) -> Option<Step<T>> {
         if let Some((batch, _)) = self.current.take() {
@@ -196,7 +195,7 @@ impl ChunkReader {
         loop {
             match self.batches.next_batch(decompressor) {
                 Some(Ok(batch)) if self.is_wanted(&batch) => {
-                    // of a control batch the cursor shows no records
+                    // the cursor yields no records for a control batch
                     let cursor = batch.records();
                     let partition = Arc::clone(&self.chunk.partition);
                     self.current = Some((Arc::new(SharedBatch { batch, from: partition.into() }), cursor));
@@ -217,13 +216,13 @@ impl ChunkReader {
         self.filter.as_mut().is_none_or(|filter| filter.admits(batch)) && batch.next_offset > self.from
     }
 
-    /// All before `next` is handled, with control records, aborted ones and compacted gaps.
+    /// Acknowledges everything before `next`, including control records, aborted records and compacted gaps.
     pub(super) fn pass(&self, next: i64) {
         self.chunk.partition.advance_delivered(next);
         self.chunk.partition.ack(next);
     }
 
-    /// The record that was handed over is handled; whether there was one.
+    /// Acknowledges the delivered record; returns whether there was one.
     #[inline]
     pub(super) fn handled(&mut self) -> bool {
         let Some(record) = self.in_hand.take() else { return false };
@@ -232,22 +231,22 @@ impl ChunkReader {
         true
     }
 
-    /// The record that was handed over comes next.
+    /// Rewinds so that the delivered record is delivered again.
     pub(super) fn again(&mut self) {
         if let (Some(record), Some((batch, cursor))) = (self.in_hand.take(), &mut self.current) {
             *cursor = batch.batch.records().from(record.offset);
         }
     }
 
-    /// The record that was handed over is given up: the next one follows.
-    pub(super) fn give_up(&mut self) {
+    /// Acknowledges the delivered record without counting it as handled.
+    pub(super) fn skip(&mut self) {
         if let Some(record) = self.in_hand.take() {
             self.pass(record.offset + 1);
         }
     }
 
-    /// The records from `offset` on and before `next`, read anew, and where the chunk goes on after them: at `next`, or
-    /// at one that cannot be read.
+    /// Rereads the records in `offset..next`. Also returns the offset to continue at, which is before `next` if the
+    /// chunk ends or becomes unreadable earlier.
     #[cold]
     pub(super) fn records_between(
         &self,
@@ -268,7 +267,7 @@ impl ChunkReader {
             if filter.as_mut().is_some_and(|filter| !filter.admits(&batch)) || batch.next_offset <= offset {
                 continue;
             }
-            // of a control batch the cursor shows no records
+            // the cursor yields no records for a control batch
             let (mut cursor, partition) = (batch.records(), Arc::clone(&self.chunk.partition));
             let batch = Arc::new(SharedBatch { batch, from: partition.into() });
             loop {
@@ -282,16 +281,16 @@ impl ChunkReader {
         (records, next)
     }
 
-    /// Goes on at an offset, whatever was read before.
+    /// Repositions the reader at `offset`.
     fn restart_at(&mut self, offset: i64) {
         let restarted = RecordBatches::new(self.chunk.records.clone(), offset, self.options.decode);
         (self.batches, self.from, self.current, self.unread) = (restarted, offset, None, None);
         self.filter = filter(&self.chunk, &self.options);
     }
 
-    /// Nothing is in hand until the next step.
+    /// Releases the hold on the partition until the next step.
     pub(super) fn release(&mut self) {
-        self.hand.release();
+        self.hold.release();
     }
 
     #[cold]
@@ -309,7 +308,7 @@ fn filter(chunk: &FetchedChunk, options: &ReadOptions) -> Option<TransactionFilt
     options.read_committed.then(|| TransactionFilter::new(chunk.aborted.clone()))
 }
 
-/// What is wrong, and the property by which it may be put right.
+/// Describes a read error, and names the property that fixes it if there is one.
 pub(crate) fn why(problem: &RecordsProblem) -> String {
     match problem {
         RecordsProblem::Compression(CompressionError::TooLarge { .. }) => {
@@ -319,7 +318,7 @@ pub(crate) fn why(problem: &RecordsProblem) -> String {
     }
 }
 
-/// The next record of any kind: of the old formats, after some that are passed over, or malformed.
+/// The slow path, for legacy formats, records before the start offset, and malformed records.
 #[inline(never)]
 fn next_unusual(cursor: &mut RecordCursor) -> Result<Option<RawRecord>, RecordsError> {
     cursor.next().transpose()

@@ -1,4 +1,4 @@
-//! Transactions: whatever is fetched from wherever, read committed gives what a whole log would.
+//! Tests of the chunk reader: transactions across fetch boundaries, and unreadable batches.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use crate::lease::{BootInstant, Lease, SessionEpoch};
 use crate::registry::{Claim, Position};
 use crate::stream_queue::Credit;
 
-/// What happens to a log.
+/// An append to the log.
 #[derive(Clone, Copy, Debug)]
 enum Event {
-    /// So many records without a transaction.
+    /// A number of records outside any transaction.
     Plain(i64),
-    /// So many in the transaction of a producer, with one more compacted away behind them or not.
+    /// A transactional write: the producer, the record count, and whether a compacted gap follows.
     Write(i64, i64, bool),
-    /// The end of its transaction, if one is open: whether it is committed.
+    /// Commits (`true`) or aborts the producer's open transaction, if any.
     End(i64, bool),
 }
 
@@ -42,7 +42,7 @@ struct Aborted {
     marker: i64,
 }
 
-/// A log, and what is true of it.
+/// A model log, with the expected outcome of each record.
 #[derive(Default)]
 struct Log {
     /// Base offset, next offset, bytes.
@@ -107,7 +107,7 @@ impl Log {
         self.open.values().map(|(first, _)| *first).min().unwrap_or(self.end)
     }
 
-    /// What a broker answers, of `batches` batches at most: the bytes, where they end, and the transactions aborted.
+    /// A fetch response of at most `batches` batches: the bytes, the next offset and the aborted transactions.
     fn fetch(&self, offset: i64, batches: usize) -> (Bytes, i64, Vec<AbortedTransaction>) {
         let stable = self.stable_end();
         let wanted = self.batches.iter().filter(|(_, next, _)| (offset + 1..=stable).contains(next));
@@ -141,19 +141,19 @@ fn claim(offset: i64) -> (Arc<OwnedPartition>, Arc<Lease>) {
     (Arc::new(OwnedPartition::new(claim, credit, Arc::clone(&lease))), lease)
 }
 
-/// Reads a chunk as a handler does; gives the offsets handed over.
+/// Reads a chunk as a handler does, and returns the delivered offsets.
 fn read(log: &Log, chunk: FetchedChunk, options: &ReadOptions) -> Vec<i64> {
     let (partition, mut decompressor) = (Arc::clone(&chunk.partition), options.decompressor());
     let (mut reader, mut handed_over) = (ChunkReader::new(chunk, options), Vec::new());
     loop {
         match reader.step(&mut decompressor, |record| record.offset()) {
-            Step::HandedOver(offset) => {
-                assert!(partition.acked() >= log.base_of(offset), "what was passed over holds the position");
+            Step::Delivered(offset) => {
+                assert!(partition.acked() >= log.base_of(offset), "filtered batches must be acknowledged");
                 handed_over.push(offset);
                 reader.handled();
             }
             Step::End => return handed_over,
-            _ => panic!("it can be read"),
+            _ => panic!("unexpected reader step"),
         }
     }
 }
@@ -172,7 +172,7 @@ proptest! {
         let (partition, _lease) = claim(start);
         let mut read_all = Vec::new();
         for (batches, back) in chunks {
-            // a fetcher that starts anew may begin behind what is handled already
+            // a restarted fetcher may begin before the acknowledged position
             let offset = (partition.acked() - back).max(0);
             let (records, next_offset, aborted) = log.fetch(offset, batches);
             if next_offset > offset {
@@ -214,12 +214,12 @@ fn single(batch: Bytes, next_offset: i64, options: &ReadOptions) -> Step<i64> {
 fn error(step: Step<i64>) -> ConsumeError {
     match step {
         Step::Failed(error) => error,
-        _ => panic!("it can be read"),
+        _ => panic!("unexpected reader step"),
     }
 }
 
 #[test]
-fn a_batch_that_comes_to_too_much_names_the_property() {
+fn an_oversized_batch_error_names_the_property() {
     let mut batch = RecordBatchWriter::new(0);
     batch.push(&NewRecord { value: Some(&[7; 20]), ..NewRecord::default() });
     // one bare block of one literal
@@ -228,14 +228,14 @@ fn a_batch_that_comes_to_too_much_names_the_property() {
     let block = [&[length, (length - 1) << 2][..], &payload].concat();
     let bytes = batch.finish_compressed(Compression::Snappy, &block).unwrap();
     let fits = ReadOptions { decompressed_batch_max_bytes: payload.len(), ..ReadOptions::default() };
-    assert!(matches!(single(bytes.clone(), 1, &fits), Step::HandedOver(0)));
+    assert!(matches!(single(bytes.clone(), 1, &fits), Step::Delivered(0)));
     let small = ReadOptions { decompressed_batch_max_bytes: payload.len() - 1, ..fits };
     let error = error(single(bytes, 1, &small)).to_string();
     assert!(error.contains("raise troupe.decompressed.batch.max.bytes"), "{error}");
 }
 
 #[test]
-fn damage_is_found_unless_nobody_is_to_look() {
+fn corruption_is_detected_unless_crc_checks_are_off() {
     let mut batch = RecordBatchWriter::new(0);
     batch.push(&NewRecord { value: Some(b"ab"), ..NewRecord::default() });
     let mut bytes = batch.finish().unwrap().to_vec();
@@ -243,8 +243,8 @@ fn damage_is_found_unless_nobody_is_to_look() {
     bytes[value] ^= 1;
     let error = error(single(bytes.clone().into(), 1, &ReadOptions::default()));
     assert_eq!((error.offset, error.resume_at), (0, 1));
-    assert!(error.to_string().ends_with("; to step over it, seek(\"topic\", 0, 1)"), "{error}");
+    assert!(error.to_string().ends_with("; to skip it, seek(\"topic\", 0, 1)"), "{error}");
     let unchecked =
         ReadOptions { decode: DecodeOptions::default().check_crcs(false), ..ReadOptions::default() };
-    assert!(matches!(single(bytes.into(), 1, &unchecked), Step::HandedOver(0)));
+    assert!(matches!(single(bytes.into(), 1, &unchecked), Step::Delivered(0)));
 }

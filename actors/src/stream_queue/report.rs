@@ -8,7 +8,7 @@ use super::unreadable::UnreadablePartitions;
 use super::{Credit, HandlerEnding, PassedOver, Unreadable};
 use crate::registry::{OwnedPartition, TopicRegistry};
 
-/// What a stream reports of itself.
+/// The status of one stream.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct StreamStatus {
@@ -16,31 +16,31 @@ pub struct StreamStatus {
     pub name: String,
     /// Chunks queued or being handled.
     pub queued_chunks: usize,
-    /// Their bytes.
+    /// The size of the chunks queued or being handled.
     pub queued_bytes: usize,
-    /// Records with the handler now; of batches and of who pulls, partitions.
+    /// Records being handled now. Batch handlers and pulled streams count one per partition being handled.
     pub in_flight: usize,
-    /// Chunks received in all.
+    /// The total number of chunks received.
     pub chunks: u64,
-    /// How often the handler was made anew.
+    /// The number of handler restarts.
     pub handler_restarts: u64,
     /// Messages that this actor has handled.
     pub messages: u64,
-    /// The last chunk that could not be read.
+    /// The error of the last unreadable chunk.
     pub last_error: Option<String>,
-    /// Partitions that cannot be read on now.
+    /// Partitions that are blocked by an unreadable record.
     pub unreadable: Vec<Unreadable>,
-    /// Records that a failure policy has passed over.
+    /// Records that the failure policy skipped.
     pub skipped: u64,
-    /// The last of them.
+    /// The last skipped record.
     pub last_skipped: Option<PassedOver>,
     /// Records that were written to a dead-letter topic.
     pub dead_letters: u64,
-    /// The last of them.
+    /// The last dead-lettered record.
     pub last_dead_letter: Option<PassedOver>,
     /// Why a failure policy has stopped the stream.
     pub stopped: Option<String>,
-    /// Its handler ends as soon as it is made.
+    /// Set while the handler keeps ending right after it is created.
     pub handler_ending: Option<HandlerEnding>,
 }
 

@@ -62,7 +62,7 @@ impl StreamQueue {
         let slow = self.queues.heads().filter(|chunk| chunk.is_returned() && chunk.is_current());
         let slow = slow.map(|chunk| &chunk.partition).filter(|it| !(is_sequential && it.is_in_hand()));
         let Some(largest) = slow.max_by_key(|it| it.queue.bytes()).cloned() else { return };
-        let partitions = self.its_partitions();
+        let partitions = self.assigned_partitions();
         let mut empty = partitions.iter().filter(|it| it.queue.is_idle() && !it.is_halted()).peekable();
         if empty.peek().is_none() {
             return;

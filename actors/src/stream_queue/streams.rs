@@ -7,13 +7,13 @@ use super::{Credit, StreamQueue, StreamReport, StreamStatus};
 use crate::registry::TopicRegistry;
 use crate::supervise::Slot;
 
-/// One stream, as the others see it.
+/// The handle through which other actors reach a stream.
 pub struct StreamHandle {
     /// `topic-index`, or the index alone for the streams of a topic filter.
     pub name: String,
-    /// Its room.
+    /// The stream's queue limits and usage.
     pub credit: Arc<Credit>,
-    /// Its mailbox.
+    /// The address of the stream's actor.
     pub queue: Slot<StreamQueue>,
 }
 
@@ -25,7 +25,7 @@ type Key = (Option<Arc<str>>, u32);
 pub struct Streams(BTreeMap<Key, (StreamHandle, StreamReport)>);
 
 impl Streams {
-    /// Adds a stream; answers its name.
+    /// Adds a stream and returns its name.
     pub fn add(&mut self, topic: Option<&str>, index: u32, credit: Credit) -> String {
         let name = topic.map_or_else(|| index.to_string(), |topic| format!("{topic}-{index}"));
         let handle = StreamHandle { name: name.clone(), credit: Arc::new(credit), queue: Slot::default() };
@@ -33,7 +33,7 @@ impl Streams {
         name
     }
 
-    /// The stream that gets a topic's partitions of one consumer thread.
+    /// The stream that receives this topic's partitions for the consumer thread `index`.
     pub fn of(&self, topic: &str, index: u32) -> Option<&StreamHandle> {
         self.get(Some(topic), index).or_else(|| self.get(None, index))
     }

@@ -1,4 +1,4 @@
-//! A stream without a member around it.
+//! Tests of a standalone stream, without a member.
 
 use std::time::Duration;
 
@@ -49,9 +49,9 @@ fn chunk(partition: &Arc<OwnedPartition>, from: i64) -> FetchedChunk {
     FetchedChunk::new(Arc::clone(partition), from, from + 2, Bytes::new(), Vec::new())
 }
 
-/// Else no position of it could be made, or found good, for as long as it is claimed.
+/// A chunk that stayed in transit would block every reset and validation of the partition's position.
 #[actix::test]
-async fn a_chunk_that_a_stream_does_not_take_in_is_not_on_its_way_any_more() {
+async fn a_rejected_chunk_is_no_longer_in_transit() {
     type Hinder = fn(&OwnedPartition);
     let hindrances: [(Hinder, &str); 4] = [
         (|partition| partition.halt(HaltReason::Paused, Halt::asked_for("test")), "halted"),
@@ -65,18 +65,18 @@ async fn a_chunk_that_a_stream_does_not_take_in_is_not_on_its_way_any_more() {
         stream.do_send(chunk(&partition, 7));
         hinder(&partition);
         assert!(partition.is_on_the_way(), "{why}");
-        stream.send(Describe).await.expect("it runs");
+        stream.send(Describe).await.expect("the stream is running");
         assert!(!partition.is_on_the_way(), "{why}");
     }
 }
 
 #[actix::test]
-async fn a_chunk_for_a_stream_that_has_ended_is_not_on_its_way() {
+async fn a_chunk_for_a_stopped_stream_is_no_longer_in_transit() {
     let credit = Arc::new(Credit::new(2, 1_000));
     let (ended, partition) = (stream(&credit), claim(0, Some(7), &credit));
-    ended.send(Stop).await.expect("it runs");
+    ended.send(Stop).await.expect("the stream is running");
     ended.do_send(chunk(&partition, 7));
-    // one that ends with the chunk in its mailbox
+    // an actor that stops with the chunk in its mailbox
     let ends = Sink.start();
     ends.do_send(crate::broker_fetcher::test_claims::End);
     ends.do_send(chunk(&partition, 7));
@@ -87,7 +87,7 @@ async fn a_chunk_for_a_stream_that_has_ended_is_not_on_its_way() {
     assert!(!partition.is_on_the_way());
 }
 
-/// At the first record.
+/// A handler that fails at offset 0.
 struct Fails;
 
 impl Actor for Fails {
@@ -102,9 +102,9 @@ impl Handler<Record> for Fails {
     }
 }
 
-/// Nothing is acknowledged that is neither handled nor kept: the next chunk would go past it.
+/// Continuing with the next chunk would acknowledge a record that was neither handled nor dead-lettered.
 #[actix::test]
-async fn a_dead_letter_that_nobody_is_there_to_write_stops_its_partition() {
+async fn a_dead_letter_without_a_writer_stops_its_partition() {
     for in_flight in [InFlight::one(), InFlight::window(2)] {
         let policy = FailurePolicy::retry(0).then(Then::DeadLetter("dead".into()));
         let subscription = Subscription::topic("topic").on_failure(policy).in_flight(in_flight);
@@ -114,7 +114,7 @@ async fn a_dead_letter_that_nobody_is_there_to_write_stops_its_partition() {
         for offset in 0..2 {
             let mut batch = RecordBatchWriter::new(offset);
             batch.push(&NewRecord { value: Some(b"v"), ..NewRecord::default() });
-            let records = batch.finish().expect("it is small");
+            let records = batch.finish().expect("the batch is small");
             let partition = Arc::clone(&partition);
             stream.do_send(FetchedChunk::new(partition, offset, offset + 1, records, Vec::new()));
         }
@@ -123,11 +123,11 @@ async fn a_dead_letter_that_nobody_is_there_to_write_stops_its_partition() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), done).await.expect("it is dealt with");
+        tokio::time::timeout(Duration::from_secs(20), done).await.expect("the policy is applied");
         assert!(partition.is_halted_as(HaltReason::Failed), "{in_flight:?}");
         assert_eq!(partition.acked(), 0, "{in_flight:?}");
         assert_eq!(partition.halts()[0].1.offset, Some(0));
-        stream.send(Stop).await.expect("it runs");
+        stream.send(Stop).await.expect("the stream is running");
     }
 }
 
@@ -141,8 +141,13 @@ fn a_record_copied_out_of_its_chunk_keeps_its_bytes_and_its_nulls() {
     }
     let (partition, options) =
         (live_claim(0, Some(0), &Arc::new(Credit::new(2, 1_000))), ReadOptions::default());
-    let chunk =
-        FetchedChunk::new(Arc::clone(&partition), 0, 18, batch.finish().expect("it is small"), Vec::new());
+    let chunk = FetchedChunk::new(
+        Arc::clone(&partition),
+        0,
+        18,
+        batch.finish().expect("the batch is small"),
+        Vec::new(),
+    );
     let (records, _) =
         reader::ChunkReader::new(chunk, &options).records_between(&mut options.decompressor(), 0, 18);
     assert_eq!(records.len(), 18);

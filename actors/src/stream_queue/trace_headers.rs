@@ -1,4 +1,4 @@
-//! The trace that a record's producer was in goes on in its handler's span (W3C Trace Context).
+//! Continues the producer's trace in the handler's span (W3C Trace Context).
 
 use opentelemetry::Context;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
@@ -9,8 +9,8 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use crate::record::Record;
 
-/// The headers of a record, as far as they are text: `traceparent` and `tracestate`. Of one that is there twice the last
-/// counts, as in Kafka's own `lastHeader`.
+/// A record's UTF-8 headers, such as `traceparent` and `tracestate`. If a key repeats, the last value wins, as in
+/// Kafka's `lastHeader`.
 struct TextHeaders<'a>(Vec<(&'a str, &'a str)>);
 
 impl<'a> TextHeaders<'a> {
@@ -31,13 +31,13 @@ impl Extractor for TextHeaders<'_> {
     }
 }
 
-/// Makes the span a child of the one that the record's headers name, if they do. Before it is entered.
+/// Sets the span's parent from the record's headers, if they name one. Call this before entering the span.
 pub(super) fn continue_trace<T>(span: &Span, record: &Record<T>) {
     span.record("otel.kind", "consumer");
     let parent =
         TraceContextPropagator::new().extract_with_context(&Context::new(), &TextHeaders::of(record));
     if parent.span().span_context().is_valid() {
-        // an error: no layer of OpenTelemetry listens
+        // fails if no OpenTelemetry layer is installed
         let _ = span.set_parent(parent);
     }
 }

@@ -1,4 +1,4 @@
-//! Partitions that cannot be read on: since when, why, and when each is tried again.
+//! Tracks partitions that are blocked by an unreadable record.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,29 +10,28 @@ use crate::clock;
 use crate::record::ConsumeError;
 use crate::registry::OwnedPartition;
 
-/// What could not be read is fetched again after this, doubling up to [`RETRY_MOST`]: another replica may have it
-/// whole.
+/// The first backoff before a refetch, which doubles up to [`RETRY_MOST`]. Another replica may have an intact copy.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MOST: Duration = Duration::from_secs(30);
 
-/// A partition that cannot be read on.
+/// A partition that is blocked by an unreadable record.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Unreadable {
-    /// Where and why, and how to step over it.
+    /// The record's location, the cause, and the offset that skips it.
     pub error: ConsumeError,
-    /// When it was met first.
+    /// When the error first occurred.
     pub since: SystemTime,
-    /// How often it was met.
+    /// The number of failed reads.
     pub attempts: u32,
 }
 
-/// Those of one stream.
+/// The unreadable partitions of one stream.
 #[derive(Default)]
 pub(super) struct UnreadablePartitions(BTreeMap<TopicPartition, (Arc<OwnedPartition>, Unreadable)>);
 
 impl UnreadablePartitions {
-    /// A partition could not be read; gives what is known of it. The same error is logged once.
+    /// Records a read error and returns its history. A repeated error is logged only once.
     pub(super) fn failed(
         &mut self,
         partition: &Arc<OwnedPartition>,
@@ -46,7 +45,7 @@ impl UnreadablePartitions {
                 known.clone()
             }
             None => {
-                tracing::error!(stream, %error, "cannot read what was fetched; it is fetched again from time to time");
+                tracing::error!(stream, %error, "fetched records are unreadable; refetching with backoff");
                 let unreadable = Unreadable { error, since: clock::now(), attempts: 1 };
                 let known = (Arc::clone(partition), unreadable.clone());
                 self.0.insert(partition.topic_partition.clone(), known);
@@ -55,14 +54,14 @@ impl UnreadablePartitions {
         }
     }
 
-    /// Those that still are: not given up, and not read past it.
+    /// The partitions that are still claimed and still blocked.
     pub(super) fn now(&mut self) -> Vec<Unreadable> {
         self.0.retain(|_, (claim, it)| !claim.is_closed() && claim.delivered() <= it.error.offset);
         self.0.values().map(|(_, unreadable)| unreadable.clone()).collect()
     }
 }
 
-/// How long to wait before it is fetched again.
+/// The backoff before the next refetch.
 pub(super) fn pause_after(attempts: u32) -> Duration {
     RETRY_FIRST.saturating_mul(1 << (attempts - 1).min(10)).min(RETRY_MOST)
 }

@@ -1,10 +1,9 @@
-//! Stands in a stream for an actor that exists: whatever it is given, it sends there, and answers as that does.
+//! The handler actor that forwards records to an existing actor and returns its replies.
 
 use actix::prelude::*;
 
 use crate::handler_result::HandlerResult;
 
-/// Sends to a recipient.
 pub(super) struct Forward<M>(pub(super) Recipient<M>)
 where
     M: Message<Result = HandlerResult> + Send + 'static;
@@ -21,14 +20,16 @@ impl<M: Message<Result = HandlerResult> + Send + 'static> Handler<M> for Forward
         Box::pin(async move {
             match recipient.send(message).await {
                 Ok(result) => result,
-                Err(_) if recipient.connected() => Err("the handler ended while it had the record".into()),
+                Err(_) if recipient.connected() => {
+                    Err("the handler stopped while handling the record".into())
+                }
                 Err(_) => Err(Detached.into()),
             }
         })
     }
 }
 
-/// The actor that was to handle records has ended for good: no fault of any record.
+/// The recipient has stopped permanently. No record is at fault, so the failure policy does not apply.
 #[derive(Debug, thiserror::Error)]
 #[error("the actor that handles the records has ended, and its mailbox is closed")]
 pub(crate) struct Detached;

@@ -1,17 +1,17 @@
-//! What to read, and how it is handled.
+//! Subscriptions: which topics to read, and how to handle their records.
 //!
-//! | handled | by | what a record costs, beside the 12 ns of walking it |
+//! | delivery | to | CPU time per record, on top of 12 ns for parsing |
 //! |---|---|---|
-//! | [one by one](Subscription::handle) | actors that a factory makes, called in their own context | some 25 ns; 45 with a future that is ready, 550 with one that waits, 350 where a window of 16 does |
-//! | [in batches](Subscription::handle_batches) | the same, which walk the batch themselves | some 25 ns; 18 where records are lent |
-//! | [one by one](Subscription::send_to) | an actor that exists, through its mailbox | 0.4 us in the same thread, 10 to 40 us between threads, 1 us with 64 in flight |
-//! | [in batches](Subscription::send_batches_to) | the same | some 60 to 130 ns between threads |
-//! | when they are [pulled](Subscription::pull) | whoever holds the [`KafkaStream`](crate::KafkaStream) | some 40 ns; 13 in batches |
+//! | [one by one](Subscription::handle) | actors from a factory, called directly | about 25 ns; 45 ns with a ready future, 550 ns with a pending one, 350 ns with 16 pending |
+//! | [in batches](Subscription::handle_batches) | actors from a factory | about 25 ns; 18 ns with `try_for_each` |
+//! | [one by one](Subscription::send_to) | an existing actor's mailbox | 0.4 us on one thread, 10 to 40 us across threads, 1 us with 64 in flight |
+//! | [in batches](Subscription::send_batches_to) | an existing actor's mailbox | 60 to 130 ns across threads |
+//! | [pulled](Subscription::pull) | a [`KafkaStream`](crate::KafkaStream) | about 40 ns; 13 ns in batches |
 //!
-//! (Processor time, of records of 100 B in batches of 500; `benches/RESULTS.md` has more. Their ratios are what counts.)
+//! The figures are for 100-byte records in batches of 500, and are meant for comparison; see `benches/RESULTS.md`.
 //!
-//! Whichever it is, records of a partition come in order, the next one when the one before is done, and only what is done
-//! is committed; [`Subscription::in_flight`] is the exception from the first. The partitions of a stream take
+//! A partition's records are delivered in order, each after the previous one is acknowledged, unless you set
+//! [`Subscription::in_flight`]. Automatic commits cover only acknowledged records. The partitions of a stream take
 //! [turns](crate::stream_queue#scheduling) of 100 ms, and one that waits for a retry or a dead letter delays no other.
 //!
 //! ```
@@ -60,11 +60,11 @@ pub(crate) use forward::Detached;
 use forward::Forward;
 use function::Function;
 
-/// What to read, and how it is handled; complete once it is said by whom, and then given to
-/// [`Builder::subscription`](crate::consumer_system::Builder::subscription).
+/// Describes which topics to read and how to handle their records. Finish it with a handler or with `pull`, and pass
+/// the result to [`Builder::subscription`](crate::consumer_system::Builder::subscription).
 ///
-/// A topic is read by a number of *streams*: each is a thread, reads whole partitions, and hands them over in order.
-#[must_use = "it says nothing yet by whom the records are handled"]
+/// One or more *streams* read the topics. Each stream is a consumer thread that delivers whole partitions in order.
+#[must_use = "a subscription is incomplete until it has a handler or is pulled"]
 pub struct Subscription<D = Undecoded> {
     topics: Topics,
     streams: u32,
@@ -81,14 +81,14 @@ impl<D> fmt::Debug for Subscription<D> {
 }
 
 impl Subscription {
-    /// One topic.
+    /// Subscribes to one topic.
     pub fn topic(name: impl Into<String>) -> Self {
         Self::of(Topics::Named(name.into()))
     }
 
-    /// Every topic that a filter allows (`createMessageStreamsByFilter`), those that are created later too, on the same
-    /// streams. A topic that appears while the member runs is read from its beginning. Kafka's own topics are left out,
-    /// unless `exclude.internal.topics` is false.
+    /// Subscribes to every current and future topic that matches `filter`, like `createMessageStreamsByFilter`. All
+    /// matching topics share the streams. A topic created while the member runs is read from its beginning. Internal
+    /// topics are excluded unless `exclude.internal.topics` is false.
     pub fn matching(filter: TopicFilter) -> Self {
         Self::of(Topics::Matching(filter))
     }
@@ -97,48 +97,47 @@ impl Subscription {
         Self { topics, streams: 1, decoder: Undecoded, handling: Handling::default() }
     }
 
-    /// The streams are pulled by the application: take them with
-    /// [`ConsumerHandle::streams`](crate::ConsumerHandle::streams). What is pulled is decoded by
-    /// [`Record::decode_with`]; neither the failure policy nor a window applies.
+    /// Lets the application pull the records from [`ConsumerHandle::streams`](crate::ConsumerHandle::streams). Decode
+    /// them with [`Record::decode_with`]. The failure policy and the in-flight limit do not apply.
     pub fn pull(self) -> Subscribed {
         Subscribed { topics: self.topics, streams: self.streams, handler: None }
     }
 }
 
 impl<D: Decoder> Subscription<D> {
-    /// How many streams (1): handlers at work at once, each on a thread of its own. More than there are partitions are
-    /// idle.
+    /// Sets the number of streams (default 1). Each stream runs its handler on its own thread. Streams in excess of the
+    /// number of partitions stay idle.
     pub fn streams(mut self, streams: u32) -> Self {
         self.streams = streams;
         self
     }
 
-    /// What the records are decoded with (nothing: the handler reads bytes).
+    /// Sets the decoder. By default, the handler receives undecoded records.
     pub fn decoder<E: Decoder>(self, decoder: E) -> Subscription<E> {
         let Self { topics, streams, handling, .. } = self;
         Subscription { topics, streams, decoder, handling }
     }
 
-    /// What becomes of a record that could not be handled or decoded (10 retries, then its partition stops).
+    /// Sets the policy for records that fail to be handled or decoded (default: 10 retries, then stop the partition).
     pub fn on_failure(mut self, policy: FailurePolicy) -> Self {
         self.handling.on_failure = policy;
         self
     }
 
-    /// How many records of a stream are with its handler at once ([`InFlight::one`]). More are of use to handlers that
-    /// answer with a future, and to an actor behind a mailbox; what it does to the order, [`InFlight`] says. Not for
-    /// batches, of which a stream has one in hand: with more than one, `start` refuses them.
+    /// Sets how many records a stream's handler processes concurrently (default [`InFlight::one`]). This helps async
+    /// handlers and actors behind a mailbox; [`InFlight`] describes the effect on ordering. Batches are always handled
+    /// one at a time, and `start` rejects a batch subscription with a higher limit.
     pub fn in_flight(mut self, in_flight: InFlight) -> Self {
         self.handling.in_flight = in_flight;
         self
     }
 
-    /// Handled one by one, by actors of the application's that `make` makes: one for each stream, on the stream's
-    /// thread, and another whenever one has panicked or stopped. A record is acknowledged when its handler has answered
-    /// `Ok`, be that at once or by a future (`ResponseFuture`, `ResponseActFuture`, ..); the next one comes after that.
+    /// Handles each record with an actor. `make` creates one actor per stream, on the stream's thread, and a
+    /// replacement if it panics or stops. A record is acknowledged when the handler returns `Ok`, directly or from a
+    /// future such as `ResponseFuture` or `ResponseActFuture`. By default, the next record is delivered only then.
     ///
-    /// The actor is called in its own context without a mailbox, so it costs next to nothing. It has a mailbox all the
-    /// same, for other messages, which is served every 256 records or 100 ms, and whenever the handler waits.
+    /// Records bypass the actor's mailbox, which keeps delivery cheap. Other messages in the mailbox are processed
+    /// every 256 records or 100 ms, and whenever the handler awaits.
     pub fn handle<H>(self, make: impl Fn() -> H + Send + Sync + 'static) -> Subscribed
     where
         H: Actor<Context = Context<H>> + Handler<Record<D::Output>>,
@@ -149,9 +148,9 @@ impl<D: Decoder> Subscription<D> {
         Subscribed { topics, streams, handler }
     }
 
-    /// Handled in batches of at most `most` records of one partition, by actors as in [`handle`](Self::handle). What is
-    /// there is handed over; no batch is waited for to fill. A batch is acknowledged as a whole; a handler that fails
-    /// somewhere in it says where by [`HandlerError::at`](crate::HandlerError::at).
+    /// Handles batches of at most `most` records of one partition, with actors created as in [`handle`](Self::handle).
+    /// The stream never waits for a batch to fill. `Ok` acknowledges the whole batch; use
+    /// [`HandlerError::at`](crate::HandlerError::at) to fail at one record.
     pub fn handle_batches<H>(self, most: usize, make: impl Fn() -> H + Send + Sync + 'static) -> Subscribed
     where
         H: Actor<Context = Context<H>> + Handler<RecordBatch<D::Output>>,
@@ -197,14 +196,13 @@ impl<D: Decoder> Subscription<D> {
         self.handle_batches(most, move || Function(Arc::clone(&handler)))
     }
 
-    /// Handled one by one by an actor that exists, through its mailbox: it may run anywhere, and serve others besides.
-    /// Each record is sent when there is room for it, and is acknowledged when it is answered with `Ok`; with the
-    /// default of one [in flight](Self::in_flight) that is a round trip between threads for each record, 10 to 40 us of
-    /// processor time.
+    /// Sends each record to the mailbox of an existing actor, which may run on any thread and serve other senders. A
+    /// record is acknowledged when the actor replies `Ok`. With the default of one record [in flight](Self::in_flight),
+    /// each record costs a round trip between threads: 10 to 40 us of CPU time.
     ///
-    /// An actor that has ended cannot be made anew: its streams stop, nothing is acknowledged, and its partitions are
-    /// reported as failed. Behind actix' `Supervisor`, one that stops itself (`ctx.stop()`) goes on; one that panics
-    /// does not, for the panic ends the supervisor too, and closes the mailbox.
+    /// Troupe cannot restart this actor. If it ends, its streams stop, no further record is acknowledged, and the
+    /// partitions are reported as failed. An actix `Supervisor` restarts an actor after `ctx.stop()`, but not after a
+    /// panic, which also ends the supervisor and closes the mailbox.
     pub fn send_to(self, recipient: Recipient<Record<D::Output>>) -> Subscribed
     where
         D::Output: Send,
@@ -212,8 +210,8 @@ impl<D: Decoder> Subscription<D> {
         self.handle(move || Forward(recipient.clone()))
     }
 
-    /// Handled in batches, as [`handle_batches`](Self::handle_batches) makes them, by an actor that exists, as in
-    /// [`send_to`](Self::send_to): a round trip for each batch, so much cheaper for each record.
+    /// Sends [batches](Self::handle_batches) to the mailbox of an existing actor. This works like
+    /// [`send_to`](Self::send_to), but costs one round trip per batch instead of one per record.
     pub fn send_batches_to(self, most: usize, recipient: Recipient<RecordBatch<D::Output>>) -> Subscribed
     where
         D::Output: Send,

@@ -170,7 +170,7 @@ fn a_handler_that_stops_as_soon_as_it_is_started_fails_until_it_does_not() {
         let may = Arc::new(Mutex::new(false));
         let shared = Arc::clone(&may);
         let builder = world.builder("a").handle("orders", 1, move || Fleeting(Arc::clone(&shared)));
-        fails_until_let(world, may, builder, &["orders-0", "it panicked, or stopped"]).await;
+        fails_until_let(world, may, builder, &["orders-0", "the handler panicked or stopped"]).await;
     });
 }
 

@@ -1,4 +1,4 @@
-//! Making handlers: the user's own, by a factory, or ours that stands for an actor that exists.
+//! Creates handler actors and attaches their drivers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,21 +19,20 @@ use crate::stream_queue::in_flight::InFlightDriver;
 use crate::stream_queue::{KnownFailures, ReadOptions, StreamParts, StreamQueue, Tally};
 use crate::subscription::Detached;
 
-/// What a subscription says about how its handler is fed.
+/// The delivery settings of a subscription.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Handling {
     pub(crate) on_failure: FailurePolicy,
     pub(crate) in_flight: InFlight,
-    /// In batches.
     pub(crate) batched: bool,
 }
 
 impl Handling {
-    /// What to do about a record that failed with this error, for the n-th time in a row. Errors of other records may
-    /// come up as well: only what could not be decoded itself is undecodable.
+    /// Decides what to do after a record's n-th consecutive failure. A decode error makes the record undecodable only
+    /// if `is_its_own`, because a handler may also return the decode error of an unrelated record.
     pub(in super::super) fn decide(&self, failures: u32, error: &HandlerError, is_its_own: bool) -> Decision {
         if error.is::<Detached>() && !is_system_stopped() {
-            // no fault of the record's
+            // the record is not at fault
             return Decision::StopStream;
         }
         self.decide_after(failures, is_its_own && error.decode_error().is_some())
@@ -53,25 +52,25 @@ fn is_system_stopped() -> bool {
     System::try_current().is_some_and(|system| !system.arbiter().alive())
 }
 
-/// Makes a user's handler actor, in the current arbiter, and sets its driver going.
+/// Creates a handler actor in the current arbiter and starts delivering records to it.
 #[derive(Clone)]
 pub struct HandlerFactory {
     launch: Arc<dyn Fn(DriverParts) + Send + Sync>,
     handling: Arc<Handling>,
 }
 
-/// What one life of a handler is driven with.
+/// The inputs of the driver for one handler instance.
 pub(in super::super) struct DriverParts {
     pub(in super::super) queue: Addr<StreamQueue>,
     pub(in super::super) options: ReadOptions,
     pub(in super::super) tally: Tally,
     pub(in super::super) life: u64,
-    /// Records with which earlier lives have ended.
+    /// Failures inherited from earlier instances of the handler.
     pub(in super::super) known: KnownFailures,
-    /// Where a subscription names a dead-letter topic.
+    /// Set if a subscription names a dead-letter topic.
     pub(in super::super) letters: Option<DeadLetters>,
     pub(in super::super) handling: Arc<Handling>,
-    /// How many records are with the handler, where several are in flight.
+    /// The number of records being handled. Only the in-flight driver updates it.
     pub(in super::super) running: Arc<AtomicU32>,
 }
 

@@ -1,4 +1,4 @@
-//! What follows when a handler fails, by the subscription's policy. Cold: not on the way of records that are handled.
+//! Applies the failure policy when a sequential handler fails.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         self.carry_out(decision, failed, (format!("{error:#}"), Instant::now()));
     }
 
-    /// What comes next has ended its handler before.
+    /// Applies the policy to a record that failed in an earlier handler instance, before it is delivered again.
     #[cold]
     pub(super) fn failed_before(&mut self) {
         let Some(reader) = &mut self.reader else { return };
@@ -47,7 +47,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let failed =
             FailedWith { partition, offset, next, records, failures, ended_handler: true, last: None };
         let failed = FailedWith { failures, ..failed.after(known.as_ref()) };
-        let why = "its handler ended without an answer: it panicked, or stopped";
+        let why = "the handler panicked or stopped without returning a result";
         let last = known.and_then(|known| known.last).unwrap_or_else(|| (why.to_owned(), Instant::now()));
         self.carry_out(self.handling.decide_after(failures, false), failed, last);
     }
@@ -59,16 +59,16 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         failure.decided(&decision);
         match (decision, self.letters.clone()) {
             (Decision::RetryAfter(delay), _) => {
-                tracing::warn!(%failure, ?delay, "the record could not be handled; it comes again");
+                tracing::warn!(%failure, ?delay, "the record could not be handled; retrying");
                 self.retry_after(delay.saturating_sub(at.elapsed()));
             }
             (Decision::Skip, _) => self.skip(failure, next),
-            (Decision::DeadLetter(topic), Some(letters)) => self.bury(letters, topic, failure, next),
+            (Decision::DeadLetter(topic), Some(letters)) => self.dead_letter(letters, topic, failure, next),
             (Decision::StopStream, _) => {
                 self.queue.do_send(StreamFailed(failure));
                 self.stop();
             }
-            // also where nobody is there to write a dead letter
+            // also for a dead letter without a writer: continuing would acknowledge a record that is stored nowhere
             _ => {
                 self.queue.do_send(PartitionFailed(failure));
                 self.stop();
@@ -82,14 +82,13 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         }
     }
 
-    /// Nothing more of this chunk: its partition is halted before the next one is asked for. Should the record come
-    /// again, it is tried as if it were the first time.
+    /// Abandons the chunk and resets the failure count. The queue halts the partition before it sees the next request.
     fn stop(&mut self) {
         self.failing = None;
         self.ask();
     }
 
-    /// The record with which the handler ends: in its hand, or to come to it again.
+    /// The record that is being handled or awaits a retry when the handler ends. An idle handler blames no record.
     pub(super) fn ends_with(&self) -> Option<FailedWith> {
         let reader = self.reader.as_ref()?;
         let partition = Arc::clone(reader.partition());

@@ -1,4 +1,4 @@
-//! What a handler is given at once: a record, or many.
+//! The unit of delivery: one record or a batch.
 
 use std::sync::Arc;
 
@@ -15,25 +15,25 @@ use crate::stream_queue::reader::{ChunkReader, Step};
 
 /// How a driver feeds its handler from a chunk.
 pub(in super::super) trait Feed: Clone + Unpin + 'static {
-    /// What the handler is given.
+    /// The message that the handler receives.
     type Message: Message<Result = HandlerResult> + Spanned + 'static;
 
-    /// Hands over what comes next.
+    /// Delivers the next record or batch.
     fn step<T>(
         &self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        hand_over: impl FnOnce(Self::Message) -> T,
+        deliver: impl FnOnce(Self::Message) -> T,
     ) -> Step<Result<T, DecodeError>>;
 
-    /// What was handed over is handled.
+    /// Acknowledges the last delivery.
     fn handled(reader: &mut ChunkReader, tally: &mut Tally);
 
-    /// What was handed over failed, at this offset if the handler says so, all before which is handled then. Gives the
-    /// first offset that was not, and the one after what failed.
+    /// Returns the half-open offset range that failed. If `place` names a record of the last delivery, the records
+    /// before it are acknowledged.
     fn failed(reader: &mut ChunkReader, place: Option<i64>) -> Option<(i64, i64)>;
 
-    /// What was handed over comes again, from this offset on, or is passed over up to it.
+    /// Continues at `offset` after a failure: skips the records before it, and redelivers the rest.
     fn go_on_at(reader: &mut ChunkReader, offset: i64);
 }
 
@@ -60,9 +60,9 @@ impl<D: Decoder> Feed for OneByOne<D> {
         &self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        hand_over: impl FnOnce(Self::Message) -> T,
+        deliver: impl FnOnce(Self::Message) -> T,
     ) -> Step<Result<T, DecodeError>> {
-        reader.step(decompressor, |record| record.decode_with(&*self.0).map(hand_over))
+        reader.step(decompressor, |record| record.decode_with(&*self.0).map(deliver))
     }
 
     #[inline(always)]
@@ -78,7 +78,7 @@ impl<D: Decoder> Feed for OneByOne<D> {
 
     fn go_on_at(reader: &mut ChunkReader, offset: i64) {
         match reader.first_in_hand() {
-            Some(failed) if failed < offset => reader.give_up(),
+            Some(failed) if failed < offset => reader.skip(),
             _ => reader.again(),
         }
     }
@@ -109,11 +109,11 @@ impl<O: 'static> Feed for InBatches<O> {
         &self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        hand_over: impl FnOnce(Self::Message) -> T,
+        deliver: impl FnOnce(Self::Message) -> T,
     ) -> Step<Result<T, DecodeError>> {
         let partition = Arc::clone(reader.partition());
         reader.step_portion(decompressor, self.most, |portion| {
-            Ok(hand_over(RecordBatch::new(partition, portion, Arc::clone(&self.decoder))))
+            Ok(deliver(RecordBatch::new(partition, portion, Arc::clone(&self.decoder))))
         })
     }
 

@@ -10,7 +10,7 @@ use futures_util::future::LocalBoxFuture;
 use tokio::time::timeout;
 
 use super::Driver;
-use super::burying::{Attempt, Burial};
+use super::dead_lettering::{Attempt, LetterJob};
 use super::feed::Feed;
 use crate::registry::{OwnedPartition, Round};
 use crate::stream_queue::failing::FailedWith;
@@ -25,7 +25,7 @@ pub(super) struct Unfinished {
     pub(super) failed: FailedWith,
     known_batch: (i64, u32),
     /// The dead letters that are still to be written.
-    pub(super) burial: Option<Burial>,
+    pub(super) letter_job: Option<LetterJob>,
 }
 
 impl<H: Actor, F: Feed> Driver<H, F> {
@@ -34,7 +34,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let (Some(failed), Some(reader)) = (self.failing.take(), &self.reader) else { return };
         let key = failed.partition.topic_partition.clone();
         self.unfinished.retain(|_, it| !it.failed.partition.is_closed());
-        self.unfinished.insert(key, Unfinished { failed, known_batch: reader.known_batch, burial: None });
+        self.unfinished.insert(key, Unfinished { failed, known_batch: reader.known_batch, letter_job: None });
     }
 
     /// Continues with the failure that the partition of the beginning turn has left, if there is one.
@@ -42,10 +42,10 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let Some(reader) = &mut self.reader else { return };
         let unfinished = self.unfinished.remove(&reader.partition().topic_partition);
         let unfinished = unfinished.filter(|it| Arc::ptr_eq(&it.failed.partition, reader.partition()));
-        let Some(Unfinished { failed, known_batch, burial }) = unfinished else { return };
+        let Some(Unfinished { failed, known_batch, letter_job }) = unfinished else { return };
         (self.failing, reader.known_batch) = (Some(failed), known_batch);
-        if let Some(burial) = burial.filter(|burial| burial.round == reader.chunk().round()) {
-            self.write_letters(burial);
+        if let Some(letter_job) = letter_job.filter(|letter_job| letter_job.round == reader.chunk().round()) {
+            self.write_letters(letter_job);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The partitions of which something is in flight: how far each is handled, and the hold on it.
+//! Tracks the acknowledged position and the hold of each partition that has records in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,31 +11,31 @@ use crate::record::ConsumeError;
 use crate::registry::{Gate, OwnedPartition, Round};
 use crate::stream_queue::{ChunkFailed, FetchedChunk};
 
-/// Where a record was taken from: a claim, by its number here, and the round of the chunk.
+/// The source of a record: the key of its claim in [`Claims`], and the round of its chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Origin {
     claim: u64,
     pub(super) round: Round,
 }
 
-/// By number, in the order in which they were met.
+/// The active claims, numbered in the order of their first chunks.
 #[derive(Default)]
 pub(super) struct Claims {
     met: u64,
-    claims: BTreeMap<u64, Claim>,
-    /// Records of all of them with the handler, for the stream's status.
+    claims: BTreeMap<u64, ClaimProgress>,
+    /// The total number of records being handled, for the stream's status.
     running: Arc<AtomicU32>,
 }
 
-/// One claim. Its hold lasts while records of it are with the handler (INV-2): whoever closes or halts the partition
-/// waits for all of them, but not for those that failed and wait to be handled again. So a new round begins when none is
-/// with the handler, and what was taken in an earlier one is of no effect.
-struct Claim {
+/// The progress of one claim. The hold lasts until the handler has finished all its records, because the next owner may
+/// start then (INV-2). Records that await a retry do not extend the hold, or a release would wait for their backoffs. A
+/// new round can therefore begin while they wait, and they then have no effect.
+struct ClaimProgress {
     partition: Arc<OwnedPartition>,
     round: Round,
-    /// Of this round.
+    /// The offsets in flight in this round.
     tracker: OffsetTracker,
-    /// Done behind one that is not, in this round.
+    /// Offsets that finished in this round while an earlier one is still in flight.
     ahead: BTreeSet<i64>,
     /// Records with the handler.
     running: usize,
@@ -43,11 +43,11 @@ struct Claim {
     taken: usize,
     entered: bool,
     checked: LeaseCheck,
-    /// It cannot be read on; told when nothing before it is in flight, for then it is fetched from where it stands again.
+    /// A read error, reported only once all earlier records have finished, so that the refetch does not repeat them.
     unreadable: Option<ConsumeError>,
 }
 
-impl Claim {
+impl ClaimProgress {
     fn new(partition: Arc<OwnedPartition>, round: Round) -> Self {
         let tracker = OffsetTracker::new(partition.delivered());
         let checked = LeaseCheck::default();
@@ -84,7 +84,7 @@ impl Claim {
         self.partition.ack(self.tracker.acked());
     }
 
-    /// How many records are acknowledged now that this one is done, itself or those that were done before it.
+    /// How many records `offset` acknowledges by finishing: none, or itself and the later ones that waited for it.
     fn acknowledged_with(&mut self, offset: i64) -> u32 {
         let acked = self.tracker.acked();
         if offset >= acked {
@@ -99,7 +99,7 @@ impl Claim {
         u32::try_from(before.len()).unwrap_or(u32::MAX).saturating_add(1)
     }
 
-    fn tell_unreadable(&mut self) -> Option<ChunkFailed> {
+    fn take_unreadable(&mut self) -> Option<ChunkFailed> {
         if self.taken > 0 {
             return None;
         }
@@ -108,7 +108,7 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for ClaimProgress {
     fn drop(&mut self) {
         self.release();
     }
@@ -119,9 +119,9 @@ impl Claims {
         Self { running, ..Self::default() }
     }
 
-    /// The claim of a chunk that comes next in the stream; none if it is not to be read: it is stale, or lies past what
-    /// was reached, behind what could not be read, and is fetched again.
-    pub(super) fn meet(&mut self, chunk: &FetchedChunk) -> Option<Origin> {
+    /// Registers the claim of the next chunk. Returns `None` if the chunk is stale or starts past the delivered
+    /// position. That happens after a read error, where reading on would skip records.
+    pub(super) fn register(&mut self, chunk: &FetchedChunk) -> Option<Origin> {
         let (partition, round) = (&chunk.partition, chunk.round());
         if !chunk.is_current() || chunk.fetch_offset > partition.delivered() {
             return None;
@@ -129,7 +129,7 @@ impl Claims {
         let known = self.claims.iter_mut().find(|(_, claim)| Arc::ptr_eq(&claim.partition, partition));
         let Some((number, claim)) = known else {
             self.met += 1;
-            self.claims.insert(self.met, Claim::new(Arc::clone(partition), round));
+            self.claims.insert(self.met, ClaimProgress::new(Arc::clone(partition), round));
             return Some(Origin { claim: self.met, round });
         };
         if claim.round != round {
@@ -140,13 +140,13 @@ impl Claims {
         Some(Origin { claim: *number, round })
     }
 
-    /// If the claim is still in that round, halted or not.
-    fn current(&mut self, origin: Origin) -> Option<&mut Claim> {
+    /// The claim, if it is still in the round of `origin`, even if halted.
+    fn current(&mut self, origin: Origin) -> Option<&mut ClaimProgress> {
         let claim = self.claims.get_mut(&origin.claim)?;
         (claim.round == origin.round && claim.partition.round() == origin.round).then_some(claim)
     }
 
-    /// Whether records may be taken from it now.
+    /// Checks whether records of this claim may be read now.
     pub(super) fn gate(&mut self, origin: Origin) -> Gate {
         let Some(claim) = self.current(origin) else { return Gate::Halted };
         let gate = claim.open();
@@ -156,7 +156,7 @@ impl Claims {
         gate
     }
 
-    /// A record is taken from the log, in order; `false` when it was before.
+    /// Starts tracking the next record; returns `false` for a duplicate or a stale round.
     pub(super) fn take(&mut self, origin: Origin, offset: i64) -> bool {
         let Some(claim) = self.current(origin) else { return false };
         let is_next = claim.tracker.take(offset);
@@ -167,7 +167,7 @@ impl Claims {
         is_next
     }
 
-    /// Nothing before `next` is still to be taken.
+    /// Notes that no more records exist before `next`.
     pub(super) fn pass(&mut self, origin: Origin, next: i64) {
         if let Some(claim) = self.current(origin) {
             claim.tracker.pass(next);
@@ -176,7 +176,7 @@ impl Claims {
         }
     }
 
-    /// Asks to hand over a record that was taken (INV-1). After [`Gate::Open`], [`answered`](Self::answered) follows.
+    /// Checks the gate before a delivery (INV-1). After [`Gate::Open`], call [`answered`](Self::answered).
     pub(super) fn open(&mut self, origin: Origin) -> Gate {
         let running = Arc::clone(&self.running);
         let Some(claim) = self.current(origin) else { return Gate::Halted };
@@ -188,7 +188,7 @@ impl Claims {
         gate
     }
 
-    /// A record is not with the handler any more. The hold lasts until [`rest`](Self::rest).
+    /// Notes that the handler has returned a result. The hold lasts until [`rest`](Self::rest).
     pub(super) fn answered(&mut self, origin: Origin) {
         if let Some(claim) = self.claims.get_mut(&origin.claim) {
             claim.running -= 1;
@@ -196,7 +196,7 @@ impl Claims {
         }
     }
 
-    /// A record is done: how many are acknowledged by that. None if it is of no effect.
+    /// Marks a record as finished. Returns how many records that acknowledges, or `None` if the result is stale.
     pub(super) fn finish(&mut self, origin: Origin, offset: i64, size: u64) -> Option<u32> {
         let claim = self.current(origin)?;
         claim.tracker.finish(offset).then(|| {
@@ -206,22 +206,21 @@ impl Claims {
         })
     }
 
-    /// A record that was taken is done or dropped. Gives what cannot be read, if that was the last before it.
-    pub(super) fn let_go(&mut self, origin: Origin) -> Option<ChunkFailed> {
+    /// Stops tracking a finished or dropped record. Returns the deferred read error if this was the last record.
+    pub(super) fn retire(&mut self, origin: Origin) -> Option<ChunkFailed> {
         let claim = self.claims.get_mut(&origin.claim)?;
         claim.taken -= 1;
-        claim.tell_unreadable()
+        claim.take_unreadable()
     }
 
-    /// The rest of a chunk cannot be read; given back when nothing before it is in flight.
+    /// Notes a read error. Returns it at once if no record is in flight, and otherwise defers it.
     pub(super) fn unreadable(&mut self, origin: Origin, error: ConsumeError) -> Option<ChunkFailed> {
         let claim = self.current(origin)?;
         claim.unreadable = Some(error);
-        claim.tell_unreadable()
+        claim.take_unreadable()
     }
 
-    /// Nothing is handed over until the next poll: who waits for a partition of which nothing is with the handler need
-    /// wait no longer.
+    /// Releases the holds on partitions that have no record with the handler, so that a drain can finish.
     pub(super) fn rest(&mut self, reading: Option<Origin>) {
         for claim in self.claims.values_mut().filter(|claim| claim.running == 0) {
             claim.release();
@@ -230,7 +229,7 @@ impl Claims {
         self.claims.retain(|number, claim| claim.taken > 0 || is_read(number));
     }
 
-    /// Of which something is in flight, or read.
+    /// The partitions that are being read or have records in flight.
     pub(super) fn partitions(&self) -> impl Iterator<Item = &Arc<OwnedPartition>> {
         self.claims.values().map(|claim| &claim.partition)
     }

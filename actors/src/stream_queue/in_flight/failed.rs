@@ -1,4 +1,4 @@
-//! What follows when a handler fails on one of several records, by the subscription's policy.
+//! Applies the failure policy when one of several records in flight fails.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,17 +15,17 @@ use crate::registry::{Halt, HaltReason};
 use crate::stream_queue::failing::{FailedWith, stopped_with};
 use crate::stream_queue::{DeadLettered, Failure, PartitionFailed, Skipped, StreamFailed};
 
-/// What is given up, and written before it is acknowledged.
-pub(super) struct Burial {
+/// A dead letter that must be stored before its record is acknowledged.
+pub(super) struct LetterJob {
     letters: DeadLetters,
     topic: Arc<str>,
     why: String,
-    /// Tries to write it that failed.
+    /// Failed attempts to write the letter.
     tries: u32,
 }
 
 impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
-    /// The handler could not handle it. Gives the one that begins then, if one does.
+    /// Applies the policy to a handler error. Returns the record that can start next, if any.
     #[cold]
     pub(super) fn failed(&mut self, mut taken: Taken, error: &HandlerError) -> Option<Taken> {
         taken.failures = taken.failures.saturating_add(1);
@@ -35,11 +35,11 @@ impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
         self.carry_out(decision, taken, format!("{error:#}"))
     }
 
-    /// Its handler has ended with it before.
+    /// Applies the policy to a record that ended an earlier handler instance.
     #[cold]
     pub(super) fn failed_before(&mut self, mut taken: Taken) -> Option<Taken> {
         taken.ended_handler = false;
-        let why = "its handler ended without an answer: it panicked, or stopped".to_owned();
+        let why = "the handler panicked or stopped without returning a result".to_owned();
         let decision = self.handling.decide_after(taken.failures, false);
         self.carry_out(decision, taken, why)
     }
@@ -50,37 +50,37 @@ impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
         self.windows.failed(&mut taken);
         match (decision, self.letters.clone()) {
             (Decision::RetryAfter(delay), _) => {
-                tracing::warn!(%failure, ?delay, "the record could not be handled; it comes again");
+                tracing::warn!(%failure, ?delay, "the record could not be handled; retrying");
                 self.wait_for(delay, taken);
                 return None;
             }
             (Decision::DeadLetter(topic), Some(letters)) => {
-                taken.burial = Some(Box::new(Burial { letters, topic, why: failure.why, tries: 0 }));
+                taken.letter_job = Some(Box::new(LetterJob { letters, topic, why: failure.why, tries: 0 }));
                 return Some(taken);
             }
             (Decision::Skip, _) => {
-                // one that was cut off by the end of its claim is told of as well, though it may come again
+                // the skip is reported even if the claim has closed and the record may be redelivered
                 if self.finish(&taken) {
                     self.queue.do_send(Skipped(failure));
                 }
             }
-            // then it comes again elsewhere, and what the stream has besides goes on
+            // the record will be redelivered under a new claim, so the stream continues
             (Decision::StopStream, _) if failure.partition.is_closed() => {}
             (Decision::StopStream, _) => {
                 halt(&failure);
                 self.halt_others(&failure);
                 self.queue.do_send(StreamFailed(failure));
             }
-            // also where nobody is there to write a dead letter
+            // also for a dead letter without a writer: continuing would acknowledge a record that is stored nowhere
             _ => {
                 halt(&failure);
                 self.queue.do_send(PartitionFailed(failure));
             }
         }
-        self.let_go(taken)
+        self.retire(taken)
     }
 
-    /// Nothing more begins of the others either; those that nothing is in flight of are halted by the stream.
+    /// Halts the other active partitions now, so that no record starts before the queue handles `StreamFailed`.
     fn halt_others(&self, failure: &Failure) {
         let others = self.claims.partitions().filter(|it| !Arc::ptr_eq(it, &failure.partition));
         others.for_each(|it| it.halt(HaltReason::Failed, Halt::asked_for(&stopped_with(failure))));
@@ -91,15 +91,15 @@ impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
         self.wait(taken, time);
     }
 
-    /// Between the gate and [`letter_answered`](Self::letter_answered) the partition is held, as for a handler.
+    /// Starts writing a dead letter. The partition is held until [`letter_answered`](Self::letter_answered).
     #[cold]
     pub(super) fn write_letter(&mut self, taken: Taken) {
-        let Some(Burial { letters, topic, why, .. }) = taken.burial.as_deref() else { return };
+        let Some(LetterJob { letters, topic, why, .. }) = taken.letter_job.as_deref() else { return };
         let letter = letters.write(topic, &taken.record, why, taken.failures);
         self.wait(taken, Awaited::Letter(Box::pin(letter)));
     }
 
-    /// The letter is there, or it is to be written again: nothing is acknowledged before it is there.
+    /// Acknowledges the record if its dead letter was stored, and otherwise schedules another write.
     #[cold]
     pub(super) fn letter_answered(
         &mut self,
@@ -107,24 +107,25 @@ impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
         result: Result<Written, DeadLetterError>,
     ) -> Option<Taken> {
         self.claims.answered(taken.origin);
-        let burial = taken.burial.as_mut()?;
+        let letter_job = taken.letter_job.as_mut()?;
         if let Err(error) = result {
-            burial.tries = burial.tries.saturating_add(1);
-            let (tries, delay) = (burial.tries, self.handling.on_failure.pause_after(burial.tries));
-            tracing::error!(%error, tries, ?delay, "a dead letter could not be written; it is acknowledged only then");
+            letter_job.tries = letter_job.tries.saturating_add(1);
+            let (tries, delay) = (letter_job.tries, self.handling.on_failure.pause_after(letter_job.tries));
+            tracing::error!(%error, tries, ?delay, "a dead letter could not be written; retrying");
             self.wait_for(delay, taken);
             return None;
         }
-        let why = std::mem::take(&mut burial.why);
+        let why = std::mem::take(&mut letter_job.why);
         let failure = failure(&taken, why);
         if self.finish(&taken) {
             self.queue.do_send(DeadLettered(failure));
         }
-        self.let_go(taken)
+        self.retire(taken)
     }
 
-    /// The record with which the handler ends, if that can be told: it was called with it, or there is no other. And
-    /// those that have failed: the next life goes on counting.
+    /// The failures to pass to the next handler instance. The handler's end is blamed on the record being called or
+    /// polled, or on the only one in flight. Records that await a retry are included, or a handler that returns an
+    /// error and then stops would never exhaust its retries.
     pub(super) fn failures(&self) -> Vec<FailedWith> {
         let polled = || self.pending.get(self.polled?).map(|pending| &pending.taken);
         let only = || {
@@ -151,7 +152,7 @@ fn failure(taken: &Taken, why: String) -> Failure {
     Failure { partition, offset: taken.record.offset(), why, attempts: taken.failures }
 }
 
-/// At once: the stream hears of it only after this, and might give out more of it until then.
+/// Halts the partition before the queue is notified, because the next chunk may already have been requested.
 fn halt(failure: &Failure) {
     let Failure { partition, offset, why, attempts } = failure;
     let halt = Halt { offset: Some(*offset), attempts: *attempts, ..Halt::asked_for(why) };

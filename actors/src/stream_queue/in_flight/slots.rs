@@ -1,4 +1,4 @@
-//! What is under way, each with a waker of its own: only what has moved is looked at.
+//! Pending values with one waker each, so that only those that were woken are polled.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering::*};
@@ -19,7 +19,7 @@ struct Slot<S> {
     waker: Arc<SlotWaker>,
 }
 
-/// The slots that were woken, in that order, and who looks at them.
+/// The woken slots in order, and the task that polls them.
 #[derive(Default)]
 struct Woken {
     slots: Mutex<VecDeque<usize>>,
@@ -28,7 +28,7 @@ struct Woken {
 
 struct SlotWaker {
     slot: usize,
-    /// It stands in the list.
+    /// The slot is already queued in `woken`.
     is_woken: AtomicBool,
     woken: Arc<Woken>,
 }
@@ -53,7 +53,7 @@ impl<S> Default for Slots<S> {
 }
 
 impl<S> Slots<S> {
-    /// Who is to be woken when a slot is.
+    /// Registers the task to wake when any slot is woken.
     pub(super) fn register(&self, task: &Waker) {
         self.woken.task.register(task);
     }
@@ -70,13 +70,12 @@ impl<S> Slots<S> {
         self.slots[slot].waker.wake_by_ref();
     }
 
-    /// The next slot that was woken, with the waker to poll its value with. It may be woken for a value that it held
-    /// before.
+    /// Returns the next woken slot and its waker. The wake-up may be a spurious one from the slot's previous value.
     pub(super) fn next_woken(&mut self) -> Option<(usize, Waker)> {
         loop {
             let slot = self.woken.slots.lock().unwrap_or_else(PoisonError::into_inner).pop_front()?;
             let waker = &self.slots[slot].waker;
-            // first: what wakes it from now on does so again
+            // clear the flag before polling, so that no wake-up is lost
             waker.is_woken.store(false, Release);
             if self.slots[slot].value.is_some() {
                 return Some((slot, Waker::from(Arc::clone(waker))));
@@ -88,7 +87,6 @@ impl<S> Slots<S> {
         self.slots.get(slot)?.value.as_ref()
     }
 
-    /// All, by slot.
     pub(super) fn iter(&self) -> impl Iterator<Item = &S> {
         self.slots.iter().filter_map(|slot| slot.value.as_ref())
     }
@@ -112,16 +110,16 @@ mod tests {
     fn woken(slots: &mut Slots<char>) -> Vec<char> {
         let mut woken = Vec::new();
         while let Some((slot, _)) = slots.next_woken() {
-            woken.push(*slots.get_mut(slot).expect("an empty one is left out"));
+            woken.push(*slots.get_mut(slot).expect("empty slots are omitted"));
         }
         woken
     }
 
     #[test]
-    fn only_slots_that_were_woken_are_looked_at_once_and_in_their_order() {
+    fn woken_slots_are_polled_once_in_wake_order() {
         let mut slots = Slots::default();
         "abc".chars().for_each(|value| slots.insert(value));
-        let wakers: Vec<_> = (0..3).map(|_| slots.next_woken().expect("a new one is woken").1).collect();
+        let wakers: Vec<_> = (0..3).map(|_| slots.next_woken().expect("a new slot is woken").1).collect();
         assert_eq!(woken(&mut slots), []);
         for which in [2, 0, 2] {
             wakers[which].wake_by_ref();
@@ -133,7 +131,7 @@ mod tests {
     fn a_slot_is_used_again_and_a_late_waker_of_its_last_value_does_no_harm() {
         let mut slots = Slots::default();
         slots.insert('a');
-        let (slot, late) = slots.next_woken().expect("a new one is woken");
+        let (slot, late) = slots.next_woken().expect("a new slot is woken");
         late.wake_by_ref();
         assert_eq!(slots.take(slot), Some('a'));
         assert_eq!((woken(&mut slots), slots.take(slot)), (vec![], None));

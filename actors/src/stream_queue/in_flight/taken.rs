@@ -1,4 +1,4 @@
-//! A record in flight, and what is waited for before it is done.
+//! A record in flight, and the events that it can wait for.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use kafka_troupe_proto::TopicPartition;
 use tokio::time::timeout;
 
 use super::claims::Origin;
-use super::failed::Burial;
+use super::failed::LetterJob;
 use crate::dead_letters::{DeadLetterError, Written};
 use crate::handler_result::HandlerResult;
 use crate::record::Record;
@@ -20,18 +20,18 @@ use crate::registry::OwnedPartition;
 use crate::stream_queue::FetchedChunk;
 use crate::stream_queue::answer::Later;
 
-/// A record that was taken from the stream, until it is done.
+/// A record that has been read from its chunk and has not finished.
 pub(super) struct Taken {
     pub(super) origin: Origin,
     pub(super) record: Record,
     pub(super) size: u64,
     pub(super) lane: Option<u64>,
-    /// How often it has failed.
+    /// The number of failed attempts.
     pub(super) failures: u32,
-    /// The last time by ending its handler: the policy is asked before it is handed over again.
+    /// The last attempt ended the handler, so the policy must decide before the next delivery.
     pub(super) ended_handler: bool,
-    /// It is given up, and to be written.
-    pub(super) burial: Option<Box<Burial>>,
+    /// Set once the policy has decided to dead-letter the record.
+    pub(super) letter_job: Option<Box<LetterJob>>,
     pub(super) claim: Arc<OwnedPartition>,
     /// Keeps the chunk's room in the queue while the record shares its memory.
     pub(super) chunk: Option<Rc<FetchedChunk>>,
@@ -50,23 +50,23 @@ impl Taken {
     }
 }
 
-/// A record in flight that is waited for.
+/// A record in flight, with the event that it waits for.
 pub(super) struct Pending<H: Actor> {
     pub(super) taken: Taken,
     pub(super) what: Awaited<H>,
 }
 
 pub(super) enum Awaited<H: Actor> {
-    /// The handler's answer.
+    /// The handler's result.
     Answer(Later<H>),
-    /// The time to hand it over (again): it failed, or the lease has ended and may come back.
-    /// Or not: its partition is halted or given up, and it is to keep no room from others.
+    /// A backoff after a failure or an expired lease. A pause or a revocation ends it early, because the record
+    /// occupies its window while it waits.
     Time(Pin<Box<dyn Future<Output = ()>>>),
-    /// Its dead letter is being written.
+    /// The write of the record's dead letter.
     Letter(Pin<Box<dyn Future<Output = Result<Written, DeadLetterError>>>>),
 }
 
-/// What came of what was waited for.
+/// The result of an [`Awaited`] event.
 pub(super) enum Outcome {
     Answer(HandlerResult),
     Time,
@@ -77,7 +77,7 @@ impl<H: Actor> Awaited<H> {
     pub(super) fn after(delay: Duration, taken: &Taken) -> Self {
         let (partition, round) = (Arc::clone(&taken.claim), taken.origin.round);
         Self::Time(Box::pin(async move {
-            // an error: the time is over
+            // a timeout is the normal end of the backoff
             let _ = timeout(delay, partition.over(round)).await;
         }))
     }

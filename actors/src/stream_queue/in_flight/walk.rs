@@ -1,4 +1,4 @@
-//! The records of a chunk, one by one, without a word on what becomes of them.
+//! Iterates over the records of a chunk without acknowledging them.
 
 use std::pin::Pin;
 use std::rc::Rc;
@@ -21,11 +21,11 @@ pub(super) struct Walk {
     pub(super) origin: Origin,
     pub(super) turn: Turn,
     /// Ends the turn if the partition's window stays full.
-    pub(super) patience: Option<Pin<Box<Sleep>>>,
+    pub(super) window_timeout: Option<Pin<Box<Sleep>>>,
     batches: RecordBatches,
-    /// Reading committed.
+    /// Set under `read_committed`.
     filter: Option<TransactionFilter>,
-    /// The first offset to hand over.
+    /// The first offset to deliver.
     from: i64,
     current: Option<(Arc<SharedBatch>, RecordCursor)>,
 }
@@ -34,11 +34,11 @@ pub(super) struct Walk {
 pub(super) enum Walked {
     /// A record, and the bytes of its key and value.
     Record(Record, u64),
-    /// Nothing that is to be handed over lies before this offset.
+    /// No deliverable record remains before this offset.
     Passed(i64),
     /// The rest cannot be read.
     Failed(ConsumeError),
-    /// That was all, up to this offset.
+    /// The chunk ends at this offset.
     End(i64),
 }
 
@@ -46,13 +46,13 @@ impl Walk {
     pub(super) fn new(chunk: FetchedChunk, origin: Origin, options: &ReadOptions) -> Self {
         let from = chunk.fetch_offset.max(chunk.partition.delivered());
         let filter = options.read_committed.then(|| TransactionFilter::new(chunk.aborted.clone()));
-        // with control batches before `from`: the filter must see where transactions end
+        // includes control batches before `from`: the filter must see where transactions end
         let batches = RecordBatches::new(chunk.records.clone(), from, options.decode);
         Self {
             chunk: Rc::new(chunk),
             origin,
             turn: Turn::new(),
-            patience: None,
+            window_timeout: None,
             batches,
             filter,
             from,

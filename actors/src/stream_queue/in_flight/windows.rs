@@ -1,5 +1,6 @@
-//! Which records may begin. Each partition has a window of its own, so that its retries take no room from others, and
-//! the handler has at most one window of records at a time.
+//! Decides which records may start. Each partition has its own window, so that its retries take no room from others,
+//! and the handler has at most one window of records at a time. A lane is a number derived from the key, because the
+//! key's bytes would keep their fetch response in memory after the chunk has returned its credit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

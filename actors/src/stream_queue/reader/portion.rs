@@ -1,4 +1,4 @@
-//! Many records at once, for handlers of batches: handed over unread, and walked by the handler.
+//! Collects the unparsed records of one `RecordBatch`, called a portion to distinguish it from a producer batch.
 
 use std::sync::{Arc, OnceLock};
 
@@ -10,21 +10,21 @@ use crate::record::SharedBatch;
 use crate::record_batch::{Portion, Segment};
 use crate::registry::{Gate, NO_OFFSET};
 
-/// The producer's batches are decompressed for a portion until they come to this: a portion ends early then.
+/// A portion ends early once it holds this many decompressed bytes.
 const MOST_BYTES: usize = 4 << 20;
 
-/// The portion that was handed over and is not handled.
+/// A portion that is delivered but not yet acknowledged.
 pub(super) struct PortionInHand {
     pub(super) first: i64,
     pub(super) next: i64,
     pub(super) records: u32,
-    /// With the framing of its records.
+    /// Includes the records' framing.
     bytes: u64,
-    /// Set by whoever walks it.
+    /// Set by an iterator that reaches an unreadable record.
     fault: Arc<OnceLock<RecordsError>>,
 }
 
-/// What was gathered, and of how many bytes.
+/// A portion under construction.
 struct Gathered {
     segments: Vec<Segment>,
     next: i64,
@@ -33,18 +33,18 @@ struct Gathered {
 }
 
 impl ChunkReader {
-    /// Hands over what there is, at most `most` records: like [`step`](Self::step).
+    /// Delivers up to `most` records together; otherwise like [`step`](Self::step).
     pub(in super::super) fn step_portion<T>(
         &mut self,
         decompressor: &mut Decompressor,
         most: u32,
-        hand_over: impl FnOnce(Portion) -> T,
+        deliver: impl FnOnce(Portion) -> T,
     ) -> Step<T> {
         if let Some(error) = self.unread.take() {
             return self.failed(&error);
         }
-        match self.hand.open() {
-            Gate::Open if self.turn.is_over_at(self.hand.opened_at()) => return Step::TurnOver,
+        match self.hold.open() {
+            Gate::Open if self.turn.is_over_at(self.hold.opened_at()) => return Step::TurnOver,
             Gate::Open => {}
             Gate::Fenced => return Step::Fenced,
             Gate::Closed | Gate::Halted => return Step::Closed,
@@ -65,10 +65,10 @@ impl ChunkReader {
             self.known = NO_OFFSET;
             return Step::FailedBefore;
         }
-        Step::HandedOver(hand_over(Portion { segments, first, next, records, fault }))
+        Step::Delivered(deliver(Portion { segments, first, next, records, fault }))
     }
 
-    /// Takes whole batches of the producer's while they fit, and part of one that alone is too large.
+    /// Takes whole producer batches while they fit. Splits a batch only if it exceeds the limit by itself.
     fn gather(&mut self, decompressor: &mut Decompressor, most: u32) -> Gathered {
         let mut gathered = Gathered { segments: Vec::new(), next: self.from, records: 0, bytes: 0 };
         while gathered.records < most && gathered.bytes < MOST_BYTES {
@@ -95,7 +95,7 @@ impl ChunkReader {
         gathered
     }
 
-    /// Goes on to the next batch that is wanted; whether there is one. `next`: where all before is seen.
+    /// Decodes one batch, and advances `next` past it if it is filtered out. Returns `false` at the end or on an error.
     fn decode_next(&mut self, decompressor: &mut Decompressor, next: &mut i64) -> bool {
         match self.batches.next_batch(decompressor) {
             Some(Ok(batch)) if self.is_wanted(&batch) => {
@@ -138,11 +138,11 @@ impl ChunkReader {
         }
         gathered.next = self.unread.as_ref().map_or_else(|| cursor.position(), |error| error.offset);
         gathered.add(Arc::clone(&batch), start, records);
-        // what lies behind an error is not read
+        // read nothing past an error
         self.current = self.unread.is_none().then_some((batch, cursor));
     }
 
-    /// The portion that was handed over is handled: how many records it had.
+    /// Acknowledges the delivered portion up to any unreadable record, and returns its number of records.
     pub(in super::super) fn portion_handled(&mut self) -> u32 {
         let Some(PortionInHand { next, records, bytes, fault, .. }) = self.portion_in_hand.take() else {
             return 0;
@@ -162,8 +162,8 @@ impl ChunkReader {
         records
     }
 
-    /// The portion was not handled: all of it, or the record at `place`, all before which is handled then. Gives the
-    /// first offset that was not, and the one after what failed.
+    /// Returns the half-open offset range that failed: the whole portion, or only the record at `place`, in which case
+    /// the records before it are acknowledged.
     pub(in super::super) fn portion_failed(&mut self, place: Option<i64>) -> Option<(i64, i64)> {
         let PortionInHand { first, next, .. } = *self.portion_in_hand.as_ref()?;
         let Some(place) = place.filter(|place| (first..next).contains(place)) else {
@@ -173,7 +173,7 @@ impl ChunkReader {
         Some((place, place + 1))
     }
 
-    /// What was not handled comes again, from this offset on.
+    /// Acknowledges the records before `offset`, and redelivers from there.
     pub(in super::super) fn go_on_at(&mut self, offset: i64) {
         self.portion_in_hand = None;
         self.pass(offset);
@@ -192,12 +192,12 @@ impl Gathered {
     }
 }
 
-/// How many records the cursor will give. (The header counts those as well that lie before the position.)
+/// How many records the cursor will yield. The header's count also includes records before `from`.
 fn wanted(cursor: &RecordCursor, batch: &SharedBatch, from: i64) -> u32 {
     if batch.batch.base_offset >= from {
         return cursor.remaining();
     }
     let mut ahead = cursor.clone();
-    // one that cannot be read counts, so that somebody meets it
+    // count an unreadable record too, so that an iterator reaches and reports it
     ahead.next().map_or(0, |_| ahead.remaining() + 1)
 }

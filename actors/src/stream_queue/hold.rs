@@ -1,4 +1,4 @@
-//! A stream's hold on a partition while it hands over its records one after the other.
+//! A stream's hold on a partition while it delivers records sequentially.
 
 use std::sync::Arc;
 
@@ -7,27 +7,26 @@ use rustix::time::Timespec;
 use crate::lease::LeaseCheck;
 use crate::registry::{Gate, OwnedPartition, Round};
 
-/// Records of a partition may be in hand while this holds it: from the first [`open`](Self::open) that found the gate
-/// open to [`release`](Self::release) or drop.
+/// Permission to deliver a partition's records, from the first successful [`open`](Self::open) until
+/// [`release`](Self::release) or drop.
 ///
-/// The gate is entered once for a row of records, since entering and leaving are full memory barriers, which cost
-/// more than walking a record. INV-1: before each record the gate is looked at again. INV-2: whoever closes the gate
-/// waits until the hold is over (`drained`), and a stream that finds it closed lets go at once; one that has no next
-/// record to ask for lets go before it waits.
-pub(super) struct Hand {
+/// One hold covers many records, because entering and leaving the gate are full memory barriers, which cost more than
+/// parsing a record. The gate is still checked before each record (INV-1). Closing the gate waits for the hold to end
+/// (`drained`, INV-2), so a stream releases it as soon as it finds the gate closed, and before it goes idle.
+pub(super) struct Hold {
     partition: Arc<OwnedPartition>,
-    /// Of the chunk that it is read from.
+    /// The round of the chunk being read.
     round: Round,
     held: bool,
     checked: LeaseCheck,
 }
 
-impl Hand {
+impl Hold {
     pub(super) fn new(partition: Arc<OwnedPartition>, round: Round) -> Self {
         Self { partition, round, held: false, checked: LeaseCheck::default() }
     }
 
-    /// Asks to hand over the next record; the one before is done with.
+    /// Checks whether the next record may be delivered. The previous record must have finished.
     #[inline]
     pub(super) fn open(&mut self) -> Gate {
         if !self.held {
@@ -50,7 +49,7 @@ impl Hand {
         self.checked.tick()
     }
 
-    /// No record is in hand.
+    /// Ends the hold. No record may still be with the handler.
     pub(super) fn release(&mut self) {
         if std::mem::take(&mut self.held) {
             self.partition.leave();
@@ -58,7 +57,7 @@ impl Hand {
     }
 }
 
-impl Drop for Hand {
+impl Drop for Hold {
     fn drop(&mut self) {
         self.release();
     }
