@@ -1,4 +1,4 @@
-//! Why a connection failed.
+//! Errors of broker connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,16 +7,16 @@ use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::frame::{ApiKey, VersionRange};
 use kafka_troupe_proto::kafka::wire::WireError;
 
-/// A connection failed; it must be dropped and opened anew after a backoff.
+/// A broker connection failed. Drop the connection, and reconnect after a backoff.
 #[derive(Debug, thiserror::Error)]
 #[error("broker at {address}: {problem}{hint}")]
 #[non_exhaustive]
 pub struct ConnectionError {
-    /// `host:port`.
+    /// The broker's address, as `host:port`.
     pub address: String,
     /// What went wrong.
     pub problem: ConnectionProblem,
-    /// The connection was closed without a byte of an answer: it may have been closed before the request came.
+    /// The connection was closed before any byte of the response, and so possibly before the request arrived.
     pub(crate) unanswered: bool,
     /// Likely causes, appended to the message.
     pub(super) hint: &'static str,
@@ -32,47 +32,47 @@ impl ConnectionError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectionProblem {
-    /// Refused, reset, name not found, and so on.
+    /// An I/O error, such as a refused connection, a reset or a failed DNS lookup.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// Nothing came in time.
+    /// Connecting, sending or receiving timed out.
     #[error("waited {limit:?} {what} (socket.timeout.ms)")]
     TimedOut {
-        /// What was waited for.
+        /// The operation that timed out.
         what: &'static str,
-        /// `socket.timeout.ms`.
+        /// The timeout that applied (`socket.timeout.ms`).
         limit: Duration,
     },
-    /// The broker closed the connection in place of a response.
+    /// The broker closed the connection before its response was complete.
     #[error("closed the connection instead of answering")]
     Closed,
-    /// Not a Kafka reply, or one that cannot be read.
-    #[error("the reply is not Kafka as we know it: {0}")]
+    /// The response is malformed, or the server does not use the Kafka protocol.
+    #[error("invalid Kafka response: {0}")]
     Wire(#[from] WireError),
-    /// An answer to another request.
-    #[error("correlation id {answered} answers {asked}")]
+    /// The response belongs to a different request.
+    #[error("the response has correlation id {answered}, expected {asked}")]
     CorrelationId {
-        /// Ours.
+        /// The correlation id of the request.
         asked: i32,
-        /// The broker's.
+        /// The correlation id of the response.
         answered: i32,
     },
-    /// The broker speaks none of our versions of a request.
-    #[error("no common version of {request}: we speak {ours}, the broker {}", theirs.map_or("none".to_owned(), |range| range.to_string()))]
+    /// The broker and this client support no common version of a request.
+    #[error("no common version of {request}: this client supports {ours}, the broker {}", theirs.map_or("none".to_owned(), |range| range.to_string()))]
     NoCommonVersion {
-        /// The request.
+        /// The name of the request.
         request: &'static str,
-        /// What we speak.
+        /// The versions that this client supports.
         ours: VersionRange,
-        /// What the broker speaks.
+        /// The versions that the broker supports, if any.
         theirs: Option<VersionRange>,
     },
-    /// The broker answered a request as a whole with an error.
+    /// The broker returned an error code for the whole request.
     #[error("{api:?} refused: {error}")]
     Refused {
-        /// The request.
+        /// The type of the request.
         api: ApiKey,
-        /// The broker's code.
+        /// The broker's error code.
         error: ErrorCode,
     },
     /// The broker belongs to another Kafka cluster than the consumer group.

@@ -1,5 +1,5 @@
-//! Fetches, read as they arrive: each record set straight from the socket into a buffer of its own, so that one
-//! that is handled slowly holds its own memory only.
+//! Decodes fetch responses as they arrive. Each record set is read from the socket into its own buffer, so a slow
+//! partition does not keep the whole response in memory.
 
 use std::sync::Arc;
 
@@ -9,24 +9,24 @@ use kafka_troupe_proto::kafka::fetch::{FetchDecoder, FetchHead, FetchPart, Fetch
 
 use super::{BrokerConnection, ConnectionError, ConnectionProblem, MAX_RESPONSE_BYTES};
 
-/// Bytes read ahead for the small fields between record sets; what of them belongs to one is copied into it.
+/// Bytes read ahead for the small fields between record sets. Record bytes among them are copied to their buffer.
 const READ_AHEAD: usize = 4 << 10;
 
-/// An answered fetch.
+/// A decoded fetch response.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct FetchAnswer {
-    /// What stands before the topics: throttle time and error of the whole.
+    /// The top-level fields of the response, such as its throttle time and error code.
     pub head: FetchHead,
-    /// In the broker's order, each with its record set.
+    /// The partitions and their record sets, in response order.
     pub partitions: Vec<(TopicPartition, FetchedPartition)>,
 }
 
 impl BrokerConnection {
-    /// Like [`call`](Self::call), for a fetch.
+    /// Sends a fetch request, and reads each record set of the response into a separate buffer.
     ///
     /// # Errors
-    /// [`ConnectionError`]; the connection is then out of step: drop it.
+    /// Fails like [`call`](Self::call), or if the response is far larger than requested. Drop the connection then.
     pub async fn fetch(&mut self, request: &FetchRequest) -> Result<FetchAnswer, ConnectionError> {
         let version = self.version_of::<FetchRequest>()?;
         let answered = self.fetch_in(request, version).await;
@@ -57,7 +57,7 @@ impl BrokerConnection {
     }
 }
 
-/// The bytes of records that a request allows. From version 3 the whole has a limit, which the first batch may exceed.
+/// The record bytes that a request allows. Version 3 adds a total limit, which the first batch may exceed.
 fn requested_bytes(request: &FetchRequest, version: i16) -> usize {
     let sizes = request.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.max_bytes);
     let bytes = match version {
@@ -67,10 +67,10 @@ fn requested_bytes(request: &FetchRequest, version: i16) -> usize {
     usize::try_from(bytes).unwrap_or(0)
 }
 
-/// A response on its way in.
+/// Reads one fetch response incrementally.
 struct Arriving<'a> {
     decoder: FetchDecoder,
-    /// Read, and not decoded yet.
+    /// Bytes that have been read but not yet decoded.
     ahead: BytesMut,
     connection: &'a mut BrokerConnection,
 }
@@ -87,7 +87,7 @@ impl Arriving<'_> {
                     partitions
                         .push((TopicPartition::new(Arc::clone(&topic), partition.partition), partition));
                 }
-                // the end; the head came first
+                // the end of the response; the decoder always yields the head first
                 _ => {
                     return head
                         .map(|head| FetchAnswer { head, partitions })
@@ -103,7 +103,7 @@ impl Arriving<'_> {
                 let _ = self.ahead.split_to(taken);
                 return Ok(part);
             }
-            // no further than the response goes
+            // never read past the end of the response
             let missing = self.decoder.left() - self.ahead.len();
             self.ahead.reserve(READ_AHEAD);
             self.connection.read_some(&mut self.ahead, missing.min(READ_AHEAD)).await?;

@@ -1,13 +1,13 @@
-//! One TCP connection to a broker: one request, one response, in turn.
+//! A TCP connection to a broker, with one request in flight at a time.
 //!
-//! Versions belong to the connection: they are asked for when it opens, so a broker that was upgraded in place is
-//! met anew by the next one (`versions.rs`: also how those of 0.8 and 0.9 are met, which cannot be asked). No request
-//! is sent in a version that the broker has not named. Every wait has a deadline (`socket.timeout.ms`). After any error
-//! the connection is out of step and must be dropped; nothing here tries again.
+//! API versions are negotiated per connection, so reconnecting detects an upgraded broker. `versions.rs` also
+//! recognises Kafka 0.8 and 0.9, which lack ApiVersions. Requests use only versions that the broker supports.
 //!
-//! A response that says that we are throttled delays the next request on its connection: brokers from 2.0 answer first
-//! and are deaf for that long then, a minute at most. (Older ones have waited before they answered, so that nothing is
-//! to be done.)
+//! Every socket operation times out after `socket.timeout.ms`. After any error, requests and responses may be out of
+//! step, and the connection must be dropped. Retrying is the caller's job.
+//!
+//! From Kafka 2.0, a broker that throttles a client responds at once and then mutes the connection. The next request
+//! therefore waits for the reported throttle time, at most one minute. Older brokers delay the response itself.
 
 mod cluster;
 mod error;
@@ -39,29 +39,29 @@ use versions::{Dialling, OldBrokers};
 /// reply of a port that speaks TLS or HTTP looks like a larger response.
 pub const MAX_RESPONSE_BYTES: usize = 128 << 20;
 
-/// What is reserved at first for a response that no recycled buffer holds: a broker that lies about the size costs
-/// no more than it sends.
+/// The initial capacity of a new response buffer. The buffer grows as data arrives, because the announced size may be
+/// wrong.
 const FIRST_RESERVE: usize = 64 << 10;
 
-/// Brokers that speak this version of Fetch answer first and throttle then (KIP-219, 2.0).
+/// Brokers that support this Fetch version respond first and then mute a throttled connection (KIP-219, Kafka 2.0).
 const DEAF_FROM_FETCH: i16 = 8;
 
-/// The longest that a throttled connection waits before its next request. Quotas are of seconds: a broker that says
-/// more is not believed, and holds back what comes early by itself.
+/// The longest wait of a throttled connection. Quota windows last seconds, so a longer throttle time is implausible.
+/// Sending early is harmless: the broker delays the request itself.
 const MAX_DEAF: Duration = Duration::from_secs(60);
 
-/// How a broker is dialled. Clones share what was learnt of brokers of 0.8 and 0.9, so that only the first connection
-/// waits for what they do not answer.
+/// Options for connecting to brokers. Clones share a cache of detected 0.8 and 0.9 brokers, so only the first
+/// connection pays for the detection.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ConnectOptions {
-    /// Kafka property `client.id`: shows in the broker's logs, quotas and metrics.
+    /// `client.id`: identifies this client in the broker's logs, quotas and metrics.
     pub client_id: String,
     /// `socket.timeout.ms` (30 s): longest wait for the connection, and for the next bytes of a response.
     pub socket_timeout: Duration,
-    /// TCP.
+    /// How brokers are reached; TCP by default.
     pub transport: Transport,
-    /// What was learnt of brokers that cannot be asked for their versions.
+    /// Brokers that are known not to support ApiVersions.
     old_brokers: OldBrokers,
     /// Addresses that have answered more than ApiVersions, and so require neither TLS nor SASL.
     served_by: Arc<Mutex<BTreeSet<String>>>,
@@ -70,7 +70,7 @@ pub struct ConnectOptions {
 }
 
 impl ConnectOptions {
-    /// Options for one client.
+    /// Creates options for TCP connections with the given `client.id` and `socket.timeout.ms`.
     pub fn new(client_id: impl Into<String>, socket_timeout: Duration) -> Self {
         Self {
             client_id: client_id.into(),
@@ -87,7 +87,7 @@ impl ConnectOptions {
     }
 }
 
-/// An open connection whose versions are known.
+/// An open connection to a broker whose supported API versions are known.
 #[derive(Debug)]
 pub struct BrokerConnection {
     address: String,
@@ -95,27 +95,27 @@ pub struct BrokerConnection {
     stream: Socket,
     versions: ApiVersions,
     next_correlation_id: i32,
-    /// We are throttled: the broker reads nothing before then.
+    /// The end of the throttle time, before which the broker reads no request.
     deaf_until: Option<Instant>,
-    /// Something has come since the last request.
+    /// Whether any byte has arrived since the last request was sent.
     heard: bool,
     /// This connection has added its address to those that have served requests.
     has_served: bool,
-    /// The last request's bytes, for the next.
+    /// The buffer of the last request, kept for reuse.
     request: BytesMut,
     record_buffers: RecordBuffers,
 }
 
 impl BrokerConnection {
-    /// Dials `host:port` and learns the versions.
+    /// Connects to `host:port` and negotiates API versions.
     ///
     /// # Errors
-    /// [`ConnectionError`], which names the address: refused, not in time, not a Kafka broker, or a broker of another cluster.
+    /// Fails if the connection is refused or times out, or if the server is not a broker of the expected Kafka cluster.
     pub async fn connect(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
         Dialling { host, port, options }.connect().await?.verify_cluster().await
     }
 
-    /// A connection on which nothing has been asked; it knows of no versions.
+    /// Opens a connection without negotiating versions.
     async fn dial(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
         let address = ServerAddress::new(host, port).to_string();
         let dialling = options.transport.dial(host, port);
@@ -134,12 +134,12 @@ impl BrokerConnection {
         })
     }
 
-    /// `host:port`, as in errors.
+    /// Returns the broker's address as `host:port`.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// The version in which requests of this kind are sent.
+    /// Returns the highest version of request `R` that both the broker and this client support.
     ///
     /// # Errors
     /// [`ConnectionProblem::NoCommonVersion`]: the broker is too old or too new.
@@ -154,7 +154,7 @@ impl BrokerConnection {
     /// Sends a request in the highest common version and waits for its response.
     ///
     /// # Errors
-    /// [`ConnectionError`]; the connection is then out of step: drop it.
+    /// Fails on an I/O error, a timeout, an unsupported request or an invalid response. Drop the connection then.
     pub async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, ConnectionError> {
         let version = self.version_of::<R>()?;
         let answered = self.exchange(request, version).await;
@@ -173,7 +173,7 @@ impl BrokerConnection {
         Ok(response)
     }
 
-    /// How long the broker reads nothing from us, since we are throttled.
+    /// Returns the remaining throttle time, during which the broker reads no request from this connection.
     pub fn deaf_for(&self) -> Duration {
         self.deaf_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
@@ -184,14 +184,14 @@ impl BrokerConnection {
         Ok(body.freeze())
     }
 
-    /// A response said so.
+    /// Records the throttle time of a response.
     fn throttled(&mut self, ms: i32) {
         let time = Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(MAX_DEAF);
         let is_deaf = self.versions.range(ApiKey::Fetch).is_some_and(|range| range.max >= DEAF_FROM_FETCH);
         self.deaf_until = (is_deaf && !time.is_zero()).then(|| Instant::now() + time);
     }
 
-    /// Sends a request; says its correlation id.
+    /// Sends a request and returns its correlation id.
     async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32, ConnectionProblem> {
         if let Some(until) = self.deaf_until.take() {
             tokio::time::sleep_until(until).await;
@@ -207,7 +207,7 @@ impl BrokerConnection {
         Ok(id)
     }
 
-    /// Reads what a response begins with, and checks that it answers request `asked`; says the size of its body.
+    /// Reads a response header, checks that its correlation id is `asked`, and returns the size of the body.
     async fn read_head(&mut self, asked: i32, limit: usize) -> Result<usize, ConnectionProblem> {
         let mut head = Self::no_head();
         self.fill_head(&mut head, limit).await?;
@@ -223,16 +223,16 @@ impl BrokerConnection {
         BytesMut::with_capacity(frame::SIZE_PREFIX + 4)
     }
 
-    /// Size and correlation id. May be given up, and gone on with.
+    /// Reads the size and the correlation id. Cancel safe: another call with the same `head` resumes the read.
     async fn fill_head(&mut self, head: &mut BytesMut, limit: usize) -> Result<(), ConnectionProblem> {
         self.fill(head, frame::SIZE_PREFIX).await?;
-        // what is no Kafka reply may end here
+        // check the size first: a reply in another protocol may end here
         frame::response_size(size_prefix(head), limit)?;
         self.fill(head, frame::SIZE_PREFIX + 4).await
     }
 
-    /// Reads until the buffer holds `size` bytes. What it has no room for is reserved as it arrives: a broker that
-    /// lies about a size costs no more than twice what it sends.
+    /// Reads until the buffer holds `size` bytes. The buffer grows as data arrives, so a false size allocates at most
+    /// twice the bytes received.
     async fn fill(&mut self, buffer: &mut BytesMut, size: usize) -> Result<(), ConnectionProblem> {
         while buffer.len() < size {
             if buffer.len() == buffer.capacity() {
@@ -244,7 +244,7 @@ impl BrokerConnection {
         Ok(())
     }
 
-    /// Reads up to `most` bytes, of what has arrived, into spare capacity that need not be zeroed.
+    /// Reads up to `most` bytes into the buffer's spare capacity, without zeroing it first.
     async fn read_some(&mut self, buffer: &mut BytesMut, most: usize) -> Result<(), ConnectionProblem> {
         let mut room = buffer.limit(most);
         let read = self.stream.read_buf(&mut room);
@@ -262,7 +262,7 @@ impl BrokerConnection {
         let unanswered = !self.heard && problem.is_hang_up();
         let hint = match problem {
             ConnectionProblem::Closed if !self.options.served_by().contains(&self.address) => {
-                "; it has served no request yet: it is stopping, does not know the request, or wants TLS or SASL"
+                "; it has served no request yet, so it may be stopping, not support the request, or require TLS or SASL"
             }
             _ => "",
         };

@@ -4,18 +4,17 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-/// Record sets up to this size get memory of their own: they are not worth holding a large buffer for, which a
-/// slow stream would do.
+/// Record sets up to this size get their own allocation, so that a slow stream does not pin a large buffer for them.
 const SMALL: usize = 16 << 10;
 
-/// Bytes of the buffers that are looked after. When more is in the streams' hands, the oldest is forgotten, and
-/// freed by the last of its readers.
+/// The limit on the total size of tracked buffers. Above it, the oldest buffer leaves the pool and is freed when its
+/// last slice is dropped.
 const KEPT_BYTES: usize = 32 << 20;
 
-/// Buffers whose record sets are still held somewhere, or free again.
+/// A pool of buffers, both free and in use.
 ///
-/// A buffer is handed out by [`take`](Self::take), comes back by [`freeze`](Self::freeze), and is free again when
-/// every slice of the frozen part has been dropped.
+/// [`take`](Self::take) removes a buffer from the pool, and [`freeze`](Self::freeze) returns it. The frozen memory can
+/// be reused once all its slices have been dropped.
 #[derive(Debug, Default)]
 pub(super) struct RecordBuffers {
     /// Least recently used first.
@@ -23,16 +22,16 @@ pub(super) struct RecordBuffers {
     kept_bytes: usize,
 }
 
-/// Memory for one record set, behind earlier ones that still have readers.
+/// Memory for one record set. Earlier record sets may still occupy the front of the allocation.
 #[derive(Debug)]
 pub(super) struct RecordBuffer {
     pub(super) bytes: BytesMut,
-    /// Of the whole allocation, as far as we have seen it.
+    /// The size of the allocation, estimated as the largest capacity seen.
     allocated: usize,
 }
 
 impl RecordBuffers {
-    /// An empty buffer with room for `size` bytes if one is free, else a new one with room for `at_first` of them.
+    /// Returns a pooled buffer with room for `size` bytes, or else a new one with room for at most `at_first`.
     pub(super) fn take(&mut self, size: usize, at_first: usize) -> RecordBuffer {
         if size > SMALL
             && let Some(index) = self.kept.iter_mut().position(|buffer| buffer.bytes.try_reclaim(size))
@@ -44,7 +43,7 @@ impl RecordBuffers {
         RecordBuffer { bytes: BytesMut::with_capacity(size.min(at_first)), allocated: 0 }
     }
 
-    /// Gives away what the buffer holds, and keeps its memory in view.
+    /// Splits off the buffer's contents, and keeps a large allocation in the pool.
     pub(super) fn freeze(&mut self, mut buffer: RecordBuffer) -> Bytes {
         buffer.allocated = buffer.allocated.max(buffer.bytes.capacity());
         let records = buffer.bytes.split().freeze();

@@ -12,7 +12,7 @@ async fn server(answers: Vec<Vec<u8>>) -> SocketAddr {
     serve(answers, true).await
 }
 
-/// As [`server`]; or closes the connection then.
+/// Like [`server`], but closes the connection after the last response unless `stays` is set.
 async fn serve(answers: Vec<Vec<u8>>, stays: bool) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("its address");
@@ -87,9 +87,9 @@ async fn refusal(answer: &[u8]) -> String {
 #[tokio::test]
 async fn a_port_that_speaks_tls_or_http_is_told_as_such() {
     let tls = refusal(&[0x15, 3, 3, 0, 2, 2, 70]).await;
-    assert!(tls.contains("not Kafka") && tls.contains("TLS"), "{tls}");
+    assert!(tls.contains("invalid Kafka response") && tls.contains("TLS"), "{tls}");
     let http = refusal(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
-    assert!(http.contains("not Kafka") && http.contains("HTTP"), "{http}");
+    assert!(http.contains("invalid Kafka response") && http.contains("HTTP"), "{http}");
 }
 
 #[tokio::test]
@@ -121,7 +121,7 @@ async fn a_lying_record_set_costs_no_memory() {
     assert!(matches!(error.problem, ConnectionProblem::TimedOut { .. }), "{error}");
 }
 
-/// Such a number is no quota's.
+/// No real quota produces such a throttle time.
 #[tokio::test]
 async fn a_broker_that_throttles_us_for_weeks_is_asked_again_after_a_minute() {
     let speaks_fetch_8 = framed(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 4, 0, 8]);
@@ -138,7 +138,7 @@ async fn a_foreign_correlation_id_is_refused() {
     let address = server(vec![versions(), framed(&[0, 0, 0, 9, 0, 0])]).await;
     let mut connection = connect(address, 5_000).await.expect("a broker");
     let error = connection.call(&MetadataRequest::default()).await.expect_err("not our answer");
-    assert!(error.to_string().contains("correlation id 9 answers 1"), "{error}");
+    assert!(error.to_string().contains("correlation id 9, expected 1"), "{error}");
 }
 
 #[tokio::test]
@@ -159,7 +159,7 @@ async fn a_request_the_broker_does_not_know_is_not_sent() {
     let only_fetch = framed(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 0, 0, 5]);
     let mut connection = connect(server(vec![only_fetch]).await, 5_000).await.expect("a broker");
     let error = connection.call(&MetadataRequest::default()).await.expect_err("unknown");
-    let told = format!("no common version of MetadataRequest: we speak {}", MetadataRequest::VERSIONS);
+    let told = format!("no common version of MetadataRequest: this client supports {}", MetadataRequest::VERSIONS);
     assert!(error.to_string().contains(&told), "{error}");
 }
 

@@ -1,4 +1,4 @@
-//! How a broker is reached: a port, so that a broker in memory can stand in for a socket (feature `testkit`).
+//! The byte stream to a broker: a TCP socket, or an in-memory pipe with the `testkit` feature.
 
 use std::io;
 use std::pin::Pin;
@@ -17,12 +17,12 @@ pub enum Transport {
     /// TCP, without encryption.
     #[default]
     Tcp,
-    /// Brokers in this process.
+    /// In-memory brokers in this process, for tests.
     #[cfg(feature = "testkit")]
     Memory {
-        /// Who is dialled.
+        /// The brokers to connect to.
         brokers: MemoryBrokers,
-        /// Who dials; a test may cut its connections.
+        /// The client's name, by which a test can cut its connections.
         client: String,
     },
 }
@@ -42,7 +42,7 @@ impl Transport {
     }
 }
 
-/// An open connection's bytes.
+/// The byte stream of an open connection.
 #[derive(Debug)]
 pub(super) enum Socket {
     Tcp(TcpStream),

@@ -1,23 +1,23 @@
-//! Which versions a broker speaks, also one that cannot be asked.
+//! Negotiates API versions, and detects brokers that predate the ApiVersions request.
 //!
-//! | broker | takes ApiVersions |
+//! | Broker | Reaction to ApiVersions |
 //! |---|---|
-//! | 0.10 and later | answers |
-//! | 0.9 | swallows it; the connection stays good for other requests |
+//! | 0.10 and later | responds |
+//! | 0.9 | ignores the request; the connection remains usable |
 //! | 0.8 | closes the connection |
 //!
-//! A broker that is slow, or is just being stopped, looks the same at first, and to take it for an old one would be
-//! worse than to wait: it would convert what it sends to old formats, without headers, and create topics that it is
-//! asked for. So an old broker is one that *proves* it, by answering the [`probe`] that every old broker knows:
+//! A slow or stopping broker looks the same at first. Mistaking it for an old one does silent harm: old request
+//! versions make it drop record headers and auto-create topics. A broker therefore counts as old only after it has
+//! responded to the [`probe`], which every old broker supports:
 //!
-//! * **0.9**: [`SILENCE`] after ApiVersions the probe is sent on the same connection. Brokers answer in order: who
-//!   answers the probe will not answer ApiVersions any more. A slow broker answers both, a silent port neither.
-//! * **0.8**: when the connection is closed, a second one sends the probe first. Only if that is answered and
-//!   ApiVersions then closes this connection too, is the broker an old one; a third connection is used.
+//! * **0.9**: [`SILENCE`] after ApiVersions, the probe is sent on the same connection. Responses are ordered, so if the
+//! probe's comes first, ApiVersions was ignored. A slow broker responds to both, a silent port to neither.
+//! * **0.8**: after the broker has closed the connection, a second connection sends the probe first. The broker is old
+//! if it responds and then closes on ApiVersions again. The caller gets a third connection.
 //!
-//! What was proven is remembered per address, by all connections with clones of the same options. For [`FRESH`] it is
-//! taken for granted, unless a connection to the address has failed since: the broker may have been upgraded in place.
-//! After that it only says how to ask: the next connection asks again, without a wait.
+//! The result is cached by address and shared between clones of the options. It is trusted for [`FRESH`], or until a
+//! connection to the address fails, which may indicate an upgrade. After that, the next connection repeats the matching
+//! check without the initial wait.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,19 +34,19 @@ use super::{
     split_head,
 };
 
-/// How long a broker may take to answer before it is asked whether it is there at all.
+/// How long to wait for the ApiVersions response before sending the probe.
 const SILENCE: Duration = Duration::from_secs(1);
-/// How long what was proven counts: the connections that open together at a start, and no upgrade fits in.
+/// How long a detection is trusted: enough for the connections of one startup, too short for a broker upgrade.
 const FRESH: Duration = Duration::from_secs(10);
-/// The version of everything that is asked before the versions are known.
+/// The version of all requests that are sent during negotiation.
 const FIRST: i16 = 0;
 
-/// Asks for the offsets of no partitions: answered by 0.8 and 0.9 at once, needs no permission, changes nothing.
+/// An empty ListOffsets request. Kafka 0.8 and 0.9 respond at once; it needs no permission and has no side effect.
 fn probe() -> ListOffsetsRequest {
     ListOffsetsRequest::default()
 }
 
-/// How an old broker takes ApiVersions.
+/// How an old broker reacts to ApiVersions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Manner {
     Closes,
@@ -62,15 +62,15 @@ impl Manner {
     }
 }
 
-/// An old broker that was met.
+/// A detected 0.8 or 0.9 broker.
 #[derive(Clone, Copy, Debug)]
 struct Old {
     manner: Manner,
-    /// When it was proven; none since a connection to it failed.
+    /// When the broker was detected; `None` after a connection to it has failed.
     proven: Option<Instant>,
 }
 
-/// Old brokers, by address; clones are the same.
+/// Old brokers by address. Clones share the map.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OldBrokers(Arc<Mutex<BTreeMap<String, Old>>>);
 
@@ -89,7 +89,7 @@ impl OldBrokers {
             tracing::info!(
                 address,
                 ?manner,
-                "a broker of 0.8 or 0.9, which cannot be asked for its versions"
+                "detected a Kafka 0.8 or 0.9 broker, which does not support ApiVersions"
             );
         }
     }
@@ -98,7 +98,7 @@ impl OldBrokers {
         self.with(|known| known.remove(address));
     }
 
-    /// A connection failed: another broker may stand there soon.
+    /// Expires the entry after a connection failure, because the broker may restart with another version.
     pub(super) fn doubt(&self, address: &str) {
         self.with(|known| {
             if let Some(old) = known.get_mut(address) {
@@ -114,18 +114,18 @@ impl Old {
     }
 }
 
-/// What came of asking for the versions.
+/// The outcome of an ApiVersions request.
 enum Heard {
     Versions(ApiVersions),
-    /// They came when the probe had been sent, whose answer is still to come.
+    /// The versions arrived after the probe was sent. The probe's response is still pending on the connection.
     Late(ApiVersions),
-    /// The probe was answered, and nothing else.
+    /// The broker responded only to the probe.
     Swallowed,
     /// The connection was closed.
     Closed,
 }
 
-/// A broker that is being dialled.
+/// A connection attempt.
 pub(super) struct Dialling<'a> {
     pub(super) host: &'a str,
     pub(super) port: u16,
@@ -143,7 +143,7 @@ impl Dialling<'_> {
             None => self.ask(SILENCE).await,
         };
         if connected.is_err() {
-            // next time from the beginning: it may be another broker by then
+            // the next attempt detects from scratch, because the broker may have been replaced
             self.options.old_brokers.forget(&address);
         }
         connected
@@ -165,7 +165,7 @@ impl Dialling<'_> {
         }
     }
 
-    /// See the module: it answers the probe, and closes the connection on ApiVersions.
+    /// Checks for Kafka 0.8, which responds to the probe but closes the connection on ApiVersions.
     async fn prove_closing(&self) -> Result<BrokerConnection, ConnectionError> {
         let mut connection = self.dial().await?;
         let probed = connection.exchange(&probe(), FIRST).await;

@@ -10,7 +10,7 @@ use crate::testkit::{Generation, MemoryBrokers, RequestSeen};
 const VERSIONS: i16 = 18;
 const METADATA: i16 = 3;
 
-/// One broker in memory, options to dial it, and what it was asked.
+/// One in-memory broker, the options to connect to it, and the requests it has received.
 struct Bench {
     brokers: MemoryBrokers,
     options: ConnectOptions,
@@ -34,7 +34,7 @@ impl Bench {
         BrokerConnection::connect("broker-0", 9092, self.options.clone()).await
     }
 
-    /// Dials and asks for metadata; says in which version and how long that took.
+    /// Connects and requests metadata. Returns the request's version and the elapsed time.
     async fn metadata(&self) -> (i16, Duration) {
         let began = Instant::now();
         let mut connection = self.dial().await.expect("a connection");
@@ -45,7 +45,7 @@ impl Bench {
         (version, began.elapsed())
     }
 
-    /// How often the versions were asked for since this was asked last.
+    /// Counts the ApiVersions requests since the last call.
     fn asked_versions(&self) -> usize {
         let seen = std::mem::take(&mut *self.seen.lock().expect("no test panics with it"));
         seen.iter().filter(|request| request.api == VERSIONS).count()
@@ -108,7 +108,7 @@ async fn an_upgrade_in_place_is_noticed_by_the_next_connection() {
         assert_eq!(version > 0, !matches!(after, Kafka0_8_2 | Kafka0_9), "{before:?} to {after:?}");
         assert!(took <= SILENCE, "{before:?} to {after:?}: {took:?}");
     }
-    // 4.0 does not know the probe: the attempt after that finds out
+    // Kafka 4.0 does not support the probe, so detection may need a second attempt
     for before in [Kafka0_8_2, Kafka0_9] {
         let bench = bench(before);
         let mut connection = bench.dial().await.expect("a connection");
@@ -141,9 +141,9 @@ async fn a_slow_broker_is_not_taken_for_an_old_one() {
 async fn one_that_is_killed_while_it_is_asked_is_not_taken_for_an_old_one() {
     let bench = bench(Generation::Latest);
     let (brokers, is_first) = (bench.brokers.clone(), AtomicBool::new(true));
-    // so that the answer is still to come
+    // keeps the response pending while the connection is cut
     brokers.set_pace(Arc::new(|| Duration::from_millis(1)));
-    // it answers the first with the end of the connection, as one that is being killed does
+    // close the connection on the first ApiVersions request, as a killed broker would
     bench.brokers.set_watch(Arc::new(move |request| {
         if request.api == VERSIONS && is_first.swap(false, SeqCst) {
             brokers.cut("test");

@@ -1,33 +1,33 @@
-//! What the fetchers of one broker ask for together: no more than their streams have room for.
+//! Limits the combined requests of one broker's fetchers to the free space of their streams.
 //!
-//! A stream has one room, whoever fetches for it, and what was asked for and has not come is not counted in it yet. So
-//! a fetcher takes no more of it than the others have left. Nor more than an even share: most of the time a fetcher
-//! waits for data, or for a broker that is dead, and what it has asked for meanwhile must not keep the others from it.
+//! A stream counts bytes only when they arrive, so each fetcher reserves the bytes that it requests. A reservation is
+//! at most an even share of the free space: a fetcher that waits for data, or for a dead broker, must not starve the
+//! others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::stream_queue::Credit;
 
-/// Shared by the fetchers of one broker. The default is that of one that has no fellows.
+/// The byte reservations that the fetchers of one broker share. The default is for a single fetcher.
 #[derive(Debug, Default)]
 pub struct Budget {
     /// `num.consumer.fetchers`.
     fetchers: usize,
-    /// Bytes that are on their way, by stream; only with more than one fetcher.
+    /// Reserved bytes by stream. Unused with a single fetcher.
     asked: Mutex<BTreeMap<usize, usize>>,
 }
 
-/// Bytes that a request asks for; until its answer is taken in, they are not to be had by others.
+/// The bytes reserved for one request, until this value is dropped.
 pub(super) struct Asked {
     pub(super) bytes: usize,
     budget: Arc<Budget>,
-    /// Their streams, which are kept so that no other one comes to stand at their place.
+    /// The bytes per stream. Holding the `Arc` prevents reuse of the address that serves as the stream's key.
     parts: Vec<(Arc<Credit>, usize)>,
 }
 
 impl Budget {
-    /// For so many fetchers.
+    /// Creates a budget for the given number of fetchers.
     pub fn new(fetchers: u32) -> Self {
         Self { fetchers: usize::try_from(fetchers).unwrap_or(usize::MAX), asked: Mutex::default() }
     }
@@ -36,7 +36,7 @@ impl Budget {
         self.asked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks for up to `most` bytes for these streams. At least one byte, for which one batch comes, whatever its size.
+    /// Reserves up to `most` bytes of these streams. The minimum is one byte, which still fetches one whole batch.
     pub(super) fn ask(self: &Arc<Self>, streams: Vec<Arc<Credit>>, most: usize) -> Asked {
         let (budget, mut parts, mut bytes) = (Arc::clone(self), Vec::new(), 0_usize);
         if self.fetchers <= 1 {
@@ -57,7 +57,7 @@ impl Budget {
 }
 
 impl Asked {
-    /// As the protocol counts.
+    /// The reserved size as the request's `max_bytes` field.
     pub(super) fn max_bytes(&self) -> i32 {
         i32::try_from(self.bytes).unwrap_or(i32::MAX)
     }
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn fetchers_of_one_broker_ask_for_no_more_together_than_a_stream_has_room_for() {
         let (budget, busy, other) = (Arc::new(Budget::new(3)), stream(900), stream(300));
-        // it waits for data, and what it has asked for may come at any time
+        // this fetcher waits for data, which may arrive at any time
         let waits = ask(&budget, &busy);
         assert_eq!(waits.bytes, 300);
         busy.take(500);

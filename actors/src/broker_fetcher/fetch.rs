@@ -1,4 +1,4 @@
-//! One fetch on the wire.
+//! The I/O of a fetcher: connecting, and sending one fetch.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use super::fetch_span;
 use crate::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError, FetchAnswer};
 use crate::fetcher_manager::BrokerAddress;
 
-/// Least time between fetches that bring nothing although the broker was asked to wait.
+/// The minimum interval between fetches that return early and empty.
 const LEAST_PERIOD: Duration = Duration::from_millis(50);
 
-/// A fetch that was answered.
+/// A completed fetch.
 pub(super) struct Fetched {
     pub(super) connection: BrokerConnection,
     pub(super) answer: FetchAnswer,
-    /// What the broker was asked to wait for data.
+    /// The request's `max_wait_ms`.
     pub(super) asked_wait: Duration,
-    /// From sending to having read the response.
+    /// The time from sending the request to the end of the response.
     pub(super) took: Duration,
 }
 
 impl Fetched {
-    /// How long to wait before the next fetch: while a quota keeps the broker from reading it, and the rest of its time
-    /// when a broker answers with nothing before that, so that it cannot make us spin (`wait_max` at most).
+    /// Returns the pause before the next fetch. It covers the throttle time and, after an early empty response, the
+    /// rest of the requested wait (capped at `wait_max`), which prevents a busy loop.
     pub(super) fn pause(&self, wait_max: Duration) -> Duration {
         let mut partitions = self.answer.partitions.iter();
         let nothing =
@@ -35,7 +35,7 @@ impl Fetched {
     }
 }
 
-/// What is left of the time that a broker was to wait. Half of it counts as the whole: its clock is not ours.
+/// Returns the unused part of the requested wait. Half counts as all of it, because the broker's timer may be early.
 fn rest_of(asked_wait: Duration, took: Duration) -> Duration {
     if took >= asked_wait / 2 && !asked_wait.is_zero() {
         return Duration::ZERO;
@@ -43,7 +43,7 @@ fn rest_of(asked_wait: Duration, took: Duration) -> Duration {
     asked_wait.max(LEAST_PERIOD).saturating_sub(took)
 }
 
-/// Opens a connection to a broker that can be fetched from.
+/// Connects to a broker and checks that there is a common Fetch version.
 pub(super) async fn dial(
     broker: BrokerAddress,
     options: ConnectOptions,
@@ -57,12 +57,12 @@ pub(super) async fn dial(
     Ok(connection)
 }
 
-/// Whether the broker keeps to a limit of the whole response.
+/// Whether the broker supports a size limit for the whole response (Fetch 3 and later).
 pub(super) fn limits_whole(connection: &BrokerConnection) -> bool {
     connection.version_of::<FetchRequest>().is_ok_and(|version| version >= 3)
 }
 
-/// Sends `request` and reads the answer.
+/// Sends `request` and reads the response.
 pub(super) async fn fetch(
     mut connection: BrokerConnection,
     request: FetchRequest,

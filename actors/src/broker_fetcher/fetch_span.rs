@@ -9,16 +9,16 @@ use tracing::{Span, field};
 use crate::broker_connection::{ConnectionError, FetchAnswer};
 use crate::fetcher_manager::BrokerAddress;
 
-/// Of the spans and what is told in them.
+/// The tracing target of these spans and their events.
 const TARGET: &str = "kafka_troupe::fetch";
 
-/// From opening a connection until the broker has said what it speaks.
+/// The span that covers connecting and version negotiation.
 pub(super) fn dialling(broker: &BrokerAddress, fetcher: u32) -> Span {
     let address = format_args!("{}:{}", broker.host, broker.port);
     tracing::debug_span!(target: TARGET, "connect", broker = broker.id, fetcher, %address, error = field::Empty)
 }
 
-/// From sending a request until its answer is read.
+/// The span that covers a fetch request and its response.
 pub(super) fn fetching(broker: &BrokerAddress, fetcher: u32, request: &FetchRequest) -> Span {
     tracing::debug_span!(
         target: TARGET,
@@ -32,7 +32,7 @@ pub(super) fn fetching(broker: &BrokerAddress, fetcher: u32, request: &FetchRequ
     )
 }
 
-/// Notes in the span what came of it, and tells of each partition that brought something.
+/// Records the outcome in the current span, and emits a trace event for each partition in the response.
 pub(super) fn answered(answer: &Result<FetchAnswer, ConnectionError>) {
     let span = Span::current();
     match answer {
@@ -60,8 +60,8 @@ fn tell(key: &TopicPartition, fetched: &FetchedPartition) {
     );
 }
 
-/// Each partition that is asked for, with its offset: `orders-0@42`. What a fetch session remembers is not asked for
-/// again.
+/// Displays a request's partitions and offsets, as in `orders-0@42`. An incremental fetch lists only those that
+/// changed.
 struct Positions<'a>(&'a FetchRequest);
 
 impl fmt::Display for Positions<'_> {

@@ -1,33 +1,29 @@
-//! # BrokerFetcher: a fetch loop of one broker
+//! # BrokerFetcher: a fetch loop for one broker
 //!
-//! Asks one broker for the records of partitions that it leads, or follows in our rack, and sends them on as chunks: one
-//! message per partition and response. A broker has `num.consumer.fetchers` of these, each with a connection and
-//! partitions of its own. One request is in flight; the next is sent as soon as the response is split, before anything
-//! is decoded (that happens where the user's code runs).
+//! Fetches partitions from their leader, or from a follower in the client's rack, and sends the records to the streams
+//! as one chunk per partition and response. A broker has up to `num.consumer.fetchers` fetchers, each with its own
+//! connection and partitions. One request is in flight. The next is sent as soon as the response has been split;
+//! records are decoded later, on the handler's thread.
 //!
-//! *Mailbox*: requests [`AddPartitions`], [`NameNoReplica`], [`RemovePartitions`], [`Stop`]; event
-//! [`CreditGranted`].
+//! - *Mailbox*: requests [`AddPartitions`], [`NameNoReplica`], [`RemovePartitions`], [`Stop`]; event [`CreditGranted`].
+//! - *State*: the partitions (`rotation.rs`), the fetch session (`session.rs`), the idle connection, reserved bytes
+//!   (`budget.rs`), a longer wait for tiered storage (`slow_reads.rs`), and counters.
+//! - *Supervision*: a failed partition returns to the manager, as do all partitions when a request fails. The manager
+//!   backs off, finds the leader and assigns them again. A panic reaches the manager as `ChildExited`.
+//! - *Talks to*: the broker; the streams ([`FetchedChunk`](crate::stream_queue::FetchedChunk)); the
+//!   [`FetcherManager`](crate::fetcher_manager::FetcherManager) ([`PartitionsFailed`], [`ReplicaPreferred`]).
 //!
-//! *State*: the partitions in their rotation (`rotation.rs` decides what the next fetch asks for and what a response
-//! means), what the broker remembers of that (`session.rs`), the connection while no request is in flight, what is
-//! asked for (`budget.rs`), a longer wait for tiered storage (`slow_reads.rs`), counters.
-//!
-//! *Supervision*: a partition that fails, or all of them when a request fails, goes back to the manager, which waits,
-//! finds the leader and adds it again, perhaps here; so there is no retry and no backoff in this actor, but for one: a
-//! connection that was closed while it was at rest is opened anew. A panic reaches the manager as `ChildExited`.
-//!
-//! *Talks to*: the broker; the streams ([`FetchedChunk`](crate::stream_queue::FetchedChunk)); the
-//! [`FetcherManager`](crate::fetcher_manager::FetcherManager) ([`PartitionsFailed`], [`ReplicaPreferred`]).
-//!
-//! # Flow
-//! A partition is asked for only while its queue has room; one that has none is left out, so that it stops nobody
-//! else. When none has room the fetcher rests, without a timer, until a stream says that it has. Brokers close
-//! connections on which nothing has come for a while (`connections.max.idle.ms`); the next request shows it.
-//!
-//! Before Fetch 3 (0.10.1) a response has no limit, and a batch larger than a partition's fetch comes cut off: then
-//! only as many partitions are asked for as fit in, in turn; and the batch is asked for with more, as far as
-//! `troupe.fetch.message.max.bytes.limit` allows, or else its partition goes back to the manager for [`OVERSIZE_REST`]:
-//! nothing is skipped, and it goes on when retention has removed the batch.
+//! # Rules
+//! * A partition whose queue is full is omitted from requests, so it blocks no other. When all queues are full, the
+//! fetcher waits without a timer until a stream grants credit.
+//! * Brokers close idle connections (`connections.max.idle.ms`), which only the next request reveals. If the first
+//! request after an idle period finds the connection closed and gets no byte of a response, the fetcher reconnects at
+//! once. It does so only once, or a broker that closes on every request would cause a busy loop.
+//! * Before Fetch 3 (Kafka 0.10.1), a response has no total limit. A request then lists only as many partitions as fit,
+//! in rotation.
+//! * Those brokers also truncate a batch that exceeds the partition's fetch size. The size is then raised, up to
+//! `troupe.fetch.message.max.bytes.limit`. Beyond that, the partition is retried every [`OVERSIZE_REST`] until
+//! retention deletes the batch; the fetcher never skips it.
 
 mod budget;
 mod fetch;
@@ -64,69 +60,69 @@ use session::{Continued, FetchSession};
 use slow_reads::SlowReads;
 pub use stats::FetcherStats;
 
-/// How long a partition is left alone whose next batch is larger than may be asked for: each try costs a whole fetch.
+/// The backoff for a partition whose next batch exceeds the fetch size limit. Each retry transfers a full fetch.
 pub const OVERSIZE_REST: Duration = Duration::from_secs(5);
 
-/// Fetch these from now on, each from its [`fetched`](crate::registry::OwnedPartition::fetched) offset.
+/// Starts fetching partitions, each from its [`fetched`](crate::registry::OwnedPartition::fetched) offset.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct AddPartitions {
-    /// The claims, and where their chunks go.
+    /// The partitions and their streams.
     pub partitions: Vec<Assigned>,
-    /// The broker only follows their leader: an offset that it does not have goes back to the leader (KIP-392).
+    /// Whether the broker is a follower. If so, an out-of-range offset is retried at the leader, not reset (KIP-392).
     pub follows: bool,
 }
 
-/// Ask without `client.rack` until then, so that the broker names no replica: what it named could not be read from.
+/// Omits `client.rack` from requests for a time, so that the leader stops redirecting to a replica that has failed.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct NameNoReplica {
-    /// Until when.
+    /// When to resume sending `client.rack`.
     pub until: Instant,
 }
 
-/// Fetch these no more.
+/// Stops fetching the given partitions.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct RemovePartitions(pub Vec<TopicPartition>);
 
-/// End, and close the connection.
+/// Stops the fetcher and closes its connection.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// One of the fetch loops of one broker.
+/// The actor that runs one fetch loop for one broker. See the [module documentation](self).
 pub struct BrokerFetcher {
     broker: BrokerAddress,
-    /// Which of the broker's fetchers it is, for the log.
+    /// This fetcher's index among those of the broker, for logs.
     index: u32,
     settings: Arc<FetchSettings>,
     manager: Manager,
-    /// Tells the manager when we are gone without having been told to.
+    /// Notifies the manager of an unexpected exit.
     guard: ExitGuard,
-    /// Kept by the manager as well, over our lives.
+    /// Shared with the manager, which keeps the counters across restarts.
     stats: Arc<FetcherStats>,
     rotation: Rotation,
     session: FetchSession,
     slow_reads: SlowReads,
-    /// Open and idle; none before the first fetch and while one is in flight.
+    /// The idle connection; `None` while disconnected or while a request is in flight.
     connection: Option<BrokerConnection>,
-    /// Until then no rack is told.
+    /// Requests omit `client.rack` until this time.
     rackless_until: Option<Instant>,
-    /// A dial or a request is in flight, or a pause after one.
+    /// Whether the fetcher is connecting, awaiting a response, or pausing after one.
     busy: bool,
-    /// What the request in flight asks for.
+    /// The bytes reserved for the request in flight.
     asked: Option<Asked>,
-    /// There was a time without a request since the last answer, in which the broker may have closed the connection.
+    /// Whether the connection has been idle since the last response, so that the broker may have closed it.
     was_at_rest: bool,
 }
 
-/// Gets partitions back.
+/// The recipients to which a fetcher returns partitions.
 #[derive(Clone)]
 pub struct Manager {
-    /// Those that fail.
+    /// Receives partitions that failed.
     pub failed: Recipient<PartitionsFailed>,
-    /// Those that are to be read elsewhere.
+    /// Receives partitions that the leader redirected to another replica.
     pub moved: Recipient<ReplicaPreferred>,
 }
 
@@ -137,8 +133,8 @@ impl From<Addr<crate::fetcher_manager::FetcherManager>> for Manager {
 }
 
 impl BrokerFetcher {
-    /// A fetcher without partitions; it dials when it gets some. `index`: which of the broker's it is; they share
-    /// `budget`.
+    /// Creates a fetcher, which connects when it gets its first partitions. `index` identifies it among the broker's
+    /// fetchers, which must share `budget`.
     pub fn new(
         broker: BrokerAddress,
         index: u32,
@@ -188,7 +184,7 @@ impl BrokerFetcher {
                         let call = fetch(connection, request).instrument(span);
                         ctx.spawn(call.into_actor(self).map(Self::answered));
                     }
-                    // what to ask depends on what the broker speaks
+                    // plan again after connecting, because the plan depends on the Fetch version
                     None => self.dial(ctx),
                 }
             }
@@ -247,7 +243,7 @@ impl BrokerFetcher {
         }
     }
 
-    /// The request in flight has ended.
+    /// Handles the response to the request in flight, or its failure.
     fn answered(outcome: Result<Fetched, ConnectionError>, act: &mut Self, ctx: &mut Context<Self>) {
         let was_at_rest = std::mem::take(&mut act.was_at_rest);
         match outcome {
@@ -260,7 +256,7 @@ impl BrokerFetcher {
                 act.asked = None;
                 act.busy = false;
                 if was_at_rest && error.unanswered {
-                    tracing::debug!(broker = act.broker.id, fetcher = act.index, why = %error, "reconnects after a rest");
+                    tracing::debug!(broker = act.broker.id, fetcher = act.index, why = %error, "idle connection closed; reconnecting");
                     act.fetch_next(ctx);
                 } else {
                     act.fail_all(&error.to_string());
@@ -269,13 +265,13 @@ impl BrokerFetcher {
         }
     }
 
-    /// Splits a response and sends its chunks off; says how long to wait before the next request.
+    /// Sends the chunks of a response to their streams, and returns the pause before the next request.
     fn deliver(&mut self, fetched: Fetched) -> Duration {
         let pause = match self.session.answered(&fetched.answer.head) {
             Ok(Continued::Yes) => fetched.pause(self.settings.wait_max),
             Ok(Continued::Lost) => {
                 let error = fetched.answer.head.error;
-                tracing::debug!(broker = self.broker.id, fetcher = self.index, %error, "fetch session lost, another is begun");
+                tracing::debug!(broker = self.broker.id, fetcher = self.index, %error, "fetch session lost; starting a new one");
                 fetched.connection.deaf_for()
             }
             Err(error) => {

@@ -1,7 +1,7 @@
-//! Which partitions the next fetch asks for, and what its response means: no sockets, no clock.
+//! Plans fetch requests and applies their responses. No I/O.
 //!
-//! Before Fetch 3 a response has no limit, so only some partitions are asked for at a time. Then who was asked and had
-//! nothing must go to the back of the rotation too: the first would be asked for ever.
+//! Before Fetch 3, a response has no total limit, so a request may list only some partitions. All of those then move to
+//! the back of the rotation, even if they got no records; otherwise idle partitions would starve the rest.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,27 +18,25 @@ use crate::fetcher_manager::{Assigned, FailedPartition, FetchSettings};
 use crate::registry::OwnedPartition;
 use crate::stream_queue::{Credit, FetchedChunk};
 
-/// How long a broker may wait for data while a partition is left out for lack of room: an idle one must not delay
-/// one that gets room again. Twice as long each time that the same queues are full, for one that stays full must not
-/// make us ask for nothing.
+/// The fetch wait while a partition is omitted for a full queue, so that idle partitions do not delay it once it has
+/// room. The wait doubles while the same queues stay full, or they would cause 100 empty fetches per second.
 const SHORT_WAIT: Duration = Duration::from_millis(10);
 
 /// One partition in the rotation.
 struct Turn {
     assigned: Assigned,
-    /// This broker only follows its leader: it may not know what the leader knows.
+    /// Whether the broker is a follower, whose log may lag behind the leader's.
     follows: bool,
-    /// Its place in the next request: a broker fills a response from the front, so who got data goes to the back.
+    /// The sort key for requests. Brokers fill a response in order, so a partition that got records moves to the back.
     order: u64,
-    /// The next offset to ask for. It begins at the claim's [`fetched`](crate::registry::OwnedPartition::fetched)
-    /// offset, which follows as the stream takes the chunks in.
+    /// The next offset to request. Starts at the claim's [`fetched`](crate::registry::OwnedPartition::fetched) offset,
+    /// which advances only when the stream accepts a chunk.
     next: i64,
-    /// Bytes to ask for in place of `fetch.message.max.bytes`, until what is larger has come.
+    /// A raised fetch size, which applies until an oversized batch has arrived.
     grown: Option<i32>,
-    /// The request in flight asks for it. Not so for a claim that was put in since: the answer to its predecessor
-    /// is not its own.
+    /// Whether the request in flight includes this entry. A claim added later must ignore its predecessor's response.
     asked: bool,
-    /// The last request asked for it, and no records have come since.
+    /// Whether the last request included the partition and no records have arrived since.
     is_unserved: bool,
     /// The partition's share of its stream's bytes when the last request was planned.
     share: i32,
@@ -58,13 +56,13 @@ pub(super) struct Rotation {
 /// The partitions that had no room when the last request was made.
 #[derive(Default)]
 struct FullQueues {
-    /// Their places in the rotation, which change when they get records.
+    /// The partitions' sort keys, which change when they get records.
     orders: Vec<u64>,
     wait: Duration,
 }
 
 impl FullQueues {
-    /// How long the broker may wait now that these are full.
+    /// Returns the longest fetch wait, given the partitions that are full now.
     fn wait(&mut self, full: Vec<u64>) -> Duration {
         self.wait = if full == self.orders { self.wait.saturating_mul(2) } else { SHORT_WAIT };
         self.orders = full;
@@ -73,8 +71,8 @@ impl FullQueues {
 }
 
 impl Turn {
-    /// A stream that has ended would swallow whatever is fetched; the next begins again where it stood. So does one
-    /// that cannot read on.
+    /// Whether fetched records would be used. They would be discarded if the partition is closed or halted or its
+    /// stream has ended; a restart fetches from the stream's position again.
     fn has_taker(&self) -> bool {
         let partition = &self.assigned.partition;
         !partition.is_closed() && !partition.is_halted() && self.assigned.stream.connected()
@@ -108,7 +106,7 @@ impl Turn {
         (partition.topic_partition.clone(), asked)
     }
 
-    /// The first `bytes` for the stream, which end before `next_offset`: there it goes on.
+    /// Builds a chunk of the first `bytes` of the record set, and advances to `next_offset`.
     fn chunk(
         &mut self,
         fetched: FetchedPartition,
@@ -129,46 +127,45 @@ impl Turn {
 
 /// What to do next.
 pub(super) enum Plan {
-    /// Nothing is to be fetched.
+    /// There is no partition to fetch.
     Rest,
-    /// No stream has room: wait for one of these.
+    /// All queues are full: wait for credit from one of these streams.
     Full(Vec<Arc<Credit>>),
-    /// Ask for this.
+    /// Send a request.
     Ask(Wanted),
 }
 
-/// What the next fetch is to bring.
+/// The contents of the next fetch request.
 pub(super) struct Wanted {
     /// How long the broker may wait for data.
     pub(super) wait: Duration,
-    /// Bytes of the whole response, as long as they are on their way.
+    /// The bytes reserved for the whole response.
     pub(super) asked: Asked,
-    /// In this order.
+    /// The partitions, in request order.
     pub(super) partitions: Vec<(TopicPartition, FetchPartition)>,
 }
 
-/// What a response brought.
+/// The result of applying a fetch response.
 #[derive(Default)]
 pub(super) struct Harvest {
-    /// In the order of the response.
+    /// The chunks and their streams, in response order.
     pub(super) chunks: Vec<(Recipient<FetchedChunk>, FetchedChunk)>,
-    /// Taken out of the rotation.
+    /// Partitions removed from the rotation because of an error.
     pub(super) failed: Vec<FailedPartition>,
-    /// Taken out, since their next batch is larger than may be asked for.
+    /// Partitions removed because their next batch exceeds the fetch size limit.
     pub(super) oversize: Vec<FailedPartition>,
-    /// Taken out: to be read from this broker, a replica in our rack.
+    /// Partitions removed because the leader redirected them, each with the id of the preferred replica.
     pub(super) moved: Vec<(Arc<OwnedPartition>, i32)>,
-    /// Of record sets, with cut-off tails.
+    /// The total size of the record sets, including partial batches.
     pub(super) bytes: usize,
 }
 
 impl Rotation {
-    /// An empty one.
     pub(super) fn new(budget: Arc<Budget>) -> Self {
         Self { budget, ..Self::default() }
     }
 
-    /// Puts a partition at the end, in place of an earlier claim. `follows`: the broker is not its leader.
+    /// Appends a partition, replacing any earlier claim. `follows` means that the broker is not its leader.
     pub(super) fn add(&mut self, assigned: Assigned, follows: bool) {
         let key = assigned.partition.topic_partition.clone();
         let order = self.take_order();
@@ -189,18 +186,16 @@ impl Rotation {
         );
     }
 
-    /// Takes one out.
     pub(super) fn remove(&mut self, partition: &TopicPartition) {
         self.turns.remove(partition);
     }
 
-    /// Takes all out.
+    /// Removes all partitions and returns them as failed.
     pub(super) fn fail_all(&mut self, disposition: Disposition, why: &str) -> Vec<FailedPartition> {
         let turns = std::mem::take(&mut self.turns);
         turns.into_values().map(|turn| (turn.assigned.partition, disposition, why.to_owned())).collect()
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.turns.len()
     }
@@ -222,8 +217,8 @@ impl Rotation {
         self.turns.values().any(|turn| turn.is_unserved && turn.is_behind())
     }
 
-    /// Decides the next request. `limits_whole`: the broker keeps to a limit of the whole response (Fetch 3); else
-    /// only so many partitions are asked for as fit in, in turn.
+    /// Plans the next request. `limits_whole` means that the broker supports a total limit (Fetch 3); otherwise the
+    /// request lists only as many partitions as fit.
     pub(super) fn plan(&mut self, settings: &FetchSettings, limits_whole: bool) -> Plan {
         for turn in self.turns.values_mut() {
             (turn.asked, turn.is_unserved) = (false, false);
@@ -233,7 +228,7 @@ impl Rotation {
             self.turns.values_mut().filter(|turn| turn.has_taker()).partition(|turn| turn.has_room());
         for turn in &mut full {
             let partition = &turn.assigned.partition;
-            // what is not asked for does not fail either
+            // a partition that is omitted for backpressure must not be reported as failing
             partition.set_fetched_well();
             turn.denied_at = partition.queue.is_idle().then(|| partition.credit.openings());
         }
@@ -251,7 +246,7 @@ impl Rotation {
         if !limits_whole {
             ready.truncate(fitting(&ready, asked.max_bytes(), settings));
         }
-        // one round over all takes as long as one request for all would
+        // divide the wait, so that a full rotation takes as long as one request for all partitions
         let rounds = u32::try_from(all.div_ceil(ready.len())).unwrap_or(u32::MAX);
         let round = (settings.wait_max / rounds).max(SHORT_WAIT);
         let (last, rotates) = (self.next_order, all > ready.len());
@@ -266,7 +261,7 @@ impl Rotation {
         Plan::Ask(Wanted { wait: wait_while_full.min(round).min(settings.wait_max), asked, partitions })
     }
 
-    /// Takes in a response; partitions that it leaves out have no news.
+    /// Applies a response. Partitions that it omits are unchanged.
     pub(super) fn harvest(
         &mut self,
         answered: Vec<(TopicPartition, FetchedPartition)>,
@@ -331,7 +326,7 @@ impl Rotation {
     }
 }
 
-/// How many of the first partitions a response is to hold that the broker does not limit.
+/// Returns how many of the first partitions fit in `max_bytes`; at least one.
 fn fitting(ready: &[&mut Turn], max_bytes: i32, settings: &FetchSettings) -> usize {
     let mut room = max_bytes;
     let fits = |turn: &&&mut Turn| {
@@ -341,8 +336,7 @@ fn fitting(ready: &[&mut Turn], max_bytes: i32, settings: &FetchSettings) -> usi
     ready.iter().take_while(fits).count().max(1)
 }
 
-/// What to ask for in place of `asked` bytes, which did not hold a batch of `size`. None: more is not allowed, or would
-/// not do.
+/// Returns the next fetch size after `asked` bytes did not hold a batch of `size`, or `None` if no allowed size helps.
 fn grown(asked: i32, size: Option<usize>, settings: &FetchSettings) -> Option<i32> {
     let limit = settings.partition_max_bytes_limit;
     let wanted =
@@ -359,7 +353,7 @@ fn too_large(offset: i64, size: Option<usize>, settings: &FetchSettings) -> Stri
     )
 }
 
-/// Reading committed, what comes after the last stable offset is not to be had yet.
+/// Records a successful fetch and the log end, which is the last stable offset under `read_committed`.
 fn note_end(partition: &OwnedPartition, fetched: &FetchedPartition, settings: &FetchSettings) {
     partition.set_fetched_well();
     let stable = fetched.last_stable_offset.filter(|_| settings.read_committed());

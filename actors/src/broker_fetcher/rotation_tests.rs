@@ -239,7 +239,7 @@ async fn leader_epochs_are_sent_and_those_of_batches_noted() {
     assert_eq!((bench.claims[0].last_epoch(), bench.claims[1].last_epoch()), (4, -1));
 }
 
-/// Fetches of 100 bytes, which may grow to so many.
+/// Settings with a fetch size of 100 bytes that may grow to `limit`.
 fn small(limit: i32) -> FetchSettings {
     FetchSettings { partition_max_bytes: 100, partition_max_bytes_limit: limit, ..settings() }
 }

@@ -1,17 +1,16 @@
-//! Fetch sessions (KIP-227, from Fetch 7): what the broker remembers of what we ask for, so that a request names only
-//! what changed. No sockets, no clock.
+//! Fetch sessions (KIP-227, from Fetch 7). Mirrors the broker's session state, so that a request lists only the
+//! partitions that changed. No I/O.
 //!
 //! ```text
-//!        ask: all, epoch 0           answered with an id
-//! none ---------------------> asked ---------------------> session: ask what changed, epoch 1, 2, ...
-//!  ^                            |  answered with id 0          |
-//!  '----------------------------+-----------------------------'  70, 71, id 0, or a new connection
+//!       full fetch, epoch 0          response with an id
+//! none ---------------------> sent ----------------------> session: incremental fetches, epoch 1, 2, ...
+//!  ^                            |  response with id 0         |
+//!  '----------------------------+-----------------------------'  error 70 or 71, id 0, or a new connection
 //! ```
 //!
-//! A broker answers each request for *every* partition of the session that has news: so what is not to be fetched now,
-//! for want of room, must be forgotten, and is added again later. Below Fetch 7, and where a broker has no room for
-//! another session, every request names all. Old ids are named once more in the request that replaces them, so that
-//! brokers need not keep them.
+//! A broker fetches *every* partition of the session, listed or not. A paused or full partition must therefore be
+//! removed (forgotten) and added again later. Every request is a full fetch before Fetch 7, or if the broker's session
+//! cache is full. A request for a new session carries the old id, so that the broker can evict the old one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,53 +21,52 @@ use kafka_troupe_proto::kafka::fetch::{
     FetchHead, FetchPartition, FetchTopic, ForgottenTopic, NEW_SESSION_EPOCH,
 };
 
-/// No session.
 const NO_SESSION: i32 = 0;
 
-/// What one broker remembers of what we ask it for.
+/// The client's copy of a broker's fetch session.
 #[derive(Debug, Default)]
 pub(super) struct FetchSession {
     id: i32,
-    /// Of the next request: [`NEW_SESSION_EPOCH`] where it is to begin a session.
+    /// The epoch of the next request; [`NEW_SESSION_EPOCH`] starts a session.
     epoch: i32,
-    /// What the broker has once the last request is answered.
+    /// The session's partitions once the broker has processed the last request.
     known: BTreeMap<TopicPartition, FetchPartition>,
-    /// The next request begins anew.
+    /// Whether the next request must start a new session.
     renew: bool,
 }
 
-/// What a request says of its session.
+/// The fields of a fetch request that depend on the session.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Asked {
     pub(super) session_id: i32,
     pub(super) session_epoch: i32,
-    /// What the broker does not have yet, or otherwise.
+    /// Partitions that are new to the session or have changed.
     pub(super) topics: Vec<FetchTopic>,
-    /// What it is to leave out from now on.
+    /// Partitions to remove from the session.
     pub(super) forgotten: Vec<ForgottenTopic>,
 }
 
-/// What an answer says of its session.
+/// The state of the session according to a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Continued {
-    /// The partitions are told.
+    /// The response is valid.
     Yes,
-    /// The broker has lost the session: nothing is told, and the next request begins a new one.
+    /// The broker has lost the session. The response is empty, and the next request starts a new session.
     Lost,
 }
 
 impl FetchSession {
-    /// The next request begins anew: there is another connection, or something in it must be told anew.
+    /// Makes the next request start a new session.
     pub(super) fn renew(&mut self) {
         self.renew = true;
     }
 
-    /// A new claim of a partition that the broker knows: it would not tell again what the old one was told.
+    /// Renews the session if it has `partition`: the broker would not resend an unchanged log end for a new claim.
     pub(super) fn renew_if_knows(&mut self, partition: &TopicPartition) {
         self.renew |= self.known.contains_key(partition);
     }
 
-    /// Words the request for exactly these partitions, in this order.
+    /// Builds the request fields that fetch exactly the `wanted` partitions, in the given order.
     pub(super) fn ask(&mut self, wanted: &[(TopicPartition, FetchPartition)]) -> Asked {
         if std::mem::take(&mut self.renew) {
             self.begin_anew();
@@ -111,10 +109,10 @@ impl FetchSession {
         topics
     }
 
-    /// The answer to the last request.
+    /// Updates the session from the response to the last request.
     ///
     /// # Errors
-    /// The broker refused the request as a whole.
+    /// Returns the error code if the broker rejected the whole request.
     pub(super) fn answered(&mut self, head: &FetchHead) -> Result<Continued, ErrorCode> {
         let was_new = self.epoch == NEW_SESSION_EPOCH;
         match head.error {
@@ -129,7 +127,7 @@ impl FetchSession {
             }
         }
         if head.session_id == NO_SESSION || !(was_new || head.session_id == self.id) {
-            // told all the same
+            // the session does not continue, but the response is still valid
             self.begin_anew();
             self.id = head.session_id;
         } else {
@@ -139,14 +137,14 @@ impl FetchSession {
         Ok(Continued::Yes)
     }
 
-    /// The id stays: the broker drops that session when it begins the next.
+    /// Clears the session but keeps its id, so that the next request evicts it from the broker.
     fn begin_anew(&mut self) {
         self.epoch = NEW_SESSION_EPOCH;
         self.known.clear();
     }
 }
 
-/// In their order; a topic may come up more than once.
+/// Appends a partition. Order is preserved, so a topic may appear more than once.
 fn push_by_topic(topics: &mut Vec<FetchTopic>, key: &TopicPartition, asked: FetchPartition) {
     match topics.last_mut() {
         Some(last) if last.topic == key.topic => last.partitions.push(asked),

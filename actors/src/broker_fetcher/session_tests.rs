@@ -11,7 +11,7 @@ fn wanted(topic: &str, partition: i32, offset: i64) -> (TopicPartition, FetchPar
     (TopicPartition::new(topic, partition), asked)
 }
 
-/// The head of an answer of Fetch 7.
+/// The top-level fields of a Fetch 7 response.
 fn head(error: i16, session_id: i32) -> FetchHead {
     let mut out = Writer::default();
     out.i32(0);
@@ -124,7 +124,7 @@ fn a_thousand_idle_partitions_cost_a_few_bytes() {
     assert!(first > 28_000 && second < 64, "{first} bytes, then {second}");
 }
 
-/// What brokers do with sessions, as KIP-227 says.
+/// A model of a broker's session cache, following KIP-227.
 #[derive(Default)]
 struct Broker {
     sessions: BTreeMap<i32, (i32, BTreeMap<TopicPartition, FetchPartition>)>,
@@ -132,7 +132,7 @@ struct Broker {
 }
 
 impl Broker {
-    /// What it fetches, and the head of its answer.
+    /// Processes a request. Returns the fetched partitions and the top-level fields of the response.
     fn take(
         &mut self,
         asked: &Asked,
@@ -167,7 +167,7 @@ impl Broker {
     }
 }
 
-/// Numbers that look random, the same in each run.
+/// A deterministic pseudorandom generator.
 struct Chance(u64);
 
 impl Chance {

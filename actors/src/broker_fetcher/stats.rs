@@ -1,10 +1,10 @@
-//! What a fetcher counts, for the metrics. Shared with the manager; outlives the actor.
+//! The metrics of a fetcher, which it shares with the manager.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// Counters of one fetcher, over its lives.
+/// The counters of one fetcher, accumulated across restarts.
 #[derive(Debug, Default)]
 pub struct FetcherStats {
     connected: AtomicBool,
@@ -18,37 +18,37 @@ pub struct FetcherStats {
 }
 
 impl FetcherStats {
-    /// Whether the last request was answered.
+    /// Returns whether the fetcher is running and its last request got a response.
     pub fn connected(&self) -> bool {
         self.connected.load(Relaxed)
     }
 
-    /// Partitions in the fetcher's rotation.
+    /// Returns the number of partitions assigned to the fetcher.
     pub fn partitions(&self) -> usize {
         self.partitions.load(Relaxed)
     }
 
-    /// Fetch requests answered.
+    /// Returns the number of completed fetch requests.
     pub fn requests(&self) -> u64 {
         self.requests.load(Relaxed)
     }
 
-    /// Bytes of record sets received.
+    /// Returns the total size of the received record sets, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
     }
 
-    /// Fetch requests and connections that failed.
+    /// Returns the number of failed fetch requests and connection attempts.
     pub fn errors(&self) -> u64 {
         self.errors.load(Relaxed)
     }
 
-    /// Time between requests and their answers, in all.
+    /// Returns the total time spent waiting for fetch responses.
     pub fn waited(&self) -> Duration {
         Duration::from_micros(self.waited.load(Relaxed))
     }
 
-    /// The last failure of the connection or a request, in words.
+    /// Returns the message of the last connection or request failure.
     pub fn last_error(&self) -> Option<String> {
         self.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -60,7 +60,7 @@ impl FetcherStats {
         self.waited.fetch_add(u64::try_from(took.as_micros()).unwrap_or_default(), Relaxed);
     }
 
-    /// Notes a failure; says whether it is news, and not the last one over again.
+    /// Records a failure. Returns `false` if it only repeats the previous one.
     pub(super) fn failed(&self, why: &str) -> bool {
         self.errors.fetch_add(1, Relaxed);
         let was_connected = self.connected();

@@ -13,7 +13,7 @@ use crate::lease::{BootInstant, Lease, SessionEpoch};
 use crate::registry::{Claim, OwnedPartition, Position};
 use crate::stream_queue::{Credit, FetchedChunk};
 
-/// A stream that drops what it gets.
+/// A stream that discards all chunks.
 pub(crate) struct Sink;
 
 impl Actor for Sink {
@@ -26,7 +26,7 @@ impl Handler<FetchedChunk> for Sink {
     fn handle(&mut self, _: FetchedChunk, _: &mut Context<Self>) {}
 }
 
-/// End.
+/// Stops a [`Sink`].
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct End;
@@ -39,12 +39,12 @@ impl Handler<End> for Sink {
     }
 }
 
-/// A claim of `topic-partition` at `committed`, with room for `chunks`.
+/// Creates a claim of a partition of `topic` at offset `committed`.
 pub(crate) fn claim(partition: i32, committed: Option<i64>, credit: &Arc<Credit>) -> Arc<OwnedPartition> {
     claim_under(Arc::new(Lease::new()), partition, committed, credit)
 }
 
-/// As [`claim`], under a lease that lasts.
+/// Like [`claim`], with a lease that is valid for an hour.
 pub(crate) fn live_claim(
     partition: i32,
     committed: Option<i64>,
@@ -73,7 +73,7 @@ fn claim_under(
     Arc::new(OwnedPartition::new(claim, Arc::clone(credit), lease))
 }
 
-/// As [`claim`], for a stream.
+/// Pairs a claim with a stream.
 pub(crate) fn assigned(partition: &Arc<OwnedPartition>, stream: &Addr<Sink>) -> Assigned {
     Assigned { partition: Arc::clone(partition), stream: stream.clone().recipient() }
 }

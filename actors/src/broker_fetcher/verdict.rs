@@ -4,18 +4,18 @@ use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
 use kafka_troupe_proto::kafka::records;
 
-/// What the answer for one partition means.
+/// The result of a fetch for one partition.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// No news.
+    /// No new records.
     Nothing,
-    /// Whole batches, and where to go on.
+    /// At least one complete batch.
     Records { next_offset: i64, bytes: usize, leader_epoch: i32 },
-    /// Not one whole batch (below Fetch 3); bytes of it, if its head is there.
+    /// Only a partial batch (before Fetch 3). `size` is its full size, if its header has arrived.
     Oversize { size: Option<usize> },
     /// Another replica is nearer (KIP-392).
     ReadFrom(i32),
-    /// Give it back.
+    /// The partition must be returned to the manager.
     Failed(Disposition, String),
 }
 
@@ -41,10 +41,10 @@ pub(super) fn judge(asked: i64, follows: bool, fetched: &FetchedPartition) -> Ve
 
 fn refused(asked: i64, follows: bool, error: ErrorCode) -> Verdict {
     match error.disposition() {
-        // it may only lag behind, or ahead
+        // a follower's log range may differ from the leader's
         Disposition::ResetOffset if follows => Verdict::Failed(
             Disposition::FindLeader,
-            format!("fetch at offset {asked} from a follower: {error}; the leader is asked"),
+            format!("fetch at offset {asked} from a follower: {error}; retrying at the leader"),
         ),
         disposition => Verdict::Failed(disposition, format!("fetch at offset {asked}: {error}")),
     }

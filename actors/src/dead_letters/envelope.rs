@@ -1,4 +1,4 @@
-//! From a record to its dead letter, and on to the writer.
+//! Wraps a failed record in a dead letter and sends it to the writer.
 
 use std::fmt::Display;
 use std::future::Future;
@@ -14,7 +14,7 @@ use crate::record::{Record, TimestampType};
 use crate::registry::LetterUnderWay;
 use crate::supervise::Slot;
 
-/// The way of a member's streams to its [`DeadLetterWriter`]. Cheap to clone.
+/// The handle through which a member's streams reach its [`DeadLetterWriter`]. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct DeadLetters {
     writer: Slot<DeadLetterWriter>,
@@ -23,16 +23,16 @@ pub struct DeadLetters {
 }
 
 impl DeadLetters {
-    /// For the streams of one member.
+    /// Creates a handle whose dead letters carry the given group and consumer id.
     pub fn new(writer: Slot<DeadLetterWriter>, group: &str, consumer_id: &str) -> Self {
         Self { writer, group: group.into(), consumer_id: consumer_id.into() }
     }
 
-    /// Has a record kept in `topic`, with the `reason` for which it was given up after so many `attempts`. Only when
-    /// this says so may it be acknowledged.
+    /// Writes `record` to the dead-letter `topic`, with the `reason` for its failure and the number of `attempts`.
+    /// Acknowledge the record only after this has succeeded.
     ///
     /// # Errors
-    /// [`DeadLetterError`]: it is not there, or may not be. To be tried again, after a pause.
+    /// Fails if the write was not confirmed, although it may have happened. Retry after a backoff.
     pub fn write(
         &self,
         topic: &Arc<str>,
@@ -78,7 +78,7 @@ impl DeadLetters {
     }
 }
 
-/// The most that is kept of a reason, in bytes: an error may quote the record.
+/// The length in bytes at which a reason is truncated, because an error message may quote the whole record.
 const REASON: usize = 8 << 10;
 
 fn shortened(mut reason: String) -> String {

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 
-/// A dead letter could not be written, or its answer was lost. It is written again; its partition waits until it is.
+/// Writing a dead letter failed or was not confirmed. The source partition waits while the stream retries the write.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the dead letter of {partition} at offset {offset} is not in topic {topic}: {problem}")]
+#[error("cannot write the dead letter of {partition} at offset {offset} to topic {topic}: {problem}")]
 #[non_exhaustive]
 pub struct DeadLetterError {
     /// The dead-letter topic.
     pub topic: Arc<str>,
-    /// Where the record that was given up was read.
+    /// The partition of the failed record.
     pub partition: TopicPartition,
-    /// Its offset there.
+    /// The offset of the failed record.
     pub offset: i64,
     /// What went wrong.
     pub problem: DeadLetterProblem,
@@ -24,21 +24,19 @@ pub struct DeadLetterError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeadLetterProblem {
-    /// The brokers know no such topic.
-    #[error(
-        "{brokers} knows no topic of that name, or an acl hides it: create it in that cluster; it is tried again"
-    )]
+    /// The dead-letter topic does not exist, or an ACL hides it.
+    #[error("the topic is unknown to {brokers} or hidden by an ACL; create it in that cluster; the write is retried")]
     UnknownTopic {
-        /// Who was asked.
+        /// The broker that supplied the metadata.
         brokers: String,
     },
-    /// Its partition has no leader, or the brokers do not say yet.
-    #[error("no leader of its partition: {why}")]
+    /// The leader of the dead-letter partition is unknown or unreachable.
+    #[error("no leader is available for the dead-letter partition: {why}")]
     NoLeader {
-        /// As the brokers say.
+        /// The metadata or connection error.
         why: String,
     },
-    /// A broker's limit is lower than what the letter takes.
+    /// The dead letter exceeds the size limit of the topic or broker.
     #[error(
         "the letter takes {bytes} bytes even after compression, which is too large ({error}); raise the topic's max.message.bytes (or the brokers' message.max.bytes) and replica.fetch.max.bytes to at least {} bytes, and leave its compression.type at `producer`",
         sufficient_limit(*.bytes)
@@ -46,39 +44,39 @@ pub enum DeadLetterProblem {
     TooLarge {
         /// The size of the letter's batch as last sent, after compression.
         bytes: usize,
-        /// As the broker says.
+        /// The broker's error code.
         error: ErrorCode,
     },
-    /// An acl is missing.
+    /// The client lacks an ACL for the dead-letter topic.
     #[error("{error}; grant Write (and Describe) on topic {topic} to this client's principal")]
     NotAuthorized {
         /// The dead-letter topic.
         topic: Arc<str>,
-        /// As the broker says.
+        /// The broker's error code.
         error: ErrorCode,
     },
-    /// The leader refused it.
-    #[error("{broker} refuses it: {error}")]
+    /// A broker rejected the write, or the metadata request for it, with another error.
+    #[error("{broker} rejected the request: {error}")]
     Refused {
-        /// The leader.
+        /// The broker that returned the error.
         broker: String,
-        /// As the broker says.
+        /// The broker's error code.
         error: ErrorCode,
     },
-    /// No answer came. The letter may stand there all the same.
-    #[error("{why}; it may have been written all the same")]
+    /// No usable response arrived. The dead letter may still have been written.
+    #[error("{why}; the letter may still have been written")]
     NoAnswer {
-        /// Names the broker.
+        /// The cause, including the broker's address.
         why: String,
     },
-    /// No broker could be asked.
-    #[error("no broker could be asked for the leader: {why}")]
+    /// No broker responded to the leader lookup.
+    #[error("the leader lookup failed: {why}")]
     Unreached {
-        /// Names the brokers.
+        /// The error for each broker that was tried.
         why: String,
     },
     /// The writer is being restarted, or the system has shut down.
-    #[error("its writer is not running, or ended meanwhile")]
+    #[error("the dead-letter writer is restarting or has shut down")]
     NotRunning,
 }
 
@@ -89,7 +87,7 @@ fn sufficient_limit(bytes: usize) -> usize {
 }
 
 impl DeadLetterProblem {
-    /// As a rule it passes by itself; with any other, somebody must do something first.
+    /// Whether the problem usually clears without an operator.
     pub(super) fn may_pass(&self) -> bool {
         match self {
             Self::Refused { error, .. } => error.disposition() != Disposition::Fatal,

@@ -1,29 +1,31 @@
-//! # DeadLetterWriter: records that a handler gave up on, kept in Kafka
+//! # DeadLetterWriter: stores failed records in Kafka
 //!
-//! Produces [`DeadLetter`]s, which hold all of the record and why it was given up, to the dead-letter topics that
-//! subscriptions name, and answers when *all in-sync replicas* have one (`acks=all`). Whoever gives a record up
-//! acknowledges it only then, so a commit never covers a record that is neither handled nor kept.
+//! Produces [`DeadLetter`]s to the subscriptions' dead-letter topics. A letter holds the whole record and the reason
+//! for its failure. The writer confirms it once *all in-sync replicas* have it (`acks=all`), so it survives the loss of
+//! the leader. Only then is the record acknowledged, so no commit covers a record that is neither handled nor stored.
 //!
 //! - *Mailbox*: requests [`Write`], [`Describe`], [`Stop`]. Streams send through [`DeadLetters`].
-//! - *State*: who leads the partitions of the dead-letter topics, as it was told last, and a connection to each of these
-//!   brokers (`writing`). None of it outlives a panic, and none of it has to.
-//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. A letter that is being written then is answered
-//!   with an error, and is written again by whoever wants it kept.
-//! - *Talks to*: brokers (Metadata, Produce). Only there while a subscription names a dead-letter topic.
+//! - *State*: cached leaders of the dead-letter partitions, and one connection per leader (`writing`).
+//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. Pending writes fail, and their senders retry them.
+//! - *Talks to*: brokers (Metadata, Produce). Runs only if a subscription has a dead-letter topic.
 //!
 //! # Rules
-//! * **At least once.** A letter whose answer was lost, or came too late, may stand in the topic, and is written again:
-//!   it may stand there twice, and never not at all. Topic, partition and offset of the envelope tell.
-//! * Nothing is given up here: what cannot be written is answered with an error that says what to do about it, and the
-//!   stream writes it again, with its policy's pause, without end. Its partition waits, no other does.
-//! * The dead letter's key is the record's; its partition the record's number modulo the partitions of the dead-letter
-//!   topic, so that letters of one partition stand in their order. Its timestamp is the time at which it was given up:
-//!   by the record's own, retention might delete it at once. It has no headers: the envelope holds the record's.
+//! * **At least once.** A letter is written again after a lost or late response, or a restart of the writer. The
+//! envelope's topic, partition and offset identify duplicates.
+//! * No letter is dropped. The stream retries a failed write indefinitely, with its policy's backoff. Only the source
+//! partition waits, and its handler does not count as stuck.
+//! * For health checks, the source partition tracks its pending letters until they are written or it is halted, revoked
+//! or rewound. The writer's last error is unsuitable: it may be obsolete, or hide another topic's failure.
+//! * A letter has the record's key, and no headers: the envelope holds them. Its partition is the source partition
+//! modulo the dead-letter topic's partition count, which preserves order.
+//! * A letter's timestamp is the time of dead-lettering. With the record's timestamp, retention might delete it at
+//! once, or the broker might reject it (`message.timestamp.difference.max.ms`).
 //! * A letter of 1 KiB or more is compressed with gzip, on a blocking thread (`packing`). For brokers before 0.10 a letter
 //!   is compressed only if they refuse it as too large. If the compressed letter is too large as well, a long key is
 //!   replaced with `topic-partition@offset`; the envelope always holds the original key.
-//! * It makes no topics: one that nobody made with intent would have the broker's default retention.
-//! * One request is in flight to each broker; one that is silent holds up the letters of the partitions that it leads.
+//! * The writer never creates a topic, which would get the broker's default partition count and retention. Brokers
+//! before 0.11 auto-create the topics that a Metadata request names, so they are asked for all topics.
+//! * One request is in flight per broker. An unresponsive broker delays only letters to the partitions that it leads.
 //!
 //! | brokers | Produce | message format |
 //! |---|---|---|
@@ -50,59 +52,59 @@ use writing::Writing;
 use crate::fetcher_manager::KnownBrokers;
 use crate::supervise::ExitGuard;
 
-/// Write this dead letter; answered when all in-sync replicas have it, or with why they may not.
+/// Writes a dead letter. Succeeds once all in-sync replicas have it.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<Written, DeadLetterError>")]
 pub struct Write {
     /// The dead-letter topic.
     pub topic: Arc<str>,
-    /// The record and why it was given up.
+    /// The failed record and the reason for its failure.
     pub letter: DeadLetter,
 }
 
-/// Where a dead letter stands.
+/// The location of a written dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Written {
     /// The partition of the dead-letter topic.
     pub partition: i32,
-    /// Its offset there, if the broker told.
+    /// The offset of the dead letter, if the broker reported it.
     pub offset: Option<i64>,
 }
 
-/// How it stands.
+/// Requests the writer's [`WriterStatus`].
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "WriterStatus")]
 pub struct Describe;
 
-/// End. Letters that wait are answered by nobody.
+/// Stops the writer. Pending writes may get no reply.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// What the writer reports of itself.
+/// The status of a [`DeadLetterWriter`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct WriterStatus {
-    /// For the member's status.
+    /// The dead-letter section of the member's status.
     pub letters: status::DeadLetters,
     /// Messages that this actor has handled.
     pub messages: u64,
 }
 
-/// What a writer is made of.
+/// The arguments of [`DeadLetterWriter::new`].
 pub struct WriterParts {
-    /// The topics that the subscriptions name, for the status.
+    /// The subscriptions' dead-letter topics, as listed in the status.
     pub topics: Vec<String>,
-    /// How it is written.
+    /// The connection and retry settings.
     pub settings: WriteSettings,
     /// The brokers to ask for leaders.
     pub brokers: Arc<KnownBrokers>,
-    /// Tells the parent of a panic.
+    /// Notifies the supervisor of a panic.
     pub guard: ExitGuard,
 }
 
-/// See the [module's page](self).
+/// The actor that produces dead letters. See the [module documentation](self).
 pub struct DeadLetterWriter {
     writing: Arc<Writing>,
     guard: ExitGuard,
@@ -110,7 +112,7 @@ pub struct DeadLetterWriter {
 }
 
 impl DeadLetterWriter {
-    /// A writer that is not started yet.
+    /// Creates the writer without starting it.
     pub fn new(parts: WriterParts) -> Self {
         let WriterParts { topics, settings, brokers, guard } = parts;
         Self { writing: Arc::new(Writing::new(topics, settings, brokers)), guard, messages: 0 }

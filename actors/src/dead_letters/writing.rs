@@ -1,4 +1,4 @@
-//! Finds the leader of a dead letter's partition, and has it write.
+//! Finds the leader of a dead letter's partition, and produces the letter with retries.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,17 +20,17 @@ use crate::fetcher_manager::{BrokerAddress, KnownBrokers, Leaders, find_leaders}
 /// All in-sync replicas (`acks=all`).
 const ALL: i16 = -1;
 
-/// How often a letter is tried before whoever sent it is told: enough for a leader that moves.
+/// The number of attempts before the sender gets an error; enough to outlast a leader change.
 const TRIES: u32 = 4;
 
-/// How dead letters are written.
+/// The connection and retry settings of the dead-letter writer.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WriteSettings {
     /// `client.id` and `socket.timeout.ms`.
     pub connect: ConnectOptions,
-    /// `refresh.leader.backoff.ms` (200): before a letter is tried again and its leader is looked up anew; doubled by
-    /// each try.
+    /// `refresh.leader.backoff.ms` (200): the wait before a failed write is retried with a new leader lookup. Doubles
+    /// with each attempt.
     pub backoff: Duration,
 }
 
@@ -41,16 +41,16 @@ impl From<&ConsumerConfig> for WriteSettings {
     }
 }
 
-/// A connection to one broker, and the turn to use it.
+/// The connection to one broker, locked for the duration of a request.
 type Lane = Arc<tokio::sync::Mutex<Option<BrokerConnection>>>;
 
-/// What the letters of one life of the writer share.
+/// The state that concurrent writes share.
 pub(super) struct Writing {
     settings: WriteSettings,
     brokers: Arc<KnownBrokers>,
-    /// Who leads the partitions of a topic, until one of them fails.
+    /// Cached leaders by topic. A failed write evicts its topic.
     leaders: Mutex<BTreeMap<Arc<str>, Arc<Leaders>>>,
-    /// By broker.
+    /// Connections by broker id.
     lanes: Mutex<BTreeMap<i32, Lane>>,
     status: Mutex<status::DeadLetters>,
 }
@@ -62,7 +62,7 @@ struct Addressed {
 }
 
 impl Addressed {
-    /// Why there is nowhere to write it, by what this broker says of its topic.
+    /// Returns the problem if the metadata from `broker` has no partition of the topic.
     fn without_partitions(&self, leaders: &Leaders, broker: String) -> Option<Problem> {
         match leaders.refusal(&self.topic) {
             Some(ErrorCode::UnknownTopicOrPartition) => Some(Problem::UnknownTopic { brokers: broker }),
@@ -72,7 +72,7 @@ impl Addressed {
         }
     }
 
-    /// What a broker's code comes to.
+    /// Maps a broker's error code to a problem.
     fn refused(&self, broker: &str, error: ErrorCode) -> Problem {
         match error {
             ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
@@ -89,7 +89,7 @@ struct Led {
     broker: BrokerAddress,
 }
 
-/// A try that failed.
+/// A failed attempt.
 struct Failed {
     problem: Problem,
     again: Again,
@@ -97,11 +97,11 @@ struct Failed {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Again {
-    /// A connection that was idle and had been closed: it may well go on another.
+    /// Reconnect immediately: a reused connection was closed, probably for being idle.
     AtOnce,
-    /// After a pause, by whom leads then.
+    /// Retry after a backoff and a new leader lookup.
     Later,
-    /// Somebody must do something first: not before whoever sent it has been told.
+    /// Return the error to the sender, because it needs an operator.
     NotHere,
 }
 
@@ -130,7 +130,7 @@ impl Writing {
         locked(&self.status).clone()
     }
 
-    /// Tries until it is written, or somebody has to be told.
+    /// Writes a letter, making up to [`TRIES`] attempts if errors are transient.
     pub(super) async fn write(&self, Write { topic, letter }: Write) -> Result<Written, DeadLetterError> {
         let (partition, offset) =
             (TopicPartition::new(letter.topic.as_str(), letter.partition), letter.offset);
@@ -175,7 +175,7 @@ impl Writing {
     }
 
     fn failed(&self, error: &DeadLetterError) {
-        tracing::warn!(why = %error, "dead letter not written yet; it is tried again");
+        tracing::warn!(why = %error, "dead letter not written yet; retrying");
         let mut status = locked(&self.status);
         status.failures += 1;
         status.last_error = error.to_string();
@@ -195,7 +195,7 @@ impl Writing {
         let no_answer = |why: String| Failed::of(Problem::NoAnswer { why });
         let version = connection.version_of::<ProduceRequest>();
         let version = version.map_err(|error| no_answer(error.to_string()))?;
-        // the broker's wait for the replicas ends before ours for the broker
+        // the broker's wait for replicas must end before the socket timeout
         let patience = self.settings.connect.socket_timeout / 4 * 3;
         let timeout_ms = i32::try_from(patience.as_millis()).unwrap_or(i32::MAX);
         let magic = magic_of(version);
@@ -213,7 +213,7 @@ impl Writing {
         *lane = Some(connection);
         let produced = answer.topics.iter().flat_map(|topic| &topic.partitions);
         let mut produced = produced.filter(|it| it.partition == partition);
-        let batch = produced.next().ok_or_else(|| no_answer(format!("{address} answered without it")))?;
+        let batch = produced.next().ok_or_else(|| no_answer(format!("{address} omitted the partition")))?;
         let ProducedBatch { error, base_offset, .. } = *batch;
         if matches!(error, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) {
             return Err(Failed::of(Problem::TooLarge { bytes, error }));
@@ -225,11 +225,11 @@ impl Writing {
     async fn dial(&self, broker: &BrokerAddress) -> Result<BrokerConnection, Failed> {
         let options = self.settings.connect.clone();
         let dialled = BrokerConnection::connect(&broker.host, broker.port, options).await;
-        // nothing was sent, so it is not there
+        // not `NoAnswer`: nothing was sent, so the letter cannot have been written
         dialled.map_err(|error| Failed::later(Problem::NoLeader { why: error.to_string() }))
     }
 
-    /// The topic's partition for the letter, and who leads it.
+    /// Chooses the letter's partition and finds its leader.
     async fn leader(&self, letter: &Addressed) -> Result<Led, Failed> {
         let known = locked(&self.leaders).get(&letter.topic).cloned();
         let leaders = match known {
@@ -250,7 +250,7 @@ impl Writing {
         let unreached = |why: String| Failed::later(Problem::Unreached { why });
         let brokers = self.brokers.rotated();
         if brokers.is_empty() {
-            return Err(unreached("none is known yet".to_owned()));
+            return Err(unreached("no broker is known yet".to_owned()));
         }
         let options = self.settings.connect.clone();
         let found = find_leaders(brokers.clone(), options, [Arc::clone(&letter.topic)].into()).await;
@@ -267,7 +267,7 @@ impl Writing {
     }
 }
 
-/// A broker may have come back on another port.
+/// Whether the connection uses the broker's current address, which a restart may change.
 fn is_at(connection: &BrokerConnection, broker: &BrokerAddress) -> bool {
     let address = kafka_troupe_proto::config::ServerAddress::new(&broker.host, broker.port);
     connection.address() == address.to_string()

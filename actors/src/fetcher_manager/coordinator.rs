@@ -1,4 +1,4 @@
-//! Which broker coordinates a group.
+//! Finds the group coordinator.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use kafka_troupe_proto::kafka::frame::Request;
 use super::BrokerAddress;
 use crate::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError, ConnectionProblem};
 
-/// Asks `broker` for the coordinator of a group; also gives the connection to who was asked, for it may be the same.
+/// Asks `broker` for the group coordinator. Also returns the connection, for reuse if `broker` is the coordinator.
 ///
 /// # Errors
-/// It was not reached, or refused: [`ConnectionProblem::Refused`].
+/// Fails on a connection error, or with [`ConnectionProblem::Refused`] if the broker returns an error code.
 pub(crate) async fn find_coordinator(
     broker: &BrokerAddress,
     group: &Arc<str>,

@@ -1,4 +1,4 @@
-//! What fetching looks like from outside, for the metrics.
+//! The status of fetching, for metrics.
 
 use std::time::Duration;
 
@@ -7,50 +7,50 @@ use kafka_troupe_proto::TopicPartition;
 
 use super::placements::Placements;
 
-/// How does fetching stand?
+/// Requests the manager's [`FetchingStatus`].
 #[derive(Message)]
 #[rtype(result = "FetchingStatus")]
 pub struct Describe;
 
-/// How fetching stands.
+/// The status of a member's fetchers, and of the partitions that wait for one.
 #[derive(Clone, Debug, MessageResponse)]
 #[non_exhaustive]
 pub struct FetchingStatus {
     /// Messages that the manager has handled.
     pub messages: u64,
-    /// The fetchers of the brokers that have been fetched from, by broker and fetcher.
+    /// Every fetcher that has run, ordered by broker id and fetcher index.
     pub brokers: Vec<BrokerStatus>,
-    /// Partitions that no fetcher has now.
+    /// Partitions that are not currently assigned to a fetcher.
     pub waiting: Vec<WaitingPartition>,
 }
 
-/// One of a broker's fetchers. Counters go on over its restarts.
+/// The status of one fetcher of a broker. Counters accumulate across restarts.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct BrokerStatus {
-    /// `broker.id`.
+    /// The broker's `broker.id`.
     pub broker: i32,
-    /// Which of the broker's fetchers: the old consumer's `fetcherId`, from 0.
+    /// The fetcher's zero-based index among those of the broker: the Scala consumer's `fetcherId`.
     pub fetcher: u32,
-    /// As in the metrics: `broker-fetcher/<broker>`, or `broker-fetcher/<fetcher>-<broker>` where there are several.
+    /// The name in metrics: `broker-fetcher/<broker>`, or `broker-fetcher/<fetcher>-<broker>` if there are several.
     pub name: String,
-    /// `host:port`.
+    /// The broker's address, as `host:port`.
     pub address: String,
     /// Whether the last request was answered and the fetcher still runs.
     pub connected: bool,
-    /// Partitions that it fetches.
+    /// The number of partitions assigned to the fetcher.
     pub partitions: usize,
-    /// Fetch requests answered.
+    /// The number of completed fetch requests.
     pub requests: u64,
-    /// Bytes of record sets received.
+    /// The total size of the received record sets, in bytes.
     pub bytes: u64,
-    /// Fetch requests and connections that failed.
+    /// The number of failed fetch requests and connection attempts.
     pub errors: u64,
-    /// Time between requests and their answers, in all.
+    /// The total time spent waiting for fetch responses.
     pub waited: Duration,
-    /// How often the fetcher came back after a panic.
+    /// The number of restarts after a panic.
     pub restarts: u64,
-    /// The last failure of its connection, in words.
+    /// The message of the last connection or request failure.
     pub last_error: Option<String>,
 }
 
@@ -58,12 +58,12 @@ pub struct BrokerStatus {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WaitingPartition {
-    /// Which.
+    /// The topic and partition number.
     pub partition: TopicPartition,
     /// The failure needs an operator. A broker's refusal, such as a missing ACL, is retried every few seconds; a
     /// partition that `auto.offset.reset=none` has stopped waits for a seek.
     pub failed: bool,
-    /// The last that went wrong with it, if anything.
+    /// The partition's last error, if any.
     pub why: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Does what is due: looks up leaders, has positions made, hands partitions to fetchers.
+//! The manager's work: looks up leaders, resolves positions, and assigns partitions to fetchers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,15 +9,15 @@ use crate::fetcher_manager::leaders::{Leaders, find_leaders};
 use crate::fetcher_manager::placements::{Found, GivenBack, InDoubt, Led};
 use crate::fetcher_manager::positions::{NewPosition, Outcome, Resolution, resolve};
 
-/// So long the leaders that were found last count for partitions that start. If one has moved since, its first fetch
-/// fails, and it is looked up.
+/// How long the last lookup is reused for starting partitions. If a leader has moved, the first fetch fails and
+/// triggers a new lookup.
 const LEADERS_COUNT: Duration = Duration::from_secs(10);
 
 /// The shortest backoff after an error that needs an operator, such as a missing ACL.
 const REPAIR_BACKOFF: Duration = Duration::from_secs(3);
 
 impl FetcherManager {
-    /// Called after every message: does what can be done now, and sets the alarm for what cannot.
+    /// Starts all work that is due, and sets the timer for the rest. Called after every state change.
     pub(super) fn drive(&mut self, ctx: &mut Context<Self>) {
         let back =
             self.placements.back_to_leaders(|broker| self.brokers.contains_key(&broker), Instant::now());
@@ -31,7 +31,7 @@ impl FetcherManager {
         self.set_alarm(ctx);
     }
 
-    /// Spares what has just started a lookup of its own.
+    /// Places newly started partitions from the cached lookup.
     fn place_known(&mut self, ctx: &mut Context<Self>) {
         if let Some((_, leaders)) = self.known.as_ref().filter(|(at, _)| at.elapsed() < LEADERS_COUNT) {
             let has_address = |led: &Led| self.brokers.contains_key(&led.broker);
@@ -45,7 +45,7 @@ impl FetcherManager {
         if let Some(alarm) = self.alarm.take() {
             ctx.cancel_future(alarm);
         }
-        // without brokers there is nothing to wake up for: SetBrokers drives
+        // no timer is needed: the end of the lookup, or `SetBrokers`, calls `drive`
         if self.looking_up || self.brokers.is_empty() {
             return;
         }
@@ -108,7 +108,7 @@ impl FetcherManager {
 
     fn lookup_failed(&mut self, why: &str) {
         if self.lookup_error.as_deref() != Some(why) {
-            tracing::warn!(why, "no broker answered the lookup of leaders");
+            tracing::warn!(why, "leader lookup failed at every broker; retrying");
             self.lookup_error = Some(why.to_owned());
         }
         // the next round begins with another broker
@@ -118,11 +118,11 @@ impl FetcherManager {
 
     pub(super) fn place(&mut self, found: Found, ctx: &mut Context<Self>) {
         if !found.leaderless.is_empty() || !found.newly_behind.is_empty() {
-            // deleted, perhaps, or made again
+            // the topic may have been deleted or recreated
             self.settings.metadata.do_send(PollNow);
         }
         for partition in found.newly_behind {
-            tracing::info!(%partition, "metadata tells of an earlier leader than was known; other brokers are asked");
+            tracing::info!(%partition, "metadata reports a stale leader epoch; asking other brokers");
         }
         for (partition, why) in found.leaderless {
             tracing::warn!(%partition, why, "partition waits for a leader");
@@ -135,7 +135,7 @@ impl FetcherManager {
         }
     }
 
-    /// Shares partitions out among a broker's fetchers. `follows`: the broker does not lead them.
+    /// Distributes partitions among a broker's fetchers. `follows` means that the broker is not their leader.
     pub(super) fn hand_over(
         &mut self,
         broker: i32,
@@ -153,7 +153,7 @@ impl FetcherManager {
         }
     }
 
-    /// Gives partitions to a fetcher, which is created if need be.
+    /// Assigns partitions to a fetcher, starting it if necessary.
     fn give(
         &mut self,
         fetcher: FetcherId,
@@ -164,7 +164,7 @@ impl FetcherManager {
         if let Some(address) = self.brokers.get(&fetcher.broker) {
             self.fetchers.ensure(fetcher, address, &ctx.address());
         } else if !self.fetchers.runs(fetcher) {
-            self.fetcher_gone(fetcher, "its broker is not registered (any more)", self.retry_at());
+            self.fetcher_gone(fetcher, "the broker is not registered", self.retry_at());
             return;
         }
         let led_until = |assigned: &Assigned| self.placements.led_until(&assigned.partition.topic_partition);
@@ -175,7 +175,7 @@ impl FetcherManager {
         self.fetchers.send(fetcher, AddPartitions { partitions, follows });
     }
 
-    /// What a fetcher had is looked up again at `retry_at`.
+    /// Schedules a leader lookup at `retry_at` for the partitions of a fetcher that is not running.
     pub(super) fn fetcher_gone(&mut self, gone: FetcherId, why: &str, retry_at: Instant) {
         let sharing = self.fetchers.sharing();
         let is_its = |key: &TopicPartition| sharing.fetcher_of(gone.broker, key) == gone;
@@ -183,7 +183,7 @@ impl FetcherManager {
     }
 
     fn make_positions(&mut self, broker: i32, in_doubt: Vec<InDoubt>, ctx: &mut Context<Self>) {
-        // it has an address: its partitions would have waited otherwise
+        // partitions are placed only at brokers with a known address
         let Some(address) = self.brokers.get(&broker).cloned() else { return };
         let made = resolve(address, Arc::clone(&self.settings), self.store.clone(), in_doubt);
         ctx.spawn(made.into_actor(self).map(move |resolutions, act, ctx| {
@@ -203,7 +203,7 @@ impl FetcherManager {
         match outcome {
             Ok(Outcome::Forbidden(why)) => {
                 if self.placements.forbidden(broker, &partition, &why, Instant::now()) {
-                    tracing::error!(partition = %partition.topic_partition, why, "partition failed, and is not fetched until it is started again");
+                    tracing::error!(partition = %partition.topic_partition, why, "partition failed; fetching is stopped until a seek");
                 }
             }
             Ok(outcome) => {
@@ -254,8 +254,8 @@ impl FetcherManager {
         given_back
     }
 
-    /// Takes in the brokers that are registered. One that is registered as before keeps the address that metadata
-    /// told, which may be another listener's.
+    /// Updates the registered brokers. A broker whose registration is unchanged keeps its address from metadata, which
+    /// may belong to another listener.
     pub(super) fn registered(&mut self, brokers: Vec<BrokerAddress>, ctx: &mut Context<Self>) {
         let before = std::mem::take(&mut self.registered);
         self.registered = brokers.into_iter().map(|broker| (broker.id, broker)).collect();
@@ -275,7 +275,7 @@ impl FetcherManager {
         }
     }
 
-    /// Takes a broker in; its fetchers are replaced if it has moved.
+    /// Records a broker's address, and replaces its fetchers if the address has changed.
     fn learn_address(&mut self, broker: BrokerAddress, why: &'static str) {
         if self.fetchers.drop_moved(&broker) {
             tracing::info!(broker = broker.id, host = broker.host, port = broker.port, why, "broker moved");
@@ -290,11 +290,11 @@ fn report(partition: &OwnedPartition, position: &NewPosition) {
     let NewPosition { old, offset: new, why, was_read, skipped, lost, .. } = position;
     let tp = &partition.topic_partition;
     match lost {
-        Some(lost) => tracing::warn!(partition = %tp, old, new, lost, why, "position made"),
+        Some(lost) => tracing::warn!(partition = %tp, old, new, lost, why, "position reset"),
         None if *was_read => {
             partition.note_skipped_by_reset(skipped.unwrap_or(0).unsigned_abs());
-            tracing::warn!(partition = %tp, old, new, skipped, why, "position made");
+            tracing::warn!(partition = %tp, old, new, skipped, why, "position reset");
         }
-        None => tracing::info!(partition = %tp, new, skipped, why, "position made"),
+        None => tracing::info!(partition = %tp, new, skipped, why, "position reset"),
     }
 }

@@ -1,4 +1,4 @@
-//! The fetchers that run, by broker and index.
+//! Starts, stops and tracks the fetchers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::{BrokerAddress, BrokerStatus, FetchSettings, FetcherManager};
 use crate::broker_fetcher::{BrokerFetcher, Budget, FetcherStats, Stop};
 use crate::supervise::{ChildExited, ExitGuard, RestartBudget};
 
-/// How long the partitions of a fetcher are left alone that has used up its restart budget.
+/// The restart delay of a fetcher that has exhausted its restart budget.
 const COOL_DOWN: Duration = Duration::from_secs(60);
 
 /// All fetchers of one manager.
@@ -22,14 +22,14 @@ pub(super) struct Fetchers {
     settings: Arc<FetchSettings>,
     arbiter: ArbiterHandle,
     running: BTreeMap<FetcherId, Running>,
-    /// What is kept of a fetcher over its lives.
+    /// The state of each fetcher that survives restarts.
     records: BTreeMap<FetcherId, Record>,
-    /// What the fetchers of a broker share, by its id.
+    /// The byte budgets by broker id.
     budgets: BTreeMap<i32, Arc<Budget>>,
     last_life: u64,
 }
 
-/// One life of a fetcher; it ends with this.
+/// A running fetcher. Dropping this value stops it.
 struct Running {
     address: BrokerAddress,
     life: u64,
@@ -55,12 +55,11 @@ impl Fetchers {
         Self { settings, arbiter, running, records, budgets, last_life: 0 }
     }
 
-    /// How partitions are shared out.
     pub(super) fn sharing(&self) -> Sharing {
         Sharing(self.settings.fetchers)
     }
 
-    /// Starts a fetcher, of the broker at `address`, unless it runs.
+    /// Starts a fetcher for the broker at `address`, unless it is already running.
     pub(super) fn ensure(
         &mut self,
         fetcher: FetcherId,
@@ -73,7 +72,6 @@ impl Fetchers {
         }
     }
 
-    /// Whether a fetcher runs.
     pub(super) fn runs(&self, fetcher: FetcherId) -> bool {
         self.running.contains_key(&fetcher)
     }
@@ -94,7 +92,7 @@ impl Fetchers {
         Running { address: address.clone(), life, addr }
     }
 
-    /// Sends to a fetcher, if it runs.
+    /// Sends a message to a fetcher if it is running.
     pub(super) fn send<M>(&self, fetcher: FetcherId, message: M)
     where
         M: Message<Result = ()> + Send + 'static,
@@ -106,25 +104,25 @@ impl Fetchers {
         }
     }
 
-    /// Those that run.
+    /// Lists the running fetchers.
     #[cfg(feature = "chaos")]
     pub(super) fn all(&self) -> Vec<FetcherId> {
         self.running.keys().copied().collect()
     }
 
-    /// Ends those that have nothing to fetch.
+    /// Stops the fetchers that have no partitions.
     pub(super) fn stop_idle(&mut self, is_needed: impl Fn(FetcherId) -> bool) {
         self.running.retain(|fetcher, _| is_needed(*fetcher));
     }
 
-    /// Ends a broker's fetchers that dial another address; says whether there were any.
+    /// Stops a broker's fetchers that use an outdated address. Returns whether there were any.
     pub(super) fn drop_moved(&mut self, now_at: &BrokerAddress) -> bool {
         let before = self.running.len();
         self.running.retain(|fetcher, running| fetcher.broker != now_at.id || running.address == *now_at);
         self.running.len() < before
     }
 
-    /// A life has ended: whose, and when it may be followed by another. None: it was an earlier one.
+    /// Returns the fetcher that exited and its restart delay, or `None` if it was already stopped or replaced.
     pub(super) fn exited(&mut self, exited: &ChildExited) -> Option<(FetcherId, Duration)> {
         let (&fetcher, _) = self.running.iter().find(|(_, running)| running.life == exited.life)?;
         self.running.remove(&fetcher);

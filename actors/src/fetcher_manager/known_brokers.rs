@@ -1,4 +1,4 @@
-//! The brokers as the coordinator read them last, for whoever asks one now and then.
+//! The shared broker list, for actors that send occasional requests.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
@@ -6,8 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use super::BrokerAddress;
 use crate::broker_connection::ExpectedCluster;
 
-/// The brokers that are registered, as the coordinator read them last; none before its first read. Outlives every
-/// actor that looks at it.
+/// The registered brokers, as last read by the rebalance coordinator. The list is empty before the first read, and
+/// survives actor restarts.
 #[derive(Debug, Default)]
 pub struct KnownBrokers {
     addresses: Mutex<Vec<BrokerAddress>>,
@@ -17,7 +17,7 @@ pub struct KnownBrokers {
 }
 
 impl KnownBrokers {
-    /// They were read anew.
+    /// Replaces the list of brokers.
     pub fn set(&self, brokers: &[BrokerAddress]) {
         brokers.clone_into(&mut self.addresses.lock().unwrap_or_else(PoisonError::into_inner));
     }
@@ -30,7 +30,7 @@ impl KnownBrokers {
         brokers
     }
 
-    /// As they were read last.
+    /// Returns a copy of the list of brokers.
     pub fn get(&self) -> Vec<BrokerAddress> {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -1,4 +1,4 @@
-//! Finds leaders: one Metadata request to the first broker that answers. It makes no topics.
+//! Finds leaders with a Metadata request to the first broker that responds. Never creates topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use crate::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError
 /// How long a broker may be silent before another is asked as well.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Who leads what, as one broker sees it.
+/// The partition leaders according to one broker.
 pub(crate) struct Leaders {
-    /// Of the brokers that are alive.
+    /// The live brokers.
     pub(crate) brokers: Vec<BrokerAddress>,
-    /// Per topic whose partitions could not be told: why.
+    /// Topic-level errors.
     refused: BTreeMap<Arc<str>, ErrorCode>,
     leaders: BTreeMap<TopicPartition, Result<Led, ErrorCode>>,
 }
@@ -34,7 +34,7 @@ impl Leaders {
             (Some(Ok(led)), _) => Ok(*led),
             (Some(Err(error)), _) => Err(format!("no leader: {error}")),
             (None, Some(error)) => Err(format!("topic metadata: {error}")),
-            (None, None) => Err("topic metadata: no such topic, or no such partition of it".to_owned()),
+            (None, None) => Err("topic metadata: no such topic or partition".to_owned()),
         }
     }
 
@@ -54,17 +54,17 @@ impl Leaders {
         self.leaders.keys().any(|key| !topics.contains(&key.topic))
     }
 
-    /// How many partitions a topic has; 0 where that could not be told.
+    /// The number of the topic's partitions in the response.
     pub(crate) fn partitions_of(&self, topic: &str) -> usize {
         self.leaders.keys().filter(|key| *key.topic == *topic).count()
     }
 
-    /// Whether the partition was told of, led or not.
+    /// Whether the response lists the partition, with or without a leader.
     pub(crate) fn tells_of(&self, key: &TopicPartition) -> bool {
         self.leaders.contains_key(key)
     }
 
-    /// Why a topic's partitions could not be told.
+    /// The topic-level error, if any.
     pub(crate) fn refusal(&self, topic: &str) -> Option<ErrorCode> {
         self.refused.get(topic).copied()
     }
@@ -92,10 +92,10 @@ impl From<MetadataResponse> for Leaders {
     }
 }
 
-/// Who leads the partitions of `topics`, by [`ask_metadata`].
+/// Finds the partition leaders of `topics` with [`ask_metadata`].
 ///
 /// # Errors
-/// All refused: what each said.
+/// If all brokers fail, returns their errors.
 pub(crate) async fn find_leaders(
     brokers: Vec<BrokerAddress>,
     options: ConnectOptions,
@@ -105,12 +105,12 @@ pub(crate) async fn find_leaders(
     Ok((broker, response.into()))
 }
 
-/// Asks `brokers` in turn about topics, or about all, until one answers; also says which of them did. One that is
-/// silent for [`PATIENCE`] may still answer, but the next is asked meanwhile. A response without brokers comes from a
-/// broker that has not heard from its controller, and is returned only if no other broker answers.
+/// Requests metadata for `topics` (`None`: all) from `brokers` [`in_turn`], and returns it with the responder's id. A
+/// response without brokers comes from a broker that has not heard from its controller, and is returned only if no
+/// other broker responds.
 ///
 /// # Errors
-/// All refused: what each said.
+/// If all brokers fail, returns their errors.
 pub(crate) async fn ask_metadata(
     brokers: Vec<BrokerAddress>,
     options: ConnectOptions,
@@ -131,11 +131,11 @@ pub(crate) async fn ask_metadata(
     })
 }
 
-/// Asks `brokers` in turn until one answers. One that is silent for `patience` may still answer, but the next is asked
-/// meanwhile.
+/// Tries `brokers` in order and returns the first success. After `patience` without a response, the next broker is
+/// tried while the earlier requests stay in flight.
 ///
 /// # Errors
-/// All refused: what each said.
+/// If all brokers fail, returns their errors.
 pub(crate) async fn in_turn<'a, T, E, F: Future<Output = Result<T, E>>>(
     brokers: &'a [BrokerAddress],
     patience: Duration,
@@ -158,7 +158,7 @@ pub(crate) async fn in_turn<'a, T, E, F: Future<Output = Result<T, E>>>(
     }
 }
 
-/// Below this version a broker with `auto.create.topics.enable` makes the topics that it is asked for.
+/// Below this version, a broker with `auto.create.topics.enable` creates the topics that a request names.
 const CREATES_NOTHING: i16 = 4;
 
 /// Below this version (2.4) brokers report stale leader epochs during a reassignment (KAFKA-9212).
@@ -171,7 +171,7 @@ async fn ask(
 ) -> Result<(i32, MetadataResponse), ConnectionError> {
     let mut connection = BrokerConnection::connect(&broker.host, broker.port, options.clone()).await?;
     let version = connection.version_of::<MetadataRequest>()?;
-    // to ask for all makes none, also where one was just deleted
+    // a request for all topics creates none, so it cannot bring back a deleted topic
     let all = MetadataRequest { topics: None };
     let request = if version < CREATES_NOTHING { &all } else { request };
     let mut response = connection.call(request).await?;

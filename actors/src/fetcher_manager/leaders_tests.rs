@@ -5,7 +5,7 @@ use crate::broker_connection::Transport;
 use crate::testkit::clock::on_paused_clock;
 use crate::testkit::{Generation, MemoryBrokers};
 
-/// Asks two brokers for topic `a`, where there is `b` as well; how long it took, in ms.
+/// Creates topics `a` and `b`, and looks up `a` at two brokers. Also returns the elapsed milliseconds.
 fn find(brokers: &MemoryBrokers) -> (Result<(i32, Leaders), String>, u128) {
     brokers.create_topic("a", 1);
     brokers.create_topic("b", 1);
@@ -37,7 +37,7 @@ fn a_broker_that_is_slow_still_answers_after_the_next_was_asked_in_vain() {
     let brokers = MemoryBrokers::new(2);
     brokers.stop(1);
     brokers.set_pace(Arc::new(|| Duration::from_millis(900)));
-    // dialling, versions, metadata; a dial in vain takes as long
+    // three delays: connect, ApiVersions, Metadata; a failed connect is delayed too
     let (found, took) = find(&brokers);
     assert_eq!((found.map(|(broker, _)| broker), took), (Ok(0), 2_700));
     brokers.set_pace(Arc::new(|| Duration::from_millis(1_500)));
@@ -55,7 +55,7 @@ fn when_none_answers_each_is_named_after_socket_timeout_ms() {
     assert!(why.contains("broker-0:9092") && why.contains("broker-1:9092") && took < 40_000, "{took}: {why}");
 }
 
-/// Such a broker would make the topics that it is asked for.
+/// Old brokers auto-create the topics that a request names.
 #[test]
 fn brokers_that_make_topics_are_asked_for_all_and_others_for_what_is_needed() {
     for (generation, all) in

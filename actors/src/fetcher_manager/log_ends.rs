@@ -1,4 +1,4 @@
-//! Asks a leader for ends of its logs, and for times in them.
+//! Asks a leader for the start or end offsets of its logs, or for offsets by timestamp.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,30 +13,30 @@ use tokio::time::timeout;
 use super::BrokerAddress;
 use crate::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError};
 
-/// How long a number is waited for that is only told.
+/// The timeout for log start offsets that are needed only for reporting.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// In this version brokers know times of segments only.
+/// The ListOffsets version that searches by segment modification time instead of record timestamp.
 const SEGMENT_TIMES: i16 = 0;
 
 pub(crate) type Listed = BTreeMap<TopicPartition, ListedOffset>;
 
-/// What a broker says of its logs.
+/// The result of [`LeaderConnection::list_ends`].
 pub(crate) struct Ends {
-    /// What was asked for.
+    /// The requested offsets.
     pub(crate) asked: Listed,
-    /// The beginnings, where something else was asked for: to tell how much is passed over.
+    /// The log start offsets of partitions for which another offset was requested; used to count skipped offsets.
     pub(crate) begins: Listed,
 }
 
-/// A connection to a leader, to ask about its logs.
+/// A connection to a leader for offset queries.
 pub(crate) struct LeaderConnection {
     pub(super) connection: BrokerConnection,
     read_committed: bool,
 }
 
 impl LeaderConnection {
-    /// With `read_committed`, the end of a log is where the first transaction begins that is still open.
+    /// Connects to `broker`. With `read_committed`, the end of a log is its last stable offset.
     pub(crate) async fn connect(
         broker: &BrokerAddress,
         options: ConnectOptions,
@@ -46,17 +46,16 @@ impl LeaderConnection {
         Ok(Self { connection, read_committed })
     }
 
-    /// Asks for a place in each log: an end, or a time in ms since 1970.
+    /// Looks up one offset per partition: `EARLIEST`, `LATEST`, or a timestamp in milliseconds since the Unix epoch.
     ///
-    /// A time gives the first record of that time or younger, and the end of the log when there is none. In version 0
-    /// (before 0.10.1) brokers go by the times at which segments were last written: it gives the start of the youngest
-    /// that was not written after that time, which lies at or before that record, and the beginning of the log when
-    /// there is none.
+    /// A timestamp yields the first record at or after that time, or the log end if there is none. Brokers before
+    /// 0.10.1 yield the start of the newest segment that was not modified after that time, which is at or before that
+    /// record. They find nothing if all segments are newer, so the result is then the log start.
     pub(crate) async fn list_ends(
         &mut self,
         wanted: &[(TopicPartition, i64)],
     ) -> Result<Ends, ConnectionError> {
-        // before the search: what comes to the log between the two is not passed over then
+        // read the log end before searching, or records appended between the two requests would be skipped
         let mut in_place_of_none = self.list(at(wanted, |time| time >= 0, LATEST)).await?;
         let mut asked = self.list(wanted.to_vec()).await?;
         let mut none = wanted.to_vec();
@@ -65,7 +64,7 @@ impl LeaderConnection {
             in_place_of_none = self.list(at(&none, |_| true, EARLIEST)).await?;
         }
         asked.extend(none.iter().filter_map(|(key, _)| in_place_of_none.remove_entry(key)));
-        // only told, so a position does not depend on it
+        // needed only for reporting, so a failure is ignored
         let begins = self.list(at(wanted, |time| time != EARLIEST, EARLIEST));
         let begins = timeout(PATIENCE, begins).await.ok().and_then(Result::ok).unwrap_or_default();
         Ok(Ends { asked, begins })
@@ -78,7 +77,7 @@ impl LeaderConnection {
         Ok([self.list_as(at(EARLIEST), false).await?, self.list_as(at(LATEST), false).await?])
     }
 
-    /// Asks for a place in each log, in one request.
+    /// Sends one ListOffsets request for the given partitions and timestamps.
     pub(crate) async fn list(
         &mut self,
         wanted: Vec<(TopicPartition, i64)>,
@@ -105,7 +104,7 @@ impl LeaderConnection {
     }
 }
 
-/// Another time for those whose time is one of `which`.
+/// Selects the partitions whose timestamp satisfies `which`, and pairs them with the timestamp `other`.
 fn at(
     wanted: &[(TopicPartition, i64)],
     which: impl Fn(i64) -> bool,
@@ -114,12 +113,12 @@ fn at(
     wanted.iter().filter(|(_, time)| which(*time)).map(|(key, _)| (key.clone(), other)).collect()
 }
 
-/// The search went well and found nothing.
+/// Whether the search succeeded but found no offset.
 fn is_none(listed: &ListedOffset) -> bool {
     listed.error.is_ok() && listed.offset.is_none()
 }
 
-/// What a response has by topic, a list for each; `number` is a partition's.
+/// Flattens a response's per-topic lists into a map. `number` returns an entry's partition number.
 pub(super) fn by_partition<T>(
     topics: impl Iterator<Item = (Arc<str>, Vec<T>)>,
     number: impl Fn(&T) -> i32,

@@ -1,37 +1,33 @@
-//! # FetcherManager: which broker serves which partition
+//! # FetcherManager: assigns partitions to fetchers
 //!
-//! Finds leaders, makes positions that are not known or do not count any more, and keeps the
-//! [`BrokerFetcher`](crate::broker_fetcher::BrokerFetcher)s of the brokers that we read a partition of ours from:
-//! `num.consumer.fetchers` for each, of which those run that have partitions (`sharing.rs`).
+//! Finds leaders, resets missing or invalid positions, and supervises the
+//! [`BrokerFetcher`](crate::broker_fetcher::BrokerFetcher)s. Each broker has up to `num.consumer.fetchers` of them;
+//! only those with partitions run (`sharing.rs`).
 //!
-//! *Mailbox*: requests [`StartFetching`], [`StopFetching`], [`SetBrokers`], [`Describe`], [`Stop`]; events
-//! [`PartitionsFailed`], [`ReplicaPreferred`], [`TopicsRemade`], [`ChildExited`]; and the ends of its own I/O: leaders
-//! found, positions made. Internal: `Drive`.
-//!
-//! *State*: where each partition stands (`placements.rs`: leaderless, position being made, fetching, following,
-//! failed), the brokers, and the fetchers that run. `drive` looks at these after every message and does what is due;
-//! after a burst of starts once, by `Drive`.
-//!
-//! *Supervision*: a child of the consumer system. A fetcher that exits gives its partitions back: their
-//! [`fetched`](OwnedPartition::fetched) offsets are the truth. When the manager ends, for whatever reason, its
-//! fetchers end as well.
-//!
-//! *Talks to*: brokers (Metadata, ListOffsets, OffsetForLeaderEpoch, on connections of their own that live for one
-//! question); its fetchers; the [`OffsetCommitter`](crate::offset_committer)
-//! ([`CommitReset`](crate::offset_committer::CommitReset)); [`TopicMetadata`](crate::topic_metadata) ([`PollNow`]).
+//! - *Mailbox*: requests [`StartFetching`], [`StopFetching`], [`SetBrokers`], [`Describe`], [`Stop`]; events
+//!   [`PartitionsFailed`], [`ReplicaPreferred`], [`TopicsRemade`], [`ChildExited`]. Internal: `Drive`, and the results
+//!   of leader lookups and position checks.
+//! - *State*: each partition's state (`placements.rs`), the brokers, and the running fetchers. After each change,
+//!   `drive` starts the work that is due. `Drive` combines a burst of starts into one such call.
+//! - *Supervision*: a child of the consumer system. The partitions of a fetcher that exits restart from their
+//!   [`fetched`](OwnedPartition::fetched) offsets. The fetchers stop whenever the manager does.
+//! - *Talks to*: brokers (Metadata, ListOffsets and OffsetForLeaderEpoch, on short-lived connections); its fetchers;
+//!   the [`OffsetCommitter`](crate::offset_committer) ([`CommitReset`](crate::offset_committer::CommitReset));
+//!   [`TopicMetadata`](crate::topic_metadata) ([`PollNow`]).
 //!
 //! # Rules
-//! * Whatever fails waits `refresh.leader.backoff.ms`, then its leader is looked up; others go on meanwhile.
-//!   An error that needs an operator waits 3 s. Only the policy `none` stops a partition until a seek.
-//! * One lookup is under way, each at the next broker; when that refuses, or is silent for 3 s, at the next as well.
-//!   Its answer is reused for 10 s for partitions that start and have not failed. It creates no topics.
+//! * A failed partition waits `refresh.leader.backoff.ms`, then its leader is looked up; other partitions continue. The
+//! wait is at least 3 s if the error needs an operator. Only the policy `none` stops a partition until a seek.
+//! * One lookup runs at a time, and each starts at the next broker. If that broker fails or is silent for 3 s, the next
+//! is tried too. The result is reused for 10 s for starting partitions that have not failed. Lookups create no topics.
 //! * Leaders are also refreshed every `metadata.max.age.ms`, and when a broker deregisters (`refreshing.rs`).
 //! * An offset that the leader's log contains is never reset, nor is a remembered one whose stored copy has vanished.
-//! * A position that was made is stored before its first record is fetched (rule 8); only a seek lowers one otherwise.
-//!   It is made when there is none, when it is out of range, when the topic was made again, and when the log was
-//!   truncated (`reset_rule.rs`, `truncation.rs`); never before all that was fetched is handled.
-//! * Who leads is asked of the broker; where to read is the leader's to say (`client.rack`), for five minutes. A
-//!   replica that fails is not followed for 30 s.
+//! * A position is reset if it is missing or out of range, the topic was recreated, or the log was truncated
+//! (`reset_rule.rs`, `truncation.rs`). Otherwise only a seek lowers a position.
+//! * A new position is stored before its first record is fetched (rule 8). A reset therefore waits until all fetched
+//! records are handled, including chunks in a stream's mailbox; otherwise a crash would skip them.
+//! * With `client.rack`, a leader can redirect a partition to a replica for five minutes. If the replica fails,
+//! requests omit the rack for 30 s, because the leader may keep naming a replica that this client cannot reach.
 //! * Metadata of an earlier leader epoch is ignored, until every lookup has reported it for 5 s (`placed.rs`).
 
 mod coordinator;
@@ -78,19 +74,18 @@ use sharing::FetcherId;
 /// A partition to be fetched, and the stream that gets its chunks.
 #[derive(Clone)]
 pub struct Assigned {
-    /// The claim; its [`fetched`](OwnedPartition::fetched) offset is where fetching begins, or none.
+    /// The claim. Fetching starts at its [`fetched`](OwnedPartition::fetched) offset, which is reset first if missing.
     pub partition: Arc<OwnedPartition>,
     /// The stream's mailbox.
     pub stream: Recipient<FetchedChunk>,
 }
 
-/// Begin to fetch these, or begin again at their (rewound) offset. An earlier claim of the same partition is
-/// replaced.
+/// Starts fetching partitions, or restarts them after a rewind. Replaces any earlier claim of the same partition.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct StartFetching(pub Vec<Assigned>);
 
-/// Stop fetching these. Chunks that are still on their way are refused by the partition's closed gate.
+/// Stops fetching partitions. A partition's closed gate rejects chunks that are still in transit.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct StopFetching(pub Vec<TopicPartition>);
@@ -98,95 +93,94 @@ pub struct StopFetching(pub Vec<TopicPartition>);
 /// A broker's address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerAddress {
-    /// `broker.id`.
+    /// The broker's `broker.id`.
     pub id: i32,
     /// Host name or address, without brackets.
     pub host: String,
-    /// Port.
+    /// The TCP port.
     pub port: u16,
 }
 
-/// The brokers that are registered now; a broker that came back on another port is dialled there.
+/// Replaces the list of registered brokers. Fetchers reconnect if their broker's address has changed.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SetBrokers(pub Vec<BrokerAddress>);
 
-/// Claim, disposition and the reason in words.
+/// A partition that failed: its claim, how to recover, and the error message.
 pub type FailedPartition = (Arc<OwnedPartition>, Disposition, String);
 
-/// A fetcher gives partitions back, each with what is to be done about it.
+/// Returns failed partitions from a fetcher to the manager.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct PartitionsFailed {
-    /// The broker.
+    /// The id of the fetcher's broker.
     pub broker: i32,
-    /// Claim, disposition and the reason in words.
+    /// The partitions and their errors.
     pub partitions: Vec<FailedPartition>,
-    /// How long to leave them alone, in place of `refresh.leader.backoff.ms`: trying again is dear, or helps nobody
-    /// soon.
+    /// A backoff that overrides `refresh.leader.backoff.ms` when a retry is expensive or unlikely to succeed soon.
     pub rest: Option<Duration>,
 }
 
-/// A fetcher gives partitions back that its broker tells us to read from another replica, one in our rack (KIP-392).
+/// Returns partitions to the manager because their leader redirected them to a replica in the client's rack (KIP-392).
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ReplicaPreferred {
-    /// The broker, which leads them.
+    /// The id of the leader.
     pub broker: i32,
-    /// Claim, and the broker to read it from.
+    /// The claims, each with the broker id of its preferred replica.
     pub partitions: Vec<(Arc<OwnedPartition>, i32)>,
 }
 
-/// These partitions are those of a new topic of the same name: what is known of their positions is not theirs. Each
-/// gets a new one, once what was fetched of it is handled.
+/// Reports partitions whose topic was deleted and recreated. Each gets a new position once its fetched records have
+/// been handled.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct TopicsRemade(pub Vec<TopicPartition>);
 
-/// End, with all fetchers.
+/// Stops the manager and all its fetchers.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// Look at what is due, once for all the starts that came before.
+/// Calls `drive` once for a burst of [`StartFetching`] messages.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Drive;
 
-/// Which broker serves which partition.
+/// The actor that finds leaders and assigns partitions to fetchers. See the [module documentation](self).
 pub struct FetcherManager {
     settings: Arc<FetchSettings>,
     store: ResetStore,
-    /// Tells the parent when we are gone without having been told to.
+    /// Notifies the supervisor of an unexpected exit.
     guard: ExitGuard,
     placements: Placements,
-    /// Where to dial, by id: as the coordinator and as metadata told it, whichever changed last.
+    /// Addresses by broker id, from the registration or from metadata, whichever changed last.
     brokers: BTreeMap<i32, BrokerAddress>,
-    /// As the coordinator told them last.
+    /// The brokers of the last [`SetBrokers`].
     registered: BTreeMap<i32, BrokerAddress>,
     fetchers: Fetchers,
     /// A Metadata request is in flight.
     looking_up: bool,
-    /// What the last one told, and when. In a rebalance partitions start one by one; each would wait for its own.
+    /// The last lookup and its time. A rebalance starts partitions one by one, and each would otherwise need a lookup.
     known: Option<(Instant, Leaders)>,
-    /// A [`Drive`] is on its way to us.
+    /// Whether a [`Drive`] is queued.
     driving: bool,
     /// The broker to ask first: the one after the broker that answered last.
     ask_first: i32,
-    /// The same for refreshes.
+    /// The broker to ask first in the next refresh.
     refresh_first: i32,
     /// The timer of the next refresh, or the refresh in flight.
     refreshing: Option<SpawnHandle>,
     /// Why the last lookup failed, so that it is logged once.
     lookup_error: Option<String>,
-    /// Wakes us for the next lookup.
+    /// The timer of the next lookup.
     alarm: Option<SpawnHandle>,
     /// Messages handled, for the metrics.
     messages: u64,
 }
 
 impl FetcherManager {
-    /// A manager without partitions and brokers. Its fetchers run on `arbiter`.
+    /// Creates a manager with no partitions or brokers. Its fetchers run on `arbiter`.
     pub fn new(settings: FetchSettings, store: ResetStore, arbiter: ArbiterHandle, guard: ExitGuard) -> Self {
         let settings = Arc::new(settings);
         Self {
@@ -216,7 +210,7 @@ impl FetcherManager {
         }
     }
 
-    /// Has the fetchers stop with what they have of these; `place` moves one, and says at which broker it is.
+    /// Removes partitions from their fetchers. `place` updates a partition's state and returns its former broker.
     fn take_from_fetchers(
         &mut self,
         partitions: Vec<TopicPartition>,
@@ -227,7 +221,7 @@ impl FetcherManager {
         self.remove_from_fetchers(taken);
     }
 
-    /// Each with the broker that it is fetched from.
+    /// Sends [`RemovePartitions`] for the given pairs of broker id and partition.
     fn remove_from_fetchers(&self, partitions: impl IntoIterator<Item = (i32, TopicPartition)>) {
         let (sharing, mut by_fetcher) = (self.fetchers.sharing(), BTreeMap::<_, Vec<_>>::new());
         for (broker, partition) in partitions {
@@ -238,7 +232,7 @@ impl FetcherManager {
         }
     }
 
-    /// When what fails now is tried again.
+    /// The retry time for a failure that happens now.
     fn retry_at(&self) -> Instant {
         Instant::now() + self.settings.leader_backoff
     }
@@ -323,7 +317,7 @@ impl Handler<PartitionsFailed> for FetcherManager {
         if topic_in_doubt {
             self.settings.metadata.do_send(PollNow);
         }
-        // an earlier life of the fetcher may have given back what the present one has
+        // the sender may have been replaced by a fetcher that still has these partitions
         let keys = given_back.iter().map(|(partition, ..)| partition.topic_partition.clone());
         self.remove_from_fetchers(keys.map(|key| (failed.broker, key)));
         self.drive(ctx);
@@ -338,7 +332,7 @@ impl Handler<ReplicaPreferred> for FetcherManager {
         let now = Instant::now();
         let mut moved = preferred.partitions;
         moved.retain(|(partition, _)| self.placements.is_fetched_by(preferred.broker, partition));
-        // an earlier life of the fetcher may have named what the present one has
+        // the sender may have been replaced by a fetcher that still has these partitions
         let keys = moved.iter().map(|(partition, _)| partition.topic_partition.clone());
         self.remove_from_fetchers(keys.map(|key| (preferred.broker, key)));
         for (partition, replica) in moved {
@@ -346,7 +340,7 @@ impl Handler<ReplicaPreferred> for FetcherManager {
                 continue;
             };
             if moved.is_news {
-                tracing::info!(partition = %partition.topic_partition, replica, why = "client.rack", "reads from a replica");
+                tracing::info!(partition = %partition.topic_partition, replica, why = "client.rack", "fetching from a replica");
             }
             self.hand_over(replica, vec![moved.assigned], true, ctx);
         }

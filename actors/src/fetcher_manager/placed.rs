@@ -1,4 +1,4 @@
-//! One partition on its way to a fetcher: where it stands, and what may be wrong with its position.
+//! The fetch state of one partition, and the reasons to check its position.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,74 +10,74 @@ use super::placements::Found;
 use super::truncation::is_new_leader;
 use crate::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition};
 
-/// So long metadata must tell a lower epoch than ours, each lookup at another broker, while nothing can be fetched,
-/// before it is believed: one that is only behind is passed over by then.
+/// How long every lookup must report a lower leader epoch before it is accepted. Lookups rotate among the brokers, so
+/// one stale broker cannot make the topic look recreated.
 pub(super) const LOWER_EPOCH_COUNTS_AFTER: Duration = Duration::from_secs(5);
 
-/// Where a partition stands.
+/// The fetch state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Place {
-    /// Its leader is to be looked up, not before then.
+    /// Waiting for a leader lookup.
     Leaderless { not_before: Instant },
-    /// Its position is being made at this leader.
+    /// The position is being validated or reset at this leader.
     Resolving { broker: i32 },
-    /// It is in this broker's fetcher.
+    /// Being fetched from this leader.
     Fetching { broker: i32 },
-    /// It is in the fetcher of a broker that follows its leader, until then.
+    /// Being fetched from this follower, for a limited time.
     Following { broker: i32, until: Instant },
-    /// The policy `none` forbids the new position that it needs: the application must seek.
+    /// The position needs a reset, which the policy `none` forbids. The application must seek.
     Failed,
 }
 
-/// One partition.
+/// The manager's state for one partition.
 pub(super) struct Placed {
     pub(super) assigned: Assigned,
     pub(super) place: Place,
-    /// A broker reported its offset as out of range.
+    /// Whether a broker reported the offset as out of range.
     pub(super) out_of_range: bool,
-    /// That broker. It may have been deposed, so another is asked who leads.
+    /// The broker that reported the offset as out of range. It may have been deposed, so lookups ask it last.
     pub(super) suspect: Option<i32>,
     /// The last failure needs an operator, such as a missing ACL.
     pub(super) needs_repair: bool,
     /// The fetched offset at the last refresh of leaders.
     pub(super) refreshed_at: Option<i64>,
-    /// Its leader's epoch, as it was found last.
+    /// The leader epoch from the last lookup.
     pub(super) epoch: Option<i32>,
-    /// Since when metadata has told a lower epoch than ours, in every lookup.
+    /// Since when every lookup has reported a lower leader epoch than the claim's.
     pub(super) behind: Option<Instant>,
-    /// A replica could not be read from: until then it is read from its leader.
+    /// Until when only the leader is used, after a replica has failed.
     pub(super) led_until: Option<Instant>,
-    /// The replica that it was read from last.
+    /// The follower that was used last.
     pub(super) replica: Option<i32>,
-    /// Its topic was made again while its position was being made.
+    /// Whether the topic was recreated while the position was being resolved.
     pub(super) remade_meanwhile: bool,
-    /// The last that went wrong.
+    /// The last error.
     pub(super) why: Option<String>,
 }
 
-/// What is wrong with a position, or may be.
+/// Why a position must be validated or reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Doubt {
-    /// There is none.
+    /// The partition has no position.
     Missing,
-    /// It is not in the log.
+    /// A broker reported the position as out of range.
     OutOfRange,
-    /// It is one in an earlier topic of that name.
+    /// The position belongs to a deleted topic of the same name.
     TopicRemade,
-    /// It was read under another leader: this one's log may end before it, or have ended.
+    /// The leader has changed, and the log may have been truncated below the position.
     NewLeader,
 }
 
-/// A claim whose position is to be made, or looked at.
+/// A claim whose position must be validated or reset.
 #[derive(Clone)]
 pub(super) struct InDoubt {
     pub(super) partition: Arc<OwnedPartition>,
     pub(super) doubt: Doubt,
-    /// The leader's, if metadata told it.
+    /// The leader epoch, if metadata reported one.
     pub(super) epoch: Option<i32>,
 }
 
-/// Who leads a partition, and since which election, if metadata told it.
+/// A partition's leader, and its epoch if metadata reported one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Led {
     pub(crate) broker: i32,
@@ -106,7 +106,7 @@ impl Placed {
         matches!(self.place, Place::Leaderless { not_before } if not_before <= now)
     }
 
-    /// A fetcher does not say how it has what it gives back.
+    /// Whether the state is `at`. `Fetching` also matches `Following`, because fetchers do not report the difference.
     pub(super) fn is_at(&self, at: &Place) -> bool {
         self.place == *at || matches!(*at, Place::Fetching { broker } if self.fetching_at() == Some(broker))
     }
@@ -128,8 +128,8 @@ impl Placed {
     pub(super) fn remade(&mut self, not_before: Instant) {
         self.remade_meanwhile = false;
         self.assigned.partition.topic_remade();
-        // not to be taken for where a leader is known that is the earlier topic's
-        self.wait(not_before, "its topic was deleted and made again".to_owned());
+        // setting a reason also bypasses the cached leaders, which belong to the deleted topic
+        self.wait(not_before, "the topic was deleted and recreated".to_owned());
     }
 
     pub(super) fn doubt(&self) -> Option<Doubt> {
@@ -143,7 +143,7 @@ impl Placed {
         }
     }
 
-    /// The replica that it is read from does not do.
+    /// If the partition is fetched from a follower, restricts it to the leader until `until`.
     pub(super) fn keep_to_leader(&mut self, until: Instant) {
         if matches!(self.place, Place::Following { .. }) {
             self.led_until = Some(until);
@@ -155,8 +155,8 @@ impl Placed {
         led.epoch.is_some_and(|epoch| epoch < self.assigned.partition.leader_epoch())
     }
 
-    /// Waits for newer metadata; `false` once that has taken too long. An epoch that no broker reports again (the topic
-    /// was recreated) is then forgotten, and the position is validated against the present leader.
+    /// Waits for newer metadata; `false` once that has taken too long. A recreated topic restarts at epoch 0 and would
+    /// reject the old epoch forever (error 75), so that epoch is then forgotten and the position is validated.
     pub(super) fn waits_for_newer(&mut self, now: Instant, retry_at: Instant, found: &mut Found) -> bool {
         if self.behind.is_none() {
             found.newly_behind.push(self.assigned.partition.topic_partition.clone());
@@ -204,7 +204,7 @@ impl Placed {
         }
     }
 
-    /// Its position is good under the leader that was found last.
+    /// Moves to `Fetching`. The position must be valid under the leader from the last lookup.
     pub(super) fn fetch_at(&mut self, broker: i32) -> Assigned {
         // where metadata has no epoch, an earlier one would be fenced for ever after the next election
         self.assigned.partition.set_leader_epoch(self.epoch.unwrap_or(NO_EPOCH));

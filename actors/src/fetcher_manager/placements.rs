@@ -1,8 +1,8 @@
-//! Where each partition stands on its way to a fetcher: tables and decisions, no sockets, no actor.
+//! The fetch states of all partitions, and their transitions. No I/O.
 //!
 //! ```text
-//!            leader found,           position made, or
-//!            position in doubt       found to be good
+//!            leader found,           position reset
+//!            position in doubt       or validated
 //! Leaderless ------------> Resolving -------------> Fetching
 //!     ^  \                     |                        |
 //!     |   `-- has a position --+----------------------->|
@@ -10,14 +10,14 @@
 //!                                                              seek or until its topic is recreated
 //! ```
 //!
-//! A leader may tell that a partition is to be read from a replica in our rack (KIP-392): it is *Following* then, for
-//! [`FOLLOWS_FOR`], and whatever goes wrong there makes it leaderless again.
+//! A leader can redirect a partition to a replica in the client's rack (KIP-392). The partition is then *Following* for
+//! [`FOLLOWS_FOR`], and any failure makes it leaderless again.
 //!
-//! A position is in [`Doubt`] also when a new leader was elected since (KIP-320): its log may lack what we have read,
-//! and go on with other records at the same offsets.
+//! A leader election also puts a position in [`Doubt`] (KIP-320): the new leader may lack records that were already
+//! read, and hold different ones at the same offsets.
 //!
-//! A topic that is made again makes its partitions leaderless, wherever they are. One whose position is being made goes
-//! there when that has ended, for it may have been made in the earlier topic.
+//! When a topic is recreated, its partitions become leaderless from any state. A resolving partition finishes first and
+//! is then resolved again, because the result may refer to the deleted topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,68 +32,68 @@ use super::placed::Placed;
 pub(super) use super::placed::{Doubt, InDoubt, Led, Place};
 use crate::registry::OwnedPartition;
 
-/// So long a replica is read from before the leader is asked again, which may know a better one, or be one itself.
+/// How long a follower is used before the leader is asked again for the preferred replica.
 pub(super) const FOLLOWS_FOR: Duration = Duration::from_secs(300);
 
-/// So long after a replica failed its partition is read from the leader, which may go on naming that replica: the
-/// leader sees it, and we may not reach it.
+/// How long a partition stays with its leader after a follower has failed. The leader may keep naming a follower that
+/// it can reach but this client cannot.
 pub(super) const LED_FOR: Duration = Duration::from_secs(30);
 
-/// All partitions that we are to fetch.
+/// All partitions that the manager has been asked to fetch.
 #[derive(Default)]
 pub(super) struct Placements(BTreeMap<TopicPartition, Placed>);
 
-/// What follows from knowing leaders, by broker.
+/// The work that results from a leader lookup.
 #[derive(Default)]
 pub(super) struct Found {
-    /// To the broker's fetcher.
+    /// Partitions that are ready to fetch, by broker.
     pub(super) fetch: BTreeMap<i32, Vec<Assigned>>,
-    /// A position is to be made or looked at first.
+    /// Partitions whose position must be resolved first, by broker.
     pub(super) resolve: BTreeMap<i32, Vec<InDoubt>>,
-    /// Has no leader, and why; without what was known of it already.
+    /// Partitions without a leader, with the reason. Omits those whose reason is unchanged.
     pub(super) leaderless: Vec<(TopicPartition, String)>,
     /// Metadata has begun to report a lower epoch for these than is known.
     pub(super) newly_behind: Vec<TopicPartition>,
 }
 
-/// A claim that goes to a replica.
+/// A claim that was redirected to a follower.
 pub(super) struct Moved {
     pub(super) assigned: Assigned,
-    /// It was not read from there the last time.
+    /// Whether the follower differs from the one used last.
     pub(super) is_news: bool,
 }
 
-/// What a claim that was given back makes of it.
+/// How a reported failure relates to the partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GivenBack {
-    /// It is not there any more: nothing.
+    /// The claim has since been moved, replaced or removed, so the report is ignored.
     Stale,
-    /// It failed as it did before.
+    /// The failure repeats the previous one.
     Again,
-    /// It failed in a new way.
+    /// The failure is new.
     News,
 }
 
 impl Placements {
-    /// Puts a claim in, in place of an earlier one; says at which broker the earlier is fetched.
+    /// Adds a claim, replacing any earlier one. Returns the broker from which the earlier claim was being fetched.
     pub(super) fn start(&mut self, assigned: Assigned, now: Instant) -> Option<i32> {
         let key = assigned.partition.topic_partition.clone();
         if let Some(placed) = self.current(&assigned.partition)
             && matches!(placed.place, Place::Resolving { .. })
         {
-            // a second position, stored after records past the first were delivered, would pass over them
+            // do not resolve twice: storing a second position could skip records delivered since the first
             placed.assigned = assigned;
             return None;
         }
         self.0.insert(key, Placed::new(assigned, now)).and_then(|earlier| earlier.fetching_at())
     }
 
-    /// Takes one out; says at which broker it is fetched.
+    /// Removes a partition. Returns the broker from which it was being fetched.
     pub(super) fn stop(&mut self, partition: &TopicPartition) -> Option<i32> {
         self.0.remove(partition).and_then(|placed| placed.fetching_at())
     }
 
-    /// A partition is that of another topic now; says at which broker it is fetched.
+    /// Marks a partition's topic as recreated. Returns the broker from which it was being fetched.
     pub(super) fn topic_remade(&mut self, partition: &TopicPartition, now: Instant) -> Option<i32> {
         let placed = self.0.get_mut(partition)?;
         let fetching_at = placed.fetching_at();
@@ -146,7 +146,7 @@ impl Placements {
         (deposed, found)
     }
 
-    /// When the next lookup is due, or the next way back to a leader.
+    /// The earliest time at which a lookup is due or a partition must return to its leader.
     pub(super) fn next_due(&self) -> Option<Instant> {
         let due = |placed: &Placed| match placed.place {
             Place::Leaderless { not_before } => Some(not_before),
@@ -156,7 +156,7 @@ impl Placements {
         self.0.values().filter_map(due).min()
     }
 
-    /// Moves on the due partitions of the topics that were looked up; those without a leader wait until `retry_at`.
+    /// Places the due partitions of the topics that were looked up. Those without a leader wait until `retry_at`.
     pub(super) fn leaders_found(
         &mut self,
         topics: &BTreeSet<Arc<str>>,
@@ -183,7 +183,7 @@ impl Placements {
         found
     }
 
-    /// Moves on the due partitions that have not failed and whose leader is known from an earlier lookup.
+    /// Places the due partitions that have not failed and whose leader is known from an earlier lookup.
     pub(super) fn leaders_known(
         &mut self,
         leader_of: impl Fn(&TopicPartition) -> Option<Led>,
@@ -199,14 +199,14 @@ impl Placements {
         found
     }
 
-    /// No broker answered: all that is due waits until `retry_at`.
+    /// Postpones all due partitions until `retry_at`.
     pub(super) fn lookup_failed(&mut self, now: Instant, retry_at: Instant, why: &str) {
         for placed in self.0.values_mut().filter(|placed| placed.is_due(now)) {
             placed.wait(retry_at, why.to_owned());
         }
     }
 
-    /// A claim was given back by where it was.
+    /// Records that a claim failed in state `at`, and schedules a lookup at `retry_at`.
     pub(super) fn failed(
         &mut self,
         at: &Place,
@@ -254,8 +254,8 @@ impl Placements {
         true
     }
 
-    /// A claim has its position now; says what to give to the broker's fetcher. None: it is not there any more, or has
-    /// to get another.
+    /// Records that a claim's position is resolved, and returns the assignment for the fetcher. Returns `None` if the
+    /// result is stale or the topic was recreated meanwhile.
     pub(super) fn resolved(
         &mut self,
         broker: i32,
@@ -276,13 +276,13 @@ impl Placements {
         self.current(partition).is_some_and(|placed| placed.fetching_at() == Some(broker))
     }
 
-    /// Until when a partition is to be read from its leader, whatever replica that names.
+    /// Until when the partition ignores redirects and is fetched from its leader.
     pub(super) fn led_until(&self, partition: &TopicPartition) -> Option<Instant> {
         self.0.get(partition)?.led_until
     }
 
-    /// A claim's leader tells it to be read from a replica; says what to give to that broker's fetcher. Who follows
-    /// knows no better one, and one that has just failed is not tried again: then the leader is looked up.
+    /// Applies a redirect to `replica`, and returns the assignment for its fetcher. A redirect from a follower, or soon
+    /// after a follower has failed, triggers a leader lookup instead.
     pub(super) fn moved(
         &mut self,
         leader: i32,
@@ -301,8 +301,8 @@ impl Placements {
         Some(Moved { assigned: placed.assigned.clone(), is_news })
     }
 
-    /// Sends back to their leaders what has followed for long, or at a broker that is not known any more; says at
-    /// which brokers they are fetched.
+    /// Makes following partitions leaderless if their time is up or their broker is no longer known. Returns them with
+    /// the brokers from which they were being fetched.
     pub(super) fn back_to_leaders(
         &mut self,
         is_known: impl Fn(i32) -> bool,
@@ -323,8 +323,7 @@ impl Placements {
         back
     }
 
-    /// A fetcher of a broker is gone, or all are: its partitions (those of the broker that `is_its` names) are looked
-    /// up again at `retry_at`.
+    /// Schedules a lookup at `retry_at` for the partitions that are fetched from `broker` and match `is_its`.
     pub(super) fn fetcher_gone(
         &mut self,
         broker: i32,
@@ -341,12 +340,12 @@ impl Placements {
         }
     }
 
-    /// Whether a fetcher of a broker has anything to fetch: `is_its` names its partitions.
+    /// Whether any partition that matches `is_its` is fetched from `broker`.
     pub(super) fn is_fetching_at(&self, broker: i32, is_its: impl Fn(&TopicPartition) -> bool) -> bool {
         self.0.iter().any(|(key, placed)| placed.fetching_at() == Some(broker) && is_its(key))
     }
 
-    /// Partitions that are not being fetched, each with the last that went wrong; `true` when it needs an operator.
+    /// Lists the partitions that are not being fetched, with whether each needs an operator, and its last error.
     pub(super) fn not_fetching(&self) -> impl Iterator<Item = (&TopicPartition, bool, Option<&str>)> {
         let waiting = self.0.iter().filter(|(_, placed)| placed.fetching_at().is_none());
         waiting.map(|(key, placed)| (key, placed.needs_repair, placed.why.as_deref()))

@@ -180,7 +180,7 @@ async fn a_topic_that_is_made_again_takes_its_partitions_from_where_they_are() {
     );
     assert_eq!(bench.find().resolve[&7][0].doubt, Doubt::TopicRemade);
     assert!(partition.is_of_earlier_topic() && partition.has_appeared());
-    // a fetch that was on its way then says something else
+    // a fetch that was already in flight fails late
     assert_eq!(bench.fail(0, FETCHING, Disposition::ResetOffset), GivenBack::Stale);
     partition.reset(0);
     assert!(bench.placements.resolved(7, &partition, bench.now).is_some());
@@ -247,7 +247,7 @@ async fn a_position_read_under_another_leader_is_looked_at_before_it_is_fetched_
     let found = lead(&mut bench, 5);
     assert_eq!((keys(&found.fetch[&7]), found.resolve[&7].len()), (vec![1], 1));
     assert_eq!((found.resolve[&7][0].doubt, found.resolve[&7][0].epoch), (Doubt::NewLeader, Some(5)));
-    // in doubt until that has gone well
+    // the position stays in doubt until validation succeeds
     bench.placements.failed(&RESOLVING, &first, Disposition::Retry, "why", now);
     assert_eq!((lead(&mut bench, 5).resolve[&7].len(), first.leader_epoch()), (1, 4));
     assert!(bench.placements.resolved(7, &first, now).is_some());
@@ -257,7 +257,7 @@ async fn a_position_read_under_another_leader_is_looked_at_before_it_is_fetched_
     assert_eq!((first.leader_epoch(), second.leader_epoch()), (5, 5));
 }
 
-/// Metadata says the lower epoch to each lookup.
+/// Every lookup reports the lower epoch.
 #[actix::test]
 async fn a_leader_epoch_that_is_never_heard_of_again_is_given_up_and_what_was_read_is_looked_at() {
     let mut bench = bench();
@@ -316,7 +316,7 @@ fn following() -> Following {
 }
 
 impl Following {
-    /// A broker names 9; whether that is news, if it is followed.
+    /// Redirects from `broker` to broker 9. If the redirect is accepted, returns whether the follower is new.
     fn moved(&mut self, broker: i32, now: Instant) -> Option<bool> {
         self.bench.placements.moved(broker, &self.partition, 9, now).map(|moved| moved.is_news)
     }
@@ -344,7 +344,7 @@ async fn a_replica_is_read_from_for_five_minutes_or_until_it_has_left() {
     assert_eq!(bench.placements.stop(&key), None);
 }
 
-/// The leader sees it, and we cannot reach it.
+/// The leader can reach the replica, but the client cannot.
 #[actix::test]
 async fn a_replica_that_failed_is_not_followed_for_a_while_and_is_no_news_after_that() {
     let mut it = following();
@@ -357,7 +357,7 @@ async fn a_replica_that_failed_is_not_followed_for_a_while_and_is_no_news_after_
     let found = bench.find();
     assert!(found.resolve.is_empty(), "no reset");
     assert_eq!(keys(&found.fetch[&7]), [0]);
-    // an answer to a request that still told the rack
+    // the response to a request that still carried the rack
     assert_eq!(it.moved(7, it.bench.now), None);
     assert_eq!(keys(&it.bench.find().fetch[&7]), [0], "the leader has it again");
     assert_eq!(it.moved(7, until), Some(false));

@@ -1,5 +1,5 @@
-//! Makes positions: asks a leader for an end of the log or a time in it, and has the committer store it before anything
-//! is fetched.
+//! Validates and resets positions. A reset gets its offset from the leader, and the committer stores that offset before
+//! fetching starts.
 
 use std::sync::Arc;
 
@@ -27,12 +27,12 @@ const HELD: &str = "no offset is stored: waiting for the last owner to rejoin an
 const VANISHED: &str =
     "the stored offset has vanished: resuming at the last committed offset that this member knows";
 
-/// Where [`CommitReset`] goes: to the committer, whichever life it is in.
+/// A handle that sends [`CommitReset`] to the offset committer.
 #[derive(Clone)]
 pub struct ResetStore(Arc<dyn Fn(CommitReset) -> BoxFuture<'static, Result<i64, CommitError>> + Send + Sync>);
 
 impl ResetStore {
-    /// The actor in a slot.
+    /// Creates a handle to the current actor in `slot`, which stays valid across restarts.
     pub fn slot<A>(slot: Slot<A>) -> Self
     where
         A: Handler<CommitReset>,
@@ -57,20 +57,19 @@ where
     }
 }
 
-/// Why a position could not be made, and what is to be done.
+/// How to recover from a failed resolution, and the error message.
 type Failure = (Disposition, String);
 
-/// A claim and how making its position, or looking at it, came out.
+/// A claim and the result of resolving its position.
 pub(super) struct Resolution {
     pub(super) partition: Arc<OwnedPartition>,
     pub(super) outcome: Result<Outcome, Failure>,
 }
 
-/// How it came out.
 pub(super) enum Outcome {
-    /// The position that it has is good.
+    /// The position is valid under the new leader.
     Good,
-    /// It got this one.
+    /// The position is reset.
     Made(NewPosition),
     /// A broker reported the position as out of range, but the leader's log contains it.
     InRange,
@@ -78,7 +77,7 @@ pub(super) enum Outcome {
     Forbidden(String),
 }
 
-/// A position that is to be stored, or is, and then is the partition's.
+/// The result of a reset, which takes effect once it is stored.
 pub(super) struct NewPosition {
     pub(super) old: i64,
     pub(super) offset: i64,
@@ -87,29 +86,29 @@ pub(super) struct NewPosition {
     pub(super) was_read: bool,
     /// How many offsets are skipped, if that is known, including those that retention deleted unread.
     pub(super) skipped: Option<i64>,
-    /// The log was truncated: so many records that we had read are not in it any more.
+    /// After a truncation, the number of fetched offsets that the log has lost.
     pub(super) lost: Option<i64>,
-    /// Of the last record before it, if that is known.
+    /// The leader epoch of the last record before the position, or `NO_EPOCH`.
     epoch: i32,
 }
 
-/// A claim that is to be asked about.
+/// A claim whose position needs a query to the leader.
 struct Open {
     it: InDoubt,
     rule: ResetRule,
-    /// In which topic of the name.
+    /// The claim's `topic_number`, which changes when the topic is recreated.
     topic: u64,
-    /// What of its log was passed over already.
+    /// The offset that the group had reached, from which skipped offsets are counted.
     seen: i64,
     /// The group was already reading the partition.
     was_read: bool,
     /// An offset that takes precedence over the policy if the leader's log contains it.
     candidate: Option<Resume>,
-    /// What is asked for; none where a good position may stay, or no new one may be made.
+    /// The ListOffsets timestamp; `None` if the position is only validated, or if the policy forbids a reset.
     time: Option<i64>,
 }
 
-/// What the leader said.
+/// The leader's responses.
 struct Answers {
     epochs: EpochEnds,
     ends: Ends,
@@ -117,7 +116,7 @@ struct Answers {
     bounds: [Listed; 2],
 }
 
-/// Makes the positions of partitions that one broker leads, or finds that they are good.
+/// Validates or resets the positions of partitions that `broker` leads.
 pub(super) async fn resolve(
     broker: BrokerAddress,
     settings: Arc<FetchSettings>,
@@ -140,11 +139,11 @@ pub(super) async fn resolve(
     done
 }
 
-/// Those to ask for, and those that may not be reset, now or ever.
+/// Separates the claims that need a query from those that must wait or may not be reset.
 fn sort_out(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Open>, Vec<Resolution>) {
     let (mut open, mut refused) = (Vec::new(), Vec::new());
     for it in in_doubt {
-        // before anything is asked
+        // read before any request, so that a concurrent recreation of the topic is detected
         let topic = it.partition.topic_number();
         let (partition, keeps) = (Arc::clone(&it.partition), it.doubt == Doubt::NewLeader);
         let recalled = partition.recalled().filter(|_| it.doubt == Doubt::Missing);
@@ -166,7 +165,7 @@ fn sort_out(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Open>, Vec
             matches!(recalled, Some(Recalled::Read { held_until: Some(end), .. }) if Instant::now() < end);
         let outcome = match unhandled(&partition) {
             _ if is_held => Err((Disposition::Retry, HELD.to_owned())),
-            // a position that may stay is looked at once it is known
+            // validation waits only for chunks in transit, which still advance the position
             Some(why) if !keeps || partition.is_on_the_way() => Err((Disposition::Retry, why)),
             _ if time.is_none() && candidate.is_none() && !may_be_truncated(&it) => Ok(forbidden(rule, old)),
             _ => {
@@ -179,17 +178,17 @@ fn sort_out(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Open>, Vec
     (open, refused)
 }
 
-/// Why there is no new position now: it is stored, and before what was fetched is handled, a crash would pass that
-/// over.
+/// Returns why a reset must wait, if it must. The new position is stored at once, so a crash would skip records that
+/// are fetched but not yet handled.
 fn unhandled(partition: &OwnedPartition) -> Option<String> {
-    // the same each time: what is not is logged
-    let why = "no new position before what was fetched is handled";
+    // the text must be constant, because each new reason is logged
+    let why = "the offset reset waits until every fetched record is handled";
     partition.has_unhandled().then(|| why.to_owned())
 }
 
 fn forbidden(rule: ResetRule, old: i64) -> Outcome {
     Outcome::Forbidden(format!(
-        "{rule} forbids to make a position in place of {old}; seek, or set smallest or largest"
+        "{rule} forbids resetting position {old}; seek, or set the property to smallest or largest"
     ))
 }
 
@@ -209,12 +208,12 @@ async fn ask(
     Ok(Answers { epochs, ends, bounds })
 }
 
-/// Draws the conclusion, and has a new position stored.
+/// Decides the outcome for one claim, and stores its new position, if any.
 async fn settle(store: &ResetStore, open: Open, answers: &Answers) -> Resolution {
     let partition = Arc::clone(&open.it.partition);
     let outcome = match conclude(&open, answers) {
         Ok(Outcome::Made(_)) if partition.is_closed() => {
-            Err((Disposition::Retry, "given up meanwhile".to_owned()))
+            Err((Disposition::Retry, "the claim ended during the offset reset".to_owned()))
         }
         Ok(Outcome::Made(position)) => keep(store, &partition, open.topic, position).await.map(Outcome::Made),
         other => other,
@@ -265,17 +264,17 @@ fn valid_candidate(open: &Open, answers: &Answers) -> Result<Option<Resume>, Fai
     Ok((start?..=end?).contains(&candidate.offset).then_some(candidate))
 }
 
-/// What is left of a log that was truncated is gone on with where it goes on: nothing new is passed over.
+/// Resumes at the truncation point under every policy but `none`, so that no record of the new leader is skipped.
 fn truncated(partition: &OwnedPartition, rule: ResetRule, end: i64, epoch: i32) -> Result<Outcome, Failure> {
     let old = partition.fetched();
     let why =
-        format!("the log was truncated at {end} by an unclean leader election, before our position {old}");
+        format!("the log was truncated at {end} by an unclean leader election, below position {old}");
     if let Some(not_now) = unhandled(partition) {
         return Err((Disposition::Retry, format!("{why}: {not_now}")));
     }
     if rule.reset == OffsetReset::None {
         return Ok(Outcome::Forbidden(format!(
-            "{why}: auto.offset.reset=none forbids to go back; seek to {end} to go on there"
+            "{why}: auto.offset.reset=none forbids rewinding; seek to {end} to resume"
         )));
     }
     Ok(Outcome::Made(NewPosition {
@@ -290,23 +289,23 @@ fn truncated(partition: &OwnedPartition, rule: ResetRule, end: i64, epoch: i32) 
 }
 
 fn judge(listed: Option<&ListedOffset>, key: &TopicPartition, rule: ResetRule) -> Result<i64, Failure> {
-    let listed = listed.ok_or((Disposition::Retry, "ListOffsets: the broker left it out".to_owned()))?;
+    let listed = listed.ok_or((Disposition::Retry, "ListOffsets omitted the partition".to_owned()))?;
     let failed = |error: ErrorCode| match error {
         ErrorCode::UnsupportedForMessageFormat => (error.disposition(), no_times(&key.topic, rule)),
         error => (error.disposition(), format!("ListOffsets: {error}")),
     };
     listed.error.ok().map_err(failed)?;
-    listed.offset.ok_or((Disposition::Retry, "ListOffsets: the broker named no offset".to_owned()))
+    listed.offset.ok_or((Disposition::Retry, "ListOffsets returned no offset".to_owned()))
 }
 
 fn no_times(topic: &str, rule: ResetRule) -> String {
     format!(
-        "topic {topic} has a message format before 0.10, without times, in which {rule} cannot be found: set \
+        "topic {topic} has a message format before 0.10, which lacks the timestamps for this reset ({rule}); set \
          the property to smallest or largest, or the topic's message.format.version to 0.10.0 or later"
     )
 }
 
-/// Has a position stored.
+/// Stores a position through the committer, and returns the position that took effect.
 async fn keep(
     store: &ResetStore,
     partition: &Arc<OwnedPartition>,
@@ -315,11 +314,11 @@ async fn keep(
 ) -> Result<NewPosition, Failure> {
     let NewPosition { old, offset, .. } = position;
     let reset = CommitReset { partition: Arc::clone(partition), instead_of: old, topic, offset };
-    let failed = |error: CommitError| (Disposition::Retry, format!("store position: {error}"));
+    let failed = |error: CommitError| (Disposition::Retry, format!("cannot store position: {error}"));
     let stored = (store.0)(reset).await.map_err(failed)?;
     if position.lost.is_some() && stored > offset {
-        // a chunk was on its way, or somebody else wrote: what was found is to be found again
-        return Err((Disposition::Retry, format!("{}: at {stored} meanwhile", position.why)));
+        // a chunk was in transit or another client committed, so the truncation check must be repeated
+        return Err((Disposition::Retry, format!("{}; the position is now {stored}", position.why)));
     }
     if stored == offset && position.epoch != NO_EPOCH {
         partition.set_last_epoch(position.epoch);

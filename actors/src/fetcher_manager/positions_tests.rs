@@ -48,7 +48,7 @@ fn what_was_fetched_is_handled_before_a_new_position_is_made() {
     assert_eq!((wanted.len(), refused.len()), (1, 0));
 }
 
-/// Fetched up to 15 and handled up to there; the leader says where its log goes on elsewhere.
+/// Resolves a truncation at offset 10 for a partition that is fetched up to 15 and handled up to `handled`.
 fn truncated_at_10(reset: OffsetReset, handled: i64) -> Result<Outcome, Failure> {
     let partition = claim(0, Some(7), &Arc::new(Credit::new(2, 1_000)));
     partition.take_in(7, 15);
@@ -77,7 +77,7 @@ fn a_truncated_log_is_not_gone_back_in_while_something_is_unhandled_or_the_polic
     assert!(why.contains("at 10") && why.contains("none"), "{why}");
 }
 
-/// The stream's thread is kept busy by a handler: it takes in what it got only then.
+/// While a handler blocks the stream's thread, chunks stay in the stream's mailbox.
 #[test]
 fn what_lies_in_a_mailbox_is_waited_for_before_a_position_is_made_or_found_good() {
     let partition = claim(0, Some(7), &Arc::new(Credit::new(2, 1_000)));
@@ -112,7 +112,7 @@ fn an_offset_out_of_range_is_taken_for_truncated_only_under_a_leader_that_was_el
     }
 }
 
-/// It is looked at every 200 ms, and a reason that is not the same is logged.
+/// The check runs every 200 ms, and each new reason is logged.
 #[test]
 fn the_reason_why_a_position_must_wait_is_the_same_while_records_are_handled() {
     let partition = claim(0, Some(7), &Arc::new(Credit::new(2, 1_000)));

@@ -41,7 +41,7 @@ impl FetcherManager {
                     }
                     act.refreshed(&leaders, ctx);
                 }
-                Err(why) => tracing::debug!(why, "no broker answered the refresh of leaders"),
+                Err(why) => tracing::debug!(why, "leader refresh failed at every broker"),
             }
             act.refresh_in(next.min(interval), ctx);
         })));

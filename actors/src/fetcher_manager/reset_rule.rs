@@ -1,4 +1,4 @@
-//! Which property decides where a partition starts, and what a broker is asked by it.
+//! Chooses a partition's reset policy, and converts it to a ListOffsets timestamp.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,27 +9,26 @@ use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use super::FetchSettings;
 use super::placements::Doubt;
 
-/// Which property decides, and so which place in the log.
+/// A reset policy, with the reason for the reset and the name of the property that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ResetRule {
     pub(super) reset: OffsetReset,
     pub(super) why: &'static str,
 }
 
-/// A partition that has an offset that does not count, or none, goes by `auto.offset.reset`. One that appeared while
-/// the group was running goes by `troupe.new.partitions.reset`, so that nothing is passed over; so does that of a topic
-/// that was made again under us.
+/// Chooses `auto.offset.reset` for a missing or invalid offset. A partition that was added or recreated while the group
+/// was running uses `troupe.new.partitions.reset`, so that its first records are not skipped.
 ///
-/// An offset is one of an earlier topic if its node was written before the topic's was made, and it is not 0. So look
-/// offsets that were copied into another ZooKeeper before the topics: write the offset nodes once more after the
-/// topics.
+/// A nonzero offset is attributed to a deleted topic if its znode was last written before the topic's znode was
+/// created. That also matches offsets copied to another ZooKeeper ahead of their topics; such a migration must write
+/// the offsets again afterwards.
 pub(super) fn reset_rule(settings: &FetchSettings, appeared: bool, doubt: Doubt) -> ResetRule {
     let (by_policy, as_new) = (settings.offset_reset, settings.new_partitions_reset);
     let (reset, why) = match (doubt, appeared) {
         (Doubt::OutOfRange | Doubt::NewLeader, _) => (by_policy, "offset out of range: auto.offset.reset"),
-        (Doubt::TopicRemade, false) => (by_policy, "topic was deleted and made again: auto.offset.reset"),
+        (Doubt::TopicRemade, false) => (by_policy, "topic was deleted and recreated: auto.offset.reset"),
         (Doubt::TopicRemade, true) => {
-            (as_new, "topic was deleted and made again under us: troupe.new.partitions.reset")
+            (as_new, "topic was deleted and recreated while consuming: troupe.new.partitions.reset")
         }
         (Doubt::Missing, true) => (as_new, "no offset of a new partition: troupe.new.partitions.reset"),
         (Doubt::Missing, false) => (by_policy, "no offset: auto.offset.reset"),
@@ -38,7 +37,7 @@ pub(super) fn reset_rule(settings: &FetchSettings, appeared: bool, doubt: Doubt)
 }
 
 impl ResetRule {
-    /// The time that a broker is asked for, at the time `now`; none when no position may be made.
+    /// Returns the ListOffsets timestamp as of `now`, or `None` if the policy forbids a reset.
     pub(super) fn time(&self, now: Duration) -> Option<i64> {
         match self.reset {
             OffsetReset::Smallest => Some(EARLIEST),

@@ -1,4 +1,4 @@
-//! How fetching is done: the properties, as checked at build.
+//! Fetch settings, derived from the validated configuration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,28 +19,28 @@ pub struct FetchSettings {
     pub fetchers: u32,
     /// `fetch.wait.max.ms` (100): how long a broker waits for [`min_bytes`](Self::min_bytes).
     pub wait_max: Duration,
-    /// `fetch.min.bytes` (1): bytes that end the wait.
+    /// `fetch.min.bytes` (1): the number of available bytes at which a broker responds without further waiting.
     pub min_bytes: i32,
-    /// `fetch.message.max.bytes` (1 MiB): bytes of one partition in one response; a first batch above it comes whole.
+    /// `fetch.message.max.bytes` (1 MiB): the limit per partition and response. The first batch may exceed it.
     pub partition_max_bytes: i32,
-    /// `troupe.fetch.message.max.bytes.limit` (`fetch.message.max.bytes`): how far a partition's fetch may grow for a
-    /// batch that is larger, with brokers before 0.10.1.
+    /// `troupe.fetch.message.max.bytes.limit` (`fetch.message.max.bytes`): how far the partition limit may be raised
+    /// for an oversized batch. Applies to brokers before 0.10.1.
     pub partition_max_bytes_limit: i32,
-    /// `troupe.fetch.response.max.bytes` (8 MiB): bytes of one response. Below 4 MiB costs brokers and us processor
-    /// time per byte; above 8 MiB only memory grows.
+    /// `troupe.fetch.response.max.bytes` (8 MiB): the limit per response. Values below 4 MiB cost broker and client
+    /// more CPU per byte; values above 8 MiB only use more memory.
     pub response_max_bytes: i32,
-    /// `client.rack` (none, empty): brokers may tell us to read from a replica in it (KIP-392).
+    /// `client.rack` (empty): the client's rack. Leaders may redirect fetches to a replica in that rack (KIP-392).
     pub rack: Arc<str>,
-    /// `refresh.leader.backoff.ms` (200): before a failed partition's leader is looked up again.
+    /// `refresh.leader.backoff.ms` (200): the wait before a failed partition's leader is looked up again.
     pub leader_backoff: Duration,
-    /// `auto.offset.reset` (largest): where a partition starts that has no offset, or one that is not in the log.
+    /// `auto.offset.reset` (largest): where a partition starts if its offset is missing or out of range.
     pub offset_reset: OffsetReset,
-    /// `troupe.new.partitions.reset` (smallest): where one starts that appeared while the group was running.
+    /// `troupe.new.partitions.reset` (smallest): where a partition starts if it appeared while the group was running.
     pub new_partitions_reset: OffsetReset,
-    /// `isolation.level` (read_uncommitted): with read_committed, the end of a log is where the first transaction
-    /// begins that is still open.
+    /// `isolation.level` (read_uncommitted): with read_committed, a log ends at its last stable offset, which is the
+    /// start of the oldest open transaction.
     pub isolation: IsolationLevel,
-    /// Asked to look when partitions fail: their topic may be gone, or another. Empty without `bootstrap.servers`.
+    /// The actor that checks for deleted or recreated topics when partitions fail. Empty without `bootstrap.servers`.
     pub metadata: Slot<TopicMetadata>,
     /// `metadata.max.age.ms` (5000): the interval at which leaders are refreshed while nothing fails.
     pub(crate) leader_max_age: Duration,
@@ -48,7 +48,7 @@ pub struct FetchSettings {
 
 impl From<&ConsumerConfig> for FetchSettings {
     fn from(config: &ConsumerConfig) -> Self {
-        // the wire has signed lengths
+        // the protocol uses signed lengths
         let bytes = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
         Self {
             connect: ConnectOptions::new(&config.client_id, config.socket_timeout),

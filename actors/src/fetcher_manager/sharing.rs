@@ -1,4 +1,4 @@
-//! Which of a broker's fetchers has a partition: always the same one, and the one that the old consumer would choose.
+//! Maps each partition to one of its broker's fetchers, with the same hash as the Scala consumer.
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::java::{java_hash, java_index};
@@ -17,18 +17,18 @@ pub(super) struct FetcherId {
 pub(super) struct Sharing(pub(super) u32);
 
 impl Sharing {
-    /// Who has a partition that is read from `broker`.
+    /// The fetcher that is responsible for `partition` at `broker`.
     pub(super) fn fetcher_of(self, broker: i32, partition: &TopicPartition) -> FetcherId {
         FetcherId { broker, index: self.index_of(partition) }
     }
 
-    /// Java's arithmetic, which wraps at 32 bits.
+    /// Hashes with Java's wrapping 32-bit arithmetic.
     fn index_of(self, partition: &TopicPartition) -> u32 {
         let hash = java_hash(&partition.topic).wrapping_mul(31).wrapping_add(partition.partition);
         NonZeroU32::new(self.0).map_or(0, |fetchers| java_index(hash, fetchers))
     }
 
-    /// As in the metrics. In the order of the old consumer's thread names,
+    /// The fetcher's name in metrics. The ids are ordered as in the Scala consumer's thread names,
     /// `ConsumerFetcherThread-<consumerId>-<fetcherId>-<brokerId>`.
     pub(super) fn name_of(self, FetcherId { broker, index }: FetcherId) -> String {
         if self.0 <= 1 {
@@ -53,7 +53,7 @@ mod tests {
         let of_orders = [2, 1, 0, 2, 1, 0];
         assert_eq!(of_orders.map(|_| 0), [0, 1, 2, 3, 4, 5].map(|partition| index("orders", partition, 1)));
         assert_eq!(of_orders, [0, 1, 2, 3, 4, 5].map(|partition| index("orders", partition, 3)));
-        // the empty name hashes to 0, so that what is left is the partition
+        // the empty name hashes to 0, so only the partition number counts
         assert_eq!([index("", i32::MIN, 3), index("", -4, 3), index("", i32::MAX, 2)], [0, 1, 1]);
     }
 

@@ -1,9 +1,8 @@
-//! Whether a log was truncated before what we have read of it (KIP-320): a leader that was not in sync was elected
-//! (`unclean.leader.election.enable`), and knows less.
+//! Detects that an unclean leader election has truncated a log below the fetch position (KIP-320).
 //!
-//! It may have written other records at those offsets since, and then nothing but the epochs tells. Brokers before 2.4
-//! report no reliable epochs; a position past the end of the log is out of range there, and one that the log has passed
-//! again goes unnoticed. So does one that was passed before we had read anything: offsets are stored without an epoch.
+//! A truncated log that has grown again looks valid by its offsets, so a new leader is first asked where the epoch of
+//! the last fetched record ends. That needs reliable epochs (Kafka 2.4) and one fetched record, because offsets are
+//! stored without an epoch. Otherwise a truncation is noticed only while the position is beyond the log end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,18 +20,18 @@ use crate::registry::{NO_EPOCH, OwnedPartition};
 
 pub(super) type EpochEnds = BTreeMap<TopicPartition, EpochEnd>;
 
-/// What an epoch's end says of a position.
+/// The result of comparing a position with the end offset of its epoch.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Nothing speaks against it.
+    /// No truncation was detected.
     Good,
-    /// The log that we have read goes on elsewhere from `end`; `epoch` is that of the last record before.
+    /// The leader's log diverges at `end`. `epoch` is the leader epoch of the last record before `end`.
     Truncated { end: i64, epoch: i32 },
-    /// Ask again.
+    /// The check must be retried.
     Failed(Disposition, String),
 }
 
-/// Asks where the epochs ended in which we have read last; a broker that cannot say says nothing.
+/// Requests the end offset of each partition's last fetched epoch. The result is empty if the broker lacks the API.
 pub(super) async fn epoch_ends(
     leader: &mut LeaderConnection,
     in_doubt: impl Iterator<Item = &InDoubt>,
@@ -59,26 +58,25 @@ pub(super) async fn epoch_ends(
     Ok(ends)
 }
 
-/// A leader of an earlier epoch than our last record's, which knows of no epoch as late as that, leads another topic: a
-/// topic begins anew at 0. (Where topics have ids, these tell first.)
+/// Marks the topic as recreated if the leader's epoch is below the last fetched one, and the leader does not know the
+/// latter: a new topic restarts at epoch 0. Where topic ids are available, they reveal this earlier.
 fn note_if_remade(it: &InDoubt, end: Option<&EpochEnd>) {
     let is_earlier = it.epoch.is_some_and(|epoch| epoch < it.partition.last_epoch());
     let is_unknown = end.is_some_and(|end| end.error.is_ok() && end.end_offset.is_none());
     if is_earlier && is_unknown {
         let (partition, epoch) = (&it.partition.topic_partition, it.partition.last_epoch());
-        tracing::warn!(%partition, epoch, "the leader knows nothing of the epoch that was read last; its topic was deleted and made again");
+        tracing::warn!(%partition, epoch, "the leader does not know the last fetched epoch; the topic was deleted and recreated");
         it.partition.topic_remade();
     }
 }
 
-/// Also one out of range: then it says where to go on, better than any policy. But under the leader whose log was
-/// looked at already, nothing was truncated: records were deleted, or it is another topic of that name, whose epochs
-/// begin anew.
+/// Whether to check for truncation. This includes out-of-range offsets, because the truncation point is more exact than
+/// any policy. Under an already validated leader, out of range means deleted records or a recreated topic instead.
 pub(super) fn may_be_truncated(it: &InDoubt) -> bool {
     matches!(it.doubt, Doubt::NewLeader | Doubt::OutOfRange) && is_new_leader(&it.partition, it.epoch)
 }
 
-/// Something was read, and a leader was elected since.
+/// Whether records have been fetched and a new leader has been elected since.
 pub(super) fn is_new_leader(partition: &OwnedPartition, epoch: Option<i32>) -> bool {
     partition.last_epoch() != NO_EPOCH && epoch.is_some_and(|epoch| epoch > partition.leader_epoch())
 }
@@ -87,11 +85,11 @@ fn ends_of(response: OffsetForLeaderEpochResponse) -> EpochEnds {
     by_partition(response.topics.into_iter().map(|it| (it.topic, it.partitions)), |end| end.partition)
 }
 
-/// Looks at a partition's position.
+/// Compares a partition's position with the end offset of its last fetched epoch.
 pub(super) fn judge(partition: &OwnedPartition, end: Option<&EpochEnd>) -> Verdict {
     let Some(end) = end else { return Verdict::Good };
     if partition.is_of_earlier_topic() {
-        return Verdict::Failed(Disposition::Retry, "its topic was deleted and made again".to_owned());
+        return Verdict::Failed(Disposition::Retry, "the topic was deleted and recreated".to_owned());
     }
     if let Err(error) = end.error.ok() {
         return Verdict::Failed(error.disposition(), format!("OffsetForLeaderEpoch: {error}"));
@@ -123,12 +121,12 @@ mod tests {
         ends_of(response).into_values().next().expect("one partition")
     }
 
-    /// Read in epoch 5; the leader of `epoch` answers with an end, or knows of none.
+    /// The last record had epoch 5. The leader of `epoch` responds with or without an end offset.
     #[test]
     fn a_leader_of_an_earlier_epoch_that_knows_nothing_of_ours_leads_another_topic() {
         for (epoch, end, error, is_remade) in [
             (0, None, ErrorCode::None, true),
-            // as after a truncation of the whole log: by the policy, if it is out of range
+            // the whole log was truncated: the policy applies if the offset is out of range
             (6, None, ErrorCode::None, false),
             (0, Some(20), ErrorCode::None, false),
             (0, None, ErrorCode::FencedLeaderEpoch, false),

@@ -1,4 +1,4 @@
-//! Whom to ask next, and when to believe that something is gone. No I/O.
+//! Chooses the broker for the next poll, and confirms that missing topics or partitions are gone. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,21 +10,21 @@ use tokio::time::Instant;
 
 use super::picture::Picture;
 
-/// So long one broker, and no other, must go on saying that something is gone: it may have just started.
+/// How long a single broker must keep omitting a topic or partition to confirm its removal. It may have just started.
 pub(super) const ALONE_FOR: Duration = Duration::from_secs(5);
 
 /// After this many answers in a row, the next broker is asked: a broker may have stopped receiving updates.
 const ANSWERS_PER_BROKER: u32 = 6;
 
-/// Whom to ask.
+/// The order in which brokers are polled.
 pub(super) struct Addresses {
     /// `bootstrap.servers`.
     servers: Vec<ServerAddress>,
-    /// Who answered last.
+    /// The address to try first: the last responder, or the target of a rotation.
     first: Option<ServerAddress>,
-    /// Topics that others know to have been made again, and the ids by which they are known here.
+    /// Topics that the group knows to be recreated, with their outdated ids.
     outdated: BTreeMap<Arc<str>, TopicId>,
-    /// Who has told these.
+    /// Addresses that have reported an outdated id.
     avoided: BTreeSet<ServerAddress>,
     /// Answers since the last rotation.
     answers: u32,
@@ -44,8 +44,8 @@ impl Addresses {
         }
     }
 
-    /// Who answered last, the other `bootstrap.servers`, the brokers that were learnt. Those that tell what is outdated
-    /// come last; while something is missing, brokers come first that are known to be others than those that say so.
+    /// Lists `first`, the other `bootstrap.servers`, then the discovered brokers. Addresses that reported an outdated
+    /// id come last. While a removal is unconfirmed, brokers that can confirm it come first.
     pub(super) fn in_turn(&self, known: Option<&Picture>, missing: Option<&Missing>) -> Vec<ServerAddress> {
         let mut all: Vec<_> = self.first.iter().chain(&self.servers).cloned().collect();
         if let Some(picture) = known {
@@ -62,7 +62,7 @@ impl Addresses {
         all
     }
 
-    /// An answer counts that came from there. Whether to go on asking there.
+    /// Records an accepted response from `address`. Returns whether to keep polling that address.
     pub(super) fn answered(&mut self, address: ServerAddress, picture: &Picture) -> bool {
         let is_outdated = self.outdated.iter().any(|(topic, id)| picture.id_of(topic) == Some(*id));
         if is_outdated {
@@ -92,7 +92,7 @@ impl Addresses {
         self.answers == 0 && self.outdated.is_empty()
     }
 
-    /// What was told last is outdated in this.
+    /// Marks a topic id as outdated, and avoids the broker that reported it.
     pub(super) fn is_outdated(&mut self, topic: Arc<str>, id: TopicId, known: Option<&Picture>) {
         let first = self.first.take_if(|_| known.is_some_and(|known| known.id_of(&topic) == Some(id)));
         self.outdated.insert(topic, id);
@@ -105,16 +105,16 @@ impl Addresses {
         self.avoided.insert(address);
         self.first = None;
         if self.in_turn(Some(known), None).iter().all(|address| self.avoided.contains(address)) {
-            // all say so: from the beginning
+            // every broker reports the outdated id: start over
             self.avoided.clear();
         }
     }
 }
 
-/// Something is missing that was there.
+/// An unconfirmed removal of topics or partitions.
 pub(super) struct Missing {
     since: Instant,
-    /// Brokers that have said so. (One address may be another name of the same broker.)
+    /// The brokers that have reported the removal, by id because one broker can have several addresses.
     by: BTreeSet<i32>,
 }
 
@@ -123,7 +123,7 @@ impl Missing {
         Self { since: now, by: BTreeSet::new() }
     }
 
-    /// Once more, by this broker if it is known which it was. Whether it is to be believed now.
+    /// Records another report, with the broker's id if known. Returns whether the removal is now confirmed.
     pub(super) fn is_told(&mut self, broker: Option<i32>, now: Instant) -> bool {
         self.by.extend(broker);
         self.by.len() > 1 || now.saturating_duration_since(self.since) >= ALONE_FOR

@@ -1,4 +1,4 @@
-//! One poll: a Metadata request for all topics, to the first broker whose answer is of use.
+//! One poll: requests the metadata of all topics until a broker gives a usable response.
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use super::picture::Picture;
 use crate::broker_connection::{BrokerConnection, ConnectOptions};
 
-/// An answer, who gave it, and the way to ask again.
+/// A successful poll, with the connection for reuse.
 pub(super) struct Answered {
     pub(super) picture: Picture,
     pub(super) address: ServerAddress,
     pub(super) connection: BrokerConnection,
 }
 
-/// Asks each address in turn; the first over the connection that was kept, if there is one.
+/// Tries the addresses in order. `kept` is an open connection to the first one.
 ///
 /// # Errors
-/// All refused, or have nothing to tell yet: what each said.
+/// If every broker fails or has no metadata yet, returns their errors.
 pub(super) async fn ask(
     mut kept: Option<BrokerConnection>,
     addresses: Vec<ServerAddress>,
@@ -27,7 +27,7 @@ pub(super) async fn ask(
 ) -> Result<Answered, String> {
     let mut refusals = Vec::new();
     for address in addresses {
-        // a broker closes what is idle for long: no reason to pass it over
+        // the broker may have closed the idle connection, so reconnect before moving on
         if let Some(connection) = kept.take()
             && let Ok((picture, connection)) = call(connection, known.as_deref()).await
         {

@@ -1,29 +1,26 @@
-//! # TopicMetadata: topics, partitions and brokers, as the brokers tell them
+//! # TopicMetadata: discovers topics, partitions and brokers
 //!
-//! Takes the place of `/brokers` in ZooKeeper when `bootstrap.servers` is set. Polls by Metadata requests, every
-//! `metadata.max.age.ms`, when the group is read, and when fetching fails, and tells what changed, as a watch would.
+//! Replaces the watches on `/brokers` in ZooKeeper when `bootstrap.servers` is set. Sends a Metadata request every
+//! `metadata.max.age.ms`, when the group is read, and when fetching fails, and reports the changes.
 //!
-//! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: a poll's end.
-//! - *State*: the last [`Picture`] and its age; the connection that is kept between polls; who waits for a poll.
-//! - *Supervision*: restarted by the `ConsumerSystem` after a panic; a new life knows nothing, asks at once, and tells
-//!   the first answer as a change.
-//! - *Talks to*: brokers (Metadata, on one connection that is kept); whoever is told of changes: the
-//!   `RebalanceCoordinator`.
+//! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: poll results.
+//! - *State*: the last snapshot ([`Picture`]) and its age, the connection, and the readers that wait for a poll.
+//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new actor starts empty, polls at once, and
+//!   reports the first response as a change.
+//! - *Talks to*: brokers (Metadata, on one persistent connection); the `RebalanceCoordinator` ([`Changes`]).
 //!
 //! # Rules
-//! * A poll that fails changes nothing: what was known stays, and a reader gets it. Before the first answer a reader
-//!   gets an error, and tries again.
-//! * The broker that answered last is asked first, then the other `bootstrap.servers`, then the brokers that were
-//!   learnt. After a failure of all, again after `refresh.leader.backoff.ms`, doubling up to `metadata.max.age.ms`.
-//! * A broker may have stale metadata, so the next one takes over after six polls, or when a [`PollNow`] finds no change.
-//!   A new topic id in its first answer needs the same confirmation as a missing topic.
-//! * What a broker does not know any more (a topic, partitions) may be missing because it lags behind: it is gone when
-//!   another broker says so too, after `refresh.leader.backoff.ms`; or, where no other answers, after 5 s. An address
-//!   is known to be another broker's when brokers tell it as such: a bootstrap name may be one more name of any of
-//!   them. (`what_the_only_broker_does_not_know_for_a_moment_is_not_gone`)
-//! * An answer that names no brokers is none: that broker knows nothing yet.
-//!   (`a_broker_that_knows_of_no_brokers_is_passed_over`)
-//! * Topics are never created by our asking: all are asked for, none by name.
+//! * After a failed poll, readers get the previous snapshot. Before the first response they get an error and must
+//! retry.
+//! * A poll tries the last responder, the other `bootstrap.servers`, then the discovered brokers. If all fail, it is
+//! retried after `refresh.leader.backoff.ms`, doubling up to `metadata.max.age.ms`.
+//! * A broker may have stale metadata, so the next one takes over after six polls, or when a [`PollNow`] finds no
+//! change. A new topic id in its first response needs the same confirmation as a missing topic.
+//! * A lagging broker may omit topics or partitions. They count as deleted when a second broker, polled after
+//! `refresh.leader.backoff.ms`, omits them too, or after 5 s if no other responds. Only advertised addresses identify a
+//! broker, because a bootstrap name may be an alias for any of them.
+//! * A response without brokers counts as a failure: its sender has not received any metadata yet.
+//! * Polls request all topics and name none, so they never auto-create a topic.
 
 mod addresses;
 mod asking;
@@ -44,78 +41,78 @@ use addresses::{Addresses, Missing};
 use asking::{Answered, ask};
 pub use picture::{Changes, KnownTopic, Picture};
 
-/// What is known younger than this need not be asked for again.
+/// A snapshot younger than this is served without a poll.
 const FRESH: Duration = Duration::from_secs(1);
-/// How long a reader waits for a poll when something is known already.
+/// The longest that a reader waits for a poll.
 const READER_PATIENCE: Duration = Duration::from_secs(1);
 /// The longest wait for one broker; `socket.timeout.ms` if that is shorter.
 const BROKER_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Topics and brokers, as of at most a second ago if a broker answers, else as they were known last. An error before
-/// the first answer.
+/// Requests the current topics and brokers. A snapshot older than one second is refreshed first, and is returned only
+/// if that fails or takes over a second. Fails if no broker has responded yet.
 #[derive(Message)]
 #[rtype(result = "Result<Arc<Picture>, String>")]
 pub struct ReadTopics;
 
-/// Something is wrong with a topic, it may have been deleted: look now. The next poll is not waited for, but two do not
-/// follow faster than `refresh.leader.backoff.ms`.
+/// Requests an early poll, because a topic may have been deleted or recreated. Such polls are at least
+/// `refresh.leader.backoff.ms` apart.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct PollNow;
 
-/// The group knows that this topic was made again, and this id is the earlier one's: who tells it is asked last, until
-/// somebody tells another.
+/// Reports that the group knows a topic id to be outdated, because the topic was recreated. Brokers that still report
+/// this id are polled last, until a response no longer has it.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Outdated {
-    /// Its name.
+    /// The name of the topic.
     pub topic: Arc<str>,
-    /// As it was told.
+    /// The id of the deleted topic.
     pub id: TopicId,
 }
 
-/// How it stands.
+/// Requests the actor's [`TopicMetadataStatus`].
 #[derive(Message)]
 #[rtype(result = "TopicMetadataStatus")]
 pub struct Describe;
 
-/// End.
+/// Stops the metadata actor.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// What the actor reports of itself.
+/// The status of a [`TopicMetadata`] actor.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct TopicMetadataStatus {
     /// Messages that this actor has handled.
     pub messages: u64,
-    /// Polls that were answered.
+    /// The number of polls whose response was accepted.
     pub polls: u64,
-    /// How old what is known is; none before the first answer.
+    /// The age of the snapshot; `None` before the first response.
     pub age: Option<Duration>,
-    /// Why the last poll failed, while polls fail.
+    /// The error of the last failed poll, until a poll succeeds.
     pub last_error: Option<String>,
 }
 
-/// What it is made of.
+/// The arguments of [`TopicMetadata::new`].
 pub struct TopicMetadataParts {
-    /// `bootstrap.servers`.
+    /// `bootstrap.servers`: the initial broker addresses.
     pub servers: Vec<ServerAddress>,
-    /// How brokers are dialled.
+    /// The options for broker connections.
     pub connect: ConnectOptions,
-    /// `metadata.max.age.ms`.
+    /// `metadata.max.age.ms`: the interval between regular polls.
     pub interval: Duration,
     /// `refresh.leader.backoff.ms`: pause after the first failure.
     pub backoff: Duration,
-    /// Told of each change.
+    /// The callback for metadata changes.
     pub tell: Box<dyn Fn(Changes) + Send>,
-    /// Tells the parent of a panic.
+    /// Notifies the supervisor of a panic.
     pub guard: ExitGuard,
 }
 
 impl TopicMetadataParts {
-    /// As configured.
+    /// Creates the arguments, taking the addresses and intervals from `config`.
     pub fn new(
         config: &ConsumerConfig,
         connect: ConnectOptions,
@@ -133,35 +130,35 @@ impl TopicMetadataParts {
     }
 }
 
-/// See the [module's page](self).
+/// The actor that polls brokers for cluster metadata. See the [module documentation](self).
 pub struct TopicMetadata {
     parts: TopicMetadataParts,
-    /// What is known, and since when.
+    /// The last snapshot and when it arrived.
     known: Option<(Arc<Picture>, Instant)>,
-    /// Kept between polls; with the poll while one is under way.
+    /// The idle connection; `None` during a poll.
     connection: Option<(ServerAddress, BrokerConnection)>,
     addresses: Addresses,
     polling: bool,
-    /// Another poll is wanted at once after the one that is under way.
+    /// Whether an early poll was requested during the current one.
     wanted: bool,
     /// A failure has prompted a poll since the last answer.
     prompted: bool,
-    /// Something was missing in the last answer.
+    /// A removal that awaits confirmation.
     missing: Option<Missing>,
     /// Polls that failed in a row.
     failures: u32,
-    /// Why the last one did, so that it is told once.
+    /// The last poll's error. Only the first of consecutive failures is logged.
     last_error: Option<String>,
-    /// Who waits for the poll that is under way.
+    /// The readers that wait for the current poll.
     waiting: Vec<oneshot::Sender<()>>,
-    /// Wakes us for the next poll.
+    /// The timer of the next poll.
     alarm: Option<SpawnHandle>,
     polls: u64,
     messages: u64,
 }
 
 impl TopicMetadata {
-    /// An actor that is not started yet.
+    /// Creates the actor without starting it.
     pub fn new(mut parts: TopicMetadataParts) -> Self {
         parts.connect.socket_timeout = parts.connect.socket_timeout.min(BROKER_PATIENCE);
         Self {
@@ -210,7 +207,7 @@ impl TopicMetadata {
         }));
     }
 
-    /// Whether the answer counts: one in which something is missing that was there may be wrong.
+    /// Applies a response. Returns `false` instead if it shows a removal or recreation that is not yet confirmed.
     fn answered(&mut self, Answered { picture, address, connection }: Answered) -> bool {
         let known = self.known.as_ref().map(|(picture, _)| picture);
         let is_new_source = self.addresses.has_just_rotated();
@@ -232,7 +229,7 @@ impl TopicMetadata {
         let changes = picture.changes(self.known.as_ref().map(|(known, _)| known.as_ref()));
         self.addresses.rotate(&picture, std::mem::take(&mut self.prompted) && changes.is_empty());
         if self.last_error.take().is_some() {
-            tracing::info!("topics and brokers are known again");
+            tracing::info!("cluster metadata is available again");
         }
         (self.missing, self.failures) = (None, 0);
         self.polls += 1;
@@ -248,7 +245,7 @@ impl TopicMetadata {
             tracing::warn!(
                 why,
                 known,
-                "topics and brokers cannot be asked for; what is known stays, trying again"
+                "cannot refresh cluster metadata; keeping the known topics and brokers, and retrying"
             );
         }
         self.last_error = Some(why);
@@ -260,14 +257,14 @@ impl TopicMetadata {
 
     fn end_poll(&mut self, next: Duration, ctx: &mut Context<Self>) {
         for waiting in self.waiting.drain(..) {
-            // who waited may have gone
+            // the reader may have timed out
             let _ = waiting.send(());
         }
         self.poll_in(next, ctx);
     }
 
     fn poll_soon(&mut self, ctx: &mut Context<Self>) {
-        // one that is under way was asked before: the one after it counts
+        // a poll in flight may predate the change, so another must follow it
         self.wanted = self.polling;
         if !self.polling && self.last_error.is_none() {
             let since = self.known.as_ref().map_or(Duration::MAX, |(_, at)| at.elapsed());
@@ -289,7 +286,7 @@ impl TopicMetadata {
         match (&self.known, &self.last_error) {
             (Some((picture, _)), _) => Ok(Arc::clone(picture)),
             (None, Some(why)) => {
-                Err(format!("no broker of bootstrap.servers tells which topics there are: {why}"))
+                Err(format!("cannot get metadata from bootstrap.servers: {why}"))
             }
             (None, None) => Err("the brokers of bootstrap.servers have not answered yet".to_owned()),
         }

@@ -1,4 +1,4 @@
-//! What is known of the cluster, and how one answer follows on another. No I/O.
+//! Snapshots of cluster metadata, and the differences between them. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,11 +9,11 @@ use kafka_troupe_proto::kafka::metadata::{self, MetadataResponse, TopicId};
 
 use crate::fetcher_manager::BrokerAddress;
 
-/// Topics and brokers as one broker told them.
+/// A snapshot of the cluster's topics and brokers, as reported by one broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Picture {
-    /// The brokers that are alive, by id; at least one.
+    /// The live brokers, sorted by id. A snapshot built from a response has at least one.
     pub brokers: Vec<BrokerAddress>,
     /// The topics that exist.
     pub topics: BTreeMap<Arc<str>, KnownTopic>,
@@ -21,48 +21,48 @@ pub struct Picture {
     pub cluster_id: Option<Arc<str>>,
 }
 
-/// One topic.
+/// The metadata of one topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KnownTopic {
     /// Partition numbers, ascending.
     pub partitions: Vec<i32>,
-    /// Tells it from an earlier or later topic of its name; brokers before 2.8 do not say.
+    /// The topic id, which changes when the topic is recreated. Brokers before 2.8 report none.
     pub id: Option<TopicId>,
-    /// Kafka's own, by the broker's word.
+    /// Whether the broker marks the topic as internal to Kafka.
     pub is_internal: bool,
 }
 
-/// What one picture shows otherwise than the one before.
+/// The differences between two metadata snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, actix::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
 pub struct Changes {
-    /// Topics that appeared or went.
+    /// Whether topics were created or deleted.
     pub topics: bool,
-    /// Brokers that came, went or moved.
+    /// Whether the live brokers, their addresses or the cluster id changed.
     pub brokers: bool,
-    /// Topics with other partitions than before, those that appeared, went or were made again among them.
+    /// The topics whose partitions changed, including created, deleted and recreated topics.
     pub partitions: BTreeSet<Arc<str>>,
 }
 
 impl Changes {
-    /// Whether there is none.
+    /// Returns `true` if nothing changed.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
 impl Picture {
-    /// The picture after an answer.
+    /// Builds a snapshot from a response. A temporarily unavailable topic keeps its entry from `known`.
     ///
     /// # Errors
-    /// The broker knows of no brokers: it has just started, and what it says of topics says nothing either.
+    /// Fails if the response lists no usable broker. Its sender has probably just started, and knows no topics either.
     pub fn next(known: Option<&Self>, response: MetadataResponse) -> Result<Self, String> {
         let mut brokers: Vec<_> = response.brokers.iter().filter_map(address).collect();
         brokers.sort_unstable_by_key(|broker| broker.id);
         if brokers.is_empty() {
-            return Err("it knows of no brokers yet".to_owned());
+            return Err("its metadata lists no brokers yet".to_owned());
         }
         let before = |name: &str| known.and_then(|known| known.topics.get(name));
         let topics = response.topics.into_iter().filter_map(|topic| {
@@ -72,7 +72,7 @@ impl Picture {
         Ok(Self { topics: topics.collect(), brokers, cluster_id: response.cluster_id })
     }
 
-    /// What is new here, or gone; all of it when nothing was known.
+    /// Returns the changes since the snapshot `known`. Without one, everything counts as new.
     pub fn changes(&self, known: Option<&Self>) -> Changes {
         let nothing = Self::default();
         let known = known.unwrap_or(&nothing);
@@ -88,7 +88,7 @@ impl Picture {
         }
     }
 
-    /// Who listens at an address, if a broker says that it does.
+    /// The id of the broker that advertises `address`.
     pub(super) fn broker_at(&self, address: &ServerAddress) -> Option<i32> {
         self.brokers
             .iter()
@@ -96,7 +96,6 @@ impl Picture {
             .map(|broker| broker.id)
     }
 
-    /// Which topic stands under a name.
     pub(super) fn id_of(&self, topic: &str) -> Option<TopicId> {
         self.topics.get(topic)?.id
     }
@@ -109,7 +108,7 @@ impl Picture {
             .any(|(name, before)| self.topics.get(name).is_some_and(|now| now.is_remade(before)))
     }
 
-    /// Whether topics or partitions are missing that were known. A topic that was made again lacks nothing.
+    /// Returns whether any topic or partition of `known` is missing. A recreated topic may have fewer partitions.
     pub fn lacks(&self, known: &Self) -> bool {
         known.topics.iter().any(|(name, before)| match self.topics.get(name) {
             None => true,
@@ -124,7 +123,7 @@ impl KnownTopic {
             return None;
         }
         if !topic.error.is_ok() && topic.partitions.is_empty() {
-            // being made, or not to be told now: no word on its partitions
+            // the topic is being created or is unavailable, so the empty list means nothing
             return known.cloned();
         }
         let mut partitions: Vec<_> = topic.partitions.iter().map(|partition| partition.partition).collect();
@@ -133,7 +132,7 @@ impl KnownTopic {
         Some(Self { partitions, id: topic.id, is_internal: topic.is_internal })
     }
 
-    /// Both say which topic they are, and it is not the same.
+    /// Returns whether the topic was recreated since `before`: both have an id, and the ids differ.
     pub fn is_remade(&self, before: &Self) -> bool {
         matches!((self.id, before.id), (Some(now), Some(before)) if now != before)
     }
@@ -142,8 +141,8 @@ impl KnownTopic {
 fn address(broker: &metadata::Broker) -> Option<BrokerAddress> {
     let port = u16::try_from(broker.port).ok().filter(|port| *port != 0);
     if port.is_none() || broker.host.is_empty() {
-        // at each poll
-        tracing::debug!(broker = broker.id, host = %broker.host, port = broker.port, "broker cannot be used: it does not say where it listens");
+        // debug level, because this repeats at every poll
+        tracing::debug!(broker = broker.id, host = %broker.host, port = broker.port, "ignoring a broker that advertises no valid address");
         return None;
     }
     Some(BrokerAddress { id: broker.id, host: broker.host.to_string(), port: port? })

@@ -10,7 +10,7 @@ type Told<'a> = (&'a str, i16, u8, &'a [i32]);
 
 const V12: i16 = 12;
 
-/// As a broker encodes it: the fields of a response can be set nowhere else.
+/// Builds a response by encoding and decoding it, because its type has no public constructor.
 fn response(brokers: &[(i32, i32)], topics: &[Told<'_>]) -> MetadataResponse {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let brokers = brokers.iter().map(|(id, port)| {
@@ -102,7 +102,7 @@ fn a_topic_whose_partitions_cannot_be_told_now_stays_as_it_was() {
     let known = picture(&[("a", 0, 1, &[0, 1])]);
     let being_made = after(&known, &[("a", 5, 1, &[]), ("new", 5, 2, &[])]);
     assert_eq!(being_made.topics, known.topics);
-    // the error of the topic is that of one partition without a leader, in old versions
+    // in old versions, one leaderless partition sets the topic's error code
     let leaderless = after(&known, &[("a", 5, 1, &[0, 1, 2])]);
     assert_eq!(leaderless.topics["a"].partitions, [0, 1, 2]);
 }

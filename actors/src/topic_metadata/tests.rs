@@ -5,7 +5,7 @@ use crate::broker_connection::Transport;
 use crate::supervise::ChildExited;
 use crate::testkit::{MemoryBrokers, clock};
 
-/// What was told, oldest first.
+/// The reported changes, oldest first.
 type Told = Arc<Mutex<Vec<Changes>>>;
 
 struct Parent;
@@ -54,7 +54,7 @@ async fn pass(time: Duration) {
     tokio::time::sleep(time).await;
 }
 
-/// In it there is a poll, and what that misses is asked of another broker.
+/// Long enough for one poll and a confirmation by a second broker.
 const POLL: Duration = Duration::from_millis(5400);
 
 #[test]
@@ -143,7 +143,7 @@ fn before_the_first_answer_a_reader_learns_whom_we_asked() {
         let why = read(&metadata).await.expect_err("nobody answers");
         assert!(
             why.starts_with(
-                "no broker of bootstrap.servers tells which topics there are: broker at broker-0:9092: "
+                "cannot get metadata from bootstrap.servers: broker at broker-0:9092: "
             ),
             "{why}"
         );
@@ -179,7 +179,7 @@ fn a_topic_that_was_deleted_goes_and_made_again_it_is_another() {
     });
 }
 
-/// One that has been restarted, or is cut off from its controller.
+/// The broker has restarted, or is cut off from its controller.
 #[test]
 fn a_topic_that_one_broker_does_not_know_is_not_gone() {
     clock::on_paused_clock(async {
@@ -192,7 +192,7 @@ fn a_topic_that_one_broker_does_not_know_is_not_gone() {
         brokers.keep_from(0, "a");
         pass(POLL * 3).await;
         assert!(take(&told).is_empty(), "the other knows better");
-        // and it is asked from now on
+        // broker 1 is polled from now on
         brokers.keep_from(1, "a");
         pass(POLL).await;
         assert!(take(&told).is_empty());
@@ -203,7 +203,7 @@ fn a_topic_that_one_broker_does_not_know_is_not_gone() {
     });
 }
 
-/// It was restarted: its brokers come back to it before its topics do.
+/// A restarted broker learns the broker list before the topics.
 #[test]
 fn what_the_only_broker_does_not_know_for_a_moment_is_not_gone() {
     clock::on_paused_clock(async {
@@ -225,7 +225,7 @@ fn what_the_only_broker_does_not_know_for_a_moment_is_not_gone() {
     });
 }
 
-/// It has just started, and has not heard from its controller.
+/// The broker has just started, and has not heard from its controller.
 #[test]
 fn a_broker_that_knows_of_no_brokers_is_passed_over() {
     clock::on_paused_clock(async {
@@ -241,7 +241,7 @@ fn a_broker_that_knows_of_no_brokers_is_passed_over() {
         brokers.stop(0);
         pass(POLL).await;
         let why = status(&metadata).await.last_error.expect("nobody knows");
-        assert!(why.contains("broker-1:9092: it knows of no brokers yet"), "{why}");
+        assert!(why.contains("broker-1:9092: its metadata lists no brokers yet"), "{why}");
         metadata.do_send(Stop);
     });
 }
