@@ -46,12 +46,12 @@ impl BrokerConnection {
                 return Err(ConnectionProblem::FetchTooLarge { size: body, limit });
             }
         }
-        let mut arriving = Arriving {
+        let mut reader = FetchReader {
             decoder: FetchDecoder::new(version, body)?,
             ahead: BytesMut::with_capacity(READ_AHEAD),
             connection: self,
         };
-        let answer = arriving.answer().await?;
+        let answer = reader.answer().await?;
         self.throttled(answer.head.throttle_ms);
         Ok(answer)
     }
@@ -68,14 +68,14 @@ fn requested_bytes(request: &FetchRequest, version: i16) -> usize {
 }
 
 /// Reads one fetch response incrementally.
-struct Arriving<'a> {
+struct FetchReader<'a> {
     decoder: FetchDecoder,
     /// Bytes that have been read but not yet decoded.
     ahead: BytesMut,
     connection: &'a mut BrokerConnection,
 }
 
-impl Arriving<'_> {
+impl FetchReader<'_> {
     async fn answer(&mut self) -> Result<FetchAnswer, ConnectionProblem> {
         let (mut head, mut topic, mut partitions) = (None, Arc::<str>::from(""), Vec::new());
         loop {

@@ -44,11 +44,11 @@ pub const MAX_RESPONSE_BYTES: usize = 128 << 20;
 const FIRST_RESERVE: usize = 64 << 10;
 
 /// Brokers that support this Fetch version respond first and then mute a throttled connection (KIP-219, Kafka 2.0).
-const DEAF_FROM_FETCH: i16 = 8;
+const MUTES_FROM_FETCH: i16 = 8;
 
 /// The longest wait of a throttled connection. Quota windows last seconds, so a longer throttle time is implausible.
 /// Sending early is harmless: the broker delays the request itself.
-const MAX_DEAF: Duration = Duration::from_secs(60);
+const MAX_THROTTLE: Duration = Duration::from_secs(60);
 
 /// Options for connecting to brokers. Clones share a cache of detected 0.8 and 0.9 brokers, so only the first
 /// connection pays for the detection.
@@ -96,9 +96,9 @@ pub struct BrokerConnection {
     versions: ApiVersions,
     next_correlation_id: i32,
     /// The end of the throttle time, before which the broker reads no request.
-    deaf_until: Option<Instant>,
+    muted_until: Option<Instant>,
     /// Whether any byte has arrived since the last request was sent.
-    heard: bool,
+    has_received: bool,
     /// This connection has added its address to those that have served requests.
     has_served: bool,
     /// The buffer of the last request, kept for reuse.
@@ -126,8 +126,8 @@ impl BrokerConnection {
             options,
             versions: ApiVersions::default(),
             next_correlation_id: 0,
-            deaf_until: None,
-            heard: false,
+            muted_until: None,
+            has_received: false,
             has_served: false,
             request: BytesMut::new(),
             record_buffers: RecordBuffers::default(),
@@ -175,7 +175,7 @@ impl BrokerConnection {
 
     /// Returns the remaining throttle time, during which the broker reads no request from this connection.
     pub fn deaf_for(&self) -> Duration {
-        self.deaf_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
+        self.muted_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
 
     async fn read_body(&mut self, size: usize) -> Result<Bytes, ConnectionProblem> {
@@ -186,19 +186,19 @@ impl BrokerConnection {
 
     /// Records the throttle time of a response.
     fn throttled(&mut self, ms: i32) {
-        let time = Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(MAX_DEAF);
-        let is_deaf = self.versions.range(ApiKey::Fetch).is_some_and(|range| range.max >= DEAF_FROM_FETCH);
-        self.deaf_until = (is_deaf && !time.is_zero()).then(|| Instant::now() + time);
+        let time = Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(MAX_THROTTLE);
+        let mutes = self.versions.range(ApiKey::Fetch).is_some_and(|range| range.max >= MUTES_FROM_FETCH);
+        self.muted_until = (mutes && !time.is_zero()).then(|| Instant::now() + time);
     }
 
     /// Sends a request and returns its correlation id.
     async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32, ConnectionProblem> {
-        if let Some(until) = self.deaf_until.take() {
+        if let Some(until) = self.muted_until.take() {
             tokio::time::sleep_until(until).await;
         }
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
-        self.heard = false;
+        self.has_received = false;
         let mut out = std::mem::take(&mut self.request);
         out.clear();
         let out = frame::encode_request_into(out, request, version, id, &self.options.client_id)?;
@@ -209,17 +209,17 @@ impl BrokerConnection {
 
     /// Reads a response header, checks that its correlation id is `asked`, and returns the size of the body.
     async fn read_head(&mut self, asked: i32, limit: usize) -> Result<usize, ConnectionProblem> {
-        let mut head = Self::no_head();
+        let mut head = Self::head_buffer();
         self.fill_head(&mut head, limit).await?;
         let (answered, size) = split_head(head);
-        check_answers(asked, answered)?;
+        check_correlation(asked, answered)?;
         if !std::mem::replace(&mut self.has_served, true) {
             self.options.served_by().insert(self.address.clone());
         }
         Ok(size)
     }
 
-    fn no_head() -> BytesMut {
+    fn head_buffer() -> BytesMut {
         BytesMut::with_capacity(frame::SIZE_PREFIX + 4)
     }
 
@@ -251,15 +251,15 @@ impl BrokerConnection {
         match within(self.options.socket_timeout, "for a response", read).await? {
             0 => Err(ConnectionProblem::Closed),
             _ => {
-                self.heard = true;
+                self.has_received = true;
                 Ok(())
             }
         }
     }
 
     fn error(&self, problem: ConnectionProblem) -> ConnectionError {
-        self.options.old_brokers.doubt(&self.address);
-        let unanswered = !self.heard && problem.is_hang_up();
+        self.options.old_brokers.expire(&self.address);
+        let unanswered = !self.has_received && problem.is_hang_up();
         let hint = match problem {
             ConnectionProblem::Closed if !self.options.served_by().contains(&self.address) => {
                 "; it has served no request yet, so it may be stopping, not support the request, or require TLS or SASL"
@@ -280,7 +280,7 @@ fn split_head(mut head: BytesMut) -> (i32, usize) {
     (head.get_i32(), size - 4)
 }
 
-fn check_answers(asked: i32, answered: i32) -> Result<(), ConnectionProblem> {
+fn check_correlation(asked: i32, answered: i32) -> Result<(), ConnectionProblem> {
     if answered == asked { Ok(()) } else { Err(ConnectionProblem::CorrelationId { asked, answered }) }
 }
 

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_slow_readers_hold_is_not_kept_for_ever() {
+    fn buffers_held_by_slow_readers_leave_the_pool() {
         let mut buffers = RecordBuffers::default();
         let held: Vec<Bytes> = (0..100).map(|_| record_set(&mut buffers, SIZE)).collect();
         assert!(buffers.kept_bytes <= KEPT_BYTES && buffers.kept.len() > 20);

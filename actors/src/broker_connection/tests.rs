@@ -85,7 +85,7 @@ async fn refusal(answer: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn a_port_that_speaks_tls_or_http_is_told_as_such() {
+async fn a_tls_or_http_port_is_identified_in_the_error() {
     let tls = refusal(&[0x15, 3, 3, 0, 2, 2, 70]).await;
     assert!(tls.contains("invalid Kafka response") && tls.contains("TLS"), "{tls}");
     let http = refusal(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
@@ -142,7 +142,7 @@ async fn a_foreign_correlation_id_is_refused() {
 }
 
 #[tokio::test]
-async fn a_silent_or_absent_broker_is_given_up_in_time() {
+async fn connecting_to_a_silent_or_absent_broker_fails_in_time() {
     let began = Instant::now();
     let error = connect(server(Vec::new()).await, 100).await.expect_err("it is silent");
     assert!(error.to_string().contains("socket.timeout.ms"), "{error}");
@@ -159,12 +159,13 @@ async fn a_request_the_broker_does_not_know_is_not_sent() {
     let only_fetch = framed(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 0, 0, 5]);
     let mut connection = connect(server(vec![only_fetch]).await, 5_000).await.expect("a broker");
     let error = connection.call(&MetadataRequest::default()).await.expect_err("unknown");
-    let told = format!("no common version of MetadataRequest: this client supports {}", MetadataRequest::VERSIONS);
+    let told =
+        format!("no common version of MetadataRequest: this client supports {}", MetadataRequest::VERSIONS);
     assert!(error.to_string().contains(&told), "{error}");
 }
 
 #[tokio::test]
-async fn a_connection_that_is_closed_before_a_byte_of_an_answer_is_told_from_one_that_breaks_off() {
+async fn a_close_before_the_response_differs_from_a_close_during_it() {
     for (answers, unanswered) in [(vec![versions()], true), (vec![versions(), vec![0, 0]], false)] {
         let mut connection = connect(serve(answers, false).await, 5_000).await.expect("a broker");
         let error = connection.fetch(&fetch_request()).await.expect_err("it hangs up");

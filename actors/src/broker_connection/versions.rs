@@ -10,7 +10,7 @@
 //! versions make it drop record headers and auto-create topics. A broker therefore counts as old only after it has
 //! responded to the [`probe`], which every old broker supports:
 //!
-//! * **0.9**: [`SILENCE`] after ApiVersions, the probe is sent on the same connection. Responses are ordered, so if the
+//! * **0.9**: [`PROBE_DELAY`] after ApiVersions, the probe is sent on the same connection. Responses are ordered, so if the
 //! probe's comes first, ApiVersions was ignored. A slow broker responds to both, a silent port to neither.
 //! * **0.8**: after the broker has closed the connection, a second connection sends the probe first. The broker is old
 //! if it responds and then closes on ApiVersions again. The caller gets a third connection.
@@ -30,12 +30,12 @@ use kafka_troupe_proto::kafka::list_offsets::ListOffsetsRequest;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    BrokerConnection, ConnectOptions, ConnectionError, ConnectionProblem, MAX_RESPONSE_BYTES, check_answers,
-    split_head,
+    BrokerConnection, ConnectOptions, ConnectionError, ConnectionProblem, MAX_RESPONSE_BYTES,
+    check_correlation, split_head,
 };
 
 /// How long to wait for the ApiVersions response before sending the probe.
-const SILENCE: Duration = Duration::from_secs(1);
+const PROBE_DELAY: Duration = Duration::from_secs(1);
 /// How long a detection is trusted: enough for the connections of one startup, too short for a broker upgrade.
 const FRESH: Duration = Duration::from_secs(10);
 /// The version of all requests that are sent during negotiation.
@@ -48,12 +48,12 @@ fn probe() -> ListOffsetsRequest {
 
 /// How an old broker reacts to ApiVersions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Manner {
+enum Reaction {
     Closes,
     Swallows,
 }
 
-impl Manner {
+impl Reaction {
     fn versions(self) -> ApiVersions {
         match self {
             Self::Closes => ApiVersions::for_0_8(),
@@ -65,7 +65,7 @@ impl Manner {
 /// A detected 0.8 or 0.9 broker.
 #[derive(Clone, Copy, Debug)]
 struct Old {
-    manner: Manner,
+    manner: Reaction,
     /// When the broker was detected; `None` after a connection to it has failed.
     proven: Option<Instant>,
 }
@@ -83,7 +83,7 @@ impl OldBrokers {
         self.with(|known| known.get(address).copied())
     }
 
-    fn note(&self, address: &str, manner: Manner) {
+    fn note(&self, address: &str, manner: Reaction) {
         let old = Old { manner, proven: Some(Instant::now()) };
         if self.with(|known| known.insert(address.to_owned(), old)).is_none_or(|was| was.manner != manner) {
             tracing::info!(
@@ -99,7 +99,7 @@ impl OldBrokers {
     }
 
     /// Expires the entry after a connection failure, because the broker may restart with another version.
-    pub(super) fn doubt(&self, address: &str) {
+    pub(super) fn expire(&self, address: &str) {
         self.with(|known| {
             if let Some(old) = known.get_mut(address) {
                 old.proven = None;
@@ -115,7 +115,7 @@ impl Old {
 }
 
 /// The outcome of an ApiVersions request.
-enum Heard {
+enum Negotiated {
     Versions(ApiVersions),
     /// The versions arrived after the probe was sent. The probe's response is still pending on the connection.
     Late(ApiVersions),
@@ -138,9 +138,9 @@ impl Dialling<'_> {
         let address = ServerAddress::new(self.host, self.port).to_string();
         let connected = match self.options.old_brokers.recall(&address) {
             Some(old) if old.is_fresh() => self.dial_old(old.manner).await,
-            Some(Old { manner: Manner::Closes, .. }) => self.prove_closing().await,
-            Some(Old { manner: Manner::Swallows, .. }) => self.ask(Duration::ZERO).await,
-            None => self.ask(SILENCE).await,
+            Some(Old { manner: Reaction::Closes, .. }) => self.detect_0_8().await,
+            Some(Old { manner: Reaction::Swallows, .. }) => self.ask(Duration::ZERO).await,
+            None => self.ask(PROBE_DELAY).await,
         };
         if connected.is_err() {
             // the next attempt detects from scratch, because the broker may have been replaced
@@ -153,49 +153,49 @@ impl Dialling<'_> {
         BrokerConnection::dial(self.host, self.port, self.options.clone()).await
     }
 
-    async fn dial_old(&self, manner: Manner) -> Result<BrokerConnection, ConnectionError> {
+    async fn dial_old(&self, manner: Reaction) -> Result<BrokerConnection, ConnectionError> {
         Ok(self.dial().await?.with(manner.versions()))
     }
 
     async fn ask(&self, patience: Duration) -> Result<BrokerConnection, ConnectionError> {
         let mut connection = self.dial().await?;
-        match connection.hear_versions(patience).await? {
-            Heard::Closed => self.prove_closing().await,
-            heard => self.believe(connection, heard).await,
+        match connection.negotiate(patience).await? {
+            Negotiated::Closed => self.detect_0_8().await,
+            outcome => self.finish(connection, outcome).await,
         }
     }
 
     /// Checks for Kafka 0.8, which responds to the probe but closes the connection on ApiVersions.
-    async fn prove_closing(&self) -> Result<BrokerConnection, ConnectionError> {
+    async fn detect_0_8(&self) -> Result<BrokerConnection, ConnectionError> {
         let mut connection = self.dial().await?;
         let probed = connection.exchange(&probe(), FIRST).await;
         probed.map_err(|problem| connection.error(problem))?;
-        let heard = connection.hear_versions(SILENCE).await?;
-        self.believe(connection, heard).await
+        let outcome = connection.negotiate(PROBE_DELAY).await?;
+        self.finish(connection, outcome).await
     }
 
-    async fn believe(
+    async fn finish(
         &self,
         connection: BrokerConnection,
-        heard: Heard,
+        outcome: Negotiated,
     ) -> Result<BrokerConnection, ConnectionError> {
         let (address, old_brokers) = (connection.address(), &self.options.old_brokers);
-        match heard {
-            Heard::Versions(versions) => {
+        match outcome {
+            Negotiated::Versions(versions) => {
                 old_brokers.forget(address);
                 Ok(connection.with(versions))
             }
-            Heard::Late(versions) => {
+            Negotiated::Late(versions) => {
                 old_brokers.forget(address);
                 Ok(self.dial().await?.with(versions))
             }
-            Heard::Swallowed => {
-                old_brokers.note(address, Manner::Swallows);
-                Ok(connection.with(Manner::Swallows.versions()))
+            Negotiated::Swallowed => {
+                old_brokers.note(address, Reaction::Swallows);
+                Ok(connection.with(Reaction::Swallows.versions()))
             }
-            Heard::Closed => {
-                old_brokers.note(address, Manner::Closes);
-                self.dial_old(Manner::Closes).await
+            Negotiated::Closed => {
+                old_brokers.note(address, Reaction::Closes);
+                self.dial_old(Reaction::Closes).await
             }
         }
     }
@@ -206,16 +206,16 @@ impl BrokerConnection {
         Self { versions, ..self }
     }
 
-    async fn hear_versions(&mut self, patience: Duration) -> Result<Heard, ConnectionError> {
+    async fn negotiate(&mut self, patience: Duration) -> Result<Negotiated, ConnectionError> {
         match self.ask_versions(patience.min(self.options.socket_timeout / 2)).await {
-            Err(problem) if problem.is_hang_up() => Ok(Heard::Closed),
-            heard => heard.map_err(|problem| self.error(problem)),
+            Err(problem) if problem.is_hang_up() => Ok(Negotiated::Closed),
+            outcome => outcome.map_err(|problem| self.error(problem)),
         }
     }
 
-    async fn ask_versions(&mut self, patience: Duration) -> Result<Heard, ConnectionProblem> {
+    async fn ask_versions(&mut self, patience: Duration) -> Result<Negotiated, ConnectionProblem> {
         let asked = self.send(&ApiVersionsRequest, FIRST).await?;
-        let mut head = Self::no_head();
+        let mut head = Self::head_buffer();
         let mut probed = None;
         match timeout(patience, self.fill_head(&mut head, MAX_RESPONSE_BYTES)).await {
             Ok(filled) => filled?,
@@ -227,13 +227,13 @@ impl BrokerConnection {
         let (answered, size) = split_head(head);
         let body = self.read_body(size).await?;
         if Some(answered) == probed {
-            return Ok(Heard::Swallowed);
+            return Ok(Negotiated::Swallowed);
         }
-        check_answers(asked, answered)?;
+        check_correlation(asked, answered)?;
         let response = ApiVersionsResponse::decode(FIRST, body)?;
         match (response.error.ok(), probed) {
-            (Ok(()), None) => Ok(Heard::Versions(response.versions)),
-            (Ok(()), Some(_)) => Ok(Heard::Late(response.versions)),
+            (Ok(()), None) => Ok(Negotiated::Versions(response.versions)),
+            (Ok(()), Some(_)) => Ok(Negotiated::Late(response.versions)),
             (Err(error), _) => Err(ConnectionProblem::Refused { api: ApiKey::ApiVersions, error }),
         }
     }

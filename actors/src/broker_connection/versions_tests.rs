@@ -65,7 +65,7 @@ async fn a_broker_that_answers_is_asked_once_per_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_hangs_up_is_one_of_0_8_when_it_proves_it() {
+async fn kafka_0_8_is_detected_by_the_probe_and_cached() {
     let bench = bench(Generation::Kafka0_8_2);
     assert_eq!(bench.metadata().await, (0, Duration::ZERO));
     assert_eq!(bench.asked_versions(), 2, "one to be hung up on, one to prove it");
@@ -77,9 +77,9 @@ async fn a_broker_that_hangs_up_is_one_of_0_8_when_it_proves_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_swallows_is_one_of_0_9_and_waited_for_once() {
+async fn kafka_0_9_is_detected_after_a_single_wait() {
     let bench = bench(Generation::Kafka0_9);
-    assert_eq!(bench.metadata().await, (0, SILENCE));
+    assert_eq!(bench.metadata().await, (0, PROBE_DELAY));
     assert_eq!(bench.metadata().await, (0, Duration::ZERO));
     assert_eq!(bench.asked_versions(), 1);
     tokio::time::advance(FRESH).await;
@@ -106,7 +106,7 @@ async fn an_upgrade_in_place_is_noticed_by_the_next_connection() {
         connection.call(&MetadataRequest::default()).await.expect_err("it is gone");
         let (version, took) = bench.metadata().await;
         assert_eq!(version > 0, !matches!(after, Kafka0_8_2 | Kafka0_9), "{before:?} to {after:?}");
-        assert!(took <= SILENCE, "{before:?} to {after:?}: {took:?}");
+        assert!(took <= PROBE_DELAY, "{before:?} to {after:?}: {took:?}");
     }
     // Kafka 4.0 does not support the probe, so detection may need a second attempt
     for before in [Kafka0_8_2, Kafka0_9] {
@@ -120,7 +120,7 @@ async fn an_upgrade_in_place_is_noticed_by_the_next_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_that_was_upgraded_while_nobody_was_connected_is_asked_again() {
+async fn an_upgrade_between_connections_is_detected() {
     let bench = bench(Generation::Kafka0_8_2);
     bench.metadata().await;
     bench.brokers.set_generation(0, Generation::Latest);
@@ -131,14 +131,14 @@ async fn one_that_was_upgraded_while_nobody_was_connected_is_asked_again() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_broker_is_not_taken_for_an_old_one() {
     let bench = bench(Generation::Latest);
-    bench.brokers.set_pace(Arc::new(|| SILENCE * 2));
+    bench.brokers.set_pace(Arc::new(|| PROBE_DELAY * 2));
     let connection = bench.dial().await.expect("a connection");
     assert_eq!(connection.version_of::<FetchRequest>().expect("a common version"), 11);
     assert!(bench.options.old_brokers.recall(connection.address()).is_none());
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_that_is_killed_while_it_is_asked_is_not_taken_for_an_old_one() {
+async fn a_broker_killed_during_negotiation_is_not_detected_as_old() {
     let bench = bench(Generation::Latest);
     let (brokers, is_first) = (bench.brokers.clone(), AtomicBool::new(true));
     // keeps the response pending while the connection is cut
@@ -155,7 +155,7 @@ async fn one_that_is_killed_while_it_is_asked_is_not_taken_for_an_old_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_port_that_is_silent_or_hangs_up_on_everything_is_an_error_and_nothing_is_learnt() {
+async fn a_silent_or_closing_port_fails_and_is_not_cached() {
     for (generation, told) in
         [(Generation::Silent, "waited 30s for a response"), (Generation::HangsUp, "closed the connection")]
     {
@@ -170,7 +170,7 @@ async fn a_port_that_is_silent_or_hangs_up_on_everything_is_an_error_and_nothing
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_asked_outside_of_what_the_broker_speaks() {
+async fn only_supported_versions_are_sent() {
     let bench = bench(Generation::Kafka4);
     bench.metadata().await;
     let seen = bench.seen.lock().expect("no test panics with it").clone();

@@ -19,7 +19,7 @@ pub struct Budget {
 }
 
 /// The bytes reserved for one request, until this value is dropped.
-pub(super) struct Asked {
+pub(super) struct Reservation {
     pub(super) bytes: usize,
     budget: Arc<Budget>,
     /// The bytes per stream. Holding the `Arc` prevents reuse of the address that serves as the stream's key.
@@ -37,11 +37,11 @@ impl Budget {
     }
 
     /// Reserves up to `most` bytes of these streams. The minimum is one byte, which still fetches one whole batch.
-    pub(super) fn ask(self: &Arc<Self>, streams: Vec<Arc<Credit>>, most: usize) -> Asked {
+    pub(super) fn ask(self: &Arc<Self>, streams: Vec<Arc<Credit>>, most: usize) -> Reservation {
         let (budget, mut parts, mut bytes) = (Arc::clone(self), Vec::new(), 0_usize);
         if self.fetchers <= 1 {
             bytes = streams.iter().map(|stream| stream.free_bytes()).fold(0, usize::saturating_add).min(most);
-            return Asked { bytes: bytes.max(1), budget, parts };
+            return Reservation { bytes: bytes.max(1), budget, parts };
         }
         let mut asked = self.asked();
         for stream in streams {
@@ -52,18 +52,18 @@ impl Budget {
             parts.push((stream, part));
         }
         drop(asked);
-        Asked { bytes: bytes.max(1), budget, parts }
+        Reservation { bytes: bytes.max(1), budget, parts }
     }
 }
 
-impl Asked {
+impl Reservation {
     /// The reserved size as the request's `max_bytes` field.
     pub(super) fn max_bytes(&self) -> i32 {
         i32::try_from(self.bytes).unwrap_or(i32::MAX)
     }
 }
 
-impl Drop for Asked {
+impl Drop for Reservation {
     fn drop(&mut self) {
         if self.parts.is_empty() {
             return;
@@ -90,7 +90,7 @@ mod tests {
         Arc::new(Credit::new(10, room))
     }
 
-    fn ask(budget: &Arc<Budget>, stream: &Arc<Credit>) -> Asked {
+    fn ask(budget: &Arc<Budget>, stream: &Arc<Credit>) -> Reservation {
         budget.ask(vec![Arc::clone(stream)], 1_000)
     }
 
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetcher_without_fellows_asks_for_all_that_is_free() {
+    fn a_single_fetcher_requests_all_free_bytes() {
         let (budget, streams) = (Arc::new(Budget::new(1)), [stream(900), stream(300)]);
         let all = || streams.to_vec();
         let first = budget.ask(all(), 5_000);

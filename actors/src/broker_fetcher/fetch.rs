@@ -11,7 +11,7 @@ use crate::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError
 use crate::fetcher_manager::BrokerAddress;
 
 /// The minimum interval between fetches that return early and empty.
-const LEAST_PERIOD: Duration = Duration::from_millis(50);
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A completed fetch.
 pub(super) struct Fetched {
@@ -40,7 +40,7 @@ fn rest_of(asked_wait: Duration, took: Duration) -> Duration {
     if took >= asked_wait / 2 && !asked_wait.is_zero() {
         return Duration::ZERO;
     }
-    asked_wait.max(LEAST_PERIOD).saturating_sub(took)
+    asked_wait.max(MIN_INTERVAL).saturating_sub(took)
 }
 
 /// Connects to a broker and checks that there is a common Fetch version.

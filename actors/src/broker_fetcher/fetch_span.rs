@@ -40,7 +40,7 @@ pub(super) fn answered(answer: &Result<FetchAnswer, ConnectionError>) {
         Ok(answer) => {
             let bytes: usize = answer.partitions.iter().map(|(_, partition)| partition.records.len()).sum();
             span.record("bytes", bytes);
-            answer.partitions.iter().for_each(|(key, partition)| tell(key, partition));
+            answer.partitions.iter().for_each(|(key, partition)| trace_partition(key, partition));
         }
         Err(error) => {
             span.record("error", field::display(error));
@@ -48,7 +48,7 @@ pub(super) fn answered(answer: &Result<FetchAnswer, ConnectionError>) {
     }
 }
 
-fn tell(key: &TopicPartition, fetched: &FetchedPartition) {
+fn trace_partition(key: &TopicPartition, fetched: &FetchedPartition) {
     tracing::trace!(
         target: TARGET,
         topic = &*key.topic,

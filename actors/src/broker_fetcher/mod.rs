@@ -51,8 +51,8 @@ use crate::fetcher_manager::{
 };
 use crate::stream_queue::{Credit, CreditGranted};
 use crate::supervise::ExitGuard;
-use budget::Asked;
 pub use budget::Budget;
+use budget::Reservation;
 use fetch::{Fetched, dial, fetch, limits_whole};
 use kafka_troupe_proto::kafka::fetch::FetchRequest;
 use rotation::{Plan, Rotation, Wanted};
@@ -112,9 +112,9 @@ pub struct BrokerFetcher {
     /// Whether the fetcher is connecting, awaiting a response, or pausing after one.
     busy: bool,
     /// The bytes reserved for the request in flight.
-    asked: Option<Asked>,
+    asked: Option<Reservation>,
     /// Whether the connection has been idle since the last response, so that the broker may have closed it.
-    was_at_rest: bool,
+    was_idle: bool,
 }
 
 /// The recipients to which a fetcher returns partitions.
@@ -158,7 +158,7 @@ impl BrokerFetcher {
             rackless_until: None,
             busy: false,
             asked: None,
-            was_at_rest: false,
+            was_idle: false,
         }
     }
 
@@ -170,9 +170,9 @@ impl BrokerFetcher {
         }
         let limits_whole = self.connection.as_ref().is_none_or(limits_whole);
         match self.rotation.plan(&self.settings, limits_whole) {
-            Plan::Rest => self.was_at_rest = true,
+            Plan::Idle => self.was_idle = true,
             Plan::Full(credits) => {
-                self.was_at_rest = true;
+                self.was_idle = true;
                 self.wait_for_room(&credits, ctx);
             }
             Plan::Ask(wanted) => {
@@ -198,7 +198,7 @@ impl BrokerFetcher {
             act.busy = false;
             match dialled {
                 Ok(connection) => {
-                    act.was_at_rest = false;
+                    act.was_idle = false;
                     act.session.renew();
                     act.connection = Some(connection);
                     act.fetch_next(ctx);
@@ -230,8 +230,8 @@ impl BrokerFetcher {
     }
 
     fn rack(&self) -> Arc<str> {
-        let is_told = self.rackless_until.is_none_or(|until| until <= Instant::now());
-        if is_told { Arc::clone(&self.settings.rack) } else { Arc::from("") }
+        let sends_rack = self.rackless_until.is_none_or(|until| until <= Instant::now());
+        if sends_rack { Arc::clone(&self.settings.rack) } else { Arc::from("") }
     }
 
     fn wait_for_room(&self, credits: &[Arc<Credit>], ctx: &mut Context<Self>) {
@@ -245,17 +245,17 @@ impl BrokerFetcher {
 
     /// Handles the response to the request in flight, or its failure.
     fn answered(outcome: Result<Fetched, ConnectionError>, act: &mut Self, ctx: &mut Context<Self>) {
-        let was_at_rest = std::mem::take(&mut act.was_at_rest);
+        let was_idle = std::mem::take(&mut act.was_idle);
         match outcome {
             Ok(fetched) => {
                 let pause = act.deliver(fetched);
                 act.asked = None;
-                act.go_on_after(pause, ctx);
+                act.resume_after(pause, ctx);
             }
             Err(error) => {
                 act.asked = None;
                 act.busy = false;
-                if was_at_rest && error.unanswered {
+                if was_idle && error.unanswered {
                     tracing::debug!(broker = act.broker.id, fetcher = act.index, why = %error, "idle connection closed; reconnecting");
                     act.fetch_next(ctx);
                 } else {
@@ -279,23 +279,23 @@ impl BrokerFetcher {
                 return Duration::ZERO;
             }
         };
-        let harvest = self.rotation.harvest(fetched.answer.partitions, &self.settings);
+        let outcome = self.rotation.apply(fetched.answer.partitions, &self.settings);
         // a lost session or a quota omits partitions whatever their state
         if fetched.answer.head.error.is_ok() && fetched.answer.head.throttle_ms == 0 {
             self.rotation.confirm_omitted();
         }
-        self.stats.answered(harvest.bytes, fetched.took);
+        self.stats.answered(outcome.bytes, fetched.took);
         self.adjust_wait(fetched.asked_wait, fetched.took);
         self.connection = Some(fetched.connection);
-        for (stream, chunk) in harvest.chunks {
+        for (stream, chunk) in outcome.chunks {
             stream.do_send(chunk);
         }
-        self.give_back(harvest.failed, None);
-        self.give_back(harvest.oversize, Some(OVERSIZE_REST));
-        if !harvest.moved.is_empty() {
+        self.give_back(outcome.failed, None);
+        self.give_back(outcome.oversize, Some(OVERSIZE_REST));
+        if !outcome.moved.is_empty() {
             self.manager
                 .moved
-                .do_send(ReplicaPreferred { broker: self.broker.id, partitions: harvest.moved });
+                .do_send(ReplicaPreferred { broker: self.broker.id, partitions: outcome.moved });
         }
         pause
     }
@@ -310,13 +310,13 @@ impl BrokerFetcher {
         self.slow_reads.wait.take_if(|_| !self.rotation.is_behind());
     }
 
-    fn go_on_after(&mut self, pause: Duration, ctx: &mut Context<Self>) {
+    fn resume_after(&mut self, pause: Duration, ctx: &mut Context<Self>) {
         if pause.is_zero() {
             self.busy = false;
             self.fetch_next(ctx);
         } else {
-            self.was_at_rest = true;
-            ctx.run_later(pause, |act, ctx| act.go_on_after(Duration::ZERO, ctx));
+            self.was_idle = true;
+            ctx.run_later(pause, |act, ctx| act.resume_after(Duration::ZERO, ctx));
         }
     }
 

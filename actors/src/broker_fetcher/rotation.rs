@@ -12,7 +12,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchedPartition};
 
-use super::budget::{Asked, Budget};
+use super::budget::{Budget, Reservation};
 use super::verdict::{Verdict, judge};
 use crate::fetcher_manager::{Assigned, FailedPartition, FetchSettings};
 use crate::registry::OwnedPartition;
@@ -23,7 +23,7 @@ use crate::stream_queue::{Credit, FetchedChunk};
 const SHORT_WAIT: Duration = Duration::from_millis(10);
 
 /// One partition in the rotation.
-struct Turn {
+struct Entry {
     assigned: Assigned,
     /// Whether the broker is a follower, whose log may lag behind the leader's.
     follows: bool,
@@ -47,7 +47,7 @@ struct Turn {
 /// The partitions of one fetcher.
 #[derive(Default)]
 pub(super) struct Rotation {
-    turns: BTreeMap<TopicPartition, Turn>,
+    entries: BTreeMap<TopicPartition, Entry>,
     next_order: u64,
     budget: Arc<Budget>,
     full: FullQueues,
@@ -70,10 +70,10 @@ impl FullQueues {
     }
 }
 
-impl Turn {
+impl Entry {
     /// Whether fetched records would be used. They would be discarded if the partition is closed or halted or its
     /// stream has ended; a restart fetches from the stream's position again.
-    fn has_taker(&self) -> bool {
+    fn is_deliverable(&self) -> bool {
         let partition = &self.assigned.partition;
         !partition.is_closed() && !partition.is_halted() && self.assigned.stream.connected()
     }
@@ -128,7 +128,7 @@ impl Turn {
 /// What to do next.
 pub(super) enum Plan {
     /// There is no partition to fetch.
-    Rest,
+    Idle,
     /// All queues are full: wait for credit from one of these streams.
     Full(Vec<Arc<Credit>>),
     /// Send a request.
@@ -140,14 +140,14 @@ pub(super) struct Wanted {
     /// How long the broker may wait for data.
     pub(super) wait: Duration,
     /// The bytes reserved for the whole response.
-    pub(super) asked: Asked,
+    pub(super) asked: Reservation,
     /// The partitions, in request order.
     pub(super) partitions: Vec<(TopicPartition, FetchPartition)>,
 }
 
 /// The result of applying a fetch response.
 #[derive(Default)]
-pub(super) struct Harvest {
+pub(super) struct FetchOutcome {
     /// The chunks and their streams, in response order.
     pub(super) chunks: Vec<(Recipient<FetchedChunk>, FetchedChunk)>,
     /// Partitions removed from the rotation because of an error.
@@ -170,9 +170,9 @@ impl Rotation {
         let key = assigned.partition.topic_partition.clone();
         let order = self.take_order();
         let next = assigned.partition.fetched();
-        self.turns.insert(
+        self.entries.insert(
             key,
-            Turn {
+            Entry {
                 assigned,
                 follows,
                 order,
@@ -187,61 +187,64 @@ impl Rotation {
     }
 
     pub(super) fn remove(&mut self, partition: &TopicPartition) {
-        self.turns.remove(partition);
+        self.entries.remove(partition);
     }
 
     /// Removes all partitions and returns them as failed.
     pub(super) fn fail_all(&mut self, disposition: Disposition, why: &str) -> Vec<FailedPartition> {
-        let turns = std::mem::take(&mut self.turns);
-        turns.into_values().map(|turn| (turn.assigned.partition, disposition, why.to_owned())).collect()
+        let entries = std::mem::take(&mut self.entries);
+        entries.into_values().map(|entry| (entry.assigned.partition, disposition, why.to_owned())).collect()
     }
 
     pub(super) fn len(&self) -> usize {
-        self.turns.len()
+        self.entries.len()
     }
 
     /// Whether a partition of this stream can be fetched.
     pub(super) fn has_room_in(&self, credit: &Arc<Credit>) -> bool {
-        let mut turns =
-            self.turns.values().filter(|turn| Arc::ptr_eq(&turn.assigned.partition.credit, credit));
-        turns.any(|turn| turn.has_taker() && turn.has_room())
+        let mut entries =
+            self.entries.values().filter(|entry| Arc::ptr_eq(&entry.assigned.partition.credit, credit));
+        entries.any(|entry| entry.is_deliverable() && entry.has_room())
     }
 
     /// Whether any partition is below its log's end.
     pub(super) fn is_behind(&self) -> bool {
-        self.turns.values().any(Turn::is_behind)
+        self.entries.values().any(Entry::is_behind)
     }
 
     /// Whether the last planned request asks for records that exist and have not come.
     pub(super) fn awaits_records(&self) -> bool {
-        self.turns.values().any(|turn| turn.is_unserved && turn.is_behind())
+        self.entries.values().any(|entry| entry.is_unserved && entry.is_behind())
     }
 
     /// Plans the next request. `limits_whole` means that the broker supports a total limit (Fetch 3); otherwise the
     /// request lists only as many partitions as fit.
     pub(super) fn plan(&mut self, settings: &FetchSettings, limits_whole: bool) -> Plan {
-        for turn in self.turns.values_mut() {
-            (turn.asked, turn.is_unserved) = (false, false);
-            turn.share = i32::try_from(turn.assigned.partition.credit.share()).unwrap_or(i32::MAX);
+        for entry in self.entries.values_mut() {
+            (entry.asked, entry.is_unserved) = (false, false);
+            entry.share = i32::try_from(entry.assigned.partition.credit.share()).unwrap_or(i32::MAX);
         }
-        let (mut ready, mut full): (Vec<_>, Vec<_>) =
-            self.turns.values_mut().filter(|turn| turn.has_taker()).partition(|turn| turn.has_room());
-        for turn in &mut full {
-            let partition = &turn.assigned.partition;
+        let (mut ready, mut full): (Vec<_>, Vec<_>) = self
+            .entries
+            .values_mut()
+            .filter(|entry| entry.is_deliverable())
+            .partition(|entry| entry.has_room());
+        for entry in &mut full {
+            let partition = &entry.assigned.partition;
             // a partition that is omitted for backpressure must not be reported as failing
             partition.set_fetched_well();
-            turn.denied_at = partition.queue.is_idle().then(|| partition.credit.openings());
+            entry.denied_at = partition.queue.is_idle().then(|| partition.credit.openings());
         }
         if ready.is_empty() {
-            let credits = distinct(full.iter().map(|turn| &turn.assigned.partition.credit));
-            return if credits.is_empty() { Plan::Rest } else { Plan::Full(credits) };
+            let credits = distinct(full.iter().map(|entry| &entry.assigned.partition.credit));
+            return if credits.is_empty() { Plan::Idle } else { Plan::Full(credits) };
         }
-        let full = full.iter().map(|turn| turn.order).collect();
+        let full = full.iter().map(|entry| entry.order).collect();
         let wait_while_full = self.full.wait(full);
-        let free = distinct(ready.iter().map(|turn| &turn.assigned.partition.credit));
+        let free = distinct(ready.iter().map(|entry| &entry.assigned.partition.credit));
         let most = usize::try_from(settings.response_max_bytes).unwrap_or_default();
         let asked = self.budget.ask(free, most);
-        ready.sort_by_key(|turn| turn.order);
+        ready.sort_by_key(|entry| entry.order);
         let all = ready.len();
         if !limits_whole {
             ready.truncate(fitting(&ready, asked.max_bytes(), settings));
@@ -250,11 +253,11 @@ impl Rotation {
         let rounds = u32::try_from(all.div_ceil(ready.len())).unwrap_or(u32::MAX);
         let round = (settings.wait_max / rounds).max(SHORT_WAIT);
         let (last, rotates) = (self.next_order, all > ready.len());
-        let partitions = ready.into_iter().zip(1..).map(|(turn, place)| {
+        let partitions = ready.into_iter().zip(1..).map(|(entry, place)| {
             if rotates {
-                turn.order = last + place;
+                entry.order = last + place;
             }
-            turn.ask(settings)
+            entry.ask(settings)
         });
         let partitions: Vec<_> = partitions.collect();
         self.next_order += partitions.len() as u64;
@@ -262,22 +265,22 @@ impl Rotation {
     }
 
     /// Applies a response. Partitions that it omits are unchanged.
-    pub(super) fn harvest(
+    pub(super) fn apply(
         &mut self,
         answered: Vec<(TopicPartition, FetchedPartition)>,
         settings: &FetchSettings,
-    ) -> Harvest {
-        let mut harvest = Harvest::default();
+    ) -> FetchOutcome {
+        let mut outcome = FetchOutcome::default();
         for (key, fetched) in answered {
-            self.take(&key, fetched, settings, &mut harvest);
+            self.take(&key, fetched, settings, &mut outcome);
         }
-        harvest
+        outcome
     }
 
     /// Confirms the log ends of the partitions that the last response omitted because nothing has changed.
     pub(super) fn confirm_omitted(&self) {
-        let omitted = self.turns.values().filter(|turn| turn.asked);
-        omitted.for_each(|turn| turn.assigned.partition.confirm_high_watermark());
+        let omitted = self.entries.values().filter(|entry| entry.asked);
+        omitted.for_each(|entry| entry.assigned.partition.confirm_high_watermark());
     }
 
     fn take(
@@ -285,37 +288,37 @@ impl Rotation {
         key: &TopicPartition,
         fetched: FetchedPartition,
         settings: &FetchSettings,
-        harvest: &mut Harvest,
+        outcome: &mut FetchOutcome,
     ) {
         let order = self.take_order();
-        let Some(turn) = self.turns.get_mut(key) else { return };
-        if !std::mem::take(&mut turn.asked) {
+        let Some(entry) = self.entries.get_mut(key) else { return };
+        if !std::mem::take(&mut entry.asked) {
             return;
         }
-        harvest.bytes += fetched.records.len();
-        let partition = Arc::clone(&turn.assigned.partition);
-        match judge(turn.next, turn.follows, &fetched) {
+        outcome.bytes += fetched.records.len();
+        let partition = Arc::clone(&entry.assigned.partition);
+        match judge(entry.next, entry.follows, &fetched) {
             Verdict::Nothing => note_end(&partition, &fetched, settings),
             Verdict::Records { next_offset, bytes, leader_epoch } => {
                 note_end(&partition, &fetched, settings);
-                turn.order = order;
-                harvest.chunks.push(turn.chunk(fetched, bytes, next_offset, leader_epoch));
+                entry.order = order;
+                outcome.chunks.push(entry.chunk(fetched, bytes, next_offset, leader_epoch));
             }
-            Verdict::Oversize { size } => match grown(turn.max_bytes(settings), size, settings) {
-                Some(grown) => turn.grown = Some(grown),
+            Verdict::Oversize { size } => match grown(entry.max_bytes(settings), size, settings) {
+                Some(grown) => entry.grown = Some(grown),
                 None => {
-                    let why = too_large(turn.next, size, settings);
-                    harvest.oversize.push((partition, Disposition::Retry, why));
-                    self.turns.remove(key);
+                    let why = too_large(entry.next, size, settings);
+                    outcome.oversize.push((partition, Disposition::Retry, why));
+                    self.entries.remove(key);
                 }
             },
             Verdict::ReadFrom(replica) => {
-                harvest.moved.push((partition, replica));
-                self.turns.remove(key);
+                outcome.moved.push((partition, replica));
+                self.entries.remove(key);
             }
             Verdict::Failed(disposition, why) => {
-                harvest.failed.push((partition, disposition, why));
-                self.turns.remove(key);
+                outcome.failed.push((partition, disposition, why));
+                self.entries.remove(key);
             }
         }
     }
@@ -327,10 +330,10 @@ impl Rotation {
 }
 
 /// Returns how many of the first partitions fit in `max_bytes`; at least one.
-fn fitting(ready: &[&mut Turn], max_bytes: i32, settings: &FetchSettings) -> usize {
+fn fitting(ready: &[&mut Entry], max_bytes: i32, settings: &FetchSettings) -> usize {
     let mut room = max_bytes;
-    let fits = |turn: &&&mut Turn| {
-        room = room.saturating_sub(turn.max_bytes(settings));
+    let fits = |entry: &&&mut Entry| {
+        room = room.saturating_sub(entry.max_bytes(settings));
         room >= 0
     };
     ready.iter().take_while(fits).count().max(1)

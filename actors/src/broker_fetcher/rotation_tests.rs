@@ -77,23 +77,23 @@ fn bench() -> Bench {
 }
 
 #[actix::test]
-async fn who_got_data_goes_to_the_back_and_on_from_there() {
+async fn a_partition_with_records_advances_and_moves_to_the_back() {
     let mut bench = bench();
     let (wanted, pairs) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
     assert_eq!(pairs, [(0, 0), (1, 10), (2, 20)]);
     assert_eq!((wanted.wait.as_millis(), wanted.asked.max_bytes()), (100, 3_000));
     let records = batch(0, 5);
     let size = records.len();
-    let harvest = bench
+    let outcome = bench
         .rotation
-        .harvest(response(&[(0, 0, records), (1, 0, Bytes::new()), (2, 0, Bytes::new())]), &settings());
-    let chunk = &harvest.chunks[0].1;
+        .apply(response(&[(0, 0, records), (1, 0, Bytes::new()), (2, 0, Bytes::new())]), &settings());
+    let chunk = &outcome.chunks[0].1;
     assert_eq!((chunk.fetch_offset, chunk.next_offset, chunk.records.len()), (0, 5, size));
     assert_eq!(bench.claims[0].high_watermark(), 1_000);
     assert_eq!(bench.credits[0].used(), (1, size));
     let (_, pairs) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
     assert_eq!(pairs, [(1, 10), (2, 20), (0, 5)]);
-    drop(harvest);
+    drop(outcome);
     assert_eq!(bench.credits[0].used(), (0, 0));
 }
 
@@ -109,11 +109,11 @@ async fn a_full_stream_is_left_out_and_the_wait_is_short() {
     let Plan::Full(credits) = bench.rotation.plan(&settings(), true) else { panic!("no stream has room") };
     assert_eq!(credits.len(), 3);
     bench.claims.iter().for_each(|claim| claim.close());
-    assert!(matches!(bench.rotation.plan(&settings(), true), Plan::Rest));
+    assert!(matches!(bench.rotation.plan(&settings(), true), Plan::Idle));
 }
 
 #[actix::test]
-async fn a_stream_that_stays_full_has_the_wait_grow_until_it_had_room() {
+async fn the_wait_grows_while_a_stream_stays_full() {
     let mut bench = bench();
     let wait = |bench: &mut Bench| {
         let (wanted, _) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
@@ -151,9 +151,9 @@ async fn an_answer_to_an_earlier_claim_is_dropped() {
     bench.claims[1].reset(3);
     bench.rotation.add(assigned(&bench.claims[1], &stream), false);
     let full = |base| batch(base, 5);
-    let harvest =
-        bench.rotation.harvest(response(&[(0, 0, full(0)), (1, 0, full(10)), (2, 0, full(20))]), &settings());
-    assert!(harvest.chunks.is_empty() && harvest.failed.is_empty());
+    let outcome =
+        bench.rotation.apply(response(&[(0, 0, full(0)), (1, 0, full(10)), (2, 0, full(20))]), &settings());
+    assert!(outcome.chunks.is_empty() && outcome.failed.is_empty());
     let (_, pairs) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
     assert_eq!(pairs, [(0, 0), (1, 3)]);
 }
@@ -162,12 +162,12 @@ async fn an_answer_to_an_earlier_claim_is_dropped() {
 async fn a_failed_partition_is_given_back_and_the_others_stay() {
     let mut bench = bench();
     bench.rotation.plan(&settings(), true);
-    let harvest = bench
+    let outcome = bench
         .rotation
-        .harvest(response(&[(0, 6, Bytes::new()), (1, 1, Bytes::new()), (2, 0, batch(20, 1))]), &settings());
-    let dispositions: Vec<_> = harvest.failed.iter().map(|(_, disposition, _)| *disposition).collect();
+        .apply(response(&[(0, 6, Bytes::new()), (1, 1, Bytes::new()), (2, 0, batch(20, 1))]), &settings());
+    let dispositions: Vec<_> = outcome.failed.iter().map(|(_, disposition, _)| *disposition).collect();
     assert_eq!(dispositions, [Disposition::FindLeader, Disposition::ResetOffset]);
-    assert_eq!((harvest.chunks.len(), bench.rotation.len()), (1, 1));
+    assert_eq!((outcome.chunks.len(), bench.rotation.len()), (1, 1));
 }
 
 #[test]
@@ -207,21 +207,21 @@ async fn a_partition_with_a_nearer_replica_is_given_to_it() {
     bench.rotation.plan(&settings(), true);
     let mut answer = response(&[(0, 0, Bytes::new()), (1, 0, batch(10, 1))]);
     answer.iter_mut().for_each(|(_, partition)| partition.preferred_read_replica = Some(4));
-    let harvest = bench.rotation.harvest(answer, &settings());
-    let moved: Vec<_> = harvest.moved.iter().map(|(it, to)| (it.topic_partition.partition, *to)).collect();
+    let outcome = bench.rotation.apply(answer, &settings());
+    let moved: Vec<_> = outcome.moved.iter().map(|(it, to)| (it.topic_partition.partition, *to)).collect();
     assert_eq!(moved, [(0, 4)], "one that brought records is asked again");
-    assert_eq!((harvest.chunks.len(), bench.rotation.len()), (1, 2));
+    assert_eq!((outcome.chunks.len(), bench.rotation.len()), (1, 2));
 }
 
 #[actix::test]
-async fn the_end_is_the_last_stable_offset_where_committed_is_read() {
+async fn read_committed_ends_at_the_last_stable_offset() {
     for (isolation, end) in [(IsolationLevel::ReadUncommitted, 1_000), (IsolationLevel::ReadCommitted, 400)] {
         let settings = FetchSettings { isolation, ..settings() };
         let mut bench = bench();
         bench.rotation.plan(&settings, true);
         let mut answer = response(&[(0, 0, Bytes::new())]);
         answer[0].1.last_stable_offset = Some(400);
-        bench.rotation.harvest(answer, &settings);
+        bench.rotation.apply(answer, &settings);
         assert_eq!(bench.claims[0].high_watermark(), end);
     }
 }
@@ -235,7 +235,7 @@ async fn leader_epochs_are_sent_and_those_of_batches_noted() {
     assert_eq!(epochs, [5, -1, -1]);
     let mut records = batch(0, 1).to_vec();
     records[12..16].copy_from_slice(&4_i32.to_be_bytes());
-    bench.rotation.harvest(response(&[(0, 0, records.into()), (1, 0, batch(10, 1))]), &settings());
+    bench.rotation.apply(response(&[(0, 0, records.into()), (1, 0, batch(10, 1))]), &settings());
     assert_eq!((bench.claims[0].last_epoch(), bench.claims[1].last_epoch()), (4, -1));
 }
 
@@ -245,18 +245,18 @@ fn small(limit: i32) -> FetchSettings {
 }
 
 #[actix::test]
-async fn below_fetch_3_only_what_fits_in_is_asked_for_in_turn() {
+async fn before_fetch_3_requests_rotate_through_the_partitions_that_fit() {
     let mut bench = bench();
     bench.credits.iter().for_each(|credit| credit.take(920));
     let settings = small(100);
-    let mut turns = Vec::new();
+    let mut entries = Vec::new();
     for _ in 0..3 {
         // room for 240 bytes
         let (wanted, pairs) = asked(bench.rotation.plan(&settings, false)).expect("a request");
         assert_eq!(wanted.wait.as_millis(), 50, "as long for all as one request would take");
-        turns.extend(pairs.into_iter().map(|(partition, _)| partition));
+        entries.extend(pairs.into_iter().map(|(partition, _)| partition));
     }
-    assert_eq!(turns, [0, 1, 2, 0, 1, 2]);
+    assert_eq!(entries, [0, 1, 2, 0, 1, 2]);
     let (wanted, _) = asked(bench.rotation.plan(&settings, true)).expect("a request");
     assert_eq!(wanted.partitions.len(), 3);
     let mut bench = self::bench();
@@ -266,18 +266,18 @@ async fn below_fetch_3_only_what_fits_in_is_asked_for_in_turn() {
 }
 
 #[actix::test]
-async fn a_batch_that_is_too_large_is_named_and_the_others_go_on() {
+async fn an_oversized_batch_fails_only_its_partition() {
     let mut bench = bench();
     let large = batch(0, 20);
     bench.rotation.plan(&small(100), false);
     let answer = response(&[(0, 0, large.slice(..100)), (1, 0, batch(10, 1))]);
-    let harvest = bench.rotation.harvest(answer, &small(100));
-    let (partition, disposition, why) = &harvest.oversize[0];
+    let outcome = bench.rotation.apply(answer, &small(100));
+    let (partition, disposition, why) = &outcome.oversize[0];
     assert_eq!((partition.topic_partition.partition, *disposition), (0, Disposition::Retry));
     for told in ["offset 0", &format!("{} bytes", large.len()), "fetch.message.max.bytes (100)"] {
         assert!(why.contains(told), "{why}");
     }
-    assert_eq!((harvest.chunks.len(), harvest.failed.len(), bench.rotation.len()), (1, 0, 2));
+    assert_eq!((outcome.chunks.len(), outcome.failed.len(), bench.rotation.len()), (1, 0, 2));
 }
 
 #[actix::test]
@@ -287,8 +287,8 @@ async fn a_fetch_grows_for_one_batch_as_far_as_it_may() {
     let settings = small(size);
     let mut bench = bench();
     let mut next = |answer: Option<Bytes>| {
-        let harvest = answer.map(|records| bench.rotation.harvest(response(&[(0, 0, records)]), &settings));
-        assert!(harvest.is_none_or(|harvest| harvest.oversize.is_empty()));
+        let outcome = answer.map(|records| bench.rotation.apply(response(&[(0, 0, records)]), &settings));
+        assert!(outcome.is_none_or(|outcome| outcome.oversize.is_empty()));
         let (wanted, _) = asked(bench.rotation.plan(&settings, true)).expect("a request");
         let of_first = wanted.partitions.iter().find(|(_, it)| it.partition == 0);
         of_first.map(|(_, it)| (it.offset, it.max_bytes))
@@ -309,7 +309,7 @@ async fn a_fetch_grows_for_one_batch_as_far_as_it_may() {
 }
 
 #[test]
-fn zstd_that_is_not_to_be_had_is_named() {
+fn the_error_for_unsupported_zstd_names_the_codec() {
     let Verdict::Failed(Disposition::Fatal, why) = judge(3, false, &fetched(76, &[])) else {
         panic!("it cannot be fetched")
     };

@@ -37,7 +37,7 @@ pub(super) struct FetchSession {
 
 /// The fields of a fetch request that depend on the session.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Asked {
+pub(super) struct SessionRequest {
     pub(super) session_id: i32,
     pub(super) session_epoch: i32,
     /// Partitions that are new to the session or have changed.
@@ -67,9 +67,9 @@ impl FetchSession {
     }
 
     /// Builds the request fields that fetch exactly the `wanted` partitions, in the given order.
-    pub(super) fn ask(&mut self, wanted: &[(TopicPartition, FetchPartition)]) -> Asked {
+    pub(super) fn ask(&mut self, wanted: &[(TopicPartition, FetchPartition)]) -> SessionRequest {
         if std::mem::take(&mut self.renew) {
-            self.begin_anew();
+            self.reset();
         }
         let mut topics = Vec::new();
         for (key, asked) in wanted {
@@ -80,7 +80,7 @@ impl FetchSession {
             }
             push_by_topic(&mut topics, key, *asked);
         }
-        Asked {
+        SessionRequest {
             session_id: self.id,
             session_epoch: self.epoch,
             topics,
@@ -118,17 +118,17 @@ impl FetchSession {
         match head.error {
             ErrorCode::None => {}
             ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch if !was_new => {
-                self.begin_anew();
+                self.reset();
                 return Ok(Continued::Lost);
             }
             error => {
-                self.begin_anew();
+                self.reset();
                 return Err(error);
             }
         }
         if head.session_id == NO_SESSION || !(was_new || head.session_id == self.id) {
             // the session does not continue, but the response is still valid
-            self.begin_anew();
+            self.reset();
             self.id = head.session_id;
         } else {
             self.id = head.session_id;
@@ -138,7 +138,7 @@ impl FetchSession {
     }
 
     /// Clears the session but keeps its id, so that the next request evicts it from the broker.
-    fn begin_anew(&mut self) {
+    fn reset(&mut self) {
         self.epoch = NEW_SESSION_EPOCH;
         self.known.clear();
     }

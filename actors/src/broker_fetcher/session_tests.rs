@@ -53,7 +53,7 @@ fn only_what_changed_is_asked_for_again() {
 }
 
 #[test]
-fn a_lost_session_is_begun_anew_and_is_no_failure() {
+fn a_lost_session_is_replaced_without_an_error() {
     for code in [70, 71] {
         let mut session = FetchSession::default();
         session.ask(&[wanted("a", 0, 0)]);
@@ -79,7 +79,7 @@ fn a_broker_without_room_for_sessions_is_asked_for_all() {
 }
 
 #[test]
-fn another_connection_and_another_claim_begin_a_session_that_replaces_the_old() {
+fn a_new_claim_of_a_known_partition_replaces_the_session() {
     let mut session = FetchSession::default();
     session.ask(&[wanted("a", 0, 0)]);
     assert_eq!(session.answered(&head(0, 7)), Ok(Continued::Yes));
@@ -135,7 +135,7 @@ impl Broker {
     /// Processes a request. Returns the fetched partitions and the top-level fields of the response.
     fn take(
         &mut self,
-        asked: &Asked,
+        asked: &SessionRequest,
         has_room: bool,
     ) -> (BTreeMap<TopicPartition, FetchPartition>, FetchHead) {
         let none = BTreeMap::new();

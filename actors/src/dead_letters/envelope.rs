@@ -53,7 +53,7 @@ impl DeadLetters {
         async move {
             let result = sent.await.unwrap_or(Err(lost));
             if let (Err(error), Some(under_way)) = (&result, under_way) {
-                under_way.failed(error.to_string(), !error.problem.may_pass());
+                under_way.failed(error.to_string(), !error.problem.is_transient());
             }
             result
         }

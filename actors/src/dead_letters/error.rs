@@ -25,7 +25,9 @@ pub struct DeadLetterError {
 #[non_exhaustive]
 pub enum DeadLetterProblem {
     /// The dead-letter topic does not exist, or an ACL hides it.
-    #[error("the topic is unknown to {brokers} or hidden by an ACL; create it in that cluster; the write is retried")]
+    #[error(
+        "the topic is unknown to {brokers} or hidden by an ACL; create it in that cluster; the write is retried"
+    )]
     UnknownTopic {
         /// The broker that supplied the metadata.
         brokers: String,
@@ -88,7 +90,7 @@ fn sufficient_limit(bytes: usize) -> usize {
 
 impl DeadLetterProblem {
     /// Whether the problem usually clears without an operator.
-    pub(super) fn may_pass(&self) -> bool {
+    pub(super) fn is_transient(&self) -> bool {
         match self {
             Self::Refused { error, .. } => error.disposition() != Disposition::Fatal,
             Self::NoLeader { .. } | Self::NoAnswer { .. } | Self::Unreached { .. } | Self::NotRunning => true,

@@ -84,7 +84,7 @@ impl Addressed {
 }
 
 /// The leader of a letter's partition.
-struct Led {
+struct Destination {
     partition: i32,
     broker: BrokerAddress,
 }
@@ -92,27 +92,27 @@ struct Led {
 /// A failed attempt.
 struct Failed {
     problem: Problem,
-    again: Again,
+    retry: Retry,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Again {
+enum Retry {
     /// Reconnect immediately: a reused connection was closed, probably for being idle.
     AtOnce,
     /// Retry after a backoff and a new leader lookup.
     Later,
     /// Return the error to the sender, because it needs an operator.
-    NotHere,
+    BySender,
 }
 
 impl Failed {
     fn later(problem: Problem) -> Self {
-        Self { problem, again: Again::Later }
+        Self { problem, retry: Retry::Later }
     }
 
     fn of(problem: Problem) -> Self {
-        let again = if problem.may_pass() { Again::Later } else { Again::NotHere };
-        Self { problem, again }
+        let retry = if problem.is_transient() { Retry::Later } else { Retry::BySender };
+        Self { problem, retry }
     }
 }
 
@@ -138,7 +138,7 @@ impl Writing {
         let mut packing = None;
         let (mut tries, mut pause) = (0, self.settings.backoff);
         loop {
-            let Failed { problem, again } = match self.try_once(&letter, &mut packing).await {
+            let Failed { problem, retry } = match self.try_once(&letter, &mut packing).await {
                 Ok(written) => {
                     tracing::info!(%topic, ?written, %partition, offset, ?packing, "dead letter written");
                     self.written();
@@ -153,14 +153,14 @@ impl Writing {
                 continue;
             }
             locked(&self.leaders).remove(&topic);
-            if again == Again::AtOnce {
+            if retry == Retry::AtOnce {
                 continue;
             }
             let error =
                 DeadLetterError { topic: Arc::clone(&topic), partition: partition.clone(), offset, problem };
             self.failed(&error);
             tries += 1;
-            if again == Again::NotHere || tries == TRIES {
+            if retry == Retry::BySender || tries == TRIES {
                 return Err(error);
             }
             sleep(pause).await;
@@ -183,7 +183,7 @@ impl Writing {
 
     /// Sends the letter in the form `packing`. The first try chooses it, by the broker's message format.
     async fn try_once(&self, letter: &Addressed, packing: &mut Option<Packing>) -> Result<Written, Failed> {
-        let Led { partition, broker } = self.leader(letter).await?;
+        let Destination { partition, broker } = self.leader(letter).await?;
         let lane = Arc::clone(locked(&self.lanes).entry(broker.id).or_default());
         let mut lane = lane.lock().await;
         let kept = lane.take().filter(|kept| is_at(kept, &broker));
@@ -206,8 +206,8 @@ impl Writing {
             vec![ProduceTopic { topic: Arc::clone(&letter.topic), partitions: vec![(partition, records)] }];
         let request = ProduceRequest { acks: ALL, timeout_ms, topics };
         let answer = connection.call(&request).await.map_err(|error| {
-            let again = if was_kept && error.problem.is_hang_up() { Again::AtOnce } else { Again::Later };
-            Failed { problem: Problem::NoAnswer { why: error.to_string() }, again }
+            let retry = if was_kept && error.problem.is_hang_up() { Retry::AtOnce } else { Retry::Later };
+            Failed { problem: Problem::NoAnswer { why: error.to_string() }, retry }
         })?;
         let address = connection.address().to_owned();
         *lane = Some(connection);
@@ -230,7 +230,7 @@ impl Writing {
     }
 
     /// Chooses the letter's partition and finds its leader.
-    async fn leader(&self, letter: &Addressed) -> Result<Led, Failed> {
+    async fn leader(&self, letter: &Addressed) -> Result<Destination, Failed> {
         let known = locked(&self.leaders).get(&letter.topic).cloned();
         let leaders = match known {
             Some(leaders) => leaders,
@@ -243,7 +243,7 @@ impl Writing {
         let led = led.map_err(|why| no_leader(format!("{}-{partition}: {why}", letter.topic)))?;
         let broker = leaders.brokers.iter().find(|broker| broker.id == led.broker).cloned();
         let broker = broker.ok_or_else(|| no_leader(format!("broker {} is not up", led.broker)))?;
-        Ok(Led { partition, broker })
+        Ok(Destination { partition, broker })
     }
 
     async fn look_up(&self, letter: &Addressed) -> Result<Arc<Leaders>, Failed> {

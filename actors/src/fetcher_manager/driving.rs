@@ -6,12 +6,12 @@ use std::time::Duration;
 use super::*;
 use crate::broker_fetcher::{AddPartitions, NameNoReplica};
 use crate::fetcher_manager::leaders::{Leaders, find_leaders};
-use crate::fetcher_manager::placements::{Found, GivenBack, InDoubt, Led};
+use crate::fetcher_manager::placements::{Found, InDoubt, Led, Reported};
 use crate::fetcher_manager::positions::{NewPosition, Outcome, Resolution, resolve};
 
 /// How long the last lookup is reused for starting partitions. If a leader has moved, the first fetch fails and
 /// triggers a new lookup.
-const LEADERS_COUNT: Duration = Duration::from_secs(10);
+const LEADER_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// The shortest backoff after an error that needs an operator, such as a missing ACL.
 const REPAIR_BACKOFF: Duration = Duration::from_secs(3);
@@ -28,12 +28,12 @@ impl FetcherManager {
         });
         self.place_known(ctx);
         self.look_up_leaders(ctx);
-        self.set_alarm(ctx);
+        self.set_timer(ctx);
     }
 
     /// Places newly started partitions from the cached lookup.
     fn place_known(&mut self, ctx: &mut Context<Self>) {
-        if let Some((_, leaders)) = self.known.as_ref().filter(|(at, _)| at.elapsed() < LEADERS_COUNT) {
+        if let Some((_, leaders)) = self.known.as_ref().filter(|(at, _)| at.elapsed() < LEADER_CACHE_TTL) {
             let has_address = |led: &Led| self.brokers.contains_key(&led.broker);
             let leader_of = |key: &TopicPartition| leaders.of(key).ok().filter(has_address);
             let found = self.placements.leaders_known(leader_of, Instant::now());
@@ -41,18 +41,18 @@ impl FetcherManager {
         }
     }
 
-    fn set_alarm(&mut self, ctx: &mut Context<Self>) {
-        if let Some(alarm) = self.alarm.take() {
-            ctx.cancel_future(alarm);
+    fn set_timer(&mut self, ctx: &mut Context<Self>) {
+        if let Some(timer) = self.timer.take() {
+            ctx.cancel_future(timer);
         }
         // no timer is needed: the end of the lookup, or `SetBrokers`, calls `drive`
         if self.looking_up || self.brokers.is_empty() {
             return;
         }
-        self.alarm = self.placements.next_due().map(|due| {
+        self.timer = self.placements.next_due().map(|due| {
             let delay = due.saturating_duration_since(Instant::now());
             ctx.run_later(delay, |act, ctx| {
-                act.alarm = None;
+                act.timer = None;
                 act.drive(ctx);
             })
         });
@@ -131,7 +131,7 @@ impl FetcherManager {
             self.hand_over(broker, partitions, false, ctx);
         }
         for (broker, in_doubt) in found.resolve {
-            self.make_positions(broker, in_doubt, ctx);
+            self.resolve_positions(broker, in_doubt, ctx);
         }
     }
 
@@ -178,11 +178,11 @@ impl FetcherManager {
     /// Schedules a leader lookup at `retry_at` for the partitions of a fetcher that is not running.
     pub(super) fn fetcher_gone(&mut self, gone: FetcherId, why: &str, retry_at: Instant) {
         let sharing = self.fetchers.sharing();
-        let is_its = |key: &TopicPartition| sharing.fetcher_of(gone.broker, key) == gone;
-        self.placements.fetcher_gone(gone.broker, is_its, why, retry_at);
+        let selects = |key: &TopicPartition| sharing.fetcher_of(gone.broker, key) == gone;
+        self.placements.fetcher_gone(gone.broker, selects, why, retry_at);
     }
 
-    fn make_positions(&mut self, broker: i32, in_doubt: Vec<InDoubt>, ctx: &mut Context<Self>) {
+    fn resolve_positions(&mut self, broker: i32, in_doubt: Vec<InDoubt>, ctx: &mut Context<Self>) {
         // partitions are placed only at brokers with a known address
         let Some(address) = self.brokers.get(&broker).cloned() else { return };
         let made = resolve(address, Arc::clone(&self.settings), self.store.clone(), in_doubt);
@@ -209,7 +209,7 @@ impl FetcherManager {
             Ok(outcome) => {
                 match &outcome {
                     // even if the partition was revoked meanwhile: the position is stored
-                    Outcome::Made(position) => report(&partition, position),
+                    Outcome::Reset(position) => report(&partition, position),
                     Outcome::InRange => {
                         tracing::info!(partition = %partition.topic_partition, broker, "the leader's log contains the offset that was reported as out of range; it is kept");
                     }
@@ -234,7 +234,7 @@ impl FetcherManager {
         disposition: Disposition,
         why: &str,
         retry_at: Instant,
-    ) -> GivenBack {
+    ) -> Reported {
         let retry_at = match disposition {
             Disposition::Fatal => retry_at.max(Instant::now() + REPAIR_BACKOFF),
             _ => retry_at,
@@ -242,14 +242,14 @@ impl FetcherManager {
         let given_back = self.placements.failed(at, partition, disposition, why, retry_at);
         let key = &partition.topic_partition;
         match (given_back, disposition) {
-            (GivenBack::Stale | GivenBack::Again, _) => {}
-            (GivenBack::News, Disposition::Fatal) => {
+            (Reported::Stale | Reported::Repeated, _) => {}
+            (Reported::New, Disposition::Fatal) => {
                 tracing::error!(partition = %key, why, "partition failed; it is retried until the cause is repaired");
             }
-            (GivenBack::News, _) if retry_at > self.retry_at() => {
+            (Reported::New, _) if retry_at > self.retry_at() => {
                 tracing::error!(partition = %key, why, "partition cannot be fetched now");
             }
-            (GivenBack::News, _) => tracing::warn!(partition = %key, ?disposition, why, "partition failed"),
+            (Reported::New, _) => tracing::warn!(partition = %key, ?disposition, why, "partition failed"),
         }
         given_back
     }

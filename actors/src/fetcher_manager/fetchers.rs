@@ -23,7 +23,7 @@ pub(super) struct Fetchers {
     arbiter: ArbiterHandle,
     running: BTreeMap<FetcherId, Running>,
     /// The state of each fetcher that survives restarts.
-    records: BTreeMap<FetcherId, Record>,
+    histories: BTreeMap<FetcherId, History>,
     /// The byte budgets by broker id.
     budgets: BTreeMap<i32, Arc<Budget>>,
     last_life: u64,
@@ -43,7 +43,7 @@ impl Drop for Running {
 }
 
 #[derive(Default)]
-struct Record {
+struct History {
     stats: Arc<FetcherStats>,
     budget: RestartBudget,
     address: String,
@@ -51,8 +51,8 @@ struct Record {
 
 impl Fetchers {
     pub(super) fn new(settings: Arc<FetchSettings>, arbiter: ArbiterHandle) -> Self {
-        let (running, records, budgets) = Default::default();
-        Self { settings, arbiter, running, records, budgets, last_life: 0 }
+        let (running, histories, budgets) = Default::default();
+        Self { settings, arbiter, running, histories, budgets, last_life: 0 }
     }
 
     pub(super) fn sharing(&self) -> Sharing {
@@ -80,12 +80,12 @@ impl Fetchers {
         self.last_life += 1;
         let life = self.last_life;
         let guard = ExitGuard::new(self.sharing().name_of(id), life, manager.clone().recipient());
-        let record = self.records.entry(id).or_default();
-        record.address = ServerAddress::new(&address.host, address.port).to_string();
+        let history = self.histories.entry(id).or_default();
+        history.address = ServerAddress::new(&address.host, address.port).to_string();
         let new_budget = || Arc::new(Budget::new(self.settings.fetchers));
         let budget = Arc::clone(self.budgets.entry(id.broker).or_insert_with(new_budget));
         let (broker, settings, stats) =
-            (address.clone(), Arc::clone(&self.settings), Arc::clone(&record.stats));
+            (address.clone(), Arc::clone(&self.settings), Arc::clone(&history.stats));
         let manager = manager.clone().into();
         let fetcher = BrokerFetcher::new(broker, id.index, settings, manager, guard, stats, budget);
         let addr = BrokerFetcher::start_in_arbiter(&self.arbiter, |_| fetcher);
@@ -126,25 +126,25 @@ impl Fetchers {
     pub(super) fn exited(&mut self, exited: &ChildExited) -> Option<(FetcherId, Duration)> {
         let (&fetcher, _) = self.running.iter().find(|(_, running)| running.life == exited.life)?;
         self.running.remove(&fetcher);
-        let budget = &mut self.records.entry(fetcher).or_default().budget;
+        let budget = &mut self.histories.entry(fetcher).or_default().budget;
         Some((fetcher, budget.next_delay().unwrap_or(COOL_DOWN)))
     }
 
     pub(super) fn describe(&self) -> Vec<BrokerStatus> {
-        let status = |(&fetcher, record): (&FetcherId, &Record)| BrokerStatus {
+        let status = |(&fetcher, history): (&FetcherId, &History)| BrokerStatus {
             broker: fetcher.broker,
             fetcher: fetcher.index,
             name: self.sharing().name_of(fetcher),
-            address: record.address.clone(),
-            connected: record.stats.connected(),
-            partitions: record.stats.partitions(),
-            requests: record.stats.requests(),
-            bytes: record.stats.bytes(),
-            errors: record.stats.errors(),
-            waited: record.stats.waited(),
-            restarts: record.budget.restarts,
-            last_error: record.stats.last_error(),
+            address: history.address.clone(),
+            connected: history.stats.connected(),
+            partitions: history.stats.partitions(),
+            requests: history.stats.requests(),
+            bytes: history.stats.bytes(),
+            errors: history.stats.errors(),
+            waited: history.stats.waited(),
+            restarts: history.budget.restarts,
+            last_error: history.stats.last_error(),
         };
-        self.records.iter().map(status).collect()
+        self.histories.iter().map(status).collect()
     }
 }

@@ -33,7 +33,7 @@ fn a_silent_broker_holds_up_a_lookup_for_three_seconds_and_one_that_refuses_for_
 }
 
 #[test]
-fn a_broker_that_is_slow_still_answers_after_the_next_was_asked_in_vain() {
+fn a_slow_response_is_used_after_the_next_broker_has_failed() {
     let brokers = MemoryBrokers::new(2);
     brokers.stop(1);
     brokers.set_pace(Arc::new(|| Duration::from_millis(900)));
@@ -57,7 +57,7 @@ fn when_none_answers_each_is_named_after_socket_timeout_ms() {
 
 /// Old brokers auto-create the topics that a request names.
 #[test]
-fn brokers_that_make_topics_are_asked_for_all_and_others_for_what_is_needed() {
+fn only_brokers_that_auto_create_are_asked_for_all_topics() {
     for (generation, all) in
         [(Generation::Kafka0_8_2, true), (Generation::Kafka0_9, true), (Generation::Kafka1_1, false)]
     {

@@ -66,7 +66,7 @@ use fetchers::Fetchers;
 pub use known_brokers::KnownBrokers;
 pub(crate) use leaders::{Leaders, PATIENCE, ask_metadata, find_leaders, in_turn};
 pub(crate) use log_ends::{LeaderConnection, Listed};
-use placements::{GivenBack, Place, Placements};
+use placements::{Place, Placements, Reported};
 pub use positions::ResetStore;
 pub use settings::FetchSettings;
 use sharing::FetcherId;
@@ -174,7 +174,7 @@ pub struct FetcherManager {
     /// Why the last lookup failed, so that it is logged once.
     lookup_error: Option<String>,
     /// The timer of the next lookup.
-    alarm: Option<SpawnHandle>,
+    timer: Option<SpawnHandle>,
     /// Messages handled, for the metrics.
     messages: u64,
 }
@@ -198,7 +198,7 @@ impl FetcherManager {
             refresh_first: i32::MIN,
             refreshing: None,
             lookup_error: None,
-            alarm: None,
+            timer: None,
             messages: 0,
         }
     }
@@ -295,7 +295,9 @@ impl Handler<TopicsRemade> for FetcherManager {
         self.messages += 1;
         self.known = None;
         let now = Instant::now();
-        self.take_from_fetchers(partitions, |placements, partition| placements.topic_remade(partition, now));
+        self.take_from_fetchers(partitions, |placements, partition| {
+            placements.topic_recreated(partition, now)
+        });
         self.drive(ctx);
     }
 }
@@ -311,8 +313,8 @@ impl Handler<PartitionsFailed> for FetcherManager {
         given_back.retain(|(partition, disposition, why)| {
             let outcome = self.partition_failed(&at, partition, *disposition, why, retry_at);
             let tells = matches!(disposition, Disposition::FindLeader | Disposition::ResetOffset);
-            topic_in_doubt |= tells && outcome == GivenBack::News;
-            outcome != GivenBack::Stale
+            topic_in_doubt |= tells && outcome == Reported::New;
+            outcome != Reported::Stale
         });
         if topic_in_doubt {
             self.settings.metadata.do_send(PollNow);
@@ -339,7 +341,7 @@ impl Handler<ReplicaPreferred> for FetcherManager {
             let Some(moved) = self.placements.moved(preferred.broker, &partition, replica, now) else {
                 continue;
             };
-            if moved.is_news {
+            if moved.is_new {
                 tracing::info!(partition = %partition.topic_partition, replica, why = "client.rack", "fetching from a replica");
             }
             self.hand_over(replica, vec![moved.assigned], true, ctx);

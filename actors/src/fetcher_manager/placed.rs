@@ -12,7 +12,7 @@ use crate::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition};
 
 /// How long every lookup must report a lower leader epoch before it is accepted. Lookups rotate among the brokers, so
 /// one stale broker cannot make the topic look recreated.
-pub(super) const LOWER_EPOCH_COUNTS_AFTER: Duration = Duration::from_secs(5);
+pub(super) const LOWER_EPOCH_GRACE: Duration = Duration::from_secs(5);
 
 /// The fetch state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub(super) struct Placed {
     /// The follower that was used last.
     pub(super) replica: Option<i32>,
     /// Whether the topic was recreated while the position was being resolved.
-    pub(super) remade_meanwhile: bool,
+    pub(super) recreated_meanwhile: bool,
     /// The last error.
     pub(super) why: Option<String>,
 }
@@ -63,7 +63,7 @@ pub(super) enum Doubt {
     /// A broker reported the position as out of range.
     OutOfRange,
     /// The position belongs to a deleted topic of the same name.
-    TopicRemade,
+    TopicRecreated,
     /// The leader has changed, and the log may have been truncated below the position.
     NewLeader,
 }
@@ -97,7 +97,7 @@ impl Placed {
             behind: None,
             led_until: None,
             replica: None,
-            remade_meanwhile: false,
+            recreated_meanwhile: false,
             why: None,
         }
     }
@@ -125,8 +125,8 @@ impl Placed {
         (self.suspect, self.needs_repair, self.behind) = (None, false, None);
     }
 
-    pub(super) fn remade(&mut self, not_before: Instant) {
-        self.remade_meanwhile = false;
+    pub(super) fn recreated(&mut self, not_before: Instant) {
+        self.recreated_meanwhile = false;
         self.assigned.partition.topic_remade();
         // setting a reason also bypasses the cached leaders, which belong to the deleted topic
         self.wait(not_before, "the topic was deleted and recreated".to_owned());
@@ -135,7 +135,7 @@ impl Placed {
     pub(super) fn doubt(&self) -> Option<Doubt> {
         let partition = &self.assigned.partition;
         match () {
-            () if partition.is_of_earlier_topic() => Some(Doubt::TopicRemade),
+            () if partition.is_of_earlier_topic() => Some(Doubt::TopicRecreated),
             () if partition.fetched() == NO_OFFSET => Some(Doubt::Missing),
             () if self.out_of_range => Some(Doubt::OutOfRange),
             () if is_new_leader(partition, self.epoch) => Some(Doubt::NewLeader),
@@ -162,7 +162,7 @@ impl Placed {
             found.newly_behind.push(self.assigned.partition.topic_partition.clone());
         }
         let since = self.behind.unwrap_or(now);
-        if now.saturating_duration_since(since) >= LOWER_EPOCH_COUNTS_AFTER {
+        if now.saturating_duration_since(since) >= LOWER_EPOCH_GRACE {
             self.assigned.partition.set_leader_epoch(NO_EPOCH);
             return false;
         }

@@ -37,7 +37,7 @@ pub(super) const FOLLOWS_FOR: Duration = Duration::from_secs(300);
 
 /// How long a partition stays with its leader after a follower has failed. The leader may keep naming a follower that
 /// it can reach but this client cannot.
-pub(super) const LED_FOR: Duration = Duration::from_secs(30);
+pub(super) const REPLICA_BACKOFF: Duration = Duration::from_secs(30);
 
 /// All partitions that the manager has been asked to fetch.
 #[derive(Default)]
@@ -60,18 +60,18 @@ pub(super) struct Found {
 pub(super) struct Moved {
     pub(super) assigned: Assigned,
     /// Whether the follower differs from the one used last.
-    pub(super) is_news: bool,
+    pub(super) is_new: bool,
 }
 
 /// How a reported failure relates to the partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum GivenBack {
+pub(super) enum Reported {
     /// The claim has since been moved, replaced or removed, so the report is ignored.
     Stale,
     /// The failure repeats the previous one.
-    Again,
+    Repeated,
     /// The failure is new.
-    News,
+    New,
 }
 
 impl Placements {
@@ -94,12 +94,12 @@ impl Placements {
     }
 
     /// Marks a partition's topic as recreated. Returns the broker from which it was being fetched.
-    pub(super) fn topic_remade(&mut self, partition: &TopicPartition, now: Instant) -> Option<i32> {
+    pub(super) fn topic_recreated(&mut self, partition: &TopicPartition, now: Instant) -> Option<i32> {
         let placed = self.0.get_mut(partition)?;
         let fetching_at = placed.fetching_at();
         match placed.place {
-            Place::Resolving { .. } => placed.remade_meanwhile = true,
-            _ => placed.remade(now),
+            Place::Resolving { .. } => placed.recreated_meanwhile = true,
+            _ => placed.recreated(now),
         }
         fetching_at
     }
@@ -214,9 +214,9 @@ impl Placements {
         disposition: Disposition,
         why: &str,
         retry_at: Instant,
-    ) -> GivenBack {
+    ) -> Reported {
         let current = self.current(partition);
-        let Some(placed) = current.filter(|placed| placed.is_at(at)) else { return GivenBack::Stale };
+        let Some(placed) = current.filter(|placed| placed.is_at(at)) else { return Reported::Stale };
         let known = placed.why.as_deref() == Some(why) && partition.unfetched().is_some();
         let suspect = match disposition {
             Disposition::ResetOffset => placed.fetching_at(),
@@ -224,14 +224,14 @@ impl Placements {
             _ => None,
         };
         placed.out_of_range |= disposition == Disposition::ResetOffset;
-        placed.keep_to_leader(retry_at + LED_FOR);
-        if placed.remade_meanwhile {
-            placed.remade(retry_at);
-            return GivenBack::News;
+        placed.keep_to_leader(retry_at + REPLICA_BACKOFF);
+        if placed.recreated_meanwhile {
+            placed.recreated(retry_at);
+            return Reported::New;
         }
         placed.wait(retry_at, why.to_owned());
         (placed.suspect, placed.needs_repair) = (suspect, disposition == Disposition::Fatal);
-        if known { GivenBack::Again } else { GivenBack::News }
+        if known { Reported::Repeated } else { Reported::New }
     }
 
     /// Stops a claim for which the policy forbids a new position; `false` if that verdict is outdated. The claim is not
@@ -245,8 +245,8 @@ impl Placements {
     ) -> bool {
         let current = self.current(partition).filter(|placed| placed.place == Place::Resolving { broker });
         let Some(placed) = current else { return false };
-        if placed.remade_meanwhile {
-            placed.remade(now);
+        if placed.recreated_meanwhile {
+            placed.recreated(now);
             return false;
         }
         placed.wait(now, why.to_owned());
@@ -264,8 +264,8 @@ impl Placements {
     ) -> Option<Assigned> {
         let placed = self.current(partition).filter(|placed| placed.place == Place::Resolving { broker })?;
         placed.out_of_range = false;
-        if placed.remade_meanwhile {
-            placed.remade(now);
+        if placed.recreated_meanwhile {
+            placed.recreated(now);
             return None;
         }
         Some(placed.fetch_at(broker))
@@ -297,8 +297,8 @@ impl Placements {
             return None;
         }
         placed.place = Place::Following { broker: replica, until: now + FOLLOWS_FOR };
-        let is_news = placed.replica.replace(replica) != Some(replica);
-        Some(Moved { assigned: placed.assigned.clone(), is_news })
+        let is_new = placed.replica.replace(replica) != Some(replica);
+        Some(Moved { assigned: placed.assigned.clone(), is_new })
     }
 
     /// Makes following partitions leaderless if their time is up or their broker is no longer known. Returns them with
@@ -314,7 +314,7 @@ impl Placements {
                 && (until <= now || !is_known(broker))
             {
                 if !is_known(broker) {
-                    placed.keep_to_leader(now + LED_FOR);
+                    placed.keep_to_leader(now + REPLICA_BACKOFF);
                 }
                 placed.place = Place::Leaderless { not_before: now };
                 back.push((broker, key.clone()));
@@ -323,26 +323,26 @@ impl Placements {
         back
     }
 
-    /// Schedules a lookup at `retry_at` for the partitions that are fetched from `broker` and match `is_its`.
+    /// Schedules a lookup at `retry_at` for the partitions that are fetched from `broker` and match `selects`.
     pub(super) fn fetcher_gone(
         &mut self,
         broker: i32,
-        is_its: impl Fn(&TopicPartition) -> bool,
+        selects: impl Fn(&TopicPartition) -> bool,
         why: &str,
         retry_at: Instant,
     ) {
         for (key, placed) in &mut self.0 {
-            if placed.fetching_at() != Some(broker) || !is_its(key) {
+            if placed.fetching_at() != Some(broker) || !selects(key) {
                 continue;
             }
-            placed.keep_to_leader(retry_at + LED_FOR);
+            placed.keep_to_leader(retry_at + REPLICA_BACKOFF);
             placed.wait(retry_at, why.to_owned());
         }
     }
 
-    /// Whether any partition that matches `is_its` is fetched from `broker`.
-    pub(super) fn is_fetching_at(&self, broker: i32, is_its: impl Fn(&TopicPartition) -> bool) -> bool {
-        self.0.iter().any(|(key, placed)| placed.fetching_at() == Some(broker) && is_its(key))
+    /// Whether any partition that matches `selects` is fetched from `broker`.
+    pub(super) fn is_fetching_at(&self, broker: i32, selects: impl Fn(&TopicPartition) -> bool) -> bool {
+        self.0.iter().any(|(key, placed)| placed.fetching_at() == Some(broker) && selects(key))
     }
 
     /// Lists the partitions that are not being fetched, with whether each needs an operator, and its last error.

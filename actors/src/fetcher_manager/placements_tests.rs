@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use actix::Actor;
 
-use super::super::placed::LOWER_EPOCH_COUNTS_AFTER;
+use super::super::placed::LOWER_EPOCH_GRACE;
 use super::*;
 use crate::broker_fetcher::test_claims::{Sink, assigned, claim};
 use crate::stream_queue::Credit;
@@ -36,7 +36,7 @@ impl Bench {
         self.placements.leaders_found(&self.topics, leader, self.now, self.later)
     }
 
-    fn fail(&mut self, index: usize, at: Place, disposition: Disposition) -> GivenBack {
+    fn fail(&mut self, index: usize, at: Place, disposition: Disposition) -> Reported {
         self.placements.failed(&at, &self.claims[index], disposition, "why", self.later)
     }
 }
@@ -69,21 +69,21 @@ async fn a_leaderless_partition_waits_and_the_others_go_on() {
 }
 
 #[actix::test]
-async fn a_known_leader_counts_for_what_starts_and_not_for_what_failed() {
+async fn cached_leaders_serve_starting_partitions_but_not_failed_ones() {
     let mut bench = bench();
     let found = bench.placements.leaders_known(|key| (key.partition != 1).then_some(led(7)), bench.now);
     assert_eq!((keys(&found.fetch[&7]), found.resolve[&7].len()), (vec![0], 1));
-    assert_eq!(bench.fail(0, FETCHING, Disposition::FindLeader), GivenBack::News);
+    assert_eq!(bench.fail(0, FETCHING, Disposition::FindLeader), Reported::New);
     let found = bench.placements.leaders_known(|_| Some(led(7)), bench.later);
     assert_eq!(keys(&found.fetch[&7]), [1]);
     assert_eq!(bench.placements.due_topics(bench.later).len(), 1, "what failed is looked up");
 }
 
 #[actix::test]
-async fn an_offset_out_of_range_is_made_anew_before_fetching() {
+async fn an_out_of_range_offset_is_resolved_before_fetching() {
     let mut bench = bench();
     bench.find();
-    assert_eq!(bench.fail(0, FETCHING, Disposition::ResetOffset), GivenBack::News);
+    assert_eq!(bench.fail(0, FETCHING, Disposition::ResetOffset), Reported::New);
     bench.now = bench.later;
     let found = bench.find();
     assert_eq!(found.resolve[&7][0].doubt, Doubt::OutOfRange);
@@ -98,25 +98,25 @@ async fn an_offset_out_of_range_is_made_anew_before_fetching() {
 }
 
 #[actix::test]
-async fn a_position_that_could_not_be_made_is_tried_again() {
+async fn a_failed_reset_is_retried() {
     let mut bench = bench();
     bench.find();
-    assert_eq!(bench.fail(2, RESOLVING, Disposition::Retry), GivenBack::News);
+    assert_eq!(bench.fail(2, RESOLVING, Disposition::Retry), Reported::New);
     bench.now = bench.later;
     assert_eq!(bench.find().resolve[&7][0].doubt, Doubt::Missing);
-    assert_eq!(bench.fail(2, RESOLVING, Disposition::Retry), GivenBack::Again);
+    assert_eq!(bench.fail(2, RESOLVING, Disposition::Retry), Reported::Repeated);
 }
 
 #[actix::test]
-async fn only_where_a_claim_is_can_it_fail() {
+async fn stale_failure_reports_are_ignored() {
     let mut bench = bench();
     bench.find();
-    assert_eq!(bench.fail(0, RESOLVING, Disposition::Retry), GivenBack::Stale);
-    assert_eq!(bench.fail(0, Place::Fetching { broker: 8 }, Disposition::Retry), GivenBack::Stale);
+    assert_eq!(bench.fail(0, RESOLVING, Disposition::Retry), Reported::Stale);
+    assert_eq!(bench.fail(0, Place::Fetching { broker: 8 }, Disposition::Retry), Reported::Stale);
     let credit = Arc::new(Credit::new(2, 1_000));
     let again = claim(0, Some(3), &credit);
     assert_eq!(bench.placements.start(assigned(&again, &Sink.start()), bench.now), Some(7));
-    assert_eq!(bench.fail(0, FETCHING, Disposition::Retry), GivenBack::Stale, "an earlier claim");
+    assert_eq!(bench.fail(0, FETCHING, Disposition::Retry), Reported::Stale, "an earlier claim");
 }
 
 #[actix::test]
@@ -132,7 +132,7 @@ async fn a_forbidden_reset_is_not_due_until_it_is_started_again() {
 }
 
 #[actix::test]
-async fn starting_again_leaves_alone_what_is_being_resolved() {
+async fn a_restart_does_not_resolve_a_position_twice() {
     let mut bench = bench();
     bench.find();
     assert_eq!(bench.placements.start(assigned(&bench.claims[2], &Sink.start()), bench.now), None);
@@ -153,7 +153,7 @@ async fn a_fetcher_that_is_gone_leaves_its_partitions_leaderless() {
 }
 
 #[actix::test]
-async fn a_fetcher_that_is_gone_takes_no_partitions_of_the_brokers_others_with_it() {
+async fn a_fetcher_exit_does_not_affect_the_brokers_other_fetchers() {
     let mut bench = bench();
     bench.find();
     bench.placements.resolved(7, &bench.claims[2], bench.now).expect("it is being resolved");
@@ -168,58 +168,58 @@ async fn a_fetcher_that_is_gone_takes_no_partitions_of_the_brokers_others_with_i
 }
 
 #[actix::test]
-async fn a_topic_that_is_made_again_takes_its_partitions_from_where_they_are() {
+async fn recreating_a_topic_removes_its_partitions_from_their_fetchers() {
     let mut bench = bench();
     bench.find();
     let partition = bench.claims[0].clone();
     let key = partition.topic_partition.clone();
-    assert_eq!(bench.placements.topic_remade(&key, bench.now), Some(7), "the fetcher must stop");
+    assert_eq!(bench.placements.topic_recreated(&key, bench.now), Some(7), "the fetcher must stop");
     assert!(
         bench.placements.leaders_known(|_| Some(led(7)), bench.now).resolve.is_empty(),
         "that was the earlier's"
     );
-    assert_eq!(bench.find().resolve[&7][0].doubt, Doubt::TopicRemade);
+    assert_eq!(bench.find().resolve[&7][0].doubt, Doubt::TopicRecreated);
     assert!(partition.is_of_earlier_topic() && partition.has_appeared());
     // a fetch that was already in flight fails late
-    assert_eq!(bench.fail(0, FETCHING, Disposition::ResetOffset), GivenBack::Stale);
+    assert_eq!(bench.fail(0, FETCHING, Disposition::ResetOffset), Reported::Stale);
     partition.reset(0);
     assert!(bench.placements.resolved(7, &partition, bench.now).is_some());
     assert!(!partition.is_of_earlier_topic());
-    assert_eq!(bench.placements.topic_remade(&TopicPartition::new("other", 0), bench.now), None);
+    assert_eq!(bench.placements.topic_recreated(&TopicPartition::new("other", 0), bench.now), None);
 }
 
 #[actix::test]
-async fn a_position_made_in_the_earlier_topic_is_made_again() {
+async fn a_reset_is_repeated_if_the_topic_was_recreated_meanwhile() {
     for made in [true, false] {
         let mut bench = bench();
         bench.find();
         let partition = bench.claims[2].clone();
-        assert_eq!(bench.placements.topic_remade(&partition.topic_partition, bench.now), None);
+        assert_eq!(bench.placements.topic_recreated(&partition.topic_partition, bench.now), None);
         assert!(bench.find().resolve.is_empty(), "one is being made");
         if made {
             partition.reset(40);
             assert!(bench.placements.resolved(7, &partition, bench.now).is_none());
         } else {
-            assert_eq!(bench.fail(2, RESOLVING, Disposition::FindLeader), GivenBack::News);
+            assert_eq!(bench.fail(2, RESOLVING, Disposition::FindLeader), Reported::New);
             bench.now = bench.later;
         }
-        assert_eq!(bench.find().resolve[&7][0].doubt, Doubt::TopicRemade, "made {made}");
+        assert_eq!(bench.find().resolve[&7][0].doubt, Doubt::TopicRecreated, "made {made}");
         partition.reset(0);
         assert!(bench.placements.resolved(7, &partition, bench.now).is_some());
     }
 }
 
 #[actix::test]
-async fn a_forbidden_reset_starts_when_its_topic_is_made_again() {
+async fn a_forbidden_reset_is_retried_when_the_topic_is_recreated() {
     let mut bench = bench();
     bench.find();
     assert!(bench.placements.forbidden(7, &bench.claims[2], "none", bench.now));
-    bench.placements.topic_remade(&bench.claims[2].topic_partition, bench.now);
+    bench.placements.topic_recreated(&bench.claims[2].topic_partition, bench.now);
     assert_eq!(bench.find().resolve[&7].len(), 1);
 }
 
 #[actix::test]
-async fn a_claim_at_an_offset_of_an_earlier_topic_gets_one_position_over_all_its_starts() {
+async fn an_offset_of_a_deleted_topic_is_reset_once_across_restarts() {
     let mut bench = bench();
     let partition = bench.claims[0].clone();
     partition.topic_remade();
@@ -231,7 +231,7 @@ async fn a_claim_at_an_offset_of_an_earlier_topic_gets_one_position_over_all_its
 }
 
 #[actix::test]
-async fn a_position_read_under_another_leader_is_looked_at_before_it_is_fetched_from() {
+async fn a_position_is_validated_before_fetching_from_a_new_leader() {
     let mut bench = bench();
     let now = bench.now;
     let lead = |bench: &mut Bench, epoch| {
@@ -259,9 +259,9 @@ async fn a_position_read_under_another_leader_is_looked_at_before_it_is_fetched_
 
 /// Every lookup reports the lower epoch.
 #[actix::test]
-async fn a_leader_epoch_that_is_never_heard_of_again_is_given_up_and_what_was_read_is_looked_at() {
+async fn a_persistent_lower_epoch_is_accepted_and_the_position_validated() {
     let mut bench = bench();
-    let (claim, later) = (Arc::clone(&bench.claims[0]), bench.now + LOWER_EPOCH_COUNTS_AFTER);
+    let (claim, later) = (Arc::clone(&bench.claims[0]), bench.now + LOWER_EPOCH_GRACE);
     claim.set_leader_epoch(5);
     claim.set_last_epoch(5);
     let lead = |bench: &mut Bench, now, epoch| {
@@ -286,7 +286,7 @@ async fn a_lower_epoch_is_not_believed_while_another_broker_disagrees() {
         let mut bench = bench();
         let (claim, now) = (Arc::clone(&bench.claims[0]), bench.now);
         claim.set_leader_epoch(5);
-        for (at, led) in [(now, of(0)), (now, other.clone()), (now + LOWER_EPOCH_COUNTS_AFTER, of(0))] {
+        for (at, led) in [(now, of(0)), (now, other.clone()), (now + LOWER_EPOCH_GRACE, of(0))] {
             bench.placements.leaders_found(&bench.topics, |_| led.clone(), at, at);
             bench.placements.failed(&FETCHING, &claim, Disposition::Retry, "why", now);
         }
@@ -318,7 +318,7 @@ fn following() -> Following {
 impl Following {
     /// Redirects from `broker` to broker 9. If the redirect is accepted, returns whether the follower is new.
     fn moved(&mut self, broker: i32, now: Instant) -> Option<bool> {
-        self.bench.placements.moved(broker, &self.partition, 9, now).map(|moved| moved.is_news)
+        self.bench.placements.moved(broker, &self.partition, 9, now).map(|moved| moved.is_new)
     }
 }
 
@@ -337,21 +337,21 @@ async fn a_replica_is_read_from_for_five_minutes_or_until_it_has_left() {
 
     let Following { mut bench, key, .. } = following();
     assert_eq!(bench.placements.back_to_leaders(|broker| broker != 9, now), [(9, key.clone())]);
-    assert_eq!(bench.placements.led_until(&key), Some(now + LED_FOR));
+    assert_eq!(bench.placements.led_until(&key), Some(now + REPLICA_BACKOFF));
 
     let Following { mut bench, key, .. } = following();
-    assert_eq!(bench.placements.topic_remade(&key, now), Some(9));
+    assert_eq!(bench.placements.topic_recreated(&key, now), Some(9));
     assert_eq!(bench.placements.stop(&key), None);
 }
 
 /// The leader can reach the replica, but the client cannot.
 #[actix::test]
-async fn a_replica_that_failed_is_not_followed_for_a_while_and_is_no_news_after_that() {
+async fn a_failed_replica_is_avoided_for_a_while_and_not_logged_again() {
     let mut it = following();
     let bench = &mut it.bench;
-    assert_eq!(bench.fail(0, FETCHING, Disposition::Retry), GivenBack::Stale, "the leader has it no more");
-    assert_eq!(bench.fail(0, Place::Fetching { broker: 9 }, Disposition::FindLeader), GivenBack::News);
-    let until = bench.later + LED_FOR;
+    assert_eq!(bench.fail(0, FETCHING, Disposition::Retry), Reported::Stale, "the leader has it no more");
+    assert_eq!(bench.fail(0, Place::Fetching { broker: 9 }, Disposition::FindLeader), Reported::New);
+    let until = bench.later + REPLICA_BACKOFF;
     assert_eq!(bench.placements.led_until(&it.key), Some(until));
     bench.now = bench.later;
     let found = bench.find();

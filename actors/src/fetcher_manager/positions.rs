@@ -70,7 +70,7 @@ pub(super) enum Outcome {
     /// The position is valid under the new leader.
     Good,
     /// The position is reset.
-    Made(NewPosition),
+    Reset(NewPosition),
     /// A broker reported the position as out of range, but the leader's log contains it.
     InRange,
     /// The partition needs a new position, which the policy `none` forbids.
@@ -93,7 +93,7 @@ pub(super) struct NewPosition {
 }
 
 /// A claim whose position needs a query to the leader.
-struct Open {
+struct Pending {
     it: InDoubt,
     rule: ResetRule,
     /// The claim's `topic_number`, which changes when the topic is recreated.
@@ -123,7 +123,7 @@ pub(super) async fn resolve(
     store: ResetStore,
     in_doubt: Vec<InDoubt>,
 ) -> Vec<Resolution> {
-    let (open, mut done) = sort_out(&settings, in_doubt);
+    let (open, mut done) = classify(&settings, in_doubt);
     if open.is_empty() {
         return done;
     }
@@ -140,7 +140,7 @@ pub(super) async fn resolve(
 }
 
 /// Separates the claims that need a query from those that must wait or may not be reset.
-fn sort_out(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Open>, Vec<Resolution>) {
+fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Pending>, Vec<Resolution>) {
     let (mut open, mut refused) = (Vec::new(), Vec::new());
     for it in in_doubt {
         // read before any request, so that a concurrent recreation of the topic is detected
@@ -149,7 +149,7 @@ fn sort_out(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Open>, Vec
         let recalled = partition.recalled().filter(|_| it.doubt == Doubt::Missing);
         let old = partition.fetched();
         let (seen, candidate) = match (it.doubt, recalled) {
-            (Doubt::TopicRemade, _) => (NO_OFFSET, None),
+            (Doubt::TopicRecreated, _) => (NO_OFFSET, None),
             (_, Some(Recalled::Read { reached, resume, .. })) => (reached, resume),
             // a reset that may already be stored is completed, even if the log has grown since
             (Doubt::OutOfRange, _) if partition.made_before(old).is_none() => {
@@ -169,7 +169,7 @@ fn sort_out(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Open>, Vec
             Some(why) if !keeps || partition.is_on_the_way() => Err((Disposition::Retry, why)),
             _ if time.is_none() && candidate.is_none() && !may_be_truncated(&it) => Ok(forbidden(rule, old)),
             _ => {
-                open.push(Open { it, rule, topic, seen, was_read, candidate, time });
+                open.push(Pending { it, rule, topic, seen, was_read, candidate, time });
                 continue;
             }
         };
@@ -195,7 +195,7 @@ fn forbidden(rule: ResetRule, old: i64) -> Outcome {
 async fn ask(
     broker: &BrokerAddress,
     settings: &FetchSettings,
-    open: &[Open],
+    open: &[Pending],
 ) -> Result<Answers, ConnectionError> {
     let mut leader =
         LeaderConnection::connect(broker, settings.connect.clone(), settings.read_committed()).await?;
@@ -209,20 +209,22 @@ async fn ask(
 }
 
 /// Decides the outcome for one claim, and stores its new position, if any.
-async fn settle(store: &ResetStore, open: Open, answers: &Answers) -> Resolution {
+async fn settle(store: &ResetStore, open: Pending, answers: &Answers) -> Resolution {
     let partition = Arc::clone(&open.it.partition);
     let outcome = match conclude(&open, answers) {
-        Ok(Outcome::Made(_)) if partition.is_closed() => {
+        Ok(Outcome::Reset(_)) if partition.is_closed() => {
             Err((Disposition::Retry, "the claim ended during the offset reset".to_owned()))
         }
-        Ok(Outcome::Made(position)) => keep(store, &partition, open.topic, position).await.map(Outcome::Made),
+        Ok(Outcome::Reset(position)) => {
+            persist(store, &partition, open.topic, position).await.map(Outcome::Reset)
+        }
         other => other,
     };
     Resolution { partition, outcome }
 }
 
-fn conclude(open: &Open, answers: &Answers) -> Result<Outcome, Failure> {
-    let Open { it, rule, seen, was_read, time, .. } = open;
+fn conclude(open: &Pending, answers: &Answers) -> Result<Outcome, Failure> {
+    let Pending { it, rule, seen, was_read, time, .. } = open;
     let (partition, key) = (&it.partition, &it.partition.topic_partition);
     let old = partition.fetched();
     match truncation::judge(partition, answers.epochs.get(key)) {
@@ -235,7 +237,7 @@ fn conclude(open: &Open, answers: &Answers) -> Result<Outcome, Failure> {
     if candidate.is_some() && it.doubt == Doubt::OutOfRange {
         return Ok(Outcome::InRange);
     }
-    let by_policy = time.map(|_| judge(answers.ends.asked.get(key), key, *rule)).transpose()?;
+    let by_policy = time.map(|_| listed_offset(answers.ends.asked.get(key), key, *rule)).transpose()?;
     // an offset that may belong to another topic must not skip what the policy would read
     let resume = candidate.filter(|it| !it.may_be_recreated || by_policy.is_some_and(|at| it.offset <= at));
     let (offset, why) = match (resume, by_policy) {
@@ -245,7 +247,7 @@ fn conclude(open: &Open, answers: &Answers) -> Result<Outcome, Failure> {
     };
     let begin = answers.ends.begins.get(key).and_then(|listed| listed.offset);
     let skipped = skipped(*seen, begin, offset);
-    Ok(Outcome::Made(NewPosition {
+    Ok(Outcome::Reset(NewPosition {
         old,
         offset,
         why,
@@ -257,18 +259,17 @@ fn conclude(open: &Open, answers: &Answers) -> Result<Outcome, Failure> {
 }
 
 /// The candidate, if the leader's log contains it. Followers and former leaders report valid offsets as out of range.
-fn valid_candidate(open: &Open, answers: &Answers) -> Result<Option<Resume>, Failure> {
+fn valid_candidate(open: &Pending, answers: &Answers) -> Result<Option<Resume>, Failure> {
     let Some(candidate) = open.candidate else { return Ok(None) };
     let key = &open.it.partition.topic_partition;
-    let [start, end] = answers.bounds.each_ref().map(|listed| judge(listed.get(key), key, open.rule));
+    let [start, end] = answers.bounds.each_ref().map(|listed| listed_offset(listed.get(key), key, open.rule));
     Ok((start?..=end?).contains(&candidate.offset).then_some(candidate))
 }
 
 /// Resumes at the truncation point under every policy but `none`, so that no record of the new leader is skipped.
 fn truncated(partition: &OwnedPartition, rule: ResetRule, end: i64, epoch: i32) -> Result<Outcome, Failure> {
     let old = partition.fetched();
-    let why =
-        format!("the log was truncated at {end} by an unclean leader election, below position {old}");
+    let why = format!("the log was truncated at {end} by an unclean leader election, below position {old}");
     if let Some(not_now) = unhandled(partition) {
         return Err((Disposition::Retry, format!("{why}: {not_now}")));
     }
@@ -277,7 +278,7 @@ fn truncated(partition: &OwnedPartition, rule: ResetRule, end: i64, epoch: i32) 
             "{why}: auto.offset.reset=none forbids rewinding; seek to {end} to resume"
         )));
     }
-    Ok(Outcome::Made(NewPosition {
+    Ok(Outcome::Reset(NewPosition {
         old,
         offset: end,
         why,
@@ -288,7 +289,11 @@ fn truncated(partition: &OwnedPartition, rule: ResetRule, end: i64, epoch: i32) 
     }))
 }
 
-fn judge(listed: Option<&ListedOffset>, key: &TopicPartition, rule: ResetRule) -> Result<i64, Failure> {
+fn listed_offset(
+    listed: Option<&ListedOffset>,
+    key: &TopicPartition,
+    rule: ResetRule,
+) -> Result<i64, Failure> {
     let listed = listed.ok_or((Disposition::Retry, "ListOffsets omitted the partition".to_owned()))?;
     let failed = |error: ErrorCode| match error {
         ErrorCode::UnsupportedForMessageFormat => (error.disposition(), no_times(&key.topic, rule)),
@@ -306,7 +311,7 @@ fn no_times(topic: &str, rule: ResetRule) -> String {
 }
 
 /// Stores a position through the committer, and returns the position that took effect.
-async fn keep(
+async fn persist(
     store: &ResetStore,
     partition: &Arc<OwnedPartition>,
     topic: u64,

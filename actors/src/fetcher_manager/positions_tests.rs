@@ -16,8 +16,8 @@ fn settings(reset: OffsetReset) -> FetchSettings {
 fn none_fails_the_partition_with_the_property_in_the_error() {
     let credit = Arc::new(Credit::new(2, 1_000));
     let in_doubt =
-        vec![InDoubt { partition: claim(0, Some(7), &credit), doubt: Doubt::TopicRemade, epoch: None }];
-    let (wanted, refused) = sort_out(&settings(OffsetReset::None), in_doubt);
+        vec![InDoubt { partition: claim(0, Some(7), &credit), doubt: Doubt::TopicRecreated, epoch: None }];
+    let (wanted, refused) = classify(&settings(OffsetReset::None), in_doubt);
     assert!(wanted.is_empty());
     let Ok(Outcome::Forbidden(why)) = &refused[0].outcome else { panic!("a position was made") };
     assert!(why.contains("auto.offset.reset=none") && why.contains('7'), "{why}");
@@ -33,18 +33,18 @@ fn skipped_offsets_are_counted_from_the_old_position_or_the_start_of_the_log() {
 }
 
 #[test]
-fn what_was_fetched_is_handled_before_a_new_position_is_made() {
+fn a_reset_waits_until_fetched_records_are_handled() {
     let credit = Arc::new(Credit::new(2, 1_000));
     let partition = claim(0, Some(7), &credit);
     partition.take_in(7, 9);
     let in_doubt =
         || vec![InDoubt { partition: Arc::clone(&partition), doubt: Doubt::OutOfRange, epoch: None }];
-    let (wanted, refused) = sort_out(&settings(OffsetReset::Largest), in_doubt());
+    let (wanted, refused) = classify(&settings(OffsetReset::Largest), in_doubt());
     assert!(wanted.is_empty());
     assert!(matches!(&refused[0].outcome, Err((Disposition::Retry, _))));
     partition.advance_delivered(9);
     partition.ack(9);
-    let (wanted, refused) = sort_out(&settings(OffsetReset::Largest), in_doubt());
+    let (wanted, refused) = classify(&settings(OffsetReset::Largest), in_doubt());
     assert_eq!((wanted.len(), refused.len()), (1, 0));
 }
 
@@ -56,21 +56,21 @@ fn truncated_at_10(reset: OffsetReset, handled: i64) -> Result<Outcome, Failure>
     partition.ack(handled);
     partition.set_last_epoch(3);
     let it = InDoubt { partition, doubt: Doubt::NewLeader, epoch: Some(4) };
-    let (open, refused) = sort_out(&settings(reset), vec![it]);
+    let (open, refused) = classify(&settings(reset), vec![it]);
     assert_eq!((open.len(), refused.len()), (1, 0), "its position may be good");
     truncated(&open[0].it.partition, open[0].rule, 10, 2)
 }
 
 #[test]
-fn where_a_truncated_log_goes_on_is_where_we_do_whatever_the_policy() {
+fn fetching_resumes_at_the_truncation_point() {
     for reset in [OffsetReset::Largest, OffsetReset::Smallest, OffsetReset::ToTime(0)] {
-        let Ok(Outcome::Made(position)) = truncated_at_10(reset, 15) else { panic!("no position") };
+        let Ok(Outcome::Reset(position)) = truncated_at_10(reset, 15) else { panic!("no position") };
         assert_eq!((position.old, position.offset, position.lost, position.epoch), (15, 10, Some(5), 2));
     }
 }
 
 #[test]
-fn a_truncated_log_is_not_gone_back_in_while_something_is_unhandled_or_the_policy_is_none() {
+fn unhandled_records_or_the_policy_none_prevent_a_rewind() {
     let Err((disposition, why)) = truncated_at_10(OffsetReset::Smallest, 12) else { panic!("a position") };
     assert!(disposition == Disposition::Retry && why.contains("is handled"), "{why}");
     let Ok(Outcome::Forbidden(why)) = truncated_at_10(OffsetReset::None, 15) else { panic!("a position") };
@@ -79,27 +79,27 @@ fn a_truncated_log_is_not_gone_back_in_while_something_is_unhandled_or_the_polic
 
 /// While a handler blocks the stream's thread, chunks stay in the stream's mailbox.
 #[test]
-fn what_lies_in_a_mailbox_is_waited_for_before_a_position_is_made_or_found_good() {
+fn resets_and_validation_wait_for_chunks_in_transit() {
     let partition = claim(0, Some(7), &Arc::new(Credit::new(2, 1_000)));
     partition.set_last_epoch(3);
     let mut chunk = FetchedChunk::new(Arc::clone(&partition), 7, 9, bytes::Bytes::new(), Vec::new());
     let refused = |doubt| {
         let it = InDoubt { partition: Arc::clone(&partition), doubt, epoch: Some(4) };
-        sort_out(&settings(OffsetReset::Largest), vec![it]).1.len()
+        classify(&settings(OffsetReset::Largest), vec![it]).1.len()
     };
     assert_eq!(
-        (refused(Doubt::OutOfRange), refused(Doubt::NewLeader), refused(Doubt::TopicRemade)),
+        (refused(Doubt::OutOfRange), refused(Doubt::NewLeader), refused(Doubt::TopicRecreated)),
         (1, 1, 1)
     );
     assert_eq!(chunk.take_in(), Joint::Next);
     assert_eq!((refused(Doubt::OutOfRange), refused(Doubt::NewLeader)), (1, 0), "it is not handled yet");
     partition.advance_delivered(9);
     partition.ack(9);
-    assert_eq!((refused(Doubt::OutOfRange), refused(Doubt::TopicRemade)), (0, 0));
+    assert_eq!((refused(Doubt::OutOfRange), refused(Doubt::TopicRecreated)), (0, 0));
 }
 
 #[test]
-fn an_offset_out_of_range_is_taken_for_truncated_only_under_a_leader_that_was_elected_since() {
+fn out_of_range_triggers_a_truncation_check_only_under_a_new_leader() {
     for (last, known, found, asked) in
         [(3, 3, Some(4), 1), (3, 4, Some(4), 0), (-1, 3, Some(4), 0), (3, 3, None, 0), (3, 5, Some(0), 0)]
     {

@@ -26,8 +26,8 @@ pub(super) fn reset_rule(settings: &FetchSettings, appeared: bool, doubt: Doubt)
     let (by_policy, as_new) = (settings.offset_reset, settings.new_partitions_reset);
     let (reset, why) = match (doubt, appeared) {
         (Doubt::OutOfRange | Doubt::NewLeader, _) => (by_policy, "offset out of range: auto.offset.reset"),
-        (Doubt::TopicRemade, false) => (by_policy, "topic was deleted and recreated: auto.offset.reset"),
-        (Doubt::TopicRemade, true) => {
+        (Doubt::TopicRecreated, false) => (by_policy, "topic was deleted and recreated: auto.offset.reset"),
+        (Doubt::TopicRecreated, true) => {
             (as_new, "topic was deleted and recreated while consuming: troupe.new.partitions.reset")
         }
         (Doubt::Missing, true) => (as_new, "no offset of a new partition: troupe.new.partitions.reset"),
@@ -71,8 +71,8 @@ mod tests {
             (false, Doubt::OutOfRange, OffsetReset::Largest),
             (true, Doubt::Missing, OffsetReset::Smallest),
             (true, Doubt::OutOfRange, OffsetReset::Largest),
-            (false, Doubt::TopicRemade, OffsetReset::Largest),
-            (true, Doubt::TopicRemade, OffsetReset::Smallest),
+            (false, Doubt::TopicRecreated, OffsetReset::Largest),
+            (true, Doubt::TopicRecreated, OffsetReset::Smallest),
         ] {
             let rule = reset_rule(&settings, appeared, doubt);
             assert_eq!(rule.reset, reset, "appeared {appeared}, {doubt:?}");

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_with_one_fetcher_is_named_as_ever() {
+    fn a_name_has_an_index_only_with_several_fetchers() {
         let third = FetcherId { broker: 7, index: 2 };
         assert_eq!(Sharing(1).name_of(FetcherId { index: 0, ..third }), "broker-fetcher/7");
         assert_eq!(Sharing(3).name_of(third), "broker-fetcher/2-7");

@@ -53,14 +53,14 @@ pub(super) async fn epoch_ends(
     let request = OffsetForLeaderEpochRequest { topics: topics.collect() };
     let ends = ends_of(leader.connection.call(&request).await?);
     for it in asked {
-        note_if_remade(it, ends.get(&it.partition.topic_partition));
+        note_if_recreated(it, ends.get(&it.partition.topic_partition));
     }
     Ok(ends)
 }
 
 /// Marks the topic as recreated if the leader's epoch is below the last fetched one, and the leader does not know the
 /// latter: a new topic restarts at epoch 0. Where topic ids are available, they reveal this earlier.
-fn note_if_remade(it: &InDoubt, end: Option<&EpochEnd>) {
+fn note_if_recreated(it: &InDoubt, end: Option<&EpochEnd>) {
     let is_earlier = it.epoch.is_some_and(|epoch| epoch < it.partition.last_epoch());
     let is_unknown = end.is_some_and(|end| end.error.is_ok() && end.end_offset.is_none());
     if is_earlier && is_unknown {
@@ -123,8 +123,8 @@ mod tests {
 
     /// The last record had epoch 5. The leader of `epoch` responds with or without an end offset.
     #[test]
-    fn a_leader_of_an_earlier_epoch_that_knows_nothing_of_ours_leads_another_topic() {
-        for (epoch, end, error, is_remade) in [
+    fn an_epoch_unknown_to_a_lower_epoch_leader_means_a_recreated_topic() {
+        for (epoch, end, error, is_recreated) in [
             (0, None, ErrorCode::None, true),
             // the whole log was truncated: the policy applies if the offset is out of range
             (6, None, ErrorCode::None, false),
@@ -135,11 +135,11 @@ mod tests {
             partition.set_last_epoch(5);
             let it = InDoubt { partition, doubt: Doubt::NewLeader, epoch: Some(epoch) };
             let end = answered(error, end);
-            note_if_remade(&it, Some(&end));
-            assert_eq!(it.partition.is_of_earlier_topic(), is_remade, "{epoch} {end:?}");
+            note_if_recreated(&it, Some(&end));
+            assert_eq!(it.partition.is_of_earlier_topic(), is_recreated, "{epoch} {end:?}");
             assert_eq!(
                 matches!(judge(&it.partition, Some(&end)), Verdict::Good),
-                !is_remade && error.is_ok()
+                !is_recreated && error.is_ok()
             );
         }
     }

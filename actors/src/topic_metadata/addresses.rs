@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::picture::Picture;
 
 /// How long a single broker must keep omitting a topic or partition to confirm its removal. It may have just started.
-pub(super) const ALONE_FOR: Duration = Duration::from_secs(5);
+pub(super) const CONFIRM_AFTER: Duration = Duration::from_secs(5);
 
 /// After this many answers in a row, the next broker is asked: a broker may have stopped receiving updates.
 const ANSWERS_PER_BROKER: u32 = 6;
@@ -93,7 +93,7 @@ impl Addresses {
     }
 
     /// Marks a topic id as outdated, and avoids the broker that reported it.
-    pub(super) fn is_outdated(&mut self, topic: Arc<str>, id: TopicId, known: Option<&Picture>) {
+    pub(super) fn mark_outdated(&mut self, topic: Arc<str>, id: TopicId, known: Option<&Picture>) {
         let first = self.first.take_if(|_| known.is_some_and(|known| known.id_of(&topic) == Some(id)));
         self.outdated.insert(topic, id);
         if let Some((first, known)) = first.zip(known) {
@@ -124,9 +124,9 @@ impl Missing {
     }
 
     /// Records another report, with the broker's id if known. Returns whether the removal is now confirmed.
-    pub(super) fn is_told(&mut self, broker: Option<i32>, now: Instant) -> bool {
+    pub(super) fn confirm(&mut self, broker: Option<i32>, now: Instant) -> bool {
         self.by.extend(broker);
-        self.by.len() > 1 || now.saturating_duration_since(self.since) >= ALONE_FOR
+        self.by.len() > 1 || now.saturating_duration_since(self.since) >= CONFIRM_AFTER
     }
 }
 
@@ -158,26 +158,26 @@ mod tests {
         let mut missing = Missing::since(now);
         for host in ["bootstrap", "broker-0", "bootstrap", "broker-0"] {
             let told_by = picture.broker_at(&address(host));
-            assert!(!missing.is_told(told_by, now + ALONE_FOR / 2), "{host}");
+            assert!(!missing.confirm(told_by, now + CONFIRM_AFTER / 2), "{host}");
         }
         let mut addresses = Addresses::new(vec![address("bootstrap")]);
         assert!(addresses.answered(address("bootstrap"), &picture));
         assert_eq!(hosts(&addresses, Some(&missing)), ["broker-1", "broker-2", "bootstrap", "broker-0"]);
         assert_eq!(hosts(&addresses, None), ["bootstrap", "broker-0", "broker-1", "broker-2"]);
-        assert!(missing.is_told(picture.broker_at(&address("broker-1")), now));
+        assert!(missing.confirm(picture.broker_at(&address("broker-1")), now));
         // nobody else answers
         let mut missing = Missing::since(now);
-        assert!(!missing.is_told(None, now) && missing.is_told(None, now + ALONE_FOR));
+        assert!(!missing.confirm(None, now) && missing.confirm(None, now + CONFIRM_AFTER));
     }
 
     #[test]
-    fn who_tells_what_is_outdated_is_asked_last_until_somebody_knows_better() {
+    fn brokers_with_an_outdated_id_come_last_until_a_new_id_is_seen() {
         let (old, outdated) = (picture(), TopicId([1; 16]));
         let mut new = picture();
         new.topics.values_mut().for_each(|topic| topic.id = Some(TopicId([2; 16])));
         let mut addresses = Addresses::new(vec![address("bootstrap")]);
         addresses.answered(address("bootstrap"), &old);
-        addresses.is_outdated("a".into(), outdated, Some(&old));
+        addresses.mark_outdated("a".into(), outdated, Some(&old));
         assert_eq!(hosts(&addresses, None), ["broker-0", "broker-1", "broker-2", "bootstrap"]);
         assert!(!addresses.answered(address("broker-0"), &old));
         assert_eq!(hosts(&addresses, None)[0], "broker-1");
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(hosts(&addresses, None)[..2], ["broker-1", "bootstrap"]);
         // all of them tell the same
         for host in ["bootstrap", "broker-0", "broker-1", "broker-2"] {
-            addresses.is_outdated("a".into(), outdated, Some(&old));
+            addresses.mark_outdated("a".into(), outdated, Some(&old));
             assert!(!addresses.answered(address(host), &old));
         }
         assert_eq!(hosts(&addresses, None).len(), 4);

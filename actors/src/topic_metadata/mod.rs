@@ -152,7 +152,7 @@ pub struct TopicMetadata {
     /// The readers that wait for the current poll.
     waiting: Vec<oneshot::Sender<()>>,
     /// The timer of the next poll.
-    alarm: Option<SpawnHandle>,
+    timer: Option<SpawnHandle>,
     polls: u64,
     messages: u64,
 }
@@ -173,7 +173,7 @@ impl TopicMetadata {
             failures: 0,
             last_error: None,
             waiting: Vec::new(),
-            alarm: None,
+            timer: None,
             polls: 0,
             messages: 0,
         }
@@ -187,8 +187,8 @@ impl TopicMetadata {
         if std::mem::replace(&mut self.polling, true) {
             return;
         }
-        if let Some(alarm) = self.alarm.take() {
-            ctx.cancel_future(alarm);
+        if let Some(timer) = self.timer.take() {
+            ctx.cancel_future(timer);
         }
         let known = self.known.as_ref().map(|(picture, _)| Arc::clone(picture));
         let addresses = self.addresses.in_turn(known.as_deref(), self.missing.as_ref());
@@ -214,7 +214,7 @@ impl TopicMetadata {
         if known.is_some_and(|known| picture.lacks(known) || (is_new_source && picture.recreates(known))) {
             let now = Instant::now();
             let missing = self.missing.get_or_insert_with(|| Missing::since(now));
-            if !missing.is_told(picture.broker_at(&address), now) {
+            if !missing.confirm(picture.broker_at(&address), now) {
                 return false;
             }
         }
@@ -273,11 +273,11 @@ impl TopicMetadata {
     }
 
     fn poll_in(&mut self, next: Duration, ctx: &mut Context<Self>) {
-        if let Some(alarm) = self.alarm.take() {
-            ctx.cancel_future(alarm);
+        if let Some(timer) = self.timer.take() {
+            ctx.cancel_future(timer);
         }
-        self.alarm = Some(ctx.run_later(next, |this, ctx| {
-            this.alarm = None;
+        self.timer = Some(ctx.run_later(next, |this, ctx| {
+            this.timer = None;
             this.poll(ctx);
         }));
     }
@@ -285,9 +285,7 @@ impl TopicMetadata {
     fn read(&self) -> Result<Arc<Picture>, String> {
         match (&self.known, &self.last_error) {
             (Some((picture, _)), _) => Ok(Arc::clone(picture)),
-            (None, Some(why)) => {
-                Err(format!("cannot get metadata from bootstrap.servers: {why}"))
-            }
+            (None, Some(why)) => Err(format!("cannot get metadata from bootstrap.servers: {why}")),
             (None, None) => Err("the brokers of bootstrap.servers have not answered yet".to_owned()),
         }
     }
@@ -332,7 +330,7 @@ impl Handler<Outdated> for TopicMetadata {
 
     fn handle(&mut self, Outdated { topic, id }: Outdated, ctx: &mut Self::Context) {
         self.messages += 1;
-        self.addresses.is_outdated(topic, id, self.known.as_ref().map(|(known, _)| known.as_ref()));
+        self.addresses.mark_outdated(topic, id, self.known.as_ref().map(|(known, _)| known.as_ref()));
         self.poll_soon(ctx);
     }
 }

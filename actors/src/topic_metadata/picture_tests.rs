@@ -6,12 +6,12 @@ use kafka_troupe_proto::kafka::frame::Response as _;
 use super::*;
 
 /// Name, error code, topic id and partitions.
-type Told<'a> = (&'a str, i16, u8, &'a [i32]);
+type Reported<'a> = (&'a str, i16, u8, &'a [i32]);
 
 const V12: i16 = 12;
 
 /// Builds a response by encoding and decoding it, because its type has no public constructor.
-fn response(brokers: &[(i32, i32)], topics: &[Told<'_>]) -> MetadataResponse {
+fn response(brokers: &[(i32, i32)], topics: &[Reported<'_>]) -> MetadataResponse {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let brokers = brokers.iter().map(|(id, port)| {
         wire::metadata_response::MetadataResponseBroker::default()
@@ -37,11 +37,11 @@ fn response(brokers: &[(i32, i32)], topics: &[Told<'_>]) -> MetadataResponse {
     MetadataResponse::decode(V12, out.freeze()).expect("it can be decoded")
 }
 
-fn picture(topics: &[Told<'_>]) -> Picture {
+fn picture(topics: &[Reported<'_>]) -> Picture {
     Picture::next(None, response(&[(1, 9092)], topics)).expect("a picture")
 }
 
-fn after(known: &Picture, topics: &[Told<'_>]) -> Picture {
+fn after(known: &Picture, topics: &[Reported<'_>]) -> Picture {
     Picture::next(Some(known), response(&[(1, 9092)], topics)).expect("a picture")
 }
 
@@ -61,7 +61,7 @@ fn partitions_come_in_order_and_all_is_new_at_first() {
 }
 
 #[test]
-fn only_what_changed_is_told() {
+fn only_changes_are_reported() {
     let known = picture(&[("a", 0, 1, &[0]), ("b", 0, 2, &[0])]);
     let grown = after(&known, &[("a", 0, 1, &[0, 1]), ("b", 0, 2, &[0])]);
     let changes = grown.changes(Some(&known));
@@ -77,7 +77,7 @@ fn only_what_changed_is_told() {
 }
 
 #[test]
-fn a_topic_made_again_is_a_change_although_it_looks_the_same() {
+fn a_recreated_topic_is_a_change() {
     let known = picture(&[("a", 0, 1, &[0, 1])]);
     let remade = after(&known, &[("a", 0, 9, &[0])]);
     assert_eq!(partitions(&remade.changes(Some(&known))), ["a"]);
@@ -89,7 +89,7 @@ fn a_topic_made_again_is_a_change_although_it_looks_the_same() {
 }
 
 #[test]
-fn what_is_missing_is_noticed() {
+fn missing_topics_and_partitions_are_detected() {
     let known = picture(&[("a", 0, 1, &[0, 1]), ("b", 0, 2, &[0])]);
     assert!(after(&known, &[("a", 0, 1, &[0, 1])]).lacks(&known));
     assert!(after(&known, &[("a", 0, 1, &[0]), ("b", 0, 2, &[0])]).lacks(&known));
@@ -98,7 +98,7 @@ fn what_is_missing_is_noticed() {
 }
 
 #[test]
-fn a_topic_whose_partitions_cannot_be_told_now_stays_as_it_was() {
+fn an_unavailable_topic_keeps_its_partitions() {
     let known = picture(&[("a", 0, 1, &[0, 1])]);
     let being_made = after(&known, &[("a", 5, 1, &[]), ("new", 5, 2, &[])]);
     assert_eq!(being_made.topics, known.topics);
@@ -108,7 +108,7 @@ fn a_topic_whose_partitions_cannot_be_told_now_stays_as_it_was() {
 }
 
 #[test]
-fn a_broker_that_knows_of_no_brokers_knows_nothing() {
+fn a_response_without_usable_brokers_is_rejected() {
     let known = picture(&[("a", 0, 1, &[0])]);
     assert!(Picture::next(Some(&known), response(&[], &[])).is_err());
     assert!(Picture::next(None, response(&[(1, 0), (2, -1), (3, 70000)], &[])).is_err());

@@ -6,7 +6,7 @@ use crate::supervise::ChildExited;
 use crate::testkit::{MemoryBrokers, clock};
 
 /// The reported changes, oldest first.
-type Told = Arc<Mutex<Vec<Changes>>>;
+type Reported = Arc<Mutex<Vec<Changes>>>;
 
 struct Parent;
 
@@ -22,9 +22,9 @@ impl Handler<ChildExited> for Parent {
     }
 }
 
-fn start(brokers: &MemoryBrokers, servers: &[&str]) -> (Addr<TopicMetadata>, Told) {
-    let told = Told::default();
-    let heard = Arc::clone(&told);
+fn start(brokers: &MemoryBrokers, servers: &[&str]) -> (Addr<TopicMetadata>, Reported) {
+    let reported = Reported::default();
+    let heard = Arc::clone(&reported);
     let mut connect = ConnectOptions::new("test", Duration::from_secs(30));
     connect.transport = Transport::Memory { brokers: brokers.clone(), client: "test".to_owned() };
     let parts = TopicMetadataParts {
@@ -35,15 +35,15 @@ fn start(brokers: &MemoryBrokers, servers: &[&str]) -> (Addr<TopicMetadata>, Tol
         tell: Box::new(move |changes| heard.lock().unwrap_or_else(PoisonError::into_inner).push(changes)),
         guard: ExitGuard::new("topic-metadata", 1, Parent.start().recipient()),
     };
-    (TopicMetadata::new(parts).start(), told)
+    (TopicMetadata::new(parts).start(), reported)
 }
 
 async fn read(metadata: &Addr<TopicMetadata>) -> Result<Arc<Picture>, String> {
     metadata.send(ReadTopics).await.expect("it runs")
 }
 
-fn take(told: &Told) -> Vec<Changes> {
-    std::mem::take(&mut told.lock().unwrap_or_else(PoisonError::into_inner))
+fn take(reported: &Reported) -> Vec<Changes> {
+    std::mem::take(&mut reported.lock().unwrap_or_else(PoisonError::into_inner))
 }
 
 async fn status(metadata: &Addr<TopicMetadata>) -> TopicMetadataStatus {
@@ -58,27 +58,27 @@ async fn pass(time: Duration) {
 const POLL: Duration = Duration::from_millis(5400);
 
 #[test]
-fn what_changes_is_told_once_within_one_interval() {
+fn a_change_is_reported_once_within_one_interval() {
     clock::on_paused_clock(async {
         let brokers = MemoryBrokers::new(2);
         brokers.create_topic("a", 1);
-        let (metadata, told) = start(&brokers, &["broker-0"]);
+        let (metadata, reported) = start(&brokers, &["broker-0"]);
         assert_eq!(read(&metadata).await.expect("an answer").topics["a"].partitions, [0]);
-        assert_eq!(take(&told).len(), 1, "the first answer is news");
+        assert_eq!(take(&reported).len(), 1, "the first answer is news");
         brokers.create_topic("a", 3);
         pass(POLL).await;
-        let changes = take(&told);
+        let changes = take(&reported);
         assert_eq!(changes.len(), 1);
         assert!(!changes[0].topics && !changes[0].brokers);
         assert!(changes[0].partitions.contains("a"));
         pass(POLL * 3).await;
-        assert!(take(&told).is_empty(), "nothing changed");
+        assert!(take(&reported).is_empty(), "nothing changed");
         metadata.do_send(Stop);
     });
 }
 
 #[test]
-fn a_reader_is_told_of_now_and_many_readers_cost_one_poll() {
+fn concurrent_readers_share_one_fresh_poll() {
     clock::on_paused_clock(async {
         let brokers = MemoryBrokers::new(1);
         brokers.create_topic("a", 1);
@@ -95,16 +95,16 @@ fn a_reader_is_told_of_now_and_many_readers_cost_one_poll() {
 }
 
 #[test]
-fn a_broker_that_is_lost_is_passed_over_for_one_that_was_learnt() {
+fn polling_fails_over_to_a_discovered_broker() {
     clock::on_paused_clock(async {
         let brokers = MemoryBrokers::new(2);
         brokers.create_topic("a", 1);
-        let (metadata, told) = start(&brokers, &["nowhere", "broker-0"]);
+        let (metadata, reported) = start(&brokers, &["nowhere", "broker-0"]);
         read(&metadata).await.expect("an answer");
-        take(&told);
+        take(&reported);
         brokers.stop(0);
         pass(POLL).await;
-        let changes = take(&told);
+        let changes = take(&reported);
         assert_eq!(changes.len(), 1);
         assert!(changes[0].brokers && !changes[0].topics && changes[0].partitions.is_empty());
         assert_eq!(status(&metadata).await.last_error, None);
@@ -113,66 +113,64 @@ fn a_broker_that_is_lost_is_passed_over_for_one_that_was_learnt() {
 }
 
 #[test]
-fn no_answer_is_not_no_topics() {
+fn a_failed_poll_keeps_the_known_topics() {
     clock::on_paused_clock(async {
         let brokers = MemoryBrokers::new(1);
         brokers.create_topic("a", 1);
-        let (metadata, told) = start(&brokers, &["broker-0"]);
+        let (metadata, reported) = start(&brokers, &["broker-0"]);
         read(&metadata).await.expect("an answer");
-        take(&told);
+        take(&reported);
         brokers.stop(0);
         pass(POLL * 4).await;
         assert!(read(&metadata).await.expect("what was known").topics.contains_key("a"));
-        assert!(take(&told).is_empty());
+        assert!(take(&reported).is_empty());
         assert!(status(&metadata).await.last_error.is_some_and(|why| why.contains("broker-0:9092")));
         brokers.start(0);
         pass(POLL).await;
         assert_eq!(status(&metadata).await.last_error, None);
-        assert!(take(&told).is_empty(), "it is as it was");
+        assert!(take(&reported).is_empty(), "it is as it was");
         metadata.do_send(Stop);
     });
 }
 
 #[test]
-fn before_the_first_answer_a_reader_learns_whom_we_asked() {
+fn the_error_before_the_first_response_names_the_brokers() {
     clock::on_paused_clock(async {
         let brokers = MemoryBrokers::new(1);
         brokers.create_topic("a", 1);
         brokers.stop(0);
-        let (metadata, told) = start(&brokers, &["broker-0"]);
+        let (metadata, reported) = start(&brokers, &["broker-0"]);
         let why = read(&metadata).await.expect_err("nobody answers");
         assert!(
-            why.starts_with(
-                "cannot get metadata from bootstrap.servers: broker at broker-0:9092: "
-            ),
+            why.starts_with("cannot get metadata from bootstrap.servers: broker at broker-0:9092: "),
             "{why}"
         );
         brokers.start(0);
         pass(POLL).await;
-        assert_eq!(take(&told).len(), 1, "the first answer is told");
+        assert_eq!(take(&reported).len(), 1, "the first answer is told");
         metadata.do_send(Stop);
     });
 }
 
 #[test]
-fn a_topic_that_was_deleted_goes_and_made_again_it_is_another() {
+fn deleted_and_recreated_topics_are_reported() {
     clock::on_paused_clock(async {
         let brokers = MemoryBrokers::new(2);
         brokers.create_topic("a", 1);
-        let (metadata, told) = start(&brokers, &["broker-0"]);
+        let (metadata, reported) = start(&brokers, &["broker-0"]);
         let first = read(&metadata).await.expect("an answer").topics["a"].id;
-        take(&told);
+        take(&reported);
         brokers.delete_topic("a");
         pass(POLL).await;
-        assert!(take(&told)[0].topics);
+        assert!(take(&reported)[0].topics);
         assert!(!read(&metadata).await.expect("an answer").topics.contains_key("a"));
         brokers.create_topic("a", 1);
         pass(POLL).await;
-        take(&told);
+        take(&reported);
         brokers.delete_topic("a");
         brokers.create_topic("a", 1);
         pass(POLL).await;
-        let changes = take(&told);
+        let changes = take(&reported);
         assert!(!changes[0].topics && changes[0].partitions.contains("a"), "made again between two polls");
         assert_ne!(read(&metadata).await.expect("an answer").topics["a"].id, first);
         metadata.do_send(Stop);
@@ -186,55 +184,55 @@ fn a_topic_that_one_broker_does_not_know_is_not_gone() {
         let brokers = MemoryBrokers::new(2);
         brokers.create_topic("a", 1);
         brokers.create_topic("b", 1);
-        let (metadata, told) = start(&brokers, &["broker-0", "broker-1"]);
+        let (metadata, reported) = start(&brokers, &["broker-0", "broker-1"]);
         read(&metadata).await.expect("an answer");
-        take(&told);
+        take(&reported);
         brokers.keep_from(0, "a");
         pass(POLL * 3).await;
-        assert!(take(&told).is_empty(), "the other knows better");
+        assert!(take(&reported).is_empty(), "the other knows better");
         // broker 1 is polled from now on
         brokers.keep_from(1, "a");
         pass(POLL).await;
-        assert!(take(&told).is_empty());
+        assert!(take(&reported).is_empty());
         brokers.delete_topic("a");
         pass(POLL).await;
-        assert!(take(&told)[0].partitions.contains("a"), "both say so");
+        assert!(take(&reported)[0].partitions.contains("a"), "both say so");
         metadata.do_send(Stop);
     });
 }
 
 /// A restarted broker learns the broker list before the topics.
 #[test]
-fn what_the_only_broker_does_not_know_for_a_moment_is_not_gone() {
+fn a_topic_briefly_omitted_by_the_only_broker_is_kept() {
     clock::on_paused_clock(async {
         let brokers = MemoryBrokers::new(1);
         brokers.create_topic("a", 1);
-        let (metadata, told) = start(&brokers, &["broker-0"]);
+        let (metadata, reported) = start(&brokers, &["broker-0"]);
         read(&metadata).await.expect("an answer");
-        take(&told);
+        take(&reported);
         brokers.keep_from(0, "a");
         pass(POLL).await;
         assert!(read(&metadata).await.expect("what was known").topics.contains_key("a"));
         brokers.keep_from(0, "another");
         pass(POLL * 2).await;
-        assert!(take(&told).is_empty());
+        assert!(take(&reported).is_empty());
         brokers.delete_topic("a");
         pass(POLL * 2).await;
-        assert!(take(&told)[0].partitions.contains("a"), "it goes on saying so");
+        assert!(take(&reported)[0].partitions.contains("a"), "it goes on saying so");
         metadata.do_send(Stop);
     });
 }
 
 /// The broker has just started, and has not heard from its controller.
 #[test]
-fn a_broker_that_knows_of_no_brokers_is_passed_over() {
+fn a_broker_without_metadata_is_skipped() {
     clock::on_paused_clock(async {
         let brokers = MemoryBrokers::new(2);
         brokers.create_topic("a", 1);
         brokers.keep_brokers_from(Some(0));
-        let (metadata, told) = start(&brokers, &["broker-0", "broker-1"]);
+        let (metadata, reported) = start(&brokers, &["broker-0", "broker-1"]);
         assert!(read(&metadata).await.expect("the other's answer").topics.contains_key("a"));
-        assert_eq!(take(&told).len(), 1);
+        assert_eq!(take(&reported).len(), 1);
         brokers.keep_brokers_from(Some(1));
         pass(POLL).await;
         assert_eq!(status(&metadata).await.last_error, None, "over the connection that was kept");
@@ -247,7 +245,7 @@ fn a_broker_that_knows_of_no_brokers_is_passed_over() {
 }
 
 #[test]
-fn who_tells_an_outdated_topic_is_not_asked_again_before_the_others() {
+fn a_broker_with_an_outdated_topic_id_is_polled_last() {
     clock::on_paused_clock(async {
         let brokers = MemoryBrokers::new(2);
         brokers.create_topic("a", 1);
@@ -268,18 +266,18 @@ fn who_tells_an_outdated_topic_is_not_asked_again_before_the_others() {
 }
 
 #[test]
-fn one_who_sees_that_something_is_wrong_need_not_wait_for_the_next_poll() {
+fn a_burst_of_poll_now_causes_one_early_poll() {
     clock::on_paused_clock(async {
         let brokers = MemoryBrokers::new(1);
         brokers.create_topic("a", 1);
-        let (metadata, told) = start(&brokers, &["broker-0"]);
+        let (metadata, reported) = start(&brokers, &["broker-0"]);
         read(&metadata).await.expect("an answer");
-        take(&told);
+        take(&reported);
         let polls = status(&metadata).await.polls;
         brokers.create_topic("b", 1);
         (0..10).for_each(|_| metadata.do_send(PollNow));
         pass(Duration::from_millis(250)).await;
-        assert!(take(&told)[0].topics);
+        assert!(take(&reported)[0].topics);
         assert_eq!(status(&metadata).await.polls, polls + 1, "asked often, looked once");
         pass(Duration::from_secs(1)).await;
         assert_eq!(status(&metadata).await.polls, polls + 1);
@@ -293,18 +291,18 @@ fn a_broker_with_stale_metadata_hides_no_new_partitions() {
         clock::on_paused_clock(async {
             let brokers = MemoryBrokers::new(2);
             brokers.create_topic("a", 1);
-            let (metadata, told) = start(&brokers, &["broker-0"]);
+            let (metadata, reported) = start(&brokers, &["broker-0"]);
             read(&metadata).await.expect("an answer");
-            take(&told);
+            take(&reported);
             brokers.freeze_metadata(0);
             brokers.create_topic("a", 2);
             if is_prompted {
                 metadata.do_send(PollNow);
             }
             pass(within).await;
-            assert_eq!(take(&told).len(), 1, "prompted: {is_prompted}");
+            assert_eq!(take(&reported).len(), 1, "prompted: {is_prompted}");
             pass(POLL * 30).await;
-            assert!(take(&told).is_empty(), "the stale broker takes nothing back");
+            assert!(take(&reported).is_empty(), "the stale broker takes nothing back");
             metadata.do_send(Stop);
         });
     }
@@ -318,9 +316,9 @@ fn a_broker_with_stale_metadata_does_not_bring_back_the_id_of_a_recreated_topic(
         brokers.freeze_metadata(1);
         brokers.delete_topic("a");
         brokers.create_topic("a", 1);
-        let (metadata, told) = start(&brokers, &["broker-0"]);
+        let (metadata, reported) = start(&brokers, &["broker-0"]);
         pass(POLL * 30).await;
-        assert_eq!(take(&told).len(), 1, "only the first answer is news");
+        assert_eq!(take(&reported).len(), 1, "only the first answer is news");
         metadata.do_send(Stop);
     });
 }
