@@ -97,7 +97,7 @@ fn members_keep_their_partitions_while_brokers_move_or_are_all_away() {
 
     // the controller last; a killed one would have to wait for its own session to end
     cluster.brokers().iter().rev().for_each(|broker| broker.stop().unwrap());
-    members.iter().for_each(|member| member.wait_for_log(&["WARN", "what is known stays"]));
+    members.iter().for_each(|member| member.wait_for_log(&["WARN", "keeping the known topics"]));
     group.wait_for_owners(&owners);
     cluster.broker(0).restart().unwrap();
     cluster.broker(1).restart().unwrap();

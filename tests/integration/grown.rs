@@ -70,7 +70,7 @@ fn b09_what_is_passed_over_under_largest_is_counted_in_the_log(version: KafkaVer
     group.wait_for_owners(&["m-0"; 8]);
     let passed_over = |partition: i32, why: &str| {
         let partition = format!("partition=passed-over-{partition} ");
-        member.wait_for_log(&["position made", &partition, "new=10", "skipped=10", why]);
+        member.wait_for_log(&["position reset", &partition, "new=10", "skipped=10", why]);
     };
     (0..8).for_each(|partition| passed_over(partition, "no offset: auto.offset.reset=largest"));
 

@@ -64,12 +64,12 @@ fn b13_a_group_that_starts_again_reads_what_its_policy_says_of_a_topic_made_agai
         expected.extend(values("new", count));
         wait_for_values(&group, &expected);
         group.wait_for_all_committed();
-        two.wait_for_log(&["WARN", "position made", "old=10", "new=0"]);
+        two.wait_for_log(&["WARN", "position reset", "old=10", "new=0"]);
         two.leave();
 
         make_again(group.cluster, &name, "newer", count);
         let three = group.join("m3", 1, &["auto.offset.reset=largest"]);
-        three.wait_for_log(&["WARN", "position made", &format!("old={count}"), &format!("new={count}")]);
+        three.wait_for_log(&["WARN", "position reset", &format!("old={count}"), &format!("new={count}")]);
         group.wait_for_all_committed();
         group.cluster.produce(&name, named("later", 3)).unwrap();
         expected.extend(values("later", 3));

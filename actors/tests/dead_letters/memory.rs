@@ -108,7 +108,7 @@ fn a_broker_that_went_down_is_told_and_the_letter_is_written_when_it_is_back() {
         world.brokers.stop(1);
         let error = world.send(letter(1, 9)).await.expect_err("nobody leads it");
         assert!(matches!(error.problem, DeadLetterProblem::NoLeader { .. }), "{error}");
-        assert!(error.to_string().contains("orders-1 at offset 9 is not in topic orders.dead"), "{error}");
+        assert!(error.to_string().contains("orders-1 at offset 9 to topic orders.dead"), "{error}");
         assert!(status(&world.writer).await.last_error.contains("no leader"));
         world.send(letter(0, 1)).await.expect("others are not concerned");
         world.brokers.start(1);

@@ -217,7 +217,7 @@ fn a_port_that_speaks_tls_is_named_and_asked_no_faster_than_the_backoff() -> Res
     fetching.set_brokers(vec![(0, port)]);
     fetching.fetch("secret", [(0, Some(0))], &fetching.stream(2, false));
     let told =
-        |why: &str| why.contains("not Kafka") && why.contains("TLS") && why.contains(&port.to_string());
+        |why: &str| why.contains("invalid Kafka") && why.contains("TLS") && why.contains(&port.to_string());
     fetching.until("told", |status| {
         status.waiting.iter().any(|waiting| waiting.why.as_deref().is_some_and(told))
     });

@@ -218,7 +218,7 @@ async fn nothing_is_fetched_while_the_position_cannot_be_stored() {
     until("second attempt", || (log.asked.load(Ordering::SeqCst) >= 2).then_some(())).await;
     let status = manager.send(Describe).await.unwrap();
     let why = status.waiting[0].why.clone().unwrap_or_default();
-    assert!(why.starts_with("store position"), "{why}");
+    assert!(why.starts_with("cannot store position"), "{why}");
     assert!(!log.has_been_fetched() && other.stored().is_none());
     member.zk.ensemble.reconnect(id);
     // it is not made again: what came meanwhile would be passed over
