@@ -1,14 +1,14 @@
-//! Java's arithmetic, where Kafka shares things out by it.
+//! The Java hash arithmetic that Kafka uses to distribute partitions and groups.
 
 use std::num::NonZeroU32;
 
-/// `String.hashCode` of Java: over UTF-16 code units, wrapping at 32 bits.
+/// Java's `String.hashCode`: computed over UTF-16 code units, wrapping at 32 bits.
 pub fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
-/// `Utils.abs(hash) % count` of Kafka since 0.8.2: the one number that has no absolute value, `i32::MIN`, counts as 0.
-/// (0.8.1 cleared the sign bit instead, KAFKA-1469.)
+/// Kafka's `Utils.abs(hash) % count` since 0.8.2, which maps `i32::MIN` to 0. Kafka 0.8.1 cleared the sign bit instead
+/// (KAFKA-1469).
 pub fn java_index(hash: i32, count: NonZeroU32) -> u32 {
     hash.checked_abs().unwrap_or(0).unsigned_abs() % count
 }

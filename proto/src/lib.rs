@@ -1,17 +1,17 @@
 //! Wire codecs, znode formats and the group protocol of Troupe: pure functions of bytes and values.
 //!
-//! No async, clock, randomness, logging or I/O lives here, so that the same code is run by the actors,
-//! by the model checker and by the simulation.
+//! This crate has no async code, clock, randomness, logging or I/O, so the actors, the model checker and the simulation
+//! all run the same code.
 //!
-//! - [`kafka`]: requests, responses and record batches, byte for byte.
-//! - [`zk`]: paths and texts of znodes, topic filters.
-//! - [`group`]: assignment, the rebalance, what becomes of failures.
-//! - [`config`]: the properties, with defaults and checks.
-//! - [`schemas`]: messages that leave the process: status, rebalances, dead letters, the group.
-//! - [`health`]: how a member does, by its status.
+//! - [`kafka`]: codecs for requests, responses and record batches.
+//! - [`zk`]: znode paths and formats, and topic filters.
+//! - [`group`]: partition assignment, the rebalance state machine and failure policies.
+//! - [`config`]: properties, with their defaults and validation.
+//! - [`schemas`]: Protobuf messages for status, rebalances, dead letters and groups.
+//! - [`health`]: a member's health, derived from its status.
 //! - [`input`]: size limits and encodings of the files that users supply.
-//! - [`offset_lines`]: files with an offset in each line: what is wrong with which.
-//! - [`java`]: Java's arithmetic, where Kafka shares things out by it.
+//! - [`offset_lines`]: shared parsing and errors for files with one offset per line.
+//! - [`java`]: the Java hash arithmetic that Kafka uses.
 #![deny(missing_docs)]
 
 pub mod config;

@@ -1,4 +1,4 @@
-//! Files that have the offset of a partition in each line, whatever its form.
+//! Shared parsing for files with one partition offset per line.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,9 +14,9 @@ use crate::input::{self, HAS_NUL, excerpt};
 pub struct LineError {
     /// The line, from 1.
     pub number: usize,
-    /// What stands there, cut where it is long.
+    /// The text of the line, shortened if it is long.
     pub text: String,
-    /// What is wrong with it.
+    /// Why the line is invalid or skipped.
     pub why: String,
 }
 
@@ -34,14 +34,14 @@ pub struct OffsetRows<R> {
     pub skipped: Vec<LineError>,
 }
 
-/// Bytes of an invalid line that an error repeats.
+/// The maximum bytes of an invalid line that an error quotes.
 const MAX_QUOTED: usize = 160;
 const MAX_ERRORS: usize = 20;
 /// Twice the longest string that Kafka's protocol allows for a name.
 const MAX_LINE: usize = 64 << 10;
 
 impl LineErrors {
-    /// In the order of the file; at least one.
+    /// Iterates over the errors in file order. There is at least one.
     pub fn iter(&self) -> std::slice::Iter<'_, LineError> {
         self.0.iter()
     }
@@ -97,7 +97,7 @@ pub(crate) fn read<K: Ord, R>(
             Ok(Line::Header) => continue,
             Ok(Line::Row(key, offset)) => match *known.entry(key).or_insert((offset, number)) {
                 (earlier, _) if earlier == offset => continue,
-                (_, earlier) => format!("says otherwise than line {earlier}"),
+                (_, earlier) => format!("conflicts with line {earlier}"),
             },
             Err(_) if line.contains('\0') => HAS_NUL.to_owned(),
             Err(_) if is_comment(line.trim()) => continue,

@@ -6,14 +6,14 @@ use std::sync::Arc;
 /// Orders by topic name, then numerically by partition.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
-    /// The topic's name, as it stands in ZooKeeper.
+    /// The topic name.
     pub topic: Arc<str>,
     /// The partition's number, from 0.
     pub partition: i32,
 }
 
 impl TopicPartition {
-    /// Names one partition.
+    /// Creates a `TopicPartition`.
     pub fn new(topic: impl Into<Arc<str>>, partition: i32) -> Self {
         Self { topic: topic.into(), partition }
     }

@@ -1,5 +1,5 @@
 #![no_main]
-//! A Fetch response, whole and as it arrives: whatever the whole decode accepts, the other reads the same.
+//! The incremental Fetch decoder must agree with the one-shot decoder on every response that the latter accepts.
 
 use bytes::Bytes;
 use kafka_troupe_proto::kafka::fetch::{FetchDecoder, FetchPart, FetchRequest, FetchResponse};
@@ -22,7 +22,7 @@ fuzz_target!(|input: (u8, u16, Vec<u8>)| {
 
 /// The sizes of the record sets; `None` for an error.
 fn walk(version: i16, body: &[u8], split: usize) -> Option<Vec<usize>> {
-    let mut decoder = FetchDecoder::new(version, body.len()).expect("a version of ours");
+    let mut decoder = FetchDecoder::new(version, body.len()).expect("a supported version");
     let (mut at, mut arrived, mut sizes) = (0, split, Vec::new());
     loop {
         match decoder.next(&body[at..arrived.max(at)]) {

@@ -18,10 +18,10 @@ fuzz_target!(|input: (Option<Vec<u8>>, Option<Vec<u8>>)| {
         | OffsetsRecord::Offset { value: RecordValue::Damaged { bytes, .. }, .. }
         | OffsetsRecord::Group { value: RecordValue::Unknown { bytes, .. }, .. }
         | OffsetsRecord::Group { value: RecordValue::Damaged { bytes, .. }, .. } => {
-            assert_eq!(Some(bytes), value, "not what came");
+            assert_eq!(Some(bytes), value, "the input was not preserved");
         }
         OffsetsRecord::Damaged { key: kept, .. } => {
-            assert_eq!(kept.as_deref(), key.as_deref(), "not what came")
+            assert_eq!(kept.as_deref(), key.as_deref(), "the input was not preserved")
         }
         _ => {}
     }

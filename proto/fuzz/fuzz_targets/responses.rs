@@ -1,5 +1,5 @@
 #![no_main]
-//! A response of any API in any version of ours, flexible ones among them; `fetch_response` looks closer at one.
+//! A response of any API in any supported version.
 
 use bytes::Bytes;
 use kafka_troupe_proto::kafka::api_versions::ApiVersionsRequest;

@@ -1,4 +1,4 @@
-//! Limits of single properties, and between properties.
+//! Validation of single properties and of their combinations.
 
 use std::time::Duration;
 
@@ -10,46 +10,42 @@ type Check = Result<(), String>;
 /// characters.
 pub(super) fn group_id(name: &String) -> Check {
     if name.is_empty() {
-        return Err("it is empty, and would make an empty path segment in ZooKeeper".into());
+        return Err("the name must not be empty".into());
     }
     if matches!(name.as_str(), "." | "..") {
-        return Err(format!("{name:?} is not a name in a path of ZooKeeper"));
+        return Err(format!("{name:?} is not a valid ZooKeeper node name"));
     }
     client_id(name)
 }
 
-/// May be empty.
+/// A client id may be empty.
 pub(super) fn client_id(name: &String) -> Check {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if let Some(illegal) = name.chars().find(|c| !legal(*c)) {
         return Err(format!(
-            "{name:?} holds {illegal:?}; only letters, digits, `.`, `_` and `-` are allowed"
+            "{name:?} contains {illegal:?}; only letters, digits, `.`, `_` and `-` are allowed"
         ));
     }
+    wire_string(name)
+}
+
+fn wire_string(name: &str) -> Check {
     if name.len() > i16::MAX as usize {
-        return Err(format!("its {} bytes do not fit on the wire, at most {} do", name.len(), i16::MAX));
+        return Err(format!("the name has {} bytes; the limit is {}", name.len(), i16::MAX));
     }
     Ok(())
 }
 
-/// Part of the name of a node.
+/// A consumer id becomes part of a znode name.
 pub(super) fn consumer_id(id: &Option<String>) -> Check {
     match id.as_deref().and_then(|id| id.find(|c: char| c == '/' || c.is_control()).map(|_| id)) {
-        Some(id) => {
-            Err(format!("{id:?} holds a slash or a control character, and is to be part of a node's name"))
-        }
+        Some(id) => Err(format!("{id:?} must not contain a slash or a control character")),
         None => Ok(()),
     }
 }
 
-/// A string on the wire.
 pub(super) fn client_rack(name: &Option<String>) -> Check {
-    match name.as_ref().map_or(0, String::len) {
-        bytes if bytes > i16::MAX as usize => {
-            Err(format!("its {bytes} bytes do not fit on the wire, at most {} do", i16::MAX))
-        }
-        _ => Ok(()),
-    }
+    name.as_deref().map_or(Ok(()), wire_string)
 }
 
 /// A count or size from `MIN` to the largest Java int, the type on the wire.
@@ -70,12 +66,11 @@ pub(super) fn millis<const MIN: u128>(value: &Duration) -> Check {
     }
 }
 
-/// Below 1.5 s the ZooKeeper client waits 0 ms for a reply.
+/// With a session timeout below 1.5 s, the ZooKeeper client's read timeout is 0 ms.
 pub(super) fn session_timeout(value: &Duration) -> Check {
     millis::<1500>(value).map_err(|why| why + ", below which the ZooKeeper client cannot wait for a reply")
 }
 
-/// As [`millis`], if there is one.
 pub(super) fn optional_millis(value: &Option<Duration>) -> Check {
     value.as_ref().map_or(Ok(()), millis::<0>)
 }
@@ -83,14 +78,13 @@ pub(super) fn optional_millis(value: &Option<Duration>) -> Check {
 pub(super) fn new_partitions_reset(value: &OffsetReset) -> Check {
     match value {
         OffsetReset::None => {
-            Err("a partition that appears must start somewhere: smallest, largest or a time".into())
+            Err("`none` is not allowed for new partitions: use smallest, largest or a time".into())
         }
         _ => Ok(()),
     }
 }
 
-/// How long a Scala member goes on trying for a partition after its first attempt, less what release and
-/// claim take.
+/// How long a Scala member keeps retrying a claim, minus a margin for the release and the claim.
 fn drain_limit(rebalance_backoff: Duration, rebalance_max_retries: u32) -> Duration {
     const MARGIN: Duration = Duration::from_millis(500);
     rebalance_backoff.saturating_mul(rebalance_max_retries.saturating_sub(1)).saturating_sub(MARGIN)
@@ -101,7 +95,7 @@ pub(super) fn default_drain(rebalance_backoff: Duration, rebalance_max_retries: 
     drain_limit(rebalance_backoff, rebalance_max_retries).min(Duration::from_secs(4))
 }
 
-/// What concerns more than one property.
+/// Checks the constraints between properties.
 pub(super) fn across(config: &ConsumerConfig) -> Vec<ConfigError> {
     let mut problems = Vec::new();
     let mut refuse = |broken: bool, property: &str, reason: String| {
@@ -116,8 +110,8 @@ pub(super) fn across(config: &ConsumerConfig) -> Vec<ConfigError> {
 
     let limit = drain_limit(config.rebalance_backoff, config.rebalance_max_retries);
     let reason = format!(
-        "{} ms is more than {} ms (rebalance.backoff.ms x (rebalance.max.retries - 1) - 500 ms), after which a Scala member \
-         gives up waiting for the partition",
+        "{} ms is more than {} ms (rebalance.backoff.ms x (rebalance.max.retries - 1) - 500 ms), \
+         the longest that a Scala member waits for a partition",
         config.drain_timeout.as_millis(),
         limit.as_millis()
     );
@@ -134,8 +128,7 @@ pub(super) fn across(config: &ConsumerConfig) -> Vec<ConfigError> {
         refuse(bytes < message, property, reason);
     }
     let limit = config.fetch_message_max_bytes_limit;
-    let reason =
-        format!("{limit} is less than the {message} of fetch.message.max.bytes, from which it grows");
+    let reason = format!("{limit} is less than the {message} of fetch.message.max.bytes");
     refuse(limit < message, "troupe.fetch.message.max.bytes.limit", reason);
     problems
 }

@@ -1,8 +1,8 @@
-//! Properties whose value is one of a few words.
+//! Properties with a fixed set of values.
 
 use std::fmt;
 
-/// Declares an enum whose variants are words of a property.
+/// Declares the enum of a property's values, with its parser and `Display`.
 macro_rules! choice {
     ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $word:literal,)+ }) => {
         $(#[$meta])*
@@ -19,7 +19,7 @@ macro_rules! choice {
         }
 
         impl fmt::Display for $name {
-            /// The word in the properties.
+            /// Writes the value as it appears in a properties file.
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(match self { $(Self::$variant => $word,)+ })
             }
@@ -30,7 +30,7 @@ macro_rules! choice {
 choice! {
     /// Where offsets are committed: `offsets.storage`.
     OffsetsStorage {
-        /// `zookeeper`: fenced, a member that lost a partition cannot overwrite its successor's offset.
+        /// `zookeeper`: commits are fenced, so a member that lost a partition cannot overwrite its successor's offset.
         Zookeeper = "zookeeper",
         /// `kafka`: cheaper for many partitions, but not fenced.
         Kafka = "kafka",
@@ -38,9 +38,9 @@ choice! {
 }
 
 choice! {
-    /// How partitions are dealt out: `partition.assignment.strategy`. All members must have the same.
+    /// How partitions are assigned: `partition.assignment.strategy`. All members must use the same strategy.
     AssignmentStrategy {
-        /// `range`: per topic, runs of consecutive partitions.
+        /// `range`: assigns consecutive ranges of each topic's partitions.
         Range = "range",
         /// `roundrobin`: all partitions of all topics in turn.
         RoundRobin = "roundrobin",
@@ -48,8 +48,8 @@ choice! {
 }
 
 choice! {
-    /// Whose round-robin to follow: `troupe.roundrobin.peers`. Kafka 1.0 changed the order, so mixed groups
-    /// never settle.
+    /// The round-robin variant: `troupe.roundrobin.peers`. Kafka 1.0 changed the partition order, so a group that mixes
+    /// variants never settles.
     RoundRobinPeers {
         /// `before-1.0`: members of Kafka 0.8.2 to 0.11. Those before 0.10.2 refuse unequal subscriptions.
         Before1 = "before-1.0",
@@ -59,10 +59,10 @@ choice! {
 }
 
 choice! {
-    /// Which topics `exclude.internal.topics` keeps out of filters: `troupe.internal.topics.peers`. Kafka 0.11
-    /// added `__transaction_state`, so mixed groups plan that topic differently.
+    /// The topics that `exclude.internal.topics` excludes: `troupe.internal.topics.peers`. Kafka 0.11 added
+    /// `__transaction_state`, so older and newer members assign that topic differently.
     InternalTopicsPeers {
-        /// `before-0.11`: members of Kafka 0.8.2 to 0.10.2, to whom only `__consumer_offsets` is internal.
+        /// `before-0.11`: members of Kafka 0.8.2 to 0.10.2, which treat only `__consumer_offsets` as internal.
         Before0_11 = "before-0.11",
         /// `0.11`: members of Kafka 0.11 to 1.1, or of Troupe only.
         From0_11 = "0.11",
@@ -70,11 +70,11 @@ choice! {
 }
 
 choice! {
-    /// Which records of transactions to deliver: `isolation.level` (KIP-98).
+    /// Which transactional records are delivered: `isolation.level` (KIP-98).
     IsolationLevel {
-        /// `read_uncommitted`: all, as the old consumer does.
+        /// `read_uncommitted`: all records, as in the old consumer.
         ReadUncommitted = "read_uncommitted",
-        /// `read_committed`: none of aborted or open transactions. Needs brokers of 0.11 or later.
+        /// `read_committed`: no records of aborted or open transactions. Requires Kafka 0.11 or later.
         ReadCommitted = "read_committed",
     }
 }

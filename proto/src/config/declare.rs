@@ -2,9 +2,8 @@
 
 /// Declares every property once.
 ///
-/// Makes the fields of `ConsumerConfig`, the builder and its setters, and the `TABLE` that properties are
-/// read by. A default is the text of a value; after `=>` stands, if it is a rule, an expression over the
-/// properties above it.
+/// Generates `ConsumerConfig`, its builder and the `TABLE` used for parsing. A default is given as text. A computed
+/// default adds `=>` and an expression, which may use the properties declared before it.
 macro_rules! declare {
     (
         acted_on { $(
@@ -16,9 +15,9 @@ macro_rules! declare {
         )+ }
         not_acted_on { $( $other:literal: $other_ty:ty, $other_unit:literal, default $other_default:literal; $other_about:literal )+ }
     ) => {
-        /// A consumer's configuration, checked as a whole.
+        /// A validated consumer configuration.
         ///
-        /// Made by [`ConsumerConfig::builder`], [`ConsumerConfig::from_properties`] or
+        /// Create one with [`ConsumerConfig::builder`], [`ConsumerConfig::from_properties`] or
         /// [`ConsumerConfig::from_pairs`].
         #[derive(Clone, Debug, PartialEq, Eq)]
         #[non_exhaustive]
@@ -27,8 +26,7 @@ macro_rules! declare {
             pub $field: $ty,
         )+ }
 
-        /// Collects settings, typed or as properties, for a [`ConsumerConfig`]. Mistakes are kept until
-        /// `build`.
+        /// Builds a [`ConsumerConfig`] from typed values or properties. `build` reports any errors.
         #[derive(Clone, Debug, Default)]
         pub struct ConsumerConfigBuilder {
             $( pub(super) $field: Option<$ty>, )+

@@ -1,4 +1,4 @@
-//! What can be wrong with a configuration, and what its author should know.
+//! Configuration errors and warnings.
 
 use std::fmt;
 
@@ -8,17 +8,17 @@ use super::property::advice;
 use super::secrets::without_credentials;
 use crate::input::{InputError, excerpt};
 
-/// One problem of a configuration.
+/// An error in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// A property without default that is not set.
+    /// A required property is not set.
     #[error("missing required property `{property}`")]
     Missing {
         /// The property.
         property: &'static str,
     },
-    /// A value that is refused.
+    /// A property has an invalid value.
     #[error("property `{property}`: {reason}")]
     Invalid {
         /// The property.
@@ -26,7 +26,7 @@ pub enum ConfigError {
         /// What is wrong with its value.
         reason: String,
     },
-    /// A property without effect, refused because the configuration is read strictly.
+    /// A property has no effect, which is an error in strict mode.
     #[error("{0}")]
     NoEffect(PropertyNotice),
     /// Text that is not in the format of Java properties.
@@ -34,10 +34,10 @@ pub enum ConfigError {
     Syntax {
         /// The line, from 1.
         line: usize,
-        /// What is wrong with it.
+        /// Why the line is invalid.
         reason: String,
     },
-    /// A properties file that is refused as a whole.
+    /// The whole properties file is invalid.
     #[error("{0}")]
     File(InputError),
 }
@@ -47,7 +47,7 @@ impl ConfigError {
         Self::Invalid { property: property.to_owned(), reason: excerpt(&reason.into(), 400).into_owned() }
     }
 
-    /// The property concerned, if one is.
+    /// The property that the error concerns, if any.
     pub fn property(&self) -> Option<&str> {
         match self {
             Self::Missing { property } => Some(property),
@@ -58,13 +58,12 @@ impl ConfigError {
     }
 }
 
-/// Every problem of a configuration; at least one.
+/// All errors in a configuration. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigErrors(pub(super) Vec<ConfigError>);
 
 impl ConfigErrors {
-    /// The problems: first what could not be read, then what is missing or out of bounds, then what does not
-    /// fit together.
+    /// The errors in order: parse errors, missing or out-of-range values, then conflicts between properties.
     pub fn problems(&self) -> &[ConfigError] {
         &self.0
     }
@@ -88,18 +87,18 @@ pub enum PropertyNotice {
         /// The key as given.
         key: String,
     },
-    /// The old consumer had it, Troupe does not act on it.
+    /// A property of the old consumer that Troupe ignores.
     NotActedOn {
         /// The key.
         key: &'static str,
-        /// What it was for, and what takes its place.
+        /// Why the property is ignored, and what replaces it.
         about: &'static str,
     },
-    /// A name of Kafka 0.7, which 0.8 and later ignore too.
+    /// A Kafka 0.7 property, which Kafka 0.8 and later also ignore.
     Renamed {
         /// The key.
         key: &'static str,
-        /// The property that took its place, if one did.
+        /// The property that replaced the key, if any.
         successor: Option<&'static str>,
     },
     /// The Java consumer's name for a property. Its value is applied.
@@ -144,12 +143,12 @@ impl fmt::Display for PropertyNotice {
             Self::Overridden { key, by } => {
                 write!(f, "Property {key} is ignored: {by} is also set and takes precedence")
             }
-            Self::NotActedOn { key, about } => write!(f, "Property {key} is not acted on: {about}"),
+            Self::NotActedOn { key, about } => write!(f, "Property {key} is ignored: {about}"),
             Self::Renamed { key, successor: Some(successor) } => {
-                write!(f, "Property {key} is not valid: it is a name of Kafka 0.7, use {successor}")
+                write!(f, "Property {key} is not valid: obsolete Kafka 0.7 property; use {successor}")
             }
             Self::Renamed { key, successor: None } => {
-                write!(f, "Property {key} is not valid: it was of Kafka 0.7 and has no successor")
+                write!(f, "Property {key} is not valid: obsolete Kafka 0.7 property with no replacement")
             }
         }
     }

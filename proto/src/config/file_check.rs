@@ -1,4 +1,4 @@
-//! What becomes of each line of a consumer.properties.
+//! Reports how Troupe treats each line of a consumer.properties file.
 
 use std::collections::BTreeMap;
 
@@ -13,71 +13,71 @@ use super::{ConfigError, ConsumerConfig};
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Treatment {
-    /// What the old consumer does.
+    /// Applied as in the old consumer.
     ActedOn,
-    /// It acts on it, and not in all as the old consumer does.
+    /// Applied, with behaviour that differs from the old consumer's.
     ActedOnDifferently,
-    /// The old consumer does not know it, and Troupe acts on it.
+    /// Applied by Troupe, but unknown to the old consumer.
     New,
-    /// Nothing: it is not needed any more.
+    /// Ignored, because Troupe does not need the property.
     NotNeeded,
-    /// Nothing: another line sets the same property.
+    /// Ignored, because another line sets the same property.
     Overridden,
-    /// Nothing, and nothing is said, as the old consumer does with keys that begin with `external`.
+    /// Ignored without a warning, as in the old consumer, because the key starts with `external`.
     PassedOver,
-    /// Nothing: neither Troupe nor the old consumer knows it.
+    /// Ignored, because neither Troupe nor the old consumer uses the key.
     Unknown,
-    /// It does not start with this value.
+    /// The value is invalid, so a consumer does not start.
     Refused,
-    /// It does not start without it.
+    /// The property is required but not set, so a consumer does not start.
     Missing,
 }
 
 impl Treatment {
-    /// In words.
+    /// A short label for display.
     pub fn words(self) -> &'static str {
         match self {
-            Self::ActedOn => "acted on",
-            Self::ActedOnDifferently => "acted on differently",
-            Self::New => "acted on, new",
+            Self::ActedOn => "applied",
+            Self::ActedOnDifferently => "applied differently",
+            Self::New => "applied (new)",
             Self::NotNeeded => "not needed",
             Self::Overridden => "overridden",
-            Self::PassedOver => "passed over",
+            Self::PassedOver => "ignored",
             Self::Unknown => "unknown",
             Self::Refused => "refused",
             Self::Missing => "missing",
         }
     }
 
-    /// Whether a consumer starts in spite of it.
+    /// Whether a consumer can start with a property that has this treatment.
     pub fn starts(self) -> bool {
         !matches!(self, Self::Refused | Self::Missing)
     }
 }
 
-/// One property of a file, and what becomes of it.
+/// A property in a file, and how Troupe treats it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct CheckedProperty {
-    /// The line where it begins, from 1; none for one that is missing.
+    /// The line on which the property starts, from 1; `None` if it is not in the file.
     pub line: Option<usize>,
-    /// Its name, without escapes. Empty where the line cannot be read, hidden where it sets a secret.
+    /// The unescaped key. Empty if the line cannot be parsed, and hidden if it contains a secret.
     pub key: String,
-    /// Its value, without escapes; secrets are hidden.
+    /// The unescaped value, with secrets hidden.
     pub value: Option<String>,
-    /// What Troupe does with it.
+    /// How Troupe treats the property.
     pub treatment: Treatment,
-    /// Why, how it differs, or what was probably meant; may be empty.
+    /// The reason, the difference from the old consumer, or a suggestion. May be empty.
     pub note: String,
-    /// Troupe's default, where it acts on the property.
+    /// Troupe's default, if Troupe applies the property.
     pub default: Option<&'static str>,
-    /// The old consumer's default, where it knows the property.
+    /// The old consumer's default, if it has the property.
     pub old_default: Option<&'static str>,
 }
 
-/// Reads the text of a consumer.properties: what becomes of each property, in the order of the file, then what is
-/// missing. A consumer [starts](Treatment::starts) with it if it does with each.
+/// Checks the text of a consumer.properties file. Returns its properties in file order, then the missing ones. The file
+/// is valid if [`Treatment::starts`] is true for all of them.
 pub fn check_file(text: &str) -> Vec<CheckedProperty> {
     let lines: Vec<_> = java_properties::lines(text).collect();
     let mut last = BTreeMap::new();
@@ -99,7 +99,9 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
         },
     });
     let missing = problems.iter().filter_map(|problem| match problem {
-        ConfigError::Missing { property } => Some(absent(property, Treatment::Missing, "it has no default")),
+        ConfigError::Missing { property } => {
+            Some(absent(property, Treatment::Missing, "required, with no default"))
+        }
         // its default conflicts with a value in the file
         ConfigError::Invalid { property, reason } if !last.contains_key(property.as_str()) => {
             Some(absent(property, Treatment::Refused, reason))
@@ -109,7 +111,7 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
     checked.chain(missing).collect()
 }
 
-/// What keeps a consumer from starting, but for lines that cannot be read: they keep none of the others back.
+/// Validates the lines that can be parsed, so that a syntax error does not hide other errors.
 fn problems(text: &str) -> Vec<ConfigError> {
     let pairs = java_properties::lines(text).filter_map(|(_, pair)| pair.ok());
     match ConsumerConfig::from_pairs(pairs) {
@@ -138,14 +140,16 @@ fn treated(key: &str) -> (Treatment, String) {
     match Known::of(key) {
         Known::Property(property) => match (property.effect, old) {
             (Effect::None, _) => (Treatment::NotNeeded, property.about.to_owned()),
-            (Effect::Full, None) => (Treatment::New, "the old consumer does not know it".to_owned()),
+            (Effect::Full, None) => (Treatment::New, "not a property of the old consumer".to_owned()),
             (Effect::Full, Some(old)) => match old.differs {
                 Some(how) => (Treatment::ActedOnDifferently, how.to_owned()),
                 None => (Treatment::ActedOn, String::new()),
             },
         },
         Known::Renamed(_, successor) => (Treatment::Unknown, of_0_7(successor)),
-        Known::External => (Treatment::PassedOver, "it begins with `external`".to_owned()),
+        Known::External => {
+            (Treatment::PassedOver, "keys that start with `external` are left to the application".to_owned())
+        }
         Known::JavaAutoCommit => {
             (Treatment::New, format!("applied as {AUTO_COMMIT}; the old consumer ignores it"))
         }
@@ -156,23 +160,17 @@ fn treated(key: &str) -> (Treatment, String) {
 
 fn of_0_7(successor: Option<&str>) -> String {
     match successor {
-        Some(successor) => format!("it is a name of Kafka 0.7, which later ones ignore: use {successor}"),
-        None => "it was of Kafka 0.7 and has no successor".to_owned(),
+        Some(successor) => format!("obsolete Kafka 0.7 property; use {successor}"),
+        None => "obsolete Kafka 0.7 property with no replacement".to_owned(),
     }
 }
 
 fn unknown(key: &str) -> String {
-    advice(key).unwrap_or_else(|| "the old consumer does not know it either".to_owned())
+    advice(key).unwrap_or_else(|| "not a property of Troupe or the old consumer".to_owned())
 }
 
 fn overridden(line: usize, key: &str, value: &str, by: usize) -> CheckedProperty {
-    checked(
-        line,
-        key,
-        value,
-        Treatment::Overridden,
-        format!("line {by} sets it again, and the last one counts"),
-    )
+    checked(line, key, value, Treatment::Overridden, format!("overridden by line {by}"))
 }
 
 fn unreadable(line: usize, error: &ConfigError) -> CheckedProperty {

@@ -1,21 +1,20 @@
-//! ISO-8601 durations as Java's `Duration` has them, without signs: `PnDTnHnMnS`.
+//! ISO-8601 durations in the format of Java's `Duration`, without signs: `PnDTnHnMnS`.
 //!
-//! Own code: crates that read ISO-8601 also take years, months and weeks, which have no length or are not Java's, and
-//! bring a calendar with them.
+//! The ISO-8601 crates depend on a calendar and also accept years, months and weeks, which Java rejects.
 
 use std::fmt;
 use std::time::Duration;
 
 const DAY: u64 = 24 * 3600;
-/// The designators of a duration in their order, each with its seconds; those after `T` are of the time.
+/// The unit designators in order, with their length in seconds. Those in `TIME` follow the `T`.
 const DATE: &[(char, u64)] = &[('D', DAY)];
 const TIME: &[(char, u64)] = &[('H', 3600), ('M', 60), ('S', 1)];
 
-/// Reads a duration as Java's `Duration` does: `PnDTnHnMnS`, without signs. Letters may be small; seconds may have a
-/// fraction of up to 9 digits, after a point or a comma.
+/// Parses a duration in the format of Java's `Duration`: `PnDTnHnMnS`, without signs and in any letter case. Seconds
+/// may have up to 9 fractional digits, after a point or a comma.
 ///
 /// # Errors
-/// Says what is wrong with the text, and how one looks.
+/// Returns a message with the reason and an example of a valid duration.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let upper = text.to_ascii_uppercase();
     let rest = upper.strip_prefix('P').ok_or_else(|| bad(text, "it does not begin with P"))?;
@@ -34,12 +33,11 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     Ok(sum)
 }
 
-/// Why a duration is not one, and how one looks.
 fn bad(text: &str, why: &str) -> String {
     format!("{text:?} is not a duration like PT6H or P1DT2H30M: {why}")
 }
 
-/// Sums up numbers with their units, which come in the order given, each at most once.
+/// Sums the fields of `text`. Each unit may occur once, in the order of `units`.
 fn fields(mut text: &str, units: &[(char, u64)]) -> Result<Duration, String> {
     let (mut sum, mut units) = (Duration::ZERO, units.iter());
     while !text.is_empty() {
@@ -51,7 +49,9 @@ fn fields(mut text: &str, units: &[(char, u64)]) -> Result<Duration, String> {
         let (_, seconds) =
             units.by_ref().find(|(unit, _)| *unit == letter).ok_or_else(|| format!("misplaced {letter}"))?;
         let field = field(number, letter == 'S', *seconds);
-        sum = field.and_then(|field| sum.checked_add(field)).ok_or_else(|| format!("bad {number:?}"))?;
+        sum = field
+            .and_then(|field| sum.checked_add(field))
+            .ok_or_else(|| format!("invalid number {number:?}"))?;
     }
     Ok(sum)
 }
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_one_is_refused() {
+    fn invalid_durations_are_rejected() {
         for text in [
             "",
             "P",
@@ -156,7 +156,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_is_read_again(seconds in any::<u64>(), nanos in 0_u32..1_000_000_000, exact in any::<bool>()) {
+        fn durations_round_trip(seconds in any::<u64>(), nanos in 0_u32..1_000_000_000, exact in any::<bool>()) {
             let duration = Duration::new(seconds, if exact { 0 } else { nanos });
             prop_assert_eq!(parse(&Iso(duration).to_string()), Ok(duration));
         }

@@ -1,7 +1,6 @@
 //! The text format of `java.util.Properties`: comments, continuation lines, three separators, escapes.
 //!
-//! Written here because the crates for it lose escaped surrogate pairs, and read from I/O in an encoding of
-//! choice.
+//! The existing crates lose escaped surrogate pairs, and do their own I/O and decoding.
 
 use std::collections::BTreeSet;
 use std::str::Chars;
@@ -48,12 +47,12 @@ fn looks_like_a_property<'a>(line: &'a str, seen: &mut BTreeSet<&'a str>) -> boo
     (is_name && key.contains('.')) || (assigns && seen.insert(key))
 }
 
-/// Keys and values in the order given, unescaped, not trimmed; the error names the line.
+/// Returns the keys and values in file order, unescaped but not trimmed. An error includes the line number.
 pub fn parse(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
     lines(text).map(|(_, pair)| pair).collect()
 }
 
-/// As [`parse`], each with the line where it begins.
+/// Parses each property separately, and pairs it with the number of its first line.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, Result<(String, String), ConfigError>)> {
     logical_lines(text).into_iter().map(|(line, content)| {
         let syntax = |reason: &str| ConfigError::Syntax { line, reason: reason.to_owned() };
@@ -61,14 +60,13 @@ pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, Result<(String, 
     })
 }
 
-/// Lines that are neither blank nor comments, with their continuations joined, and where each begins (from
-/// 1).
+/// Joins continuation lines and drops blank lines and comments. Line numbers start at 1.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines = Vec::new();
     let mut open: Option<(usize, String)> = None;
     for (at, natural) in input::lines(text) {
         let content = natural.trim_start_matches(is_blank);
-        // a continued line of which nothing has been seen yet counts as not begun
+        // A continued line that is still empty counts as not started.
         let (number, mut line) =
             open.take().filter(|(_, line)| !line.is_empty()).unwrap_or((at, String::new()));
         if line.is_empty() && (content.is_empty() || content.starts_with(['#', '!'])) {
@@ -109,7 +107,7 @@ fn key_end(line: &str) -> usize {
     line.find(ends).unwrap_or(line.len())
 }
 
-/// In UTF-16, since a pair of `\uXXXX` may make one character.
+/// Resolves escapes in UTF-16, because two `\uXXXX` escapes may form one character.
 fn unescape(text: &str) -> Result<String, &'static str> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut rest = text.chars();
@@ -138,7 +136,7 @@ fn hex_unit(rest: &mut Chars<'_>) -> Result<u16, &'static str> {
     let digits: String = rest.by_ref().take(4).collect();
     let valid = digits.len() == 4 && digits.chars().all(|c| c.is_ascii_hexdigit());
     let unit = u16::from_str_radix(&digits, 16).ok().filter(|_| valid);
-    unit.ok_or(r"a \uXXXX escape lacks some of its four hexadecimal digits")
+    unit.ok_or(r"a \uXXXX escape needs four hexadecimal digits")
 }
 
 fn is_blank(c: char) -> bool {
@@ -180,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_go_on_after_an_odd_number_of_backslashes() {
+    fn lines_continue_after_an_odd_number_of_backslashes() {
         assert_eq!(one("k=a,\\\n   b,\\\r\n\tc"), ("k".into(), "a,b,c".into()));
         assert_eq!(pairs("k=a\\\\\nl=b"), [("k".into(), "a\\".into()), ("l".into(), "b".into())]);
         assert_eq!(pairs("k=a\\\n#b\n\nl=c"), [("k".into(), "a#b".into()), ("l".into(), "c".into())]);
@@ -209,7 +207,7 @@ mod tests {
         }
 
         #[test]
-        fn escaped_pairs_come_back(key in any::<String>(), value in any::<String>()) {
+        fn escaped_pairs_round_trip(key in any::<String>(), value in any::<String>()) {
             let escape = |text: &str| text.encode_utf16().map(|unit| format!("\\u{unit:04x}")).collect::<String>();
             let text = format!("{}={}", escape(&key), escape(&value));
             prop_assert_eq!(pairs(&text), [(key, value)]);

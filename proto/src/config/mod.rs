@@ -1,8 +1,7 @@
 //! Configuration: every property of the old consumer, and Troupe's own under `troupe.`.
 //!
-//! One table (`table.rs`) declares each property once: key, type, default, unit, check and what it trades
-//! off. From it come the typed [`ConsumerConfig`] and its builder, the reader of Java properties, and
-//! [`properties`] for documentation.
+//! One table (`table.rs`) declares each property's key, type, default, unit, validation and description. It generates
+//! [`ConsumerConfig`], its builder, the property parsers and the list that [`properties`] returns.
 //!
 //! ```
 //! use std::time::Duration;
@@ -48,7 +47,7 @@ pub use table::{ConsumerConfig, ConsumerConfigBuilder};
 use crate::zk::topic_filter::{INTERNAL_BEFORE_0_11, INTERNAL_TOPICS};
 use property::{AUTO_COMMIT, JAVA_AUTO_COMMIT, PropertyValue};
 
-/// A configuration read from properties, with what its author should be told.
+/// A configuration parsed from properties, with its warnings.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Parsed {
@@ -59,7 +58,7 @@ pub struct Parsed {
 }
 
 impl ConsumerConfig {
-    /// The topics that white and black lists never take in here, by `exclude.internal.topics` and
+    /// The topics excluded from whitelist and blacklist subscriptions, according to `exclude.internal.topics` and
     /// `troupe.internal.topics.peers`.
     pub fn kept_out_topics(&self) -> &'static [&'static str] {
         match (self.exclude_internal_topics, self.internal_topics_peers) {
@@ -87,7 +86,7 @@ impl ConsumerConfig {
         Self::from_properties(&text)
     }
 
-    /// Reads properties given as keys and values; of equal keys the last counts.
+    /// Reads key-value pairs. If a key repeats, its last value applies.
     pub fn from_pairs<K: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Parsed, ConfigErrors> {
@@ -99,7 +98,7 @@ impl ConsumerConfig {
 }
 
 impl ConsumerConfigBuilder {
-    /// Makes properties that have no effect (unknown, renamed, not acted on) errors instead of notices.
+    /// Makes unknown, obsolete and ignored properties errors instead of warnings.
     pub fn strict(mut self) -> Self {
         self.strict = true;
         self
@@ -132,7 +131,7 @@ impl ConsumerConfigBuilder {
         self
     }
 
-    /// Records whether a key's value is valid. Of equal keys the last counts, for its mistakes too.
+    /// Records whether a key's value is valid, replacing any earlier error for that key.
     fn record(&mut self, key: &str, outcome: Result<(), String>) {
         self.problems.retain(|problem| problem.property() != Some(key));
         self.problems.extend(outcome.err().map(|reason| ConfigError::invalid(key, reason)));
@@ -150,7 +149,7 @@ impl ConsumerConfigBuilder {
         }
     }
 
-    /// Told once, however often the property is set.
+    /// Adds a notice unless it is already present.
     fn notice(&mut self, notice: PropertyNotice) {
         if !self.notices.contains(&notice) {
             self.notices.push(notice);
@@ -173,7 +172,7 @@ impl ConsumerConfigBuilder {
         self.build_with_report().map(|parsed| parsed.config)
     }
 
-    /// As [`build`](Self::build), with the notices about properties that have no effect.
+    /// Builds the configuration like [`build`](Self::build), and also returns the warnings.
     pub fn build_with_report(mut self) -> Result<Parsed, ConfigErrors> {
         self.apply_java_auto_commit();
         let report = std::mem::take(&mut self.notices);

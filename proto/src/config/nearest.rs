@@ -1,4 +1,4 @@
-//! The name that was probably meant.
+//! Suggestions for misspelled names.
 
 /// The name with the smallest edit distance from `typed`, if it is close enough for a typing mistake.
 pub fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
@@ -9,7 +9,7 @@ pub fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<
     near.filter(|(distance, _)| *distance <= most).min().map(|(_, name)| name)
 }
 
-/// Capitals, and what stands between words, are often not as they should be.
+/// Normalises letter case and word separators.
 pub(super) fn spelled(name: &str) -> String {
     name.chars()
         .take(80)
@@ -17,7 +17,7 @@ pub(super) fn spelled(name: &str) -> String {
         .collect()
 }
 
-/// By Levenshtein: letters put in, taken out or exchanged.
+/// The Levenshtein distance.
 fn distance(from: &str, to: &str) -> usize {
     let to: Vec<char> = to.chars().collect();
     let mut row: Vec<usize> = (0..=to.len()).collect();
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_seen_and_another_word_is_not() {
+    fn only_close_names_are_suggested() {
         let names = ["group.id", "client.id", "zookeeper.connect", "auto.commit.enable", "fetch.min.bytes"];
         for (typed, meant) in [
             ("zookeper.connect", Some("zookeeper.connect")),

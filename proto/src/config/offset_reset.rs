@@ -13,23 +13,22 @@ const TO_TIME: &str = "to_time:";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum OffsetReset {
-    /// `smallest` (or `earliest`): at the first record still stored. Nothing is missed, old records may come again.
+    /// `smallest` (or `earliest`): start at the oldest retained record. Skips nothing, but may redeliver records.
     Smallest,
-    /// `largest` (or `latest`): after the last record. What was written before is missed.
+    /// `largest` (or `latest`): start at the end of the log, skipping all existing records.
     Largest,
-    /// `none`: do not start; report the partition instead. Troupe's own, the old consumer refuses it.
+    /// `none`: report an error and do not start the partition. The old consumer rejects this value.
     None,
-    /// `by_duration:<ISO-8601 duration>`, as `by_duration:PT6H`: at the first record that is at most that old
-    /// (KIP-1106); after the last one if none is. See [`ToTime`](Self::ToTime) for brokers before 0.10.1.
+    /// `by_duration:<ISO-8601 duration>`, such as `by_duration:PT6H` (KIP-1106): start at the first record no older
+    /// than the duration, or else at the end of the log. See [`ToTime`](Self::ToTime) for brokers before 0.10.1.
     ByDuration(Duration),
-    /// `to_time:<ms since 1970>`: at the first record of that time or younger; after the last one if none is. Brokers
-    /// before 0.10.1 know the time of log segments only: from them it is where a segment starts, at or before that
-    /// record. Troupe's own.
+    /// `to_time:<ms since 1970>`: start at the first record at or after that time, or else at the end of the log.
+    /// Brokers before 0.10.1 return the start of a log segment, at or before that record. Specific to Troupe.
     ToTime(i64),
 }
 
 impl fmt::Display for OffsetReset {
-    /// As in the properties.
+    /// Writes the value as it appears in a properties file.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Smallest => f.write_str("smallest"),
@@ -53,7 +52,7 @@ impl FromStr for OffsetReset {
             return iso_duration::parse(age).map(Self::ByDuration).map_err(|why| format!("{text:?}: {why}"));
         }
         if let Some(time) = after(TO_TIME) {
-            // -1 and -2 would be ends of the log on the wire
+            // On the wire, -1 and -2 mean the end and the start of the log.
             let millis = time.parse().ok().filter(|millis: &i64| *millis >= 0);
             let why = || format!("{text:?}: {time:?} is not a number of milliseconds since 1970");
             return millis.map(Self::ToTime).ok_or_else(why);
@@ -63,7 +62,7 @@ impl FromStr for OffsetReset {
             "largest" | "latest" => Ok(Self::Largest),
             "none" => Ok(Self::None),
             _ => Err(format!(
-                "{text:?} is none of smallest, largest, none, {BY_DURATION}<ISO-8601 duration>, {TO_TIME}<ms since 1970>"
+                "{text:?} is not one of smallest, largest, none, {BY_DURATION}<ISO-8601 duration>, {TO_TIME}<ms since 1970>"
             )),
         }
     }
@@ -74,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_has_its_words() {
+    fn every_policy_round_trips() {
         for (text, reset) in [
             ("smallest", OffsetReset::Smallest),
             ("earliest", OffsetReset::Smallest),
@@ -91,11 +90,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_says_why() {
+    fn errors_give_the_reason() {
         for (text, why) in [
-            ("smalest", "is none of smallest, largest, none, by_duration:"),
+            ("smalest", "is not one of smallest, largest, none, by_duration:"),
             ("by_duration:1h", "does not begin with P"),
-            ("by_duration", "is none of"),
+            ("by_duration", "is not one of"),
             ("to_time:-1", "is not a number of milliseconds since 1970"),
             ("to_time:yesterday", "is not a number of milliseconds since 1970"),
         ] {

@@ -1,12 +1,11 @@
-//! What there was before: the keys of the old consumer and how Troupe differs, and keys of other consumers that are
-//! found in the same files.
+//! The old consumer's properties and how Troupe differs, and the keys of other clients that appear in the same files.
 
 /// A key of the old consumer (`kafka.consumer.ConsumerConfig` of 0.8.2 to 1.1).
 pub(super) struct OldKey {
     pub key: &'static str,
-    /// Its default there, as in this table of properties.
+    /// The old consumer's default, in the notation of the property table.
     pub default: &'static str,
-    /// How Troupe differs in what it does with it.
+    /// How Troupe's behaviour differs. Keep it short: `troupe config check` prints it in a table.
     pub differs: Option<&'static str>,
 }
 
@@ -18,20 +17,18 @@ const fn differs(key: &'static str, default: &'static str, how: &'static str) ->
     OldKey { key, default, differs: Some(how) }
 }
 
-/// Every key that the old consumer reads, of all its versions.
+/// Every key that any version of the old consumer reads.
 pub(super) const OLD_KEYS: &[OldKey] = &[
-    differs("group.id", "required", "a name that is empty, `.` or `..` is refused"),
+    same("group.id", "required"),
     differs(
         "zookeeper.connect",
         "required",
-        "spaces, a slash at the end and a chroot after each host are understood; a chroot that does not exist is an error, \
-         and never made",
+        "also accepts spaces, a trailing slash and a chroot per host; never creates the chroot",
     ),
     differs(
         "zookeeper.session.timeout.ms",
         "6000",
-        "at least 1500; and without an answer from ZooKeeper for two thirds of it, nothing is delivered any more, so that \
-         no other member has the partition yet",
+        "minimum 1500; delivery stops when ZooKeeper is silent for two thirds of the timeout",
     ),
     same("zookeeper.connection.timeout.ms", "zookeeper.session.timeout.ms"),
     same("zookeeper.sync.time.ms", "2000"),
@@ -42,8 +39,7 @@ pub(super) const OLD_KEYS: &[OldKey] = &[
     differs(
         "fetch.message.max.bytes",
         "1048576",
-        "a larger message does not end the stream: brokers from 0.10.1 send it all the same; from older ones see \
-         troupe.fetch.message.max.bytes.limit",
+        "larger messages are read too; before Kafka 0.10.1, see troupe.fetch.message.max.bytes.limit",
     ),
     same("num.consumer.fetchers", "1"),
     same("fetch.min.bytes", "1"),
@@ -52,51 +48,53 @@ pub(super) const OLD_KEYS: &[OldKey] = &[
     differs(
         "queued.max.message.chunks",
         "2",
-        "a full queue does not hold up other streams, and troupe.queued.max.bytes bounds it as well",
+        "a full queue does not block other streams; troupe.queued.max.bytes also applies",
     ),
-    differs("auto.commit.enable", "true", "what is committed is what was handled, not what was handed out"),
+    differs("auto.commit.enable", "true", "commits only acknowledged records, not all delivered ones"),
     same("auto.commit.interval.ms", "60000"),
     differs(
         "rebalance.max.retries",
         "4",
-        "after so many attempts Troupe says that it is failing, and goes on trying",
+        "after this many attempts Troupe reports the failure and keeps retrying",
     ),
     differs(
         "rebalance.backoff.ms",
         "zookeeper.sync.time.ms",
-        "between attempts that failed only: a partition that another member still owns is waited for, and claimed when it \
-         is free",
+        "only delays failed attempts; a partition is claimed as soon as its owner releases it",
     ),
     same("refresh.leader.backoff.ms", "200"),
     differs(
         "auto.offset.reset",
         "largest",
-        "earliest, latest, none and times are understood too; where it starts is committed before the first record; \
-         partitions that appear under a running group start by troupe.new.partitions.reset",
+        "the start offset is committed at once; new partitions use troupe.new.partitions.reset",
     ),
-    differs("consumer.timeout.ms", "-1", "for blocking iterators only; one that has timed out may go on"),
+    differs(
+        "consumer.timeout.ms",
+        "-1",
+        "applies only to blocking iterators, which remain usable after a timeout",
+    ),
     differs(
         "offsets.storage",
         "zookeeper",
-        "in ZooKeeper a member that has lost a partition cannot commit it any more",
+        "ZooKeeper commits are fenced: a member cannot commit a partition that it lost",
     ),
     differs("dual.commit.enabled", "true if offsets.storage is kafka", "ZooKeeper is written first"),
     same("offsets.channel.backoff.ms", "1000"),
     differs(
         "offsets.channel.socket.timeout.ms",
         "10000",
-        "a commit has no longer than the session's lease: two thirds of zookeeper.session.timeout.ms",
+        "commits are also limited to two thirds of zookeeper.session.timeout.ms",
     ),
     same("offsets.commit.max.retries", "5"),
     differs(
         "exclude.internal.topics",
         "true",
-        "which topics are internal is chosen by troupe.internal.topics.peers, for groups with members before 0.11",
+        "with members older than Kafka 0.11, set troupe.internal.topics.peers",
     ),
     differs(
         "partition.assignment.strategy",
         "range",
-        "roundrobin in a group with members before 1.0 needs troupe.roundrobin.peers=before-1.0",
+        "for roundrobin with members older than Kafka 1.0, set troupe.roundrobin.peers",
     ),
     same("kafka.metrics.reporters", "none"),
     same("kafka.metrics.polling.interval.secs", "10"),
@@ -104,30 +102,27 @@ pub(super) const OLD_KEYS: &[OldKey] = &[
     same("kafka.csv.metrics.dir", "kafka_metrics"),
 ];
 
-/// Keys that are found in such files and that the old consumer never acted on, and what to do.
+/// Common keys that the old consumer never used, with advice for each.
 pub(super) const NEVER_ACTED_ON: &[(&str, &str)] = &[
-    ("mirror.topics.whitelist", "the old consumer has the name and does not use it; it was MirrorMaker's"),
-    ("mirror.topics.blacklist", "the old consumer has the name and does not use it; it was MirrorMaker's"),
-    ("mirror.consumer.numthreads", "the old consumer has the name and does not use it; it was MirrorMaker's"),
-    ("session.timeout.ms", "it is the Java consumer's: use zookeeper.session.timeout.ms"),
-    ("heartbeat.interval.ms", "it is the Java consumer's: ZooKeeper's session is kept alive by itself"),
-    (
-        "max.poll.records",
-        "it is the Java consumer's: handlers are given records, or batches of the size they name",
-    ),
+    ("mirror.topics.whitelist", "MirrorMaker property; the old consumer ignores it too"),
+    ("mirror.topics.blacklist", "MirrorMaker property; the old consumer ignores it too"),
+    ("mirror.consumer.numthreads", "MirrorMaker property; the old consumer ignores it too"),
+    ("session.timeout.ms", "Java consumer property; use zookeeper.session.timeout.ms"),
+    ("heartbeat.interval.ms", "Java consumer property; ZooKeeper heartbeats are automatic"),
+    ("max.poll.records", "Java consumer property; set the batch size on the handler"),
     (
         "max.poll.interval.ms",
-        "it is the Java consumer's: a handler that takes long is reported after troupe.handler.stuck.ms",
+        "Java consumer property; slow handlers are reported after troupe.handler.stuck.ms",
     ),
-    ("max.partition.fetch.bytes", "it is the Java consumer's: use fetch.message.max.bytes"),
-    ("fetch.max.wait.ms", "it is the Java consumer's: use fetch.wait.max.ms"),
-    ("receive.buffer.bytes", "it is the Java consumer's: the operating system sizes the receive buffer"),
-    ("request.timeout.ms", "it is the Java consumer's: use socket.timeout.ms"),
-    ("key.deserializer", "it is the Java consumer's: a subscription has its decoder"),
-    ("value.deserializer", "it is the Java consumer's: a subscription has its decoder"),
+    ("max.partition.fetch.bytes", "Java consumer property; use fetch.message.max.bytes"),
+    ("fetch.max.wait.ms", "Java consumer property; use fetch.wait.max.ms"),
+    ("receive.buffer.bytes", "Java consumer property; the operating system sizes the receive buffer"),
+    ("request.timeout.ms", "Java consumer property; use socket.timeout.ms"),
+    ("key.deserializer", "Java consumer property; set a decoder on the subscription"),
+    ("value.deserializer", "Java consumer property; set a decoder on the subscription"),
     (
         "retry.backoff.ms",
-        "it is the Java consumer's: use refresh.leader.backoff.ms, or offsets.channel.backoff.ms for commits",
+        "Java consumer property; use refresh.leader.backoff.ms, or offsets.channel.backoff.ms for commits",
     ),
-    ("group.instance.id", "it is the Java consumer's: use consumer.id"),
+    ("group.instance.id", "Java consumer property; use consumer.id"),
 ];

@@ -1,4 +1,4 @@
-//! What is known about each property, and how its text becomes a value.
+//! Property metadata and value parsing.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -20,31 +20,31 @@ use crate::zk::connect_string::ConnectString;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Property {
-    /// Its name in a properties file.
+    /// The key in a properties file.
     pub key: &'static str,
-    /// Its default, as it would be written, or the rule that gives it.
+    /// The default value, or the rule that computes it.
     pub default: &'static str,
-    /// Its unit, or the kind of its value.
+    /// The unit or format of the value.
     pub unit: &'static str,
-    /// What it does and trades off.
+    /// What the property does, or why Troupe ignores it.
     pub about: &'static str,
-    /// Whether Troupe acts on it. If not, it is checked and reported.
+    /// Whether Troupe applies the property. An ignored property is still validated, and causes a warning.
     pub effect: Effect,
     pub(super) set: fn(&mut ConsumerConfigBuilder, &str) -> Result<(), String>,
 }
 
-/// Whether Troupe acts on a property.
+/// Whether Troupe applies a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effect {
-    /// It does.
+    /// The property is applied.
     Full,
-    /// It never will; `about` says why.
+    /// The property is ignored; [`Property::about`] gives the reason.
     None,
 }
 
 impl Property {
-    /// What its author should be told when it is set.
+    /// The warning for setting this property, if any.
     pub(super) fn notice(&self) -> Option<PropertyNotice> {
         let key = self.key;
         match self.effect {
@@ -54,7 +54,7 @@ impl Property {
     }
 }
 
-/// What stands as the default of a property that must be set.
+/// The `default` of a required property.
 pub(super) const REQUIRED: &str = "required";
 
 /// Every property, in the order of the documentation.
@@ -62,8 +62,8 @@ pub fn properties() -> impl Iterator<Item = &'static Property> {
     TABLE.iter()
 }
 
-/// Names of Kafka 0.7 and what took their place. No aliases: 0.8 and later warn and ignore them, and so does
-/// Troupe.
+/// Kafka 0.7 properties and their replacements. These are not aliases: like Kafka 0.8 and later, Troupe ignores them
+/// with a warning.
 pub const RENAMED: &[(&str, Option<&str>)] = &[
     ("zk.connect", Some("zookeeper.connect")),
     ("zk.sessiontimeout.ms", Some("zookeeper.session.timeout.ms")),
@@ -83,7 +83,7 @@ pub const RENAMED: &[(&str, Option<&str>)] = &[
 ];
 
 pub(super) const AUTO_COMMIT: &str = "auto.commit.enable";
-/// The Java consumer's name for it. Ignoring this key would commit offsets against the user's intent.
+/// The Java consumer's name for `auto.commit.enable`. Ignoring it would commit offsets against the user's intent.
 pub(super) const JAVA_AUTO_COMMIT: &str = "enable.auto.commit";
 
 /// Advice for an unknown key: what replaces it, or the nearest known key.
@@ -100,12 +100,11 @@ pub(super) fn advice(key: &str) -> Option<String> {
     nearest(key, known).map(|meant| format!("did you mean {meant}?"))
 }
 
-/// What a key is.
+/// The classification of a key.
 pub(super) enum Known {
     Property(&'static Property),
     Renamed(&'static str, Option<&'static str>),
-    /// The old consumer passes over keys that begin with `external`, for programs that keep theirs in the
-    /// same file.
+    /// A key that starts with `external`, which the old consumer leaves to the application.
     External,
     JavaAutoCommit,
     /// Turns TLS or SASL on or off.
@@ -128,12 +127,12 @@ impl Known {
     }
 }
 
-/// A value that a property can have, read from text without white space around it.
+/// A type that can be parsed from a trimmed property value.
 pub(super) trait PropertyValue: Sized {
     fn parse(text: &str) -> Result<Self, String>;
 }
 
-/// A whole number as Java's `Integer.parseInt` takes it.
+/// Parses an integer like Java's `Integer.parseInt`.
 fn int(text: &str) -> Result<i32, String> {
     text.parse().map_err(|_| format!("{text:?} is not a whole number from {} to {}", i32::MIN, i32::MAX))
 }
@@ -162,7 +161,7 @@ impl PropertyValue for String {
     }
 }
 
-/// Empty for none.
+/// An empty value is `None`.
 impl PropertyValue for Option<String> {
     fn parse(text: &str) -> Result<Self, String> {
         Ok(Some(text.to_owned()).filter(|text| !text.is_empty()))
@@ -182,7 +181,7 @@ impl PropertyValue for Duration {
     }
 }
 
-/// In milliseconds, negative for none.
+/// In milliseconds; a negative value is `None`.
 impl PropertyValue for Option<Duration> {
     fn parse(text: &str) -> Result<Self, String> {
         Ok(u64::try_from(int(text)?).ok().map(Duration::from_millis))
@@ -232,7 +231,7 @@ impl PropertyValue for IsolationLevel {
 }
 
 fn word<T>(text: &str, found: Option<T>, words: &[&str]) -> Result<T, String> {
-    found.ok_or_else(|| format!("{text:?} is none of {}", words.join(", ")))
+    found.ok_or_else(|| format!("{text:?} is not one of {}", words.join(", ")))
 }
 
 /// The value of a default that the table gives as text.
@@ -240,7 +239,7 @@ pub(super) fn parse_default<T: PropertyValue>(text: &str) -> T {
     T::parse(text).unwrap_or_else(|why| unreachable!("a default in the table is not valid: {why}"))
 }
 
-/// What a builder's setter was given, as the property's type.
+/// Converts a setter's argument to the property's type.
 pub(super) fn given<T, V: TryInto<T, Error: Display>>(value: V) -> Result<T, String> {
     value.try_into().map_err(|why| why.to_string())
 }

@@ -1,8 +1,8 @@
-//! Values that are printed nowhere.
+//! Redaction of secrets in messages and reports.
 
 use std::borrow::Cow;
 
-/// What stands in the place of a secret.
+/// The placeholder for a secret.
 pub(super) const HIDDEN: &str = "[hidden]";
 
 /// Whether a property's value is a secret, by its name: passwords, JAAS configurations, keys and tokens.
@@ -25,8 +25,8 @@ pub(super) fn is_secret(key: &str) -> bool {
     words.iter().any(|word| key.contains(word)) || ends.iter().any(|end| key.ends_with(end))
 }
 
-/// Whether a text sets a secret, as `username="u" password="p"` does: what is left of a JAAS configuration whose line
-/// lacks the backslash at its end. A `:` sets something beside a quote or a space only, for it stands in `host:port` too.
+/// Whether `text` assigns a secret, like the `password="p"` left over when a JAAS configuration lacks a line
+/// continuation. A `:` counts only next to a quote or a space, because it also occurs in `host:port`.
 pub(super) fn sets_a_secret(text: &str) -> bool {
     let is_quote = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\\');
     text.match_indices(['=', ':']).any(|(at, sign)| {
@@ -35,21 +35,20 @@ pub(super) fn sets_a_secret(text: &str) -> bool {
         let before = before.trim_end_matches(is_quote);
         let of_a_name = |c: char| c.is_alphanumeric() || matches!(c, '.' | '_' | '-');
         let name = before.rsplit(|c: char| !of_a_name(c)).next().unwrap_or_default();
-        // `user_alice="..."` is how Kafka's PlainLoginModule is told the password of alice
+        // Kafka's PlainLoginModule takes alice's password as `user_alice="..."`.
         sets && (is_secret(name) || name.starts_with("user_"))
     })
 }
 
-/// Why a value does not do, without the value where that [sets a secret](sets_a_secret).
+/// Returns the error `why`, or a redacted error if `value` [assigns a secret](sets_a_secret).
 pub(super) fn unless_secret(value: &str, why: String) -> String {
     match sets_a_secret(value) {
-        true => format!("{HIDDEN}: it sets a secret, as a line of a JAAS configuration does"),
+        true => format!("{HIDDEN}: the invalid value contains a secret, possibly from a JAAS configuration"),
         false => why,
     }
 }
 
-/// A value, such as a list of servers, as it may be shown: what stands before an `@`, as in `user:password@host`, is
-/// hidden, and all of it where it [sets a secret](sets_a_secret).
+/// Redacts the credentials in `user:password@host`, or the whole value if it [assigns a secret](sets_a_secret).
 pub(crate) fn without_credentials(value: &str) -> Cow<'_, str> {
     if sets_a_secret(value) {
         return Cow::Borrowed(HIDDEN);
@@ -90,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_before_a_host_is_hidden() {
+    fn credentials_before_a_host_are_hidden() {
         assert_eq!(without_credentials("a:1,b:2/kafka"), "a:1,b:2/kafka");
         assert_eq!(without_credentials("u:p@ss@a:1,b:2"), "[hidden]@a:1,b:2");
     }

@@ -7,35 +7,35 @@ use thiserror::Error;
 
 use super::secrets::without_credentials;
 
-/// Brokers to ask first, in the order given; may be none.
+/// The brokers to contact first, in the order given. May be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BootstrapServers(Vec<ServerAddress>);
 
-/// Where a server listens. `Display` is `host:port`, with brackets around an IPv6 address.
+/// A server's host and port. Displays as `host:port`, with brackets around an IPv6 address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct ServerAddress {
-    /// Name or address, an IPv6 address without its brackets, as sockets want it.
+    /// The host name or IP address, without IPv6 brackets.
     pub host: String,
     /// TCP port.
     pub port: u16,
 }
 
-/// Why a list of servers is refused.
+/// Why a list of servers is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ServerError {
-    /// A host that is empty or holds what no host name holds.
+    /// The host is empty or contains invalid characters.
     #[error("{0:?} is not host:port, or [address]:port for IPv6")]
     Address(String),
-    /// No port, and there is no default one.
+    /// The port is missing.
     #[error("{0:?} has no port: write host:port")]
     NoPort(String),
     /// A port outside 1 to 65535.
     #[error("{1:?} is not a port (1 to 65535) in {0:?}")]
     Port(String, String),
     /// A listener prefix other than `PLAINTEXT://`, which may stand for TLS or SASL.
-    #[error("{0:?} names a listener: write host:port only, of a PLAINTEXT listener")]
+    #[error("{0:?} has an unsupported prefix: write the host:port of a PLAINTEXT listener")]
     Listener(String),
 }
 
@@ -45,7 +45,7 @@ impl BootstrapServers {
         &self.0
     }
 
-    /// Whether there is none.
+    /// Whether the list is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -61,7 +61,7 @@ impl FromStr for BootstrapServers {
 }
 
 impl ServerAddress {
-    /// From its parts; nothing is checked.
+    /// Creates an address without validating it.
     pub fn new(host: impl Into<String>, port: u16) -> Self {
         Self { host: host.into(), port }
     }
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_dialled_is_refused_with_the_reason() {
+    fn invalid_addresses_are_rejected_with_the_reason() {
         for (text, why) in [
             ("a", "\"a\" has no port: write host:port"),
             ("a:9092,[::1]", "\"[::1]\" has no port: write host:port"),
@@ -171,7 +171,7 @@ mod tests {
             ("zk:2181/kafka", "\"2181/kafka\" is not a port (1 to 65535) in \"zk:2181/kafka\""),
             (
                 "SSL://a:9093",
-                "\"SSL://a:9093\" names a listener: write host:port only, of a PLAINTEXT listener",
+                "\"SSL://a:9093\" has an unsupported prefix: write the host:port of a PLAINTEXT listener",
             ),
         ] {
             assert_eq!(parsed(text), Err(why.to_owned()));

@@ -130,13 +130,13 @@ fn all_problems_are_reported_at_once() {
 }
 
 #[test]
-fn odd_group_names_of_b27_are_refused() {
+fn invalid_group_names_are_rejected() {
     for name in ["a/b", "..", ".", "a b", "", "data/x:y", "p_#1", "<img src=x onerror=1>", "é"] {
         let errors =
             ConsumerConfig::builder().zookeeper_connect("zk").group_id(name).build().expect_err(name);
         assert!(errors.to_string().starts_with("property `group.id`: "), "{errors}");
     }
-    assert!(refusal("group.id=a/b").contains(r#"property `group.id`: "a/b" holds '/'"#));
+    assert!(refusal("group.id=a/b").contains(r#"property `group.id`: "a/b" contains '/'"#));
     for name in ["a", "A.b_c-9", "...", &"x".repeat(5000)] {
         assert!(ConsumerConfig::builder().zookeeper_connect("zk").group_id(name).build().is_ok());
     }
@@ -169,13 +169,13 @@ fn values_out_of_bounds_name_the_property() {
             "auto.offset.reset=by_duration:6h",
             "`auto.offset.reset`: \"by_duration:6h\": \"6h\" is not a duration like",
         ),
-        ("auto.offset.reset=smalest", "is none of"),
-        ("offsets.storage=disk", "is none of zookeeper, kafka"),
-        ("partition.assignment.strategy=sticky", "is none of range, roundrobin"),
+        ("auto.offset.reset=smalest", "is not one of"),
+        ("offsets.storage=disk", "is not one of zookeeper, kafka"),
+        ("partition.assignment.strategy=sticky", "is not one of range, roundrobin"),
         ("exclude.internal.topics=yes", "is neither true nor false"),
         ("client.id=a b", "`client.id`"),
         ("consumer.id=a/b", "`consumer.id`"),
-        ("zookeeper.connect=zk//a", "is not a chroot"),
+        ("zookeeper.connect=zk//a", "is not a valid chroot"),
         ("troupe.drain.timeout.ms=5501", "is more than 5500 ms (rebalance.backoff.ms x"),
         ("troupe.new.partitions.reset=none", "smallest, largest or a time"),
         ("troupe.queued.max.bytes=1048575", "less than the 1048576 of fetch.message.max.bytes"),
@@ -207,17 +207,17 @@ fn properties_without_effect_are_reported_by_name() {
     assert_eq!(
         notices("groupid=g\nfetcher.backoff.ms=1"),
         [
-            "Property groupid is not valid: it is a name of Kafka 0.7, use group.id",
-            "Property fetcher.backoff.ms is not valid: it was of Kafka 0.7 and has no successor"
+            "Property groupid is not valid: obsolete Kafka 0.7 property; use group.id",
+            "Property fetcher.backoff.ms is not valid: obsolete Kafka 0.7 property with no replacement"
         ]
     );
     let notices = notices("fetch.max.bytes=1\nkafka.metrics.reporters=x.Y\nfetch.max.bytes=2");
     assert_eq!(notices.len(), 2);
-    assert!(notices[0].starts_with("Property fetch.max.bytes is not acted on: "));
+    assert!(notices[0].starts_with("Property fetch.max.bytes is ignored: "));
 }
 
 #[test]
-fn the_time_outs_of_iterators_and_of_the_end_are_acted_on() {
+fn iterator_and_shutdown_timeouts_are_applied() {
     assert_eq!(notices("consumer.timeout.ms=4\ntroupe.shutdown.timeout.ms=9000"), [""; 0]);
     let given = config("consumer.timeout.ms=4\ntroupe.shutdown.timeout.ms=9000");
     assert_eq!(given.consumer_timeout, Some(Duration::from_millis(4)));
@@ -228,7 +228,7 @@ fn the_time_outs_of_iterators_and_of_the_end_are_acted_on() {
 }
 
 #[test]
-fn strict_makes_errors_of_them() {
+fn strict_mode_turns_warnings_into_errors() {
     let strict = |text: &str| ConsumerConfig::builder().properties(BASE).properties(text).strict().build();
     assert!(strict("external.key=1\nfetch.min.bytes=2").is_ok());
     let errors = strict("no.such=1\nfetch.max.bytes=1\ngroupid=g\nfetch.min.bytes=x").unwrap_err();
@@ -237,7 +237,7 @@ fn strict_makes_errors_of_them() {
 }
 
 #[test]
-fn pairs_do_as_well_as_text() {
+fn pairs_and_text_give_the_same_configuration() {
     let pairs = [("zookeeper.connect", "zk/kafka"), ("group.id", "g"), ("no.such", "")];
     let parsed = ConsumerConfig::from_pairs(pairs).unwrap();
     assert_eq!(parsed.config, config(""));
@@ -282,7 +282,7 @@ const OLD: [(&str, &str); 34] = [
     ("isolation.level", "read_uncommitted"),
 ];
 
-/// What is named as in the newer consumer.
+/// The keys adopted from the Java consumer.
 const NEWER: [&str; 4] = ["bootstrap.servers", "check.crcs", "client.rack", "metadata.max.age.ms"];
 
 #[test]
@@ -324,7 +324,7 @@ proptest! {
     }
 
     #[test]
-    fn numbers_come_back(retries in 1u32..1_000_000, timeout in 1500u64..2_147_483_647, bytes in 1u32..2_147_483_647) {
+    fn numbers_round_trip(retries in 1u32..1_000_000, timeout in 1500u64..2_147_483_647, bytes in 1u32..2_147_483_647) {
         let config = config(&format!(
             "rebalance.max.retries={retries}\nzookeeper.session.timeout.ms={timeout}\nfetch.message.max.bytes={bytes}"
         ));

@@ -1,7 +1,7 @@
-//! ApiVersions 0: which versions a broker speaks.
+//! ApiVersions 0: the API versions that a broker supports.
 //!
-//! Brokers from 0.10 answer it; 0.9 stays silent or answers with an error, 0.8 closes the connection: the
-//! connection then uses [`ApiVersions::for_0_9`] or [`ApiVersions::for_0_8`].
+//! Requires Kafka 0.10. A 0.9 broker sends an error or nothing, and a 0.8 broker closes the connection; use
+//! [`ApiVersions::for_0_9`] or [`ApiVersions::for_0_8`] for those.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -9,7 +9,7 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Asks for the version table.
+/// Requests the version table.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ApiVersionsRequest;
 
@@ -17,20 +17,20 @@ pub struct ApiVersionsRequest;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ApiVersionsResponse {
-    /// Code 0, or 35 with a table of the versions that would have done.
+    /// The error code. With code 35, the table lists the supported versions.
     pub error: ErrorCode,
-    /// The table.
+    /// The supported versions.
     pub versions: ApiVersions,
 }
 
-/// The versions that a broker speaks, by API number.
+/// The versions that a broker supports, by API key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ApiVersions {
     by_api: BTreeMap<i16, VersionRange>,
 }
 
 impl ApiVersions {
-    /// What a broker of 0.8.2 speaks, which cannot be asked.
+    /// The versions of a 0.8.2 broker, which has no ApiVersions API.
     pub fn for_0_8() -> Self {
         [
             (ApiKey::Produce, 0, 0),
@@ -46,7 +46,7 @@ impl ApiVersions {
         .collect()
     }
 
-    /// What a broker of 0.9 speaks, which cannot be asked either, as far as it is needed: it also tells of groups.
+    /// The versions that Troupe uses with a 0.9 broker: those of 0.8.2, plus DescribeGroups and ListGroups.
     pub fn for_0_9() -> Self {
         let groups = [ApiKey::DescribeGroups, ApiKey::ListGroups];
         let mut all = Self::for_0_8();

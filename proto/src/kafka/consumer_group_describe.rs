@@ -1,5 +1,5 @@
-//! ConsumerGroupDescribe 0 and 1: state and members of groups of the new protocol (KIP-848), asked of their
-//! coordinator. Brokers have it from 3.7 (as a preview) or 4.0; flexible from the first version.
+//! ConsumerGroupDescribe 0 and 1: the state and members of KIP-848 groups, from their group coordinator. Requires Kafka
+//! 4.0, or the preview in 3.7. All versions are flexible.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -8,14 +8,14 @@ use crate::TopicPartition;
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Asks for some groups.
+/// Requests the descriptions of groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumerGroupDescribeRequest {
-    /// Their names.
+    /// The group ids.
     pub groups: Vec<Arc<str>>,
 }
 
-/// The groups asked for.
+/// The descriptions of the requested groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerGroupDescribeResponse {
@@ -29,17 +29,17 @@ pub struct ConsumerGroupDescribeResponse {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DescribedConsumerGroup {
-    /// Of this group; 69 for one that does not exist or is of another protocol.
+    /// The group's error code: 69 if it does not exist or uses another protocol.
     pub error: ErrorCode,
-    /// What the broker says about the error.
+    /// The broker's error message.
     pub message: Option<Arc<str>>,
-    /// Its name.
+    /// The group id.
     pub group: Arc<str>,
     /// `Stable`, `Assigning`, `Reconciling`, `Empty`.
     pub state: Arc<str>,
-    /// The assignor of the broker that it uses.
+    /// The server-side assignor that the group uses.
     pub assignor: Arc<str>,
-    /// All of them.
+    /// The group's members.
     pub members: Vec<DescribedConsumer>,
 }
 
@@ -47,17 +47,17 @@ pub struct DescribedConsumerGroup {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DescribedConsumer {
-    /// Its id, which it chose itself.
+    /// The member id, which the member generates.
     pub member: Arc<str>,
-    /// Kafka property `group.instance.id`, where it is set.
+    /// Kafka property `group.instance.id`, if set.
     pub instance: Option<Arc<str>>,
     /// Kafka property `client.id`.
     pub client_id: Arc<str>,
-    /// Its address, as `/host`.
+    /// The client's address, as `/host`.
     pub client_host: Arc<str>,
-    /// What it has now.
+    /// The member's current assignment.
     pub partitions: Vec<TopicPartition>,
-    /// What it is to have when all have let go of what they are to give up.
+    /// The member's target assignment, reached when reconciliation completes.
     pub target: Vec<TopicPartition>,
 }
 

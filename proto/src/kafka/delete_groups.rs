@@ -1,4 +1,4 @@
-//! DeleteGroups 0 (brokers from 1.1): forgets empty groups with their offsets, asked of their coordinator.
+//! DeleteGroups 0 (Kafka 1.1 and later): deletes empty groups and their offsets at the group coordinator.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -9,17 +9,17 @@ use std::sync::Arc;
 /// Names the groups to delete.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeleteGroupsRequest {
-    /// Their names.
+    /// The group ids.
     pub groups: Vec<Arc<str>>,
 }
 
-/// What became of each.
+/// The result for each group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeleteGroupsResponse {
     /// How long to wait before the next request, in ms.
     pub throttle_ms: i32,
-    /// Names with their outcome: 68 for a group with members, 69 for one that does not exist.
+    /// Group ids and error codes: 68 if the group has members, 69 if it does not exist.
     pub results: Vec<(Arc<str>, ErrorCode)>,
 }
 

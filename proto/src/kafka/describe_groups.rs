@@ -1,6 +1,6 @@
-//! DescribeGroups 0 to 4: state and members of classic groups of Kafka's own protocol, asked of their coordinator.
+//! DescribeGroups 0 to 4: the state and members of classic Kafka groups, from their group coordinator.
 //!
-//! | version | brings |
+//! | version | adds |
 //! |---|---|
 //! | 1, 3 | throttle time; authorized operations, which are not asked for |
 //! | 4 | `group.instance.id` |
@@ -13,14 +13,14 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Asks for some groups.
+/// Requests the descriptions of groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DescribeGroupsRequest {
-    /// Their names.
+    /// The group ids.
     pub groups: Vec<Arc<str>>,
 }
 
-/// The groups asked for.
+/// The descriptions of the requested groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DescribeGroupsResponse {
@@ -34,18 +34,18 @@ pub struct DescribeGroupsResponse {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DescribedGroup {
-    /// Of this group.
+    /// The group's error code.
     pub error: ErrorCode,
-    /// Its name.
+    /// The group id.
     pub group: Arc<str>,
     /// `Stable`, `PreparingRebalance`, `CompletingRebalance` (`AwaitingSync` below 1.1), `Empty`; `Dead` for a group
     /// that does not exist.
     pub state: Arc<str>,
-    /// `consumer`, or empty where the group only stores offsets.
+    /// `consumer`, or empty if the group only stores offsets.
     pub protocol_type: Arc<str>,
     /// The assignor that all members share.
     pub protocol: Arc<str>,
-    /// None unless the group is stable or rebalancing.
+    /// The members; empty unless the group is stable or rebalancing.
     pub members: Vec<DescribedMember>,
 }
 
@@ -53,17 +53,17 @@ pub struct DescribedGroup {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DescribedMember {
-    /// The coordinator's name for it.
+    /// The member id that the group coordinator assigned.
     pub member: Arc<str>,
-    /// From version 4: Kafka property `group.instance.id`, where it is set.
+    /// From version 4: Kafka property `group.instance.id`, if set.
     pub instance: Option<Arc<str>>,
     /// Kafka property `client.id`.
     pub client_id: Arc<str>,
-    /// Its address, as `/host`.
+    /// The client's address, as `/host`.
     pub client_host: Arc<str>,
-    /// What it subscribes to, in the format of its protocol type.
+    /// The member's subscription, in the format of the protocol type.
     pub metadata: Bytes,
-    /// What it was assigned, in the format of its protocol type.
+    /// The member's assignment, in the format of the protocol type.
     pub assignment: Bytes,
 }
 

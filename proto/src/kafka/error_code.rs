@@ -1,4 +1,4 @@
-//! Broker error codes, and the one table that says what each asks of us.
+//! Broker error codes and how to handle each.
 
 use std::fmt;
 
@@ -8,15 +8,15 @@ use std::fmt;
 pub enum Disposition {
     /// No error.
     None,
-    /// Send the same again to the same broker, after a backoff.
+    /// Retry the request on the same broker after a backoff.
     Retry,
-    /// Refresh metadata (after a backoff) and go to the partition's leader of then.
+    /// Refresh metadata after a backoff, and retry on the current leader.
     FindLeader,
     /// The position is not in the log: apply `auto.offset.reset`.
     ResetOffset,
-    /// Close the connection and open it anew: looks up the coordinator, or probes the broker's versions, again.
+    /// Reconnect, which repeats the group coordinator lookup or the version negotiation.
     Reconnect,
-    /// Our membership is no longer what the request claims: rebalance.
+    /// The membership in the request is stale: rebalance.
     Rebalance,
     /// Retrying cannot help until an operator changes something, such as an ACL. Report the error with its topic or
     /// group; a single operation fails, and a running consumer retries every few seconds.
@@ -25,7 +25,7 @@ pub enum Disposition {
 
 macro_rules! error_codes {
     ($($code:literal $name:ident $disposition:ident $doc:literal;)*) => {
-        /// A broker's error code (Kafka's `Errors`), for what a consumer may be answered.
+        /// A broker error code (Kafka's `Errors`) that a consumer may receive.
         ///
         /// Each variant names its number and its [`Disposition`].
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -35,7 +35,7 @@ macro_rules! error_codes {
                 #[doc = concat!("(", stringify!($code), ", ", stringify!($disposition), ") ", $doc)]
                 $name,
             )*
-            /// Any other number: `FindLeader`, as the old consumer treats all that it does not know.
+            /// Any other code. Handled as `FindLeader`, as in the old consumer.
             Unknown(i16),
         }
 
@@ -51,7 +51,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// What the error asks of us.
+            /// How to handle the error.
             pub const fn disposition(self) -> Disposition {
                 match self {
                     $(Self::$name => Disposition::$disposition,)*
@@ -63,7 +63,7 @@ macro_rules! error_codes {
             pub const fn meaning(self) -> &'static str {
                 match self {
                     $(Self::$name => $doc,)*
-                    Self::Unknown(_) => "A code that this version does not know.",
+                    Self::Unknown(_) => "Unknown error code.",
                 }
             }
         }
@@ -80,46 +80,46 @@ macro_rules! error_codes {
 }
 
 error_codes! {
-    -1 UnknownServerError Retry "The broker failed in a way it has no code for; its log says more.";
+    -1 UnknownServerError Retry "Unexpected broker error: see the broker's log.";
     0 None None "No error.";
     1 OffsetOutOfRange ResetOffset "The offset lies before the log's start or after its end.";
-    2 CorruptMessage Retry "The broker found a checksum wrong, in its log or in what we sent.";
-    3 UnknownTopicOrPartition FindLeader "The broker does not host it: moved, deleted, or not yet created.";
-    4 InvalidFetchSize Fatal "A fetch size below 0.";
-    5 LeaderNotAvailable FindLeader "An election is under way.";
+    2 CorruptMessage Retry "The broker found an invalid checksum in its log or in the request.";
+    3 UnknownTopicOrPartition FindLeader "The broker does not host the topic or partition: it was moved, deleted or not yet created.";
+    4 InvalidFetchSize Fatal "The fetch size is negative.";
+    5 LeaderNotAvailable FindLeader "A leader election is in progress.";
     6 NotLeaderOrFollower FindLeader "Leadership has moved.";
-    7 RequestTimedOut Retry "The broker gave up waiting on other replicas.";
+    7 RequestTimedOut Retry "The broker timed out waiting for other replicas.";
     8 BrokerNotAvailable FindLeader "The leader's broker is down.";
     9 ReplicaNotAvailable FindLeader "The replica is not on this broker yet.";
     10 MessageTooLarge Fatal "A produced batch is above `max.message.bytes`.";
     12 OffsetMetadataTooLarge Fatal "Commit metadata is above `offset.metadata.max.bytes`.";
-    13 NetworkException Reconnect "The broker lost its connection before it could answer.";
-    14 CoordinatorLoadInProgress Retry "The coordinator is still reading its offsets topic: not \"no offset\".";
-    15 CoordinatorNotAvailable Reconnect "The coordinator is not up yet: look it up again.";
-    16 NotCoordinator Reconnect "The coordinator has moved: look it up again.";
-    17 InvalidTopic Fatal "A topic name that Kafka does not allow.";
-    18 RecordListTooLarge Fatal "What was produced is larger than a log segment (`segment.bytes`).";
+    13 NetworkException Reconnect "The broker lost its connection before it could respond.";
+    14 CoordinatorLoadInProgress Retry "The group coordinator is still loading offsets.";
+    15 CoordinatorNotAvailable Reconnect "The group coordinator is not available.";
+    16 NotCoordinator Reconnect "The group coordinator has moved.";
+    17 InvalidTopic Fatal "The topic name is invalid.";
+    18 RecordListTooLarge Fatal "The produced batch is larger than a log segment (`segment.bytes`).";
     19 NotEnoughReplicas Retry "Fewer in-sync replicas than `min.insync.replicas`.";
-    20 NotEnoughReplicasAfterAppend Retry "Like 19, noticed after the append: trying again may duplicate.";
-    21 InvalidRequiredAcks Fatal "`acks` other than -1, 0 or 1.";
-    22 IllegalGeneration Rebalance "The group has moved on; for a commit without generation: a Kafka group of that name is active.";
+    20 NotEnoughReplicasAfterAppend Retry "The batch was appended with too few in-sync replicas: a retry may duplicate it.";
+    21 InvalidRequiredAcks Fatal "`acks` must be -1, 0 or 1.";
+    22 IllegalGeneration Rebalance "The generation is stale or, for a commit without one, a Kafka group of that name is active.";
     23 InconsistentGroupProtocol Fatal "The group's members share no assignor.";
-    24 InvalidGroupId Fatal "An empty or refused group name.";
-    25 UnknownMemberId Rebalance "The coordinator does not know the member; for a commit without member: as 22.";
-    26 InvalidSessionTimeout Fatal "Outside the broker's group session bounds.";
+    24 InvalidGroupId Fatal "The group id is empty or invalid.";
+    25 UnknownMemberId Rebalance "The member id is unknown or, for a commit without one, a Kafka group of that name is active.";
+    26 InvalidSessionTimeout Fatal "The session timeout is outside the broker's limits.";
     27 RebalanceInProgress Rebalance "The group is rebalancing.";
     28 InvalidCommitOffsetSize Fatal "The commit is too large for the offsets topic.";
-    29 TopicAuthorizationFailed Fatal "We may not read (or write) the topic: an ACL is missing.";
-    30 GroupAuthorizationFailed Fatal "We may not read the group: an ACL is missing.";
-    31 ClusterAuthorizationFailed Fatal "We may not do this on the cluster: an ACL is missing.";
+    29 TopicAuthorizationFailed Fatal "Access to the topic is denied: an ACL is missing.";
+    30 GroupAuthorizationFailed Fatal "Access to the group is denied: an ACL is missing.";
+    31 ClusterAuthorizationFailed Fatal "The cluster operation is denied: an ACL is missing.";
     32 InvalidTimestamp Fatal "A produced timestamp is outside the topic's bounds.";
     33 UnsupportedSaslMechanism Fatal "The listener does not offer that SASL mechanism.";
-    34 IllegalSaslState Fatal "A request out of order in the SASL exchange, or on a listener without SASL.";
-    35 UnsupportedVersion Reconnect "The broker does not speak that version (any more): probe its versions again.";
+    34 IllegalSaslState Fatal "The SASL request is out of order, or the listener does not use SASL.";
+    35 UnsupportedVersion Reconnect "The broker does not support the request version.";
     41 NotController FindLeader "The controller has moved.";
     42 InvalidRequest Fatal "The broker refuses the request as malformed.";
     43 UnsupportedForMessageFormat Fatal "The topic's message format is too old, for example for a search by time.";
-    44 PolicyViolation Fatal "A broker policy refuses it.";
+    44 PolicyViolation Fatal "The request violates a broker policy.";
     51 ConcurrentTransactions Retry "A transaction of that producer is still ending.";
     54 SecurityDisabled Fatal "The broker has no authorizer.";
     55 OperationNotAttempted Retry "Another part of the request failed first.";
@@ -127,23 +127,23 @@ error_codes! {
     58 SaslAuthenticationFailed Fatal "Wrong credentials.";
     68 NonEmptyGroup Fatal "The group still has members.";
     69 GroupIdNotFound Fatal "No such group.";
-    70 FetchSessionIdNotFound Retry "The fetch session is gone (evicted or restarted): begin a new one.";
-    71 InvalidFetchSessionEpoch Retry "The fetch session is out of step: begin a new one.";
-    72 ListenerNotFound FindLeader "The leader has no listener of our kind (yet).";
-    74 FencedLeaderEpoch FindLeader "Our leader epoch is old: metadata is stale.";
-    75 UnknownLeaderEpoch Retry "Our leader epoch is newer than the broker's: it lags behind.";
+    70 FetchSessionIdNotFound Retry "The fetch session was evicted or the broker restarted.";
+    71 InvalidFetchSessionEpoch Retry "The fetch session epoch is invalid.";
+    72 ListenerNotFound FindLeader "The leader has no matching listener.";
+    74 FencedLeaderEpoch FindLeader "The request's leader epoch is older than the broker's: metadata is stale.";
+    75 UnknownLeaderEpoch Retry "The request's leader epoch is newer than the broker's.";
     76 UnsupportedCompressionType Fatal "The topic is configured for zstd, which needs Fetch 10 or later (Kafka 2.1).";
-    77 StaleBrokerEpoch Retry "The broker has restarted in between.";
+    77 StaleBrokerEpoch Retry "The broker epoch is stale: the broker has restarted.";
     78 OffsetNotAvailable Retry "A new leader does not know its high watermark yet.";
     79 MemberIdRequired Rebalance "Join again with the member id given.";
     81 GroupMaxSizeReached Fatal "The group is full (`group.max.size`).";
-    82 FencedInstanceId Fatal "Another member uses our `group.instance.id`.";
+    82 FencedInstanceId Fatal "Another member uses the same `group.instance.id`.";
     86 GroupSubscribedToTopic Fatal "A member of the group subscribes to the topic.";
     87 InvalidRecord Fatal "The broker refuses a produced record.";
     88 UnstableOffsetCommit Retry "Offsets of an open transaction are pending.";
-    89 ThrottlingQuotaExceeded Retry "A quota is used up: wait for the throttle time.";
+    89 ThrottlingQuotaExceeded Retry "A quota is exceeded: wait for the throttle time.";
     100 UnknownTopicId FindLeader "The topic was deleted, or metadata is stale.";
-    103 InconsistentTopicId FindLeader "The topic was deleted and made again.";
+    103 InconsistentTopicId FindLeader "The topic was deleted and recreated.";
     110 FencedMemberEpoch Rebalance "The coordinator has fenced the member.";
     113 StaleMemberEpoch Rebalance "The member's epoch is old.";
 }

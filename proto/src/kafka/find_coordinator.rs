@@ -6,18 +6,18 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Asks for a group's coordinator.
+/// Requests a group's coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FindCoordinatorRequest {
     /// Kafka property `group.id`.
     pub group: Arc<str>,
 }
 
-/// The coordinator; id, host and port mean something only without error.
+/// The group coordinator. The id, host and port are valid only if there is no error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FindCoordinatorResponse {
-    /// Of the look-up.
+    /// The error code.
     pub error: ErrorCode,
     /// Broker id.
     pub id: i32,

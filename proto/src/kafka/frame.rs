@@ -4,7 +4,7 @@ use super::wire::{Reader, WireError, WireProblem, Writer};
 use bytes::{Bytes, BytesMut};
 use std::fmt;
 
-/// The APIs that this crate speaks, by their wire number.
+/// The supported APIs, by API key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i16)]
 #[non_exhaustive]
@@ -17,9 +17,9 @@ pub enum ApiKey {
     ListOffsets = 2,
     /// Brokers, topics and leaders.
     Metadata = 3,
-    /// Stores positions in Kafka.
+    /// Commits offsets to Kafka.
     OffsetCommit = 8,
-    /// Reads positions stored in Kafka.
+    /// Reads offsets committed to Kafka.
     OffsetFetch = 9,
     /// Finds a group's coordinator.
     FindCoordinator = 10,
@@ -29,9 +29,9 @@ pub enum ApiKey {
     ListGroups = 16,
     /// Names the SASL mechanism.
     SaslHandshake = 17,
-    /// The versions that a broker speaks.
+    /// Lists the versions that a broker supports.
     ApiVersions = 18,
-    /// Where a leader's epoch ended: tells a truncated log (KIP-320).
+    /// Finds the end offset of a leader epoch, to detect log truncation (KIP-320).
     OffsetForLeaderEpoch = 23,
     /// One step of a SASL exchange.
     SaslAuthenticate = 36,
@@ -76,7 +76,7 @@ impl VersionRange {
         (version >= self.min.max(other.min)).then_some(version)
     }
 
-    /// An error that names `what`, unless `version` lies in the range.
+    /// Returns an error for the message `what` if `version` is outside the range.
     pub fn check(self, what: &'static str, version: i16) -> Result<(), WireError> {
         if self.contains(version) {
             return Ok(());
@@ -92,7 +92,7 @@ impl fmt::Display for VersionRange {
     }
 }
 
-/// A request that this crate can send, and the response that answers it.
+/// A request that this crate can encode, paired with its response type.
 pub trait Request {
     /// The API.
     const API: ApiKey;
@@ -102,7 +102,7 @@ pub trait Request {
     const VERSIONS: VersionRange;
     /// The first flexible version (KIP-482): its header has tagged fields, as has that of its response.
     const FLEXIBLE_FROM: i16 = i16::MAX;
-    /// What answers it.
+    /// The response type.
     type Response: Response;
 
     /// Writes the body in `version`, which lies in [`Self::VERSIONS`].
@@ -115,7 +115,7 @@ pub trait Response: Sized {
     /// begins with the header's tagged fields.
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError>;
 
-    /// How long the client is throttled, in ms; 0 where the response does not say.
+    /// The throttle time in milliseconds; 0 if the response has no such field.
     fn throttle_ms(&self) -> i32 {
         0
     }
@@ -126,7 +126,7 @@ pub trait Response: Sized {
 pub struct RequestHeader<'a> {
     /// The API.
     pub api: ApiKey,
-    /// Its version.
+    /// The API version.
     pub version: i16,
     /// Echoed by the response.
     pub correlation_id: i32,
@@ -144,7 +144,7 @@ impl RequestHeader<'_> {
     }
 }
 
-/// Encodes a whole request, size prefix included. Errors when the version is not spoken or a name is too long.
+/// Encodes a request with its size prefix. Fails if the version is unsupported or a string is too long.
 pub fn encode_request<R: Request>(
     request: &R,
     version: i16,
@@ -181,7 +181,7 @@ pub const SIZE_PREFIX: usize = 4;
 
 /// Reads the size prefix of a response: the bytes that follow it, from 4 (the correlation id) to `limit`.
 ///
-/// A port that speaks TLS or HTTP is told by its first bytes, so that nothing is reserved for its "size".
+/// The error identifies a TLS or HTTP peer by these bytes, before any memory is allocated for the response.
 pub fn response_size(prefix: [u8; SIZE_PREFIX], limit: usize) -> Result<usize, WireError> {
     let size = u32::from_be_bytes(prefix);
     match usize::try_from(size) {
@@ -195,7 +195,7 @@ pub fn response_size(prefix: [u8; SIZE_PREFIX], limit: usize) -> Result<usize, W
 
 fn foreign_hint(prefix: [u8; SIZE_PREFIX]) -> &'static str {
     match prefix {
-        [0x14..=0x17, 3, ..] => ": not a Kafka reply but TLS; the port wants an encrypted connection",
+        [0x14..=0x17, 3, ..] => ": not a Kafka reply but TLS; the port requires an encrypted connection",
         [b'H', b'T', b'T', b'P'] => ": not a Kafka reply but HTTP",
         [0, 0, 0, 0..4] => ": too short for a Kafka reply",
         _ => "",
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_is_not_kafka_is_told_by_its_first_bytes() {
+    fn other_protocols_are_detected_by_their_first_bytes() {
         let told = |prefix| response_size(prefix, 100 << 20).map_err(|error| error.to_string());
         assert_eq!(told([0, 0, 0, 4]), Ok(4));
         let tls = told([0x15, 3, 3, 0]).unwrap_err();

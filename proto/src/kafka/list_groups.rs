@@ -1,6 +1,6 @@
 //! ListGroups 0 to 5: the groups that a broker coordinates.
 //!
-//! | version | brings |
+//! | version | adds |
 //! |---|---|
 //! | 1, 3 | throttle time; the flexible form |
 //! | 4, 5 | states (2.6); types: classic, consumer (KIP-848), share, streams (3.8) |
@@ -11,7 +11,7 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Asks one broker for the groups that it coordinates; only all brokers together know all groups.
+/// Requests the groups that one broker coordinates. Send it to every broker to list all groups.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ListGroupsRequest;
 
@@ -21,9 +21,9 @@ pub struct ListGroupsRequest;
 pub struct ListGroupsResponse {
     /// How long to wait before the next request, in ms; 0 below version 1.
     pub throttle_ms: i32,
-    /// 14 while the coordinator still reads its offsets topic: then the list is not whole.
+    /// The error code: 14 while the group coordinator is loading, in which case the list is incomplete.
     pub error: ErrorCode,
-    /// In no order.
+    /// The groups, in no particular order.
     pub groups: Vec<ListedGroup>,
 }
 
@@ -31,9 +31,9 @@ pub struct ListGroupsResponse {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ListedGroup {
-    /// Its name, as its members gave it.
+    /// The group id.
     pub group: Arc<str>,
-    /// `consumer`, or empty where the group only stores offsets.
+    /// `consumer`, or empty if the group only stores offsets.
     pub protocol_type: Arc<str>,
     /// From version 4: `Stable`, `Empty` and so on.
     pub state: Option<Arc<str>>,
@@ -81,8 +81,8 @@ impl Response for ListGroupsResponse {
     }
 }
 
-/// All at once: an entry is 64 bytes and at least 3 in the frame, which is within the module's limit, and growing step
-/// by step would not be.
+/// Allocates the vector once. An entry takes 64 bytes in memory and at least 3 on the wire, which is within the
+/// decoders' memory bound only if the vector never grows.
 fn groups(version: i16, r: &mut Reader) -> Result<Vec<ListedGroup>, WireError> {
     let what = "ListGroupsResponse.groups";
     let count = r.array_len(what, 3)?.unwrap_or_default();

@@ -6,24 +6,24 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// The time that stands for the end of the log (`auto.offset.reset=largest`).
+/// The timestamp that requests the end of the log (`auto.offset.reset=largest`).
 pub const LATEST: i64 = -1;
-/// The time that stands for the start of the log (`auto.offset.reset=smallest`).
+/// The timestamp that requests the start of the log (`auto.offset.reset=smallest`).
 pub const EARLIEST: i64 = -2;
 
-/// Asks for one offset per partition.
+/// Requests one offset per partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListOffsetsRequest {
     /// Sent from version 2: `LATEST` then means the last stable offset.
     pub read_committed: bool,
-    /// What is asked for.
+    /// The topics and partitions to query.
     pub topics: Vec<ListOffsetsTopic>,
 }
 
-/// The partitions asked for in one topic.
+/// The partitions to query in one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListOffsetsTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
     /// Partition numbers, each with a time in ms since 1970, or [`LATEST`], or [`EARLIEST`].
     pub partitions: Vec<(i32, i64)>,
@@ -35,7 +35,7 @@ pub struct ListOffsetsTopic {
 pub struct ListOffsetsResponse {
     /// How long to wait before the next request, in ms; 0 below version 2.
     pub throttle_ms: i32,
-    /// By topic.
+    /// One entry per topic.
     pub topics: Vec<ListedTopic>,
 }
 
@@ -43,9 +43,9 @@ pub struct ListOffsetsResponse {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ListedTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// By partition.
+    /// One entry per partition.
     pub partitions: Vec<ListedOffset>,
 }
 
@@ -53,13 +53,13 @@ pub struct ListedTopic {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ListedOffset {
-    /// Number.
+    /// The partition index.
     pub partition: i32,
-    /// Of this partition.
+    /// The partition's error code.
     pub error: ErrorCode,
     /// The record's time in ms, where a time was searched; `None` for an end of the log and in version 0.
     pub timestamp: Option<i64>,
-    /// The offset, `None` if no record is that young. Version 0 answers with the start of a segment.
+    /// The offset; `None` if all records are older. Version 0 returns the start of a segment.
     pub offset: Option<i64>,
 }
 
@@ -80,7 +80,7 @@ impl Request for ListOffsetsRequest {
                 out.i32(*partition);
                 out.i64(*time);
                 if version == 0 {
-                    out.i32(1); // max_num_offsets: one, so that there is no wrong one to take
+                    out.i32(1); // max_num_offsets
                 }
             });
         });

@@ -1,13 +1,13 @@
 //! Metadata 0 to 12: brokers, topics, partitions and their leaders.
 //!
-//! | version | brings |
+//! | version | adds |
 //! |---|---|
 //! | 1, 2, 3 | racks, controller, internal topics; cluster id; throttle time |
 //! | 4, 5, 7 | no automatic creation; offline replicas; leader epochs |
-//! | 9, 10 | the flexible form; topic ids, which tell a topic that was deleted and made again |
+//! | 9, 10 | the flexible form; topic ids, which reveal a recreated topic |
 //!
-//! Below version 4 a broker with `auto.create.topics.enable` creates (or re-creates) what it is asked for by name:
-//! there ask for all topics (`None`), which makes none.
+//! Below version 4, a broker with `auto.create.topics.enable` creates any topic requested by name. Request all topics
+//! (`None`) to avoid this.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -15,14 +15,14 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Asks for some or all topics.
+/// Requests some or all topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MetadataRequest {
-    /// The topics; `None` for all. Version 0 cannot ask for none: an empty list means all there.
+    /// The topics, or `None` for all. In version 0, an empty list also means all.
     pub topics: Option<Vec<Arc<str>>>,
 }
 
-/// The cluster as the answering broker sees it.
+/// The responding broker's view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MetadataResponse {
@@ -30,15 +30,15 @@ pub struct MetadataResponse {
     pub throttle_ms: i32,
     /// Brokers that are alive.
     pub brokers: Vec<Broker>,
-    /// From version 2, where the cluster has one.
+    /// From version 2: the cluster id, if there is one.
     pub cluster_id: Option<Arc<str>>,
-    /// From version 1; -1 for unknown.
+    /// From version 1: the controller's broker id, or -1 if unknown.
     pub controller_id: i32,
-    /// One entry per topic asked for.
+    /// One entry per requested topic.
     pub topics: Vec<Topic>,
 }
 
-/// One broker's address, for the listener that was asked.
+/// A broker's address on the listener that received the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Broker {
@@ -48,7 +48,7 @@ pub struct Broker {
     pub host: Arc<str>,
     /// Port.
     pub port: i32,
-    /// From version 1, where configured.
+    /// From version 1: the broker's rack, if configured.
     pub rack: Option<Arc<str>>,
 }
 
@@ -56,37 +56,36 @@ pub struct Broker {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Topic {
-    /// Of the topic as a whole.
+    /// The topic's error code.
     pub error: ErrorCode,
-    /// Name; empty where version 12 has null, which answers a question by id that we do not ask.
+    /// The topic name. Empty for null, which version 12 returns only for requests by id.
     pub name: Arc<str>,
-    /// From version 1: `__consumer_offsets` and the like.
+    /// From version 1: whether the topic is internal, like `__consumer_offsets`.
     pub is_internal: bool,
-    /// From version 10: tells a topic that was deleted and made again from the one before. `None` also where the
-    /// topic has none (brokers in ZooKeeper mode below `inter.broker.protocol.version` 2.8).
+    /// From version 10: the topic id, which changes when the topic is recreated. Also `None` on ZooKeeper-mode brokers
+    /// with `inter.broker.protocol.version` below 2.8.
     pub id: Option<TopicId>,
-    /// In the broker's order, which is not by number.
+    /// The partitions, not sorted by index.
     pub partitions: Vec<Partition>,
 }
 
-/// A topic's id: no two topics have the same, also of one name (KIP-516).
+/// A unique topic id (KIP-516). A recreated topic gets a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(pub [u8; 16]);
 
-/// What the wire says for "no id".
 const NO_TOPIC_ID: [u8; 16] = [0; 16];
 
 /// One partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Partition {
-    /// Of this partition. Code 9 says only that some replica is down: the leader is still good.
+    /// The partition's error code. Code 9 only means that a replica is down; the leader is still valid.
     pub error: ErrorCode,
-    /// Number, from 0.
+    /// The partition index.
     pub partition: i32,
     /// The leader's broker id, `None` while there is none.
     pub leader: Option<i32>,
-    /// From version 7: how often it has had a leader elected, for Fetch 9 and later (KIP-320).
+    /// From version 7: the leader epoch, for Fetch 9 and later (KIP-320).
     /// Below version 9 it is stale during a reassignment (KAFKA-9212): do not send it in requests.
     pub leader_epoch: Option<i32>,
     /// Replicas, preferred leader first.

@@ -1,32 +1,30 @@
 //! The Kafka wire protocol, as far as a consumer needs it: framing, requests, responses, record batches.
 //!
-//! Everything is bounded by the frame it came in: a length in a reply never reserves memory beyond the frame,
-//! and decompression stops at a limit that the caller gives. Flexible versions (KIP-482) only where they bring
-//! what a consumer needs (metadata with topic ids), or what tools show: types of groups, and groups of the new protocol.
-//! Byte strings and record sets are slices of the frame, never copies. A decoded response takes at most 24 bytes per
-//! byte of its frame (`tests/memory` measures it).
+//! A length field never causes an allocation beyond the size of its frame, and decompression stops at the caller's
+//! limit. Byte strings and record sets are slices of the frame. A decoded response takes at most 24 bytes per byte of
+//! its frame. Flexible versions (KIP-482) are supported only where needed: for topic ids, group types and KIP-848
+//! groups.
 //!
 //! | module | what |
 //! |---|---|
 //! | [`wire`] | [`wire::Reader`] and [`wire::Writer`]: the primitive types |
 //! | [`frame`] | size prefix, request header, correlation id, the [`frame::Request`] and [`frame::Response`] traits |
-//! | [`error_code`] | broker error codes and what each asks of us ([`error_code::Disposition`]) |
+//! | [`error_code`] | broker error codes and how to handle each ([`error_code::Disposition`]) |
 //! | [`api_versions`], [`metadata`], [`list_offsets`], [`fetch`], [`find_coordinator`], [`offset_commit`], [`offset_fetch`], [`offset_for_leader_epoch`], [`list_groups`], [`describe_groups`], [`consumer_group_describe`], [`delete_groups`], [`offset_delete`], [`sasl`], [`produce`] | one file per API |
-//! | [`records`] | record batches (magic 2) and message sets (magic 0 and 1): lazily walked, and written |
-//! | [`offsets_topic`] | the records of `__consumer_offsets`, and where a group's lie |
+//! | [`records`] | lazy decoding and encoding of record batches (magic 2) and message sets (magic 0 and 1) |
+//! | [`offsets_topic`] | the records of `__consumer_offsets`, and the partition that stores a group |
 //! | [`compression`] | gzip, snappy, lz4 and zstd into reused, bounded buffers |
 //!
-//! # Non-obvious
-//! - The magic is looked at per batch: one reply may hold all three formats.
+//! # Decoding rules
+//! - The magic is read per batch, because one response may contain all three formats.
 //! - The next fetch offset comes from a batch's last offset delta, not from its last record: compaction
 //!   leaves gaps and empty batches. [`records::extent`] finds it without decoding.
-//! - A cut-off last batch is normal. Bytes without one whole batch are an oversize batch
-//!   ([`records::RecordSetExtent::is_oversize`]), which no refetch of the same size can cure.
-//! - A corrupt entry ends the walk for good: what came before it has been answered, nothing after it is.
-//!   [`records::RecordsError`] names it; to step over it is the caller's decision, by reading (or fetching) again
-//!   from its `resume_at`.
-//! - Below magic 2 the old LZ4 clients' wrong check byte is accepted, by the magic of the entry and not by the
-//!   broker's version: a broker of any version may still hold such entries.
+//! - A truncated last batch is normal. If no batch is complete, the first is oversize
+//!   ([`records::RecordSetExtent::is_oversize`]) and needs a larger fetch.
+//! - Decoding stops at a corrupt entry, after returning the records before it. To skip the entry, the caller reads or
+//!   fetches again from the `resume_at` of the [`records::RecordsError`].
+//! - The incorrect LZ4 header checksum of old clients is accepted below magic 2, regardless of the broker's version:
+//!   any broker may still store such entries.
 
 pub mod api_versions;
 pub mod compression;

@@ -1,7 +1,7 @@
-//! OffsetCommit 1 and 2: stores positions in Kafka.
+//! OffsetCommit 1 and 2: commits offsets to Kafka.
 //!
-//! Without generation and member (-1 and empty) the broker takes a commit only while no group of Kafka's own
-//! protocol is active under that name; nothing fences it.
+//! A commit without a generation and member id (-1 and empty) is not fenced. The broker accepts it only while no
+//! Kafka-coordinated group of that name is active.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -9,36 +9,36 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Positions to store.
+/// Commits a group's offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetCommitRequest {
     /// Kafka property `group.id`.
     pub group: Arc<str>,
-    /// -1 outside Kafka's own group protocol.
+    /// The group generation; -1 outside Kafka's own group protocol.
     pub generation: i32,
-    /// Empty outside Kafka's own group protocol.
+    /// The member id; empty outside Kafka's own group protocol.
     pub member: Arc<str>,
-    /// By topic.
+    /// One entry per topic.
     pub topics: Vec<CommitTopic>,
 }
 
-/// Positions in one topic.
+/// The offsets to commit for one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// By partition.
+    /// One entry per partition.
     pub partitions: Vec<CommitPartition>,
 }
 
-/// The position in one partition.
+/// The offset to commit for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitPartition {
-    /// Number.
+    /// The partition index.
     pub partition: i32,
     /// The next offset to consume.
     pub offset: i64,
-    /// Free text of at most `offset.metadata.max.bytes`; empty as a rule.
+    /// Free text of at most `offset.metadata.max.bytes`; usually empty.
     pub metadata: Arc<str>,
 }
 
@@ -46,7 +46,7 @@ pub struct CommitPartition {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OffsetCommitResponse {
-    /// By topic.
+    /// One entry per topic.
     pub topics: Vec<CommittedTopic>,
 }
 
@@ -54,7 +54,7 @@ pub struct OffsetCommitResponse {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CommittedTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
     /// Partition numbers with their outcome.
     pub partitions: Vec<(i32, ErrorCode)>,
@@ -71,7 +71,7 @@ impl Request for OffsetCommitRequest {
         out.i32(self.generation);
         out.string("OffsetCommitRequest.member_id", &self.member);
         if version >= 2 {
-            out.i64(-1); // retention_time_ms: the broker's own
+            out.i64(-1); // retention_time_ms: the broker's default
         }
         out.array("OffsetCommitRequest.topics", &self.topics, |out, topic| {
             out.string("OffsetCommitRequest.topics.name", &topic.topic);

@@ -1,4 +1,4 @@
-//! OffsetDelete 0 (brokers from 2.4): forgets offsets of a group, one by one, asked of its coordinator.
+//! OffsetDelete 0 (Kafka 2.4 and later): deletes individual offsets of a group at its group coordinator.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -15,23 +15,23 @@ pub struct OffsetDeleteRequest {
     pub topics: Vec<(Arc<str>, Vec<i32>)>,
 }
 
-/// What became of each.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OffsetDeleteResponse {
-    /// Of the group: 69 for one that does not exist, 68 for one with members that are no consumers.
+    /// The group's error code: 69 if it does not exist, 68 if it has members that are not consumers.
     pub error: ErrorCode,
     /// How long to wait before the next request, in ms.
     pub throttle_ms: i32,
-    /// By topic.
+    /// One entry per topic.
     pub topics: Vec<DeletedTopic>,
 }
 
-/// What became of the offsets of one topic.
+/// The results for one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeletedTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
     /// Partition numbers with their outcome: 86 while a member subscribes to the topic.
     pub partitions: Vec<(i32, ErrorCode)>,

@@ -1,4 +1,4 @@
-//! OffsetFetch 1 and 2: reads positions stored in Kafka.
+//! OffsetFetch 1 and 2: reads offsets committed to Kafka.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -6,48 +6,47 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Asks for a group's positions.
+/// Requests a group's committed offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetFetchRequest {
     /// Kafka property `group.id`.
     pub group: Arc<str>,
-    /// Topics with partition numbers; `None` for all that the group ever stored (version 2; version 1 asks for
-    /// nothing then).
+    /// Topics and partition indexes. `None` requests all offsets in version 2, and none in version 1.
     pub topics: Option<Vec<(Arc<str>, Vec<i32>)>>,
 }
 
-/// The positions found.
+/// A group's committed offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OffsetFetchResponse {
-    /// By topic.
+    /// One entry per topic.
     pub topics: Vec<FetchedOffsets>,
-    /// Of the whole request, from version 2: then `topics` is empty, which does not mean "no offset".
+    /// From version 2: the top-level error code. On error, `topics` is empty even if offsets exist.
     pub error: ErrorCode,
 }
 
-/// The positions found in one topic.
+/// The committed offsets of one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchedOffsets {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// By partition.
+    /// One entry per partition.
     pub partitions: Vec<FetchedOffset>,
 }
 
-/// The position found in one partition.
+/// The committed offset of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchedOffset {
-    /// Number.
+    /// The partition index.
     pub partition: i32,
-    /// The next offset to consume; `None` if none is stored, or a negative one (the old consumer stores -1).
-    /// Means nothing with an error.
+    /// The next offset to consume; `None` if it is missing or negative (the old consumer stores -1). Valid only if
+    /// there is no error.
     pub offset: Option<i64>,
-    /// Free text stored with it.
+    /// The metadata committed with the offset.
     pub metadata: Option<Arc<str>>,
-    /// Of this partition. In version 1 also of the request (14, 15, 16), repeated for each.
+    /// The partition's error code. Version 1 also reports request-level errors (14, 15, 16) here.
     pub error: ErrorCode,
 }
 

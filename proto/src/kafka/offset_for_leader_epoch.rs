@@ -1,7 +1,7 @@
-//! OffsetForLeaderEpoch 3 (brokers from 2.3): where a leader's epoch ended (KIP-320).
+//! OffsetForLeaderEpoch 3 (Kafka 2.3 and later): the end offset of a leader epoch (KIP-320).
 //!
-//! A log that was truncated after an unclean election, and has grown again since, looks fine by its offsets alone.
-//! A position that was read under epoch e is past the end that the new leader gives for e: so much was lost.
+//! Offsets alone do not reveal a log that was truncated after an unclean election and has since grown. Truncation shows
+//! as a position beyond the end offset that the new leader reports for the position's epoch.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -12,59 +12,59 @@ use std::sync::Arc;
 /// Asks leaders where an epoch of each partition ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OffsetForLeaderEpochRequest {
-    /// What is asked for.
+    /// The topics and partitions to query.
     pub topics: Vec<EpochTopic>,
 }
 
-/// The partitions asked for in one topic.
+/// The partitions to query in one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// Which, and for what epoch.
+    /// The partitions and epochs to query.
     pub partitions: Vec<EpochPartition>,
 }
 
-/// One partition asked for.
+/// The query for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochPartition {
-    /// Number.
+    /// The partition index.
     pub partition: i32,
-    /// The leader's epoch as metadata told it, or -1 to have none checked.
+    /// The leader epoch from metadata, or -1 to skip the check.
     pub current_leader_epoch: i32,
-    /// The epoch whose end is asked for: that of the last record read.
+    /// The epoch to look up: that of the last record read.
     pub leader_epoch: i32,
 }
 
-/// The ends found.
+/// The end offsets of the requested epochs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OffsetForLeaderEpochResponse {
     /// How long to wait before the next request, in ms.
     pub throttle_ms: i32,
-    /// By topic.
+    /// One entry per topic.
     pub topics: Vec<EpochEndTopic>,
 }
 
-/// The ends found in one topic.
+/// The epoch end offsets of one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EpochEndTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// By partition.
+    /// One entry per partition.
     pub partitions: Vec<EpochEnd>,
 }
 
-/// The end found in one partition.
+/// The epoch end offset of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EpochEnd {
-    /// Of this partition: 74 and 75 speak of `current_leader_epoch`.
+    /// The partition's error code. Codes 74 and 75 refer to `current_leader_epoch`.
     pub error: ErrorCode,
-    /// Number.
+    /// The partition index.
     pub partition: i32,
-    /// The largest epoch in the leader's log up to the one asked for; `None` if it knows of none.
+    /// The largest epoch in the leader's log that does not exceed the requested one, if any.
     pub leader_epoch: Option<i32>,
     /// The offset after the last record of that epoch; `None` if unknown.
     pub end_offset: Option<i64>,

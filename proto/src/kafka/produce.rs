@@ -1,13 +1,13 @@
 //! Produce 0 to 3: appends records.
 //!
-//! | version | brokers | records | brings |
+//! | version | brokers | records | adds |
 //! |---|---|---|---|
 //! | 0 | 0.8 | messages of magic 0 | |
 //! | 1 | 0.9 | messages of magic 0 | throttle time |
-//! | 2 | 0.10 | messages of magic 1 | times by which the broker appended |
+//! | 2 | 0.10 | messages of magic 1 | log append time |
 //! | 3 | 0.11 and later | batches of magic 2 | transactions |
 //!
-//! A broker refuses records of another magic than its version's ([`magic_of`]).
+//! A broker rejects records whose magic does not match the request version ([`magic_of`]).
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -27,55 +27,55 @@ pub const fn magic_of(version: i16) -> i8 {
 /// Appends one batch (or message set) per partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProduceRequest {
-    /// -1 for all in-sync replicas, 1 for the leader (Kafka property `acks`). Not 0: a broker does not answer it.
+    /// Kafka's `acks`: -1 for all in-sync replicas, 1 for the leader. Do not use 0, which gets no response.
     pub acks: i16,
     /// How long the broker may wait for the replicas, in ms (Kafka property `request.timeout.ms`).
     pub timeout_ms: i32,
-    /// By topic.
+    /// One entry per topic.
     pub topics: Vec<ProduceTopic>,
 }
 
 /// Batches for one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProduceTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
     /// Partition numbers, each with its records in the format of the version: see [`magic_of`],
     /// [`super::records::RecordBatchWriter`] and [`super::records::write_messages`].
     pub partitions: Vec<(i32, Bytes)>,
 }
 
-/// Where the batches went.
+/// The results of a Produce request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ProduceResponse {
-    /// By topic.
+    /// One entry per topic.
     pub topics: Vec<ProducedTopic>,
     /// How long to wait before the next request, in ms; 0 in version 0.
     pub throttle_ms: i32,
 }
 
-/// Where the batches of one topic went.
+/// The results for one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ProducedTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// By partition.
+    /// One entry per partition.
     pub partitions: Vec<ProducedBatch>,
 }
 
-/// Where one batch went.
+/// The result for one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ProducedBatch {
     /// Partition number.
     pub partition: i32,
-    /// Of this partition.
+    /// The partition's error code.
     pub error: ErrorCode,
-    /// Offset of its first record; `None` with an error.
+    /// The offset of the batch's first record; `None` on error.
     pub base_offset: Option<i64>,
-    /// In ms, from version 2 where the topic has `message.timestamp.type=LogAppendTime`.
+    /// From version 2: the append time in milliseconds, if the topic has `message.timestamp.type=LogAppendTime`.
     pub log_append_time: Option<i64>,
 }
 

@@ -1,7 +1,7 @@
 //! SaslHandshake 0 and 1, SaslAuthenticate 0 and 1: the SASL exchange before all other requests.
 //!
-//! After handshake 0 (brokers from 0.10) the tokens travel bare, each behind an int32 size, outside of any request;
-//! after handshake 1 (from 1.0) each is a [`SaslAuthenticateRequest`], and the broker says why it refuses.
+//! After handshake 0 (Kafka 0.10), tokens are sent with only an int32 size prefix. After handshake 1 (Kafka 1.0), each
+//! token is a [`SaslAuthenticateRequest`], and the broker gives a reason when authentication fails.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -10,41 +10,41 @@ use bytes::Bytes;
 use std::fmt;
 use std::sync::Arc;
 
-/// Names the mechanism.
+/// Selects the SASL mechanism.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SaslHandshakeRequest {
     /// `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` and the like (Kafka property `sasl.mechanism`).
     pub mechanism: Arc<str>,
 }
 
-/// Whether the mechanism will do.
+/// Whether the broker accepts the mechanism.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SaslHandshakeResponse {
     /// 33 for a mechanism that the listener does not offer, 34 on a listener without SASL.
     pub error: ErrorCode,
-    /// What the listener offers.
+    /// The mechanisms that the listener offers.
     pub mechanisms: Vec<Arc<str>>,
 }
 
-/// One step of the exchange. Its `Debug` leaves the token out.
+/// One client step of the SASL exchange. `Debug` omits the token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SaslAuthenticateRequest {
     /// The client's token of this step.
     pub auth_bytes: Bytes,
 }
 
-/// The broker's step.
+/// The broker's response to one step of the SASL exchange.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SaslAuthenticateResponse {
-    /// 58 for wrong credentials.
+    /// The error code: 58 for invalid credentials.
     pub error: ErrorCode,
-    /// Why it was refused, for the user.
+    /// The broker's error message.
     pub error_message: Option<Arc<str>>,
     /// The broker's token of this step.
     pub auth_bytes: Bytes,
-    /// From version 1: ms after which the broker wants to be shown credentials again (KIP-368); 0 for never.
+    /// From version 1: the milliseconds until the client must reauthenticate (KIP-368); 0 for never.
     pub session_lifetime_ms: i64,
 }
 

@@ -11,7 +11,7 @@ use thiserror::Error;
 pub struct BrokerRegistration {
     /// The broker's id: the name of its node.
     pub id: i32,
-    /// Its listeners, in the order registered. Version 1 has one, PLAINTEXT.
+    /// The listeners in registration order. Version 1 has a single PLAINTEXT listener.
     pub endpoints: Vec<BrokerEndpoint>,
     /// The rack, version 3 and later.
     pub rack: Option<String>,
@@ -23,10 +23,9 @@ pub struct BrokerRegistration {
 pub struct BrokerEndpoint {
     /// The listener's name in upper case, such as `PLAINTEXT` or `INSIDE`.
     pub listener: String,
-    /// The security protocol spoken there, as the broker names it: the listener map's, else the listener's
-    /// own name.
+    /// The security protocol from the broker's listener map, or else the listener's name.
     pub protocol: String,
-    /// The host as sockets want it, IPv6 without brackets. `None` when the broker registered none.
+    /// The host, without IPv6 brackets. `None` if the broker registered none.
     pub host: Option<String>,
     /// The TCP port; not positive when there is none.
     pub port: i32,
@@ -44,23 +43,23 @@ pub enum BrokerError {
         /// What is wrong with its node.
         reason: String,
     },
-    /// No listener of the protocol asked for.
+    /// The broker has no listener for the requested protocol.
     #[error("broker {id} has no {protocol} listener to connect to; it offers {offered}")]
     NoEndpoint {
         /// The broker's id.
         id: i32,
-        /// The protocol asked for.
+        /// The requested protocol.
         protocol: SecurityProtocol,
         /// Every listener of the broker, for the message.
         offered: String,
     },
 }
 
-/// What is spoken on a listener (Kafka's `security.protocol`).
+/// A listener's security protocol (Kafka's `security.protocol`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SecurityProtocol {
-    /// Plain TCP, all that the old consumer knows.
+    /// Plain TCP, the only protocol that the old consumer supports.
     Plaintext,
     /// TLS.
     Ssl,
@@ -94,7 +93,7 @@ impl fmt::Display for BrokerEndpoint {
 }
 
 impl BrokerRegistration {
-    /// Reads the node of broker `id`. An unreadable one concerns that broker only; use the others.
+    /// Parses the node of broker `id`. An error affects only that broker.
     pub fn parse(id: i32, data: &[u8]) -> Result<Self, BrokerError> {
         Self::read(id, data).map_err(|reason| BrokerError::Unreadable { id, reason })
     }
@@ -117,7 +116,7 @@ impl BrokerRegistration {
         Ok(Self { id, endpoints, rack })
     }
 
-    /// The first listener that speaks `protocol` and says where: host and port to dial.
+    /// The host and port of the first listener that uses `protocol` and has a complete address.
     pub fn address(&self, protocol: SecurityProtocol) -> Result<(&str, u16), BrokerError> {
         let wanted = protocol.to_string();
         let usable = self.endpoints.iter().filter(|endpoint| endpoint.protocol == wanted);
@@ -151,7 +150,7 @@ fn not_json(data: &[u8], why: &serde_json::Error) -> String {
     }
 }
 
-/// Version 1. Later versions carry these fields too, for readers of version 1, null when there is no
+/// Reads the endpoint of version 1. Later versions keep these fields for old readers, with a null host if there is no
 /// PLAINTEXT listener.
 fn host_and_port(node: &serde_json::Map<String, Value>) -> Result<BrokerEndpoint, String> {
     let host = match node.get("host") {

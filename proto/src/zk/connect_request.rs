@@ -1,35 +1,34 @@
 //! The first frames of a ZooKeeper connection, enough to learn the session timeout that a server grants.
 //!
-//! The client library tells neither the negotiated timeout nor the session's id, so a throw-away connection
-//! asks: it sends [`ConnectRequest`], reads [`ConnectResponse`], sends [`close_session`], and hangs up. All
-//! integers are big-endian; each frame follows its length in four bytes.
+//! The client library exposes neither the negotiated timeout nor the session id. A probe connection sends
+//! [`ConnectRequest`], reads [`ConnectResponse`], sends [`close_session`] and disconnects. Integers are big-endian, and
+//! each frame has a four-byte length prefix.
 
 use bytes::{Buf, BufMut, BytesMut};
 use thiserror::Error;
 
-/// Asks for a new session, or for an old one back.
+/// Creates or resumes a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectRequest {
-    /// The last transaction seen; a server that is behind it refuses. 0 for a new session.
+    /// The last transaction seen, or 0 for a new session. A server that lags behind it refuses the connection.
     pub last_zxid: i64,
-    /// The session timeout asked for, in milliseconds; the server clamps it to 2 to 20 of its ticks by
-    /// default.
+    /// The requested session timeout in milliseconds. By default the server clamps it to between 2 and 20 ticks.
     pub timeout_ms: i32,
-    /// 0 for a new session.
+    /// The session to resume, or 0 for a new session.
     pub session_id: i64,
-    /// Zeros for a new session.
+    /// The session's password, or zeros for a new session.
     pub password: [u8; 16],
-    /// Whether a server that is cut off from its quorum may answer.
+    /// Whether a read-only server, which has lost its quorum, may accept the connection.
     pub read_only: bool,
 }
 
 impl ConnectRequest {
-    /// Asks for a new session with this timeout.
+    /// Requests a new session with this timeout.
     pub fn new_session(timeout_ms: i32) -> Self {
         Self { last_zxid: 0, timeout_ms, session_id: 0, password: [0; 16], read_only: false }
     }
 
-    /// The frame with its length in front, 49 bytes.
+    /// Encodes the frame with its length prefix, 49 bytes in total.
     pub fn encode(&self) -> Vec<u8> {
         let mut frame = BytesMut::with_capacity(4 + REQUEST_LEN);
         frame.put_i32(REQUEST_LEN as i32);
@@ -44,24 +43,24 @@ impl ConnectRequest {
     }
 }
 
-/// What the server grants.
+/// The session that the server grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectResponse {
-    /// The negotiated session timeout in milliseconds; 0 when the session asked back for has expired.
+    /// The negotiated session timeout in milliseconds; 0 if the session to resume has expired.
     pub timeout_ms: i32,
-    /// The session's id, the `ephemeralOwner` of its nodes; 0 when the session asked back for has expired.
+    /// The session id, which is the `ephemeralOwner` of its nodes; 0 if the session to resume has expired.
     pub session_id: i64,
-    /// The secret that asks for this session back.
+    /// The password needed to resume the session.
     pub password: Vec<u8>,
-    /// Whether the server is cut off from its quorum. `false` from servers before 3.4, which do not say.
+    /// Whether the server has lost its quorum and is read-only. Always `false` before ZooKeeper 3.4.
     pub read_only: bool,
 }
 
-/// A reply that is no `ConnectResponse`: the peer is not a ZooKeeper server, or its frame is cut.
+/// An invalid `ConnectResponse`: the peer is not a ZooKeeper server, or the frame is truncated.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConnectFrameError {
-    /// The length in front of the frame.
+    /// The length prefix is out of range.
     #[error(
         "a ConnectResponse has {MIN_RESPONSE_LEN} to {MAX_RESPONSE_LEN} bytes, not {0}: is this a ZooKeeper server?"
     )]
@@ -69,13 +68,13 @@ pub enum ConnectFrameError {
     /// A field that does not fit into the frame.
     #[error("the ConnectResponse ends within its field `{0}`")]
     Truncated(&'static str),
-    /// Another protocol.
+    /// The protocol version is unsupported.
     #[error("the ConnectResponse has protocol version {0}, not {PROTOCOL_VERSION}")]
     Protocol(i32),
 }
 
 impl ConnectResponse {
-    /// How many bytes follow the four bytes `prefix`. A length outside what a response can have is an error.
+    /// Decodes the length prefix. Fails if the length is out of range for a response.
     pub fn frame_len(prefix: [u8; 4]) -> Result<usize, ConnectFrameError> {
         let len = i32::from_be_bytes(prefix);
         usize::try_from(len)
@@ -84,7 +83,7 @@ impl ConnectResponse {
             .ok_or(ConnectFrameError::Length(len))
     }
 
-    /// Decodes a frame, without its length in front. Further bytes are left alone.
+    /// Decodes a frame without its length prefix. Trailing bytes are ignored.
     pub fn decode(mut frame: &[u8]) -> Result<Self, ConnectFrameError> {
         let truncated = |field| move |_| ConnectFrameError::Truncated(field);
         let protocol = frame.try_get_i32().map_err(truncated("protocolVersion"))?;
@@ -104,7 +103,7 @@ impl ConnectResponse {
     }
 }
 
-/// The request that ends a session at once, with its length in front, instead of letting it time out.
+/// Encodes the request that closes a session immediately, with its length prefix.
 pub fn close_session(xid: i32) -> [u8; 12] {
     let mut frame = [0; 12];
     frame[..4].copy_from_slice(&8i32.to_be_bytes());

@@ -7,40 +7,39 @@ use thiserror::Error;
 
 use crate::config::{ServerAddress, without_credentials};
 
-/// Port of a host that names none.
+/// The port used for a host without one.
 pub const DEFAULT_PORT: u16 = 2181;
 
 /// The servers of an ensemble, and the chroot below which Kafka keeps its nodes.
 ///
-/// Read leniently where the meaning is plain (spaces, trailing slash, a lone `/`, the same chroot repeated
-/// after each host, empty entries), and refused with the reason where it is not. `Display` gives the
-/// canonical form.
+/// The parser accepts spaces, a trailing slash, a lone `/`, empty entries and the same chroot after each host.
+/// Ambiguous input is an error. `Display` writes the canonical form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectString {
     hosts: Vec<ServerAddress>,
     chroot: Option<String>,
 }
 
-/// Why a connect string is refused.
+/// Why a connect string is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConnectStringError {
-    /// Nothing in it.
+    /// The string contains no host.
     #[error("no host: write host:port,host:port/chroot")]
     NoHost,
-    /// A host that is empty or holds what no host name holds.
+    /// A host is empty or contains invalid characters.
     #[error("{0:?} is not a host: write host:port, or [address]:port for IPv6")]
     Host(String),
     /// A port outside 1 to 65535.
     #[error("{1:?} is not a port (1 to 65535) in {0:?}")]
     Port(String, String),
     /// A chroot that ZooKeeper would refuse.
-    #[error("{0:?} is not a chroot: names between single slashes, none of them `.` or `..`")]
-    Chroot(String),
-    /// Chroots that differ, or stand after some hosts only.
     #[error(
-        "the chroot belongs once at the end, after the last host, but {0:?} stands after {1:?}; write {2}"
+        "{0:?} is not a valid chroot: path segments must not be empty, `.` or `..`, or contain control characters"
     )]
+    Chroot(String),
+    /// The chroots differ, or follow only some of the hosts.
+    #[error("the chroot must come after the last host, but {0:?} follows {1:?}; write {2}")]
     Misplaced(String, String, String),
 }
 
@@ -61,7 +60,7 @@ impl ConnectString {
         hosts.join(",")
     }
 
-    /// A path relative to the chroot, as it stands in the whole tree; `/` is the chroot itself.
+    /// Prefixes `path` with the chroot; `/` is the chroot itself.
     pub fn absolute(&self, path: &str) -> String {
         match (self.chroot(), path) {
             (None, path) => path.to_owned(),
@@ -70,7 +69,7 @@ impl ConnectString {
         }
     }
 
-    /// A path of the whole tree, relative to the chroot; `None` when it lies elsewhere.
+    /// Strips the chroot from a path. Returns `None` if the path is outside the chroot.
     pub fn relative<'a>(&self, absolute: &'a str) -> Option<&'a str> {
         match absolute.strip_prefix(self.chroot().unwrap_or(""))? {
             "" => Some("/"),

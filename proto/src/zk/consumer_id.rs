@@ -1,4 +1,4 @@
-//! Names of members and of their threads, and the order in which partitions are dealt out to them.
+//! Member and thread ids, and their order for partition assignment.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -9,8 +9,7 @@ use thiserror::Error;
 /// Name of one member, `<group>_<host>-<epoch millis>-<hex8>`: the name of its node below `ids`. Cheap to
 /// clone.
 ///
-/// Made once per member and kept across session expiry. Orders as Java orders strings, see
-/// [`ConsumerThreadId`].
+/// Generated once per member and kept across session expiry. Sorts like a Java string; see [`ConsumerThreadId`].
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ConsumerId(Arc<str>);
 
@@ -18,7 +17,7 @@ impl ConsumerId {
     /// A fresh id from the group, the host's name, the time in epoch milliseconds and the high half of a
     /// random UUID.
     ///
-    /// Of the UUID the first eight digits of its unpadded hex are taken, as the old consumer does.
+    /// Like the old consumer, this uses the first eight digits of the UUID's unpadded hex form.
     pub fn generate(group: &str, host: &str, epoch_millis: u64, uuid_high: u64) -> Self {
         Self(format!("{group}_{host}-{epoch_millis}-{:.8}", format!("{uuid_high:x}")).into())
     }
@@ -28,7 +27,7 @@ impl ConsumerId {
         Self(format!("{group}_{consumer_id}").into())
     }
 
-    /// An id as it stands below `ids` in ZooKeeper.
+    /// Creates an id from the name of a node under `ids`.
     pub fn from_node(name: &str) -> Self {
         Self(name.into())
     }
@@ -71,13 +70,12 @@ impl PartialOrd for ConsumerId {
 /// Name of one thread (stream) of one member, `<consumer id>-<index>`: the data of the owner nodes. Cheap to
 /// clone.
 ///
-/// Its order decides who gets which partition, so it must be the old consumer's: Java's string comparison, by
-/// UTF-16 code units, of the **whole text**. Hence `x-10` comes before `x-2`, and threads of `x` and `x-1`
-/// interleave.
+/// The sort order determines the assignment, so it must match the old consumer's: Java's comparison of the **whole
+/// text** by UTF-16 code units. Hence `x-10` sorts before `x-2`, and the threads of `x` and `x-1` interleave.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ConsumerThreadId {
     text: Arc<str>,
-    /// Where the last dash stands.
+    /// The position of the last dash.
     dash: usize,
 }
 
@@ -116,7 +114,7 @@ impl ConsumerThreadId {
         self.text[self.dash + 1..].parse().expect("both constructors write a u32 after the dash")
     }
 
-    /// The id as text, as it stands in owner nodes.
+    /// The id as stored in owner nodes.
     pub fn as_str(&self) -> &str {
         &self.text
     }
@@ -178,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_thread_id_is_refused() {
+    fn invalid_thread_ids_are_rejected() {
         for text in ["", "x", "x-", "-1", "x-01", "x-+1", "x-1\n", "x-99999999999"] {
             assert!(ConsumerThreadId::parse(text).is_err(), "{text:?}");
         }
@@ -187,7 +185,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn thread_ids_come_back_from_their_text(consumer in ".+", index: u32) {
+        fn thread_ids_round_trip_from_their_text(consumer in ".+", index: u32) {
             let id = ConsumerThreadId::new(&consumer, index);
             prop_assert_eq!((id.consumer(), id.index()), (consumer.as_str(), index));
             prop_assert_eq!(ConsumerThreadId::parse(id.as_str()).unwrap(), id);

@@ -1,20 +1,20 @@
-//! What a consumer group keeps in ZooKeeper, as pure functions of paths and bytes.
+//! The paths and data formats that a consumer group uses in ZooKeeper.
 //!
 //! | module | node or frame |
 //! |---|---|
 //! | [`connect_string`] | `zookeeper.connect`: hosts and chroot |
 //! | [`paths`] | `/consumers/<group>/{ids,owners,offsets}`, `/brokers/{ids,topics}`, relative to the chroot |
 //! | [`registration`] | `/consumers/<group>/ids/<consumer>`: what a member subscribes to |
-//! | [`topic_filter`] | the white and black lists in a registration |
+//! | [`topic_filter`] | the whitelists and blacklists in a registration |
 //! | [`consumer_id`] | names of members and of their threads, and the order that assignment depends on |
 //! | [`offset`] | `/consumers/<group>/offsets/<topic>/<partition>` |
 //! | [`offsets_file`] | the file that the old tools export offsets to and import them from |
 //! | [`broker`], [`topic`] | `/brokers/ids/<id>`, `/brokers/topics/<topic>` |
-//! | [`topic_ids`] | `/consumers/<group>/topics/<topic>`: Troupe's own, which the old consumer passes over |
+//! | [`topic_ids`] | Troupe's own `/consumers/<group>/topics/<topic>`, which the old consumer ignores |
 //! | [`cluster_id`] | `/cluster/id`, and Troupe's own `/consumers/<group>/cluster`, which the old consumer ignores |
 //! | [`connect_request`] | the first frames of a ZooKeeper connection, to learn the negotiated timeout |
 //!
-//! Everything else here is a contract with the old Scala consumer: one group may mix both.
+//! Except for Troupe's own nodes, these formats must match the old Scala consumer's, because a group may mix both.
 
 pub mod broker;
 pub mod cluster_id;

@@ -3,7 +3,7 @@
 
 use thiserror::Error;
 
-/// Content of an offset node that no old consumer could read either.
+/// An offset node with invalid content, which the old consumer cannot read either.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "{path} holds {content:?}, which is not an offset: write the next offset to consume in decimal, without spaces or newline, or delete the node"
@@ -12,7 +12,7 @@ use thiserror::Error;
 pub struct OffsetError {
     /// The node, relative to the chroot.
     pub path: String,
-    /// What stands in it.
+    /// The first bytes of the node's content.
     pub content: String,
 }
 
@@ -33,7 +33,7 @@ pub fn format_offset(offset: i64) -> String {
     offset.to_string()
 }
 
-/// Bytes of a bad node that an error repeats.
+/// The maximum bytes of an invalid node that an error quotes.
 const MAX_QUOTED: usize = 64;
 
 #[cfg(test)]
@@ -61,7 +61,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn offsets_come_back(offset in 0..i64::MAX) {
+        fn offsets_round_trip(offset in 0..i64::MAX) {
             prop_assert_eq!(parse_offset("/o", format_offset(offset).as_bytes()), Ok(Some(offset)));
         }
     }

@@ -1,8 +1,8 @@
 //! The file of the old tools `ExportZkOffsets` and `ImportZkOffsets`: one committed offset a line,
 //! `/consumers/<group>/offsets/<topic>/<partition>:<offset>`, with paths relative to the chroot.
 //!
-//! The old import took all up to the first empty line and dropped the rest without a word; here empty lines mean
-//! nothing. It also cut at the first colon, which groups may have in their names; here the last one counts.
+//! The old import silently stopped at the first empty line; this parser skips empty lines. The old import also split at
+//! the first colon; this parser allows colons in group names.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::TopicPartition;
 use crate::offset_lines::{self, Line, LineErrors, OffsetRows, is_filler};
 use crate::zk::paths::{CONSUMERS, GroupPaths};
 
-/// One line.
+/// One exported offset.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetLine {
     /// The group.
@@ -59,7 +59,7 @@ fn parse_line(line: &str) -> Result<Line<(String, TopicPartition)>, String> {
         return Err("is not /consumers/<group>/offsets/<topic>/<partition>:<offset>".to_owned());
     };
     if let Some(odd) = [group, topic].into_iter().find(|name| matches!(*name, "" | "." | "..")) {
-        return Err(format!("names {odd:?}, which cannot be a node of ZooKeeper"));
+        return Err(format!("names {odd:?}, which is not a valid znode name"));
     }
     let number =
         partition.parse().ok().filter(|number: &i32| *number >= 0 && number.to_string() == partition);
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_behind_an_empty_line_counts_too() {
+    fn lines_after_an_empty_line_are_read() {
         let text = "\n/consumers/g/offsets/t/1:5\r\n\r\n\n/consumers/g/offsets/t/0:4";
         assert_eq!(parse(text), Ok(vec![line("g", "t", 0, 4), line("g", "t", 1, 5)]));
         assert_eq!(parse(""), Ok(vec![]));
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn every_bad_line_is_told_with_its_number() {
+    fn every_bad_line_is_reported_with_its_number() {
         let shape = "is not /consumers/<group>/offsets/<topic>/<partition>:<offset>";
         let text = "/consumers/g/offsets/t/0:1\n/consumers/g/offsets/t/0\n\n/consumers/g/offsets/t/0:x\nt,0,5\n\
                     /kafka/consumers/g/offsets/t/0:1\n/consumers/g/owners/t/0:1\n/consumers/../offsets/t/0:1\n\
@@ -129,8 +129,8 @@ mod tests {
                 "line 5: \"t,0,5\" has no colon before an offset",
                 &format!("line 6: \"/kafka/consumers/g/offsets/t/0:1\" {shape}"),
                 &format!("line 7: \"/consumers/g/owners/t/0:1\" {shape}"),
-                "line 8: \"/consumers/../offsets/t/0:1\" names \"..\", which cannot be a node of ZooKeeper",
-                "line 9: \"/consumers/g/offsets//0:1\" names \"\", which cannot be a node of ZooKeeper",
+                "line 8: \"/consumers/../offsets/t/0:1\" names \"..\", which is not a valid znode name",
+                "line 9: \"/consumers/g/offsets//0:1\" names \"\", which is not a valid znode name",
                 "line 10: \"/consumers/g/offsets/t/-1:1\" names \"-1\", which is not a partition",
                 "line 11: \"/consumers/g/offsets/t/00:1\" names \"00\", which is not a partition",
                 "line 12: \"/consumers/g/offsets/t/0:1,234\" ends with \"1,234\", which is not an offset",
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn lines_that_contradict_each_other_are_refused() {
         let text = "/consumers/g/offsets/t/0:1\n/consumers/g/offsets/t/0:1\n/consumers/g/offsets/t/0:2\n";
-        assert_eq!(errors(text), ["line 3: \"/consumers/g/offsets/t/0:2\" says otherwise than line 1"]);
+        assert_eq!(errors(text), ["line 3: \"/consumers/g/offsets/t/0:2\" conflicts with line 1"]);
     }
 
     proptest! {

@@ -54,7 +54,7 @@ impl GroupPaths {
         format!("{}/ids/{consumer_id}", self.root)
     }
 
-    /// `…/owners`: persistent, made when the first owner node is.
+    /// `…/owners`: persistent, created with the first owner node.
     pub fn owners(&self) -> String {
         format!("{}/owners", self.root)
     }
@@ -79,13 +79,12 @@ impl GroupPaths {
         format!("{}/topics", self.root)
     }
 
-    /// `…/topics/<topic>`: persistent; see [`topic_ids`](super::topic_ids). The old consumer has no such node, and
-    /// looks at none but the others.
+    /// `…/topics/<topic>`: persistent; see [`topic_ids`](super::topic_ids). The old consumer ignores this node.
     pub fn topic(&self, topic: &str) -> String {
         format!("{}/topics/{topic}", self.root)
     }
 
-    /// `…/offsets`: persistent, made by the first commit.
+    /// `…/offsets`: persistent, created by the first commit.
     pub fn offsets(&self) -> String {
         format!("{}/offsets", self.root)
     }
@@ -101,10 +100,9 @@ impl GroupPaths {
     }
 }
 
-/// Parents of an absolute path, outermost first and without the path itself: the order in which to make them.
+/// The ancestors of an absolute path in creation order, outermost first.
 ///
-/// The root `/` is not among them: it always exists, and under a chroot it is the chroot, which a consumer
-/// never makes.
+/// Excludes `/`, which either always exists or is the chroot, which a consumer never creates.
 pub fn parents(path: &str) -> Vec<&str> {
     path.match_indices('/').map(|(end, _)| &path[..end]).filter(|parent| !parent.is_empty()).collect()
 }

@@ -16,8 +16,7 @@ pub struct TopicError {
 
 /// Partition numbers of a topic, in numeric order, from its JSON of version 1 (Kafka ≤2.3), 2 or 3 (≥2.8).
 ///
-/// A node without data or without `partitions` has none. The version is not looked at, as the old consumer
-/// does not.
+/// A node without data or without `partitions` has no partitions. Like the old consumer, this ignores the version.
 pub fn partition_ids(topic: &str, data: &[u8]) -> Result<Vec<i32>, TopicError> {
     let error = |reason: String| TopicError { topic: topic.to_owned(), reason };
     if data.is_empty() {
@@ -59,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_there_is_no_partition() {
+    fn an_empty_node_has_no_partitions() {
         for data in [&b""[..], b"{}", br#"{"version":1}"#, br#"{"partitions":null}"#, br#"{"partitions":{}}"#]
         {
             assert_eq!(partition_ids("t", data), Ok(Vec::new()));

@@ -1,43 +1,42 @@
-//! `/consumers/<group>/topics/<topic>`: which topic the group's offsets are of, where Kafka's own nodes do not tell.
+//! `/consumers/<group>/topics/<topic>`: the id of the topic that the group's offsets belong to.
 //!
-//! Troupe's own node, for groups that are told topics by brokers (`bootstrap.servers`). Its data are topic ids, one a
-//! line, the present one first. A cluster gives none twice, so one that stands further down is that of an earlier
-//! topic, and who holds it for the present one is behind (members poll). Topics of another cluster are
-//! recognised beforehand, by the [`cluster_id`](super::cluster_id).
+//! Troupe writes this node for groups that get metadata from brokers (`bootstrap.servers`). It lists one topic id per
+//! line, the current one first. A cluster never reuses an id, so a member that sees one of the later ids has stale
+//! metadata. Topics of another cluster are detected beforehand, by the [`cluster_id`](super::cluster_id).
 //!
-//! When the topic is made again the new id is set in front: offsets that were stored before that transaction are of an
-//! earlier topic. The first id says nothing of offsets that are older than the node: they may have been stored by
-//! members that know no ids.
+//! When the topic is recreated, its new id is prepended, and offsets committed before that transaction belong to a
+//! deleted topic. Creating the node does not invalidate older offsets, because members that do not record ids may have
+//! committed them.
 
 use std::fmt;
 
-/// Former ids that are kept.
+/// The number of previous ids to keep.
 const KEPT: usize = 15;
 
-/// The ids in one node, the present one first.
+/// The topic ids in one node, the current one first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicIds(Vec<String>);
 
-/// What an id is, held against the node.
+/// How a topic id relates to the recorded ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// The present one.
+    /// The id of the current topic.
     Present,
-    /// Of a topic that has been deleted since.
+    /// The id of a deleted topic of the same name.
     Earlier,
-    /// Not seen before.
+    /// An id that is not recorded.
     New,
 }
 
 impl TopicIds {
-    /// Reads the node. What is no id is passed over: nothing stands there but by our own hand.
+    /// Parses the node. Only Troupe writes it, so lines that are not ids are ignored.
     pub fn parse(data: &[u8]) -> Self {
         let text = String::from_utf8_lossy(data);
         let is_id = |line: &&str| !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_hexdigit());
         Self(text.lines().filter(is_id).map(str::to_owned).collect())
     }
 
-    /// What this id is.
+    /// Compares `id` with the recorded ids.
     pub fn standing(&self, id: [u8; 16]) -> Standing {
         match self.0.iter().position(|known| *known == text(id)) {
             Some(0) => Standing::Present,
@@ -46,7 +45,7 @@ impl TopicIds {
         }
     }
 
-    /// The node after the topic was made again.
+    /// Returns the ids to store after the topic is recreated with `id`.
     #[must_use]
     pub fn succeeded_by(&self, id: [u8; 16]) -> Self {
         Self([text(id)].into_iter().chain(self.0.iter().take(KEPT).cloned()).collect())
@@ -60,8 +59,8 @@ impl fmt::Display for TopicIds {
     }
 }
 
-/// The transaction since which offsets are of the present topic, by the node's version and `mzxid`: 0 before the topic
-/// was made again for the first time.
+/// The zxid from which committed offsets belong to the current topic, given the node's version and `mzxid`. Returns 0
+/// if the topic was never recreated.
 pub fn since(version: i32, mzxid: i64) -> i64 {
     if version == 0 { 0 } else { mzxid }
 }
@@ -79,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_present_id_stands_first_and_none_comes_back() {
+    fn the_current_id_is_first_and_earlier_ids_are_recognised() {
         let first = TopicIds::default().succeeded_by(id(1));
         assert_eq!(first.to_string(), "01".repeat(16));
         let second = TopicIds::parse(first.to_string().as_bytes()).succeeded_by(id(0xfe));
@@ -92,12 +91,12 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_nothing() {
+    fn invalid_lines_are_ignored() {
         assert_eq!(TopicIds::parse(b"\n\xff{}\n"), TopicIds::default());
     }
 
     #[test]
-    fn offsets_are_of_an_earlier_topic_only_once_there_was_a_later() {
+    fn only_recreating_a_topic_invalidates_offsets() {
         assert_eq!((since(0, 77), since(1, 78)), (0, 78));
     }
 }

@@ -1,8 +1,7 @@
-//! What a peer sends cannot make us take memory beyond the bytes that came and a stated limit, nor panic, nor loop:
-//! arbitrary bytes, and each byte of valid messages changed, for every response decoder, for record
-//! sets and for the records of the offsets topic.
+//! No input makes a decoder panic, loop or exceed its memory bound. Feeds arbitrary bytes and single-byte mutations of
+//! valid messages to the decoders of responses, record sets and the offsets topic.
 //!
-//! Counted by an allocator, without what zstd takes in C (see `compression`'s own tests).
+//! A counting allocator measures memory. The tests of `compression` cover zstd's C allocations.
 
 mod offsets_topic;
 #[cfg(all(feature = "gzip", feature = "lz4", feature = "snappy", feature = "zstd"))]
@@ -15,9 +14,9 @@ use std::sync::{Mutex, PoisonError};
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
-/// The counter is one for all threads.
+/// Serialises the tests, because all threads share the counter.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-/// What the test harness may take meanwhile.
+/// The allowance for the test harness's own allocations.
 const SLACK: usize = 16 << 10;
 
 fn alone<T>(run: impl FnOnce() -> T) -> T {
@@ -25,7 +24,7 @@ fn alone<T>(run: impl FnOnce() -> T) -> T {
     run()
 }
 
-/// The most that was held at once beyond what was held before.
+/// The peak memory that `run` allocates.
 fn peak_of<T>(run: impl FnOnce() -> T) -> usize {
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();
@@ -35,7 +34,7 @@ fn peak_of<T>(run: impl FnOnce() -> T) -> usize {
     peak.saturating_sub(before)
 }
 
-/// Each byte replaced by those that make lengths and counts lie most.
+/// Replaces each byte in turn with the values that distort lengths and counts most.
 fn changed(valid: &[u8]) -> impl Iterator<Item = (usize, Vec<u8>)> {
     (0..valid.len()).flat_map(move |at| {
         let old = valid[at];
@@ -47,7 +46,7 @@ fn changed(valid: &[u8]) -> impl Iterator<Item = (usize, Vec<u8>)> {
     })
 }
 
-/// Arbitrary bytes, the same in each run; small ones among them, since high bytes end most messages at once.
+/// Deterministic random inputs. Half use only small bytes, because large ones fail most messages at once.
 fn arbitrary(count: usize) -> impl Iterator<Item = Vec<u8>> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = move || {

@@ -3,9 +3,9 @@ use bytes::Bytes;
 use kafka_troupe_proto::kafka::offsets_topic::{ConsumerAssignment, OffsetsRecord, RecordValue, decode};
 use kafka_troupe_proto::kafka::wire::Writer;
 
-/// The stated limit: what is read takes at most this much per byte that it is read from.
+/// The documented memory bound, per input byte.
 const PER_BYTE: usize = 24;
-/// Keys of offsets by 0.8.2 and since, of a group, and of a kind that we do not know.
+/// Offset keys of versions 0 and 1, a group key and a key of an unknown type.
 const KEYS: [&[u8]; 4] =
     [b"\0\0\0\x01g\0\x01t\0\0\0\x03", b"\0\x01\0\x01g\0\x01t\0\0\0\x03", OF_A_GROUP, b"\0\x03\0\x01g"];
 const OF_A_GROUP: &[u8] = b"\0\x02\0\x01g";
@@ -102,7 +102,7 @@ fn unhex(hex: &str) -> Vec<u8> {
 #[test]
 fn the_decoder_of_the_offsets_topic_bounds_its_memory_on_changed_bytes() {
     alone(|| {
-        // no release that we asked writes each version of a group
+        // The captured records do not cover every group version.
         let groups = (0..VALUES).map(|version| (OF_A_GROUP.to_vec(), group(version, 2)));
         for (key, value) in real_records().chain(groups) {
             assert!(stays_within(&key, value.clone()), "{key:?} {value:?} is not valid");
@@ -118,7 +118,7 @@ fn the_decoder_of_the_offsets_topic_bounds_its_memory_on_changed_bytes() {
 fn the_decoder_of_the_offsets_topic_bounds_its_memory_on_arbitrary_bytes() {
     alone(|| {
         for (index, bytes) in arbitrary(3000).enumerate() {
-            // else most end at the version
+            // Most inputs would otherwise fail at the version.
             let versioned = [&(index as i16 % (VALUES + 1)).to_be_bytes()[..], &bytes].concat();
             for key in KEYS {
                 stays_within(key, versioned.clone());

@@ -4,7 +4,7 @@ use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEnc
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use kafka_troupe_proto::kafka::records::{DecodeOptions, Range32, RecordBatches, extent};
 
-/// What a batch may decompress to.
+/// The decompression limit.
 const LIMIT: usize = 64 << 10;
 /// The stated limit: an output that grows is held twice while it is copied, and the decoder of gzip takes some 64 KiB.
 const MOST: usize = 2 * LIMIT + (64 << 10) + SLACK;
@@ -31,7 +31,7 @@ fn sets() -> Vec<Vec<u8>> {
     use Compression::{Gzip, Lz4, None, Snappy, Zstd};
     let records: Vec<_> = (0..3).map(record).collect();
     let all = [0, 1, 2].into_iter().flat_map(|version| [None, Gzip, Snappy, Lz4, Zstd].map(|c| (version, c)));
-    // the judge knows nothing of the wrong check byte that lz4 has in magic 0, and zstd came with magic 2
+    // `kafka-protocol` lacks the legacy LZ4 checksum of magic 0, and zstd requires magic 2.
     all.filter(|(version, codec)| *version == 2 || *codec != Zstd && (*version, *codec) != (0, Lz4))
         .map(|(version, compression)| {
             let mut set = BytesMut::new();
@@ -42,7 +42,7 @@ fn sets() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Walks all there is, without the checksums that would end it early. Answers how many records there were.
+/// Decodes the whole set without verifying checksums. Returns the number of records and headers.
 fn walk(set: Bytes, decompressor: &mut Decompressor) -> usize {
     let _ = extent(&set);
     let options = DecodeOptions::default().check_crcs(false);
@@ -86,7 +86,7 @@ fn record_sets_bound_their_memory_on_arbitrary_bytes() {
     alone(|| {
         for (index, mut set) in arbitrary(3000).enumerate() {
             if set.len() > 61 {
-                // else most end at the first size or magic
+                // Most inputs would otherwise fail at the first size or magic.
                 let size = set.len() as i32 - 12;
                 set[..8].copy_from_slice(&5_i64.to_be_bytes());
                 set[8..12].copy_from_slice(&size.to_be_bytes());
@@ -98,7 +98,7 @@ fn record_sets_bound_their_memory_on_arbitrary_bytes() {
 }
 
 #[test]
-fn b19_a_batch_of_zeros_takes_its_size_and_little_more() {
+fn a_batch_of_zeros_takes_its_size_and_little_more() {
     const ZEROS: usize = 10_000_000;
     alone(|| {
         for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
@@ -115,7 +115,7 @@ fn b19_a_batch_of_zeros_takes_its_size_and_little_more() {
                 assert_eq!(value.map(Range32::len), Some(ZEROS));
                 batch
             });
-            // gzip and zstd are told their size, lz4 and framed snappy grow block by block
+            // gzip and zstd know the output size; lz4 and framed snappy grow block by block.
             let grows = matches!(compression, Compression::Lz4 | Compression::Snappy);
             let most = if grows { 2 * ZEROS } else { ZEROS };
             assert!(peak <= most + (512 << 10), "{compression:?}: took {peak} bytes");

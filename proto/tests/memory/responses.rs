@@ -21,7 +21,7 @@ use kafka_troupe_proto::kafka::sasl::{SaslAuthenticateRequest, SaslHandshakeRequ
 /// The stated limit: a decoded response, while it is built, takes at most this much per byte of its frame.
 const PER_BYTE: usize = 24;
 
-/// One API in one version; decodes a body and says whether that went well.
+/// The decoder of one API version; `decode` returns whether it succeeded.
 struct Decoder {
     api: ApiKey,
     version: i16,
@@ -80,7 +80,7 @@ fn every_response_decoder_bounds_its_memory_on_changed_bytes() {
 #[test]
 fn every_response_decoder_bounds_its_memory_on_arbitrary_bytes() {
     alone(|| {
-        // and in versions that we do not speak
+        // Include unsupported versions.
         let beside = |it: Decoder| [-1, 0, 1].map(|step| Decoder { version: it.version + step, ..it });
         for decoder in decoders().flat_map(beside) {
             for body in arbitrary(500) {
@@ -100,9 +100,9 @@ fn every_response_decoder_bounds_its_memory_on_many_small_entries() {
     });
 }
 
-/// Feeds `body` in two pieces; the walk ends with an error, at the end, or for want of bytes.
+/// Feeds `body` in two pieces, until an error, the end of the response or the end of the input.
 fn walk(version: i16, body: &[u8], split: usize) {
-    let mut decoder = FetchDecoder::new(version, body.len()).expect("a version of ours");
+    let mut decoder = FetchDecoder::new(version, body.len()).expect("a supported version");
     let (mut at, mut arrived, mut steps) = (0, split, 0);
     loop {
         steps += 1;

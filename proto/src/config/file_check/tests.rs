@@ -32,7 +32,7 @@ fn each_property_has_its_line_and_its_treatment() {
         seen,
         [
             (2, "zookeeper.connect", "zk:2181,zk2:2181/kafka", Treatment::ActedOnDifferently),
-            (6, "group.id", "g", Treatment::ActedOnDifferently),
+            (6, "group.id", "g", Treatment::ActedOn),
             (7, "socket.timeout.ms", "30000", Treatment::ActedOn),
             (8, "fetch.max.bytes", "1", Treatment::NotNeeded),
             (9, "client.rack", "a", Treatment::New),
@@ -45,18 +45,15 @@ fn each_property_has_its_line_and_its_treatment() {
 }
 
 #[test]
-fn what_is_not_known_names_what_was_meant() {
+fn unknown_keys_get_advice() {
     for (line, note) in [
         ("zookeper.connect=z", "did you mean zookeeper.connect?"),
         ("Auto_Commit_Enable=true", "did you mean auto.commit.enable?"),
-        ("fetch.max.wait.ms=1", "it is the Java consumer's: use fetch.wait.max.ms"),
-        ("zk.connect=z", "it is a name of Kafka 0.7, which later ones ignore: use zookeeper.connect"),
-        ("fetcher.backoff.ms=1", "it was of Kafka 0.7 and has no successor"),
-        (
-            "mirror.topics.whitelist=a",
-            "the old consumer has the name and does not use it; it was MirrorMaker's",
-        ),
-        ("what.ever.it.is=1", "the old consumer does not know it either"),
+        ("fetch.max.wait.ms=1", "Java consumer property; use fetch.wait.max.ms"),
+        ("zk.connect=z", "obsolete Kafka 0.7 property; use zookeeper.connect"),
+        ("fetcher.backoff.ms=1", "obsolete Kafka 0.7 property with no replacement"),
+        ("mirror.topics.whitelist=a", "MirrorMaker property; the old consumer ignores it too"),
+        ("what.ever.it.is=1", "not a property of Troupe or the old consumer"),
     ] {
         assert_eq!(treatment(line), (Treatment::Unknown, note.to_owned()), "{line}");
         assert!(starts(&format!("{BASE}{line}")), "{line}");
@@ -64,7 +61,7 @@ fn what_is_not_known_names_what_was_meant() {
 }
 
 #[test]
-fn what_keeps_it_from_starting_is_told_at_its_line() {
+fn errors_are_reported_at_their_line() {
     for (line, note) in [
         ("auto.commit.enable=yes", "\"yes\" is neither true nor false"),
         ("fetch.wait.max.ms=40000", "40000 ms is more than the 30000 ms of socket.timeout.ms"),
@@ -78,8 +75,8 @@ fn what_keeps_it_from_starting_is_told_at_its_line() {
     }
     let broken = check_file(&format!("{BASE}a=\\u12\nclient.id=c"));
     assert_eq!((broken[2].line, broken[2].treatment), (Some(3), Treatment::Refused));
-    assert!(broken[2].note.contains("escape lacks"), "{}", broken[2].note);
-    assert_eq!(broken[3].treatment, Treatment::ActedOn, "the lines after it are looked at all the same");
+    assert!(broken[2].note.contains("escape needs"), "{}", broken[2].note);
+    assert_eq!(broken[3].treatment, Treatment::ActedOn, "the following lines are still checked");
     assert_eq!(broken.len(), 4, "{broken:#?}");
 }
 
@@ -95,12 +92,12 @@ fn required_properties_that_are_missing_come_last() {
 }
 
 #[test]
-fn of_equal_keys_the_last_counts() {
+fn the_last_duplicate_key_applies() {
     let found = check_file(&format!("fetch.min.bytes=x\n{BASE}fetch.min.bytes=2\n"));
     let seen: Vec<_> = found.iter().map(|it| (it.line.unwrap(), it.treatment)).collect();
     assert_eq!(seen[0], (1, Treatment::Overridden));
     assert_eq!(seen[3], (4, Treatment::ActedOn));
-    assert_eq!(found[0].note, "line 4 sets it again, and the last one counts");
+    assert_eq!(found[0].note, "overridden by line 4");
     assert!(found.iter().all(|it| it.treatment.starts()));
 }
 
@@ -135,7 +132,7 @@ fn secrets_of_a_broken_jaas_configuration_are_hidden() {
 }
 
 #[test]
-fn defaults_are_told_beside_the_old_ones() {
+fn both_defaults_are_reported() {
     let text = format!("{BASE}fetch.max.bytes=1\nclient.rack=a\nfetch.min.bytes=1\nno=1");
     let defaults = |key| {
         let found = found(&text, key);
@@ -168,7 +165,10 @@ fn every_key_of_the_old_consumers_classes_is_explained() {
             false => assert!(OLD_KEYS.iter().any(|old| old.key == key), "{key}"),
         }
         assert!(treatment == Treatment::ActedOn || !note.is_empty(), "{key}");
-        assert!(!note.contains("does not know it either") && !note.contains("did you mean"), "{key}: {note}");
+        assert!(
+            !note.contains("not a property of Troupe") && !note.contains("did you mean"),
+            "{key}: {note}"
+        );
     }
     assert_eq!(OLD_KEYS.len() + 3, OF_THE_CLASSES.split_whitespace().count());
 }
@@ -178,11 +178,15 @@ fn the_old_keys_and_the_table_agree() {
     for old in OLD_KEYS {
         let ours =
             properties().find(|property| property.key == old.key).unwrap_or_else(|| panic!("{}", old.key));
-        assert_eq!(ours.default, old.default, "a default that differs must be told: {}", old.key);
-        assert!(ours.effect == Effect::Full || old.differs.is_none(), "{}: about says it", old.key);
+        assert_eq!(ours.default, old.default, "a changed default needs a note: {}", old.key);
+        assert!(
+            ours.effect == Effect::Full || old.differs.is_none(),
+            "{}: the note belongs in `about`",
+            old.key
+        );
     }
     for (key, _) in NEVER_ACTED_ON {
-        assert!(matches!(Known::of(key), Known::No), "{key} is acted on by now");
+        assert!(matches!(Known::of(key), Known::No), "{key} is now a known property");
     }
     for (key, what) in NEVER_ACTED_ON {
         for named in what.split(|c: char| c.is_whitespace() || c == ',').filter(|word| word.contains('.')) {

@@ -3,8 +3,8 @@ use super::{Compression, CompressionError};
 use flate2::bufread::{GzEncoder, MultiGzDecoder};
 use std::io::Read;
 
-/// The most that a byte of DEFLATE stands for.
-const MOST_EXPANSION: usize = 1032;
+/// The maximum expansion ratio of DEFLATE.
+const MAX_EXPANSION: usize = 1032;
 
 pub(super) fn compress(input: &[u8]) -> Option<Vec<u8>> {
     let mut output = Vec::new();
@@ -14,9 +14,9 @@ pub(super) fn compress(input: &[u8]) -> Option<Vec<u8>> {
 
 pub(super) fn decompress(input: &[u8], output: &mut Output) -> Result<(), CompressionError> {
     let mut decoder = MultiGzDecoder::new(input);
-    let size = last_size(input).min(input.len().saturating_mul(MOST_EXPANSION));
+    let size = last_size(input).min(input.len().saturating_mul(MAX_EXPANSION));
     loop {
-        // one more, to see the end without growing
+        // One extra byte detects the end without growing the buffer.
         let room = output.growing_room(size + 1)?;
         let read = decoder.read(room).map_err(|e| CompressionError::corrupt(Compression::Gzip, e))?;
         if read == 0 {
@@ -26,7 +26,7 @@ pub(super) fn decompress(input: &[u8], output: &mut Output) -> Result<(), Compre
     }
 }
 
-/// What the last member's trailer says, which is the whole for the one member that Kafka's clients write.
+/// The uncompressed size in the last member's trailer. Kafka's clients write only one member.
 fn last_size(input: &[u8]) -> usize {
     input.last_chunk().map_or(0, |size| u32::from_le_bytes(*size) as usize)
 }

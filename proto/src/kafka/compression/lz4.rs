@@ -8,10 +8,10 @@ use twox_hash::XxHash32;
 const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
 /// Top bit of a block's size: the block is stored, not compressed.
 const STORED: u32 = 1 << 31;
-/// Blocks that are not independent may refer to this much of what came before them.
+/// How far back a dependent block may refer.
 const WINDOW: usize = 64 << 10;
-/// A compressed byte stands for at most 255 bytes: bounds what a small block makes us reserve.
-const MOST_EXPANSION: usize = 255;
+/// The maximum expansion ratio of LZ4, which bounds the allocation for a small block.
+const MAX_EXPANSION: usize = 255;
 
 pub(super) fn decompress(
     mut input: &[u8],
@@ -41,7 +41,7 @@ impl Descriptor {
             return Err(corrupt(format_args!("frame version {}", flags >> 6)));
         }
         if flags & 1 != 0 {
-            return Err(corrupt("a dictionary is asked for"));
+            return Err(corrupt("dictionaries are not supported"));
         }
         let length = if flags & 0x08 != 0 { 10 } else { 2 }; // with or without content size
         let check = *after_magic.get(length).ok_or_else(cut)?;
@@ -77,7 +77,7 @@ fn blocks<'a>(
         let word;
         (word, input) = split_word(input)?;
         if word == 0 {
-            // the content's checksum is left to the batch's own
+            // The batch has its own checksum, so the content checksum is not verified.
             return if frame.content_checksum { Ok(split_word(input)?.1) } else { Ok(input) };
         }
         let size = (word & !STORED) as usize;
@@ -109,7 +109,7 @@ fn one_block(
         room.get_mut(..block.len()).ok_or(too_large)?.copy_from_slice(block);
         return output.fill(block.len());
     }
-    let wanted = frame.block_max.min(block.len().saturating_mul(MOST_EXPANSION));
+    let wanted = frame.block_max.min(block.len().saturating_mul(MAX_EXPANSION));
     let (before, room) = output.split_room(wanted)?;
     let window = if frame.independent { &[] } else { &before[before.len().saturating_sub(WINDOW)..] };
     let capped = room.len() < wanted;
@@ -126,7 +126,7 @@ fn split_word(input: &[u8]) -> Result<(u32, &[u8]), CompressionError> {
 }
 
 fn cut() -> CompressionError {
-    corrupt("the frame is cut")
+    corrupt("the frame is truncated")
 }
 
 fn corrupt(reason: impl std::fmt::Display) -> CompressionError {

@@ -1,6 +1,6 @@
 //! Decompression of record batches into bounded, reused buffers, and gzip compression for the records that Troupe writes.
 //!
-//! Each codec is a crate feature of its own name, on by default; without it its batches are an error that says so.
+//! Each codec is a default crate feature of the same name. A batch with a disabled codec causes an error.
 
 #[cfg(feature = "gzip")]
 mod gzip;
@@ -23,7 +23,7 @@ use std::fmt;
 /// Default bound of one batch's decompressed size: 64 MiB.
 pub const DEFAULT_LIMIT: usize = 64 << 20;
 
-/// Compresses with gzip; none in a build without that feature.
+/// Compresses with gzip. Returns `None` if that feature is disabled.
 #[allow(unused_variables, reason = "without the codec there is nothing to run")]
 pub(super) fn gzipped(input: &[u8]) -> Option<Vec<u8>> {
     #[cfg(feature = "gzip")]
@@ -44,7 +44,7 @@ pub enum Compression {
     Snappy,
     /// LZ4 frame format.
     Lz4,
-    /// RFC 8878, one or more frames; only in magic 2, and asked for with Fetch 10 or later.
+    /// RFC 8878, one or more frames. Requires magic 2 and Fetch 10 or later.
     Zstd,
 }
 
@@ -92,7 +92,7 @@ pub enum CompressionError {
     /// A codec number that Kafka does not define.
     #[error("codec number {0} is unknown")]
     UnknownCodec(i16),
-    /// This build leaves the codec out.
+    /// The codec's crate feature is disabled.
     #[error("codec {0} is not built in: enable the crate feature `{0}`")]
     NotBuilt(Compression),
     /// The output would exceed the limit.
@@ -103,12 +103,12 @@ pub enum CompressionError {
         /// The limit, in bytes.
         limit: usize,
     },
-    /// The data is not what the codec writes.
+    /// The compressed data is corrupt.
     #[error("corrupt {codec} data: {reason}")]
     Corrupt {
         /// The codec.
         codec: Compression,
-        /// What the codec says.
+        /// The codec's error message.
         reason: String,
     },
 }
@@ -123,19 +123,19 @@ impl CompressionError {
     }
 }
 
-/// Which check byte an LZ4 frame header may carry: Kafka's clients computed it wrongly for magic 0 and 1.
+/// The accepted LZ4 frame header checksums. Old Kafka clients computed the checksum incorrectly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lz4Header {
-    /// As the format says (magic 2).
+    /// Only the standard checksum (magic 2).
     Standard,
-    /// As the format says, or over the frame's magic too (KAFKA-3160; magic 0 and 1).
+    /// The standard checksum, or one that also covers the frame's magic number (KAFKA-3160; magic 0 and 1).
     KafkaLegacy,
 }
 
-/// Decompresses batches one after the other, with buffers and codec state used again.
+/// Decompresses batches, reusing buffers and codec state.
 ///
-/// An output buffer is used again once every slice of it is dropped: drop a batch and its records before decoding
-/// the next to have one buffer do for all.
+/// An output buffer is reused once all its slices are dropped. One buffer is enough if each batch and its records are
+/// dropped before the next is decoded.
 #[derive(Debug)]
 pub struct Decompressor {
     limit: usize,
@@ -151,8 +151,8 @@ impl Default for Decompressor {
 }
 
 impl Decompressor {
-    /// No batch may come out larger than `limit` bytes, of at most 2 GiB. An output that grows is held twice while it
-    /// is copied, so that memory stays below twice the limit.
+    /// Creates a decompressor that limits each batch to `limit` bytes (at most 2 GiB). Growing a buffer copies it, so
+    /// peak memory can approach twice the limit.
     pub fn new(limit: usize) -> Self {
         Self {
             limit: limit.min(i32::MAX as usize),
@@ -162,7 +162,7 @@ impl Decompressor {
         }
     }
 
-    /// Decompresses `input`; without a codec it is answered as it is.
+    /// Decompresses `input`. Uncompressed input is returned without a copy.
     pub fn decompress(
         &mut self,
         codec: Compression,

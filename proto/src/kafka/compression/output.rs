@@ -1,13 +1,13 @@
 use super::{Compression, CompressionError};
 use bytes::{Bytes, BytesMut};
 
-/// Buffers above this are not kept: one huge batch must not hold its memory for good.
+/// Larger buffers are not pooled, so that one huge batch does not hold memory permanently.
 const KEPT_SIZE: usize = 1 << 20;
-/// One buffer is being filled while the user may still hold some before it.
+/// The user may still hold earlier buffers while the next one is filled.
 const KEPT_BUFFERS: usize = 4;
 const FIRST_ROOM: usize = 16 << 10;
 
-/// Output buffers that are used again once nobody holds a slice of them.
+/// Output buffers, each reused once no slice of it remains.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
     kept: Vec<Bytes>,
@@ -21,7 +21,7 @@ impl Pool {
         buffer.and_then(Result::ok).unwrap_or_default()
     }
 
-    /// Keeps the buffer with all that was ever written to it, so that it need not be zeroed again.
+    /// Pools the buffer at its full initialised length, to avoid zeroing it again, and returns the filled part.
     pub(super) fn keep(&mut self, output: Output) -> Bytes {
         let filled = output.filled;
         let whole = output.buffer.freeze();
@@ -50,12 +50,12 @@ impl Output {
         Self { buffer, filled: 0, limit, codec }
     }
 
-    /// Room for `wanted` bytes, or as much as the limit leaves if that is less; an error if it leaves none.
+    /// Returns space for `wanted` bytes, capped by the limit. Fails if the limit is already reached.
     pub(super) fn room(&mut self, wanted: usize) -> Result<&mut [u8], CompressionError> {
         self.split_room(wanted).map(|(_, room)| room)
     }
 
-    /// Like [`Self::room`], with what is filled already before it.
+    /// Returns the filled part and the space that [`Self::room`] would return.
     pub(super) fn split_room(&mut self, wanted: usize) -> Result<(&[u8], &mut [u8]), CompressionError> {
         let end = self.filled.saturating_add(wanted).min(self.limit);
         if end == self.filled && wanted > 0 {
@@ -68,9 +68,9 @@ impl Output {
         Ok((filled, &mut room[..end - self.filled]))
     }
 
-    /// All the room there is, at least some: doubles when full. For codecs that write as much as fits.
+    /// Returns all free space, doubling the buffer if it is full. For streaming codecs.
     ///
-    /// One byte more than the limit is given, to tell an output that fits exactly from one that goes on.
+    /// Allows one byte beyond the limit, to distinguish an exact fit from an overflow.
     pub(super) fn growing_room(&mut self, at_least: usize) -> Result<&mut [u8], CompressionError> {
         if self.filled > self.limit {
             return Err(self.too_large());
@@ -83,7 +83,7 @@ impl Output {
         Ok(&mut self.buffer[self.filled..end])
     }
 
-    /// Not by the buffer's own growth, which may go to twice the limit; fresh memory comes zeroed for nothing.
+    /// Allocates exactly `length`: `BytesMut` could grow to twice the limit, and fresh pages are already zeroed.
     fn grow(&mut self, length: usize) {
         let mut larger = BytesMut::zeroed(length);
         larger[..self.filled].copy_from_slice(&self.buffer[..self.filled]);

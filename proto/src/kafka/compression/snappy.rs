@@ -1,12 +1,12 @@
 use super::output::Output;
 use super::{Compression, CompressionError};
 
-/// Begins a stream of xerial's Java library; two version numbers follow, which writers fill as they like.
+/// The start of a xerial stream. Two version numbers follow, whose values vary between writers.
 const XERIAL_MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 const XERIAL_HEADER: usize = 16;
 
-/// The densest element copies 64 bytes in 3, so a length above this is a lie that must reserve nothing.
-const MOST_EXPANSION: usize = 32;
+/// The densest element encodes 64 bytes in 3, so a higher ratio is corrupt and must not cause an allocation.
+const MAX_EXPANSION: usize = 32;
 
 pub(super) fn decompress(input: &[u8], output: &mut Output) -> Result<(), CompressionError> {
     if !input.starts_with(XERIAL_MAGIC) {
@@ -15,13 +15,13 @@ pub(super) fn decompress(input: &[u8], output: &mut Output) -> Result<(), Compre
     let mut rest = input;
     while !rest.is_empty() {
         if rest.starts_with(XERIAL_MAGIC) {
-            // streams one after the other, as xerial's own reader takes them
-            rest = rest.get(XERIAL_HEADER..).ok_or_else(|| corrupt("a frame header is cut"))?;
+            // Accept concatenated streams, as xerial's reader does.
+            rest = rest.get(XERIAL_HEADER..).ok_or_else(|| corrupt("a frame header is truncated"))?;
             continue;
         }
-        let (size, after) = rest.split_first_chunk().ok_or_else(|| corrupt("a block's size is cut"))?;
+        let (size, after) = rest.split_first_chunk().ok_or_else(|| corrupt("a block's size is truncated"))?;
         let size = u32::from_be_bytes(*size) as usize;
-        let one = after.get(..size).ok_or_else(|| corrupt("the last block is cut"))?;
+        let one = after.get(..size).ok_or_else(|| corrupt("the last block is truncated"))?;
         block(one, output)?;
         rest = &after[size..];
     }
@@ -30,7 +30,7 @@ pub(super) fn decompress(input: &[u8], output: &mut Output) -> Result<(), Compre
 
 fn block(input: &[u8], output: &mut Output) -> Result<(), CompressionError> {
     let length = snap::raw::decompress_len(input).map_err(corrupt)?;
-    if length > input.len() * MOST_EXPANSION {
+    if length > input.len() * MAX_EXPANSION {
         return Err(corrupt("a block claims more than its bytes can hold"));
     }
     let too_large = output.too_large();

@@ -6,10 +6,10 @@ use zstd::zstd_safe::{DCtx, decompress_bound, get_error_name};
 
 const TOO_SMALL: usize = (ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall as usize).wrapping_neg();
 
-/// The decoder, made at first use and used again: some 100 KiB outside of Rust's allocator.
+/// A lazily created, reused decoder, which takes about 100 KiB outside Rust's allocator.
 ///
-/// It decodes in one call, so that the output is its window: a stream decoder would reserve the window that a frame
-/// names, up to 128 MiB and more, for whatever the frame holds.
+/// Decoding in one call uses the output as the window. A streaming decoder would allocate the window that the frame
+/// declares, which can exceed 128 MiB regardless of the content.
 #[derive(Default)]
 pub(super) struct State {
     decoder: Option<DCtx<'static>>,
@@ -22,9 +22,9 @@ impl fmt::Debug for State {
 }
 
 impl State {
-    /// Decompresses all frames of `input`; none needs to tell its size.
+    /// Decompresses all frames of `input`, with or without a declared content size.
     pub(super) fn decompress(&mut self, input: &[u8], output: &mut Output) -> Result<(), CompressionError> {
-        // counts blocks where a frame does not tell its size
+        // For a frame without a content size, the bound comes from the block count.
         let bound = decompress_bound(input).map_err(corrupt)?;
         let bound = usize::try_from(bound).unwrap_or(usize::MAX);
         let too_large = output.too_large();
@@ -37,7 +37,7 @@ impl State {
         }
     }
 
-    /// Bytes of the decoder.
+    /// The decoder's memory use in bytes.
     #[cfg(test)]
     pub(super) fn size(&self) -> usize {
         self.decoder.as_ref().map_or(0, DCtx::sizeof)

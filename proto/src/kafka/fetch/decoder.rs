@@ -7,9 +7,9 @@ use std::sync::Arc;
 /// Decodes a Fetch response while it arrives, so that each record set can be read from the socket straight into a
 /// buffer of its partition, and no buffer of the whole response's size is needed.
 ///
-/// The caller reads some bytes, calls [`Self::next`] with all that it has not consumed yet, and drops what that
-/// consumed. After [`FetchPart::Partition`] it takes `records_size` bytes from the stream itself (the first of them
-/// may be among the bytes that it has) before the next call.
+/// Call [`Self::next`] with all unconsumed bytes, then discard the bytes that it consumed. After
+/// [`FetchPart::Partition`], take `records_size` bytes from the stream before the next call; some of them may already
+/// be in your buffer.
 #[derive(Debug, Clone)]
 pub struct FetchDecoder {
     version: i16,
@@ -29,18 +29,18 @@ enum Expects {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FetchPart {
-    /// What stands before the topics.
+    /// The top-level fields, which precede the topics.
     Head(FetchHead),
     /// The topic of the partitions that follow.
     Topic(Arc<str>),
     /// A partition, with its `records` left empty.
     Partition {
-        /// All but the records.
+        /// The partition's fields, except the records.
         partition: FetchedPartition,
         /// Bytes of the records, which follow in the stream.
         records_size: usize,
     },
-    /// Nothing follows.
+    /// The end of the response.
     End,
 }
 
@@ -51,12 +51,12 @@ impl FetchDecoder {
         Ok(Self { version, position: 0, left: body_size, expects: Expects::Head })
     }
 
-    /// Bytes of the body that no part has accounted for yet, those of announced records excluded.
+    /// The bytes of the body that remain, excluding the records of partitions already returned.
     pub fn left(&self) -> usize {
         self.left
     }
 
-    /// The next part and the bytes of `available` that it took; `None` if it does not end within `available`.
+    /// Returns the next part and the number of bytes consumed, or `None` if more input is needed.
     pub fn next(&mut self, available: &[u8]) -> Result<Option<(FetchPart, usize)>, WireError> {
         let available = &available[..available.len().min(self.left)];
         let mut reader = Reader::new(available);

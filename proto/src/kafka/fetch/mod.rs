@@ -1,15 +1,15 @@
 //! Fetch 0 to 11: reads record sets.
 //!
-//! | version | brings |
+//! | version | adds |
 //! |---|---|
-//! | 1 | throttle time; below 2 the broker converts to magic 0, below 4 to magic 1 (dear for the broker: choose 4 or more) |
-//! | 3 | `max_bytes` for the whole response; a first batch larger than all limits comes whole from here on |
+//! | 1 | throttle time; the broker down-converts to magic 0 below 2 and to magic 1 below 4, which is expensive |
+//! | 3 | `max_bytes` for the response; the first batch is returned whole even if it exceeds the limits |
 //! | 4, 5 | magic 2, isolation level, last stable offset, aborted transactions; log start offset |
-//! | 7 | fetch sessions: partitions without news stay out of request and response |
+//! | 7 | fetch sessions: requests and responses omit unchanged partitions |
 //! | 9, 10, 11 | leader epoch; zstd; rack and preferred read replica |
 //!
-//! Below 10 a broker answers 76 for topics *configured* for zstd; what a producer compressed so comes from 4 on
-//! (seen on 2.8.2).
+//! Below version 10, a broker returns error 76 for topics *configured* for zstd. Batches that a producer compressed
+//! with zstd are returned from version 4 (observed on 2.8.2).
 
 mod decoder;
 mod request;

@@ -9,45 +9,45 @@ pub const NO_SESSION_EPOCH: i32 = -1;
 /// The next request then sends epoch 1, and so on; after `i32::MAX` comes 1.
 pub const NEW_SESSION_EPOCH: i32 = 0;
 
-/// Asks for the record sets of some partitions.
+/// Requests the record sets of some partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchRequest {
     /// How long the broker may wait for `min_bytes`, in ms (`fetch.wait.max.ms`).
     pub max_wait_ms: i32,
-    /// Bytes that end the wait (`fetch.min.bytes`).
+    /// The bytes that the broker waits for before it responds (`fetch.min.bytes`).
     pub min_bytes: i32,
     /// Bytes that the response should not exceed; sent from version 3.
     pub max_bytes: i32,
-    /// Leave out what aborted transactions wrote after the last stable offset; sent from version 4.
-    /// Batches of aborted transactions still come, and are named by the response.
+    /// From version 4: read only up to the last stable offset. The response still contains aborted batches, and lists
+    /// their transactions.
     pub read_committed: bool,
     /// From version 7: the session, or 0.
     pub session_id: i32,
     /// From version 7: [`NO_SESSION_EPOCH`], [`NEW_SESSION_EPOCH`], or the count within the session.
     pub session_epoch: i32,
-    /// What to read; within a session only what is new or changed.
+    /// The partitions to fetch; within a session, only new or changed ones.
     pub topics: Vec<FetchTopic>,
-    /// From version 7: what the session is to drop.
+    /// From version 7: the partitions to remove from the session.
     pub forgotten: Vec<ForgottenTopic>,
-    /// From version 11: our rack (`client.rack`), empty for none.
+    /// From version 11: the client's rack (`client.rack`), or empty.
     pub rack: Arc<str>,
 }
 
 /// Partitions of one topic to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// Which, and from where.
+    /// The partitions and their fetch offsets.
     pub partitions: Vec<FetchPartition>,
 }
 
 /// One partition to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchPartition {
-    /// Number.
+    /// The partition index.
     pub partition: i32,
-    /// From version 9: the leader's epoch as metadata told it, or -1 to have none checked.
+    /// From version 9: the leader epoch from metadata, or -1 to skip the check.
     pub leader_epoch: i32,
     /// The first offset wanted.
     pub offset: i64,
@@ -55,12 +55,12 @@ pub struct FetchPartition {
     pub max_bytes: i32,
 }
 
-/// Partitions of one topic that a session is to drop.
+/// The partitions of one topic to remove from a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForgottenTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// Numbers.
+    /// The partition indexes.
     pub partitions: Vec<i32>,
 }
 

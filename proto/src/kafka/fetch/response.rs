@@ -5,25 +5,25 @@ use crate::kafka::wire::{Reader, WireError};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// The record sets read.
+/// The fetched record sets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchResponse {
-    /// What concerns the whole response.
+    /// The top-level fields.
     pub head: FetchHead,
-    /// By topic; within a session only partitions with news.
+    /// One entry per topic. Within a session, unchanged partitions are omitted.
     pub topics: Vec<FetchedTopic>,
 }
 
-/// What concerns the whole response.
+/// The top-level fields of a Fetch response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchHead {
     /// How long to wait before the next request, in ms; 0 below version 1.
     pub throttle_ms: i32,
-    /// Of the whole request, from version 7: 70 and 71 ask for a new session.
+    /// From version 7: the top-level error code. Codes 70 and 71 require a new session.
     pub error: ErrorCode,
-    /// From version 7: the session to go on with, 0 for none.
+    /// From version 7: the session id for the next request, or 0.
     pub session_id: i32,
 }
 
@@ -31,9 +31,9 @@ pub struct FetchHead {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchedTopic {
-    /// Name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// By partition.
+    /// One entry per partition.
     pub partitions: Vec<FetchedPartition>,
 }
 
@@ -41,9 +41,9 @@ pub struct FetchedTopic {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchedPartition {
-    /// Number.
+    /// The partition index.
     pub partition: i32,
-    /// Of this partition.
+    /// The partition's error code.
     pub error: ErrorCode,
     /// The offset after the last record that every in-sync replica has; -1 with an error.
     pub high_watermark: i64,
@@ -51,12 +51,11 @@ pub struct FetchedPartition {
     pub last_stable_offset: Option<i64>,
     /// From version 5: the first offset of the log.
     pub log_start_offset: Option<i64>,
-    /// From version 4 and only when reading committed: whose batches to leave out, and from where.
+    /// From version 4, with `read_committed`: the transactions whose batches must be skipped.
     pub aborted: Vec<AbortedTransaction>,
     /// From version 11: the replica to read from instead.
     pub preferred_read_replica: Option<i32>,
-    /// Zero or more batches, the last perhaps cut off; a slice of the response. See
-    /// [`crate::kafka::records`].
+    /// A slice of the response with zero or more batches, the last possibly truncated. See [`crate::kafka::records`].
     pub records: Bytes,
 }
 
@@ -64,14 +63,14 @@ pub struct FetchedPartition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AbortedTransaction {
-    /// Its producer.
+    /// The producer id.
     pub producer_id: i64,
-    /// Its first offset; it ends at the producer's next abort marker.
+    /// The transaction's first offset. It ends at the producer's next abort marker.
     pub first_offset: i64,
 }
 
 impl AbortedTransaction {
-    /// Of this producer, from this offset on.
+    /// Creates an entry for the producer's transaction that starts at `first_offset`.
     pub const fn new(producer_id: i64, first_offset: i64) -> Self {
         Self { producer_id, first_offset }
     }
@@ -102,7 +101,6 @@ impl Response for FetchResponse {
     }
 }
 
-/// Reads what stands before the topics.
 pub(super) fn head<B: AsRef<[u8]>>(version: i16, r: &mut Reader<B>) -> Result<FetchHead, WireError> {
     let sessions = version >= 7;
     Ok(FetchHead {
@@ -112,7 +110,7 @@ pub(super) fn head<B: AsRef<[u8]>>(version: i16, r: &mut Reader<B>) -> Result<Fe
     })
 }
 
-/// Reads all of a partition that stands before the size of its records.
+/// Reads the partition's fields that precede the size of its records.
 pub(super) fn partition_head<B: AsRef<[u8]>>(
     version: i16,
     r: &mut Reader<B>,

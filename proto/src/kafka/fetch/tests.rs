@@ -34,7 +34,7 @@ fn drive(decoder: &mut FetchDecoder, body: &[u8]) -> Result<Vec<FetchPart>, Wire
             return Ok(parts);
         }
     }
-    panic!("more is asked for than there is, after {parts:?}");
+    panic!("the decoder needs more than the whole body, after {parts:?}");
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn bytes_after_the_last_partition_are_an_error() {
 }
 
 #[test]
-fn versions_that_we_do_not_speak_are_refused() {
+fn versions_that_are_unsupported_are_refused() {
     let request = FetchRequest {
         max_wait_ms: 0,
         min_bytes: 0,
@@ -101,9 +101,9 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_end_the_walk(body in vec(any::<u8>(), 0..200), version in 0..=11i16) {
-        let mut decoder = FetchDecoder::new(version, body.len()).expect("a version of ours");
+        let mut decoder = FetchDecoder::new(version, body.len()).expect("a supported version");
         let whole = FetchResponse::decode(version, body.clone().into());
-        // both refuse, or both accept, but for a null array, which only the whole decode refuses
+        // The decoders agree, except that only the one-shot decoder rejects a null array.
         let walked = drive(&mut decoder, &body);
         prop_assert!(whole.is_err() || walked.is_ok());
     }

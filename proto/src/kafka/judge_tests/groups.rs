@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Tagged fields that nobody knows, where a version has any.
+/// Unknown tagged fields, if the version is flexible.
 fn tags<R: Request>(version: i16) -> BTreeMap<i32, Bytes> {
     if version >= R::FLEXIBLE_FROM { judge_tags() } else { BTreeMap::new() }
 }

@@ -1,4 +1,4 @@
-//! What a broker of 4.1.1 has answered, byte by byte; of ConsumerGroupDescribe the judge knows version 0 alone.
+//! Responses captured from a 4.1.1 broker. `kafka-protocol` supports only version 0 of ConsumerGroupDescribe.
 
 use super::cuts_fail;
 use crate::TopicPartition;
@@ -20,7 +20,7 @@ const DESCRIBE_GROUPS_4: &str = "00000000000000010000000d61646d696e2d636c6173736
          00036f6e6500046a617661000a2f3132372e302e302e3100000023000300000001000d61646d696e2d636c6173736963 \
          ffffffff00000000ffffffffffff00000025000300000001000d61646d696e2d636c6173736963000000020000000000 \
          000001ffffffff80000000";
-/// The same by the new protocol.
+/// A KIP-848 member with a `group.instance.id` and two partitions.
 const CONSUMER_GROUP_DESCRIBE_1: &str = "0000000000020000000f61646d696e2d636f6e73756d657207537461626c65000000010000000108756e69666f726d02 \
          177235535141316d305232326836447a36536e622d6167046f6e650000000001056a6176610b2f3132372e302e302e31 \
          020f61646d696e2d636f6e73756d65720102728d8e3bbfa646f7967a026a941a3af10f61646d696e2d636f6e73756d65 \
@@ -47,7 +47,7 @@ fn two(topic: &str) -> Vec<TopicPartition> {
 }
 
 #[test]
-fn a_list_of_groups_of_4_1_1_tells_states_and_types() {
+fn a_list_of_groups_of_4_1_1_reports_states_and_types() {
     let list: ListGroupsResponse = decoded(5, LIST_GROUPS_5);
     let groups = list.groups.iter().map(|it| {
         [&*it.group, &*it.protocol_type, it.state.as_deref().unwrap(), it.group_type.as_deref().unwrap()]
@@ -61,7 +61,7 @@ fn a_list_of_groups_of_4_1_1_tells_states_and_types() {
 }
 
 #[test]
-fn a_classic_group_of_4_1_1_tells_its_member() {
+fn a_classic_group_of_4_1_1_reports_its_member() {
     let mut answer: DescribeGroupsResponse = decoded(4, DESCRIBE_GROUPS_4);
     let mut group = answer.groups.remove(0);
     assert_eq!([&*group.group, &*group.state, &*group.protocol], ["admin-classic", "Stable", "range"]);
@@ -72,7 +72,7 @@ fn a_classic_group_of_4_1_1_tells_its_member() {
 }
 
 #[test]
-fn a_group_of_the_new_protocol_of_4_1_1_tells_its_member_in_version_1() {
+fn a_group_of_the_new_protocol_of_4_1_1_reports_its_member_in_version_1() {
     let mut answer: ConsumerGroupDescribeResponse = decoded(1, CONSUMER_GROUP_DESCRIBE_1);
     let mut group = answer.groups.remove(0);
     assert_eq!([&*group.group, &*group.state, &*group.assignor], ["admin-consumer", "Stable", "uniform"]);
@@ -82,7 +82,7 @@ fn a_group_of_the_new_protocol_of_4_1_1_tells_its_member_in_version_1() {
 }
 
 #[test]
-fn a_group_that_is_not_there_is_told_by_its_code_and_in_words() {
+fn a_missing_group_has_an_error_code_and_message() {
     let answer: ConsumerGroupDescribeResponse = decoded(1, CONSUMER_GROUP_DESCRIBE_1_OF_NONE);
     let group = &answer.groups[0];
     assert_eq!(group.error, ErrorCode::GroupIdNotFound);

@@ -45,7 +45,7 @@ fn partition() -> impl Strategy<Value = Partition> {
     )
 }
 
-/// What is left of it in `version`.
+/// Clears the fields that `version` does not have.
 fn in_version(version: i16, mut response: MetadataResponse) -> MetadataResponse {
     if version < 1 {
         response.controller_id = -1;

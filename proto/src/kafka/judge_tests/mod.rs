@@ -1,4 +1,4 @@
-//! Every codec against the crate `kafka-protocol`: what it writes we read, what we write it reads.
+//! Checks every codec in both directions against an independent implementation, the `kafka-protocol` crate (the judge).
 
 mod consumer_groups;
 mod groups;
@@ -47,7 +47,7 @@ fn judge_encode<J: Encodable + HeaderVersion>(message: &J, version: i16) -> Byte
     out.freeze().slice(4..)
 }
 
-/// Tagged fields that nobody knows.
+/// Unknown tagged fields.
 fn judge_tags() -> BTreeMap<i32, Bytes> {
     BTreeMap::from([(70, Bytes::from_static(b"new")), (71, Bytes::new()), (300, Bytes::from(vec![9; 200]))])
 }
@@ -66,7 +66,7 @@ fn judge_decode<J: Decodable + HeaderVersion>(request: &impl Request, version: i
     judged
 }
 
-/// Every cut of a valid body is an error, and never a panic.
+/// Asserts that every truncation of a valid body is an error.
 fn cuts_fail<R: Response + std::fmt::Debug>(version: i16, body: &Bytes) {
     for end in 0..body.len() {
         let cut = R::decode(version, body.slice(..end));

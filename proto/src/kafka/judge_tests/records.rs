@@ -1,4 +1,4 @@
-//! Of magic 2 only: the judge gives every message of magic 0 and 1 the offset 0.
+//! Covers only magic 2, because `kafka-protocol` writes offset 0 for every message of magic 0 and 1.
 
 use super::judge_text;
 use crate::kafka::compression::Decompressor;

@@ -47,15 +47,15 @@ fn partition_data(version: i16, fetched: &FetchedTuple) -> judge::fetch_response
         .with_records(records.map(Bytes::from))
 }
 
-/// Decodes the body as it would arrive: `until` answers how much is there next, after how much.
+/// Decodes the body incrementally. `until` maps the bytes available to the bytes available after the next read.
 fn decode_arriving(version: i16, body: &Bytes, until: impl Fn(usize) -> usize) -> FetchResponse {
-    let mut decoder = FetchDecoder::new(version, body.len()).expect("a version of ours");
+    let mut decoder = FetchDecoder::new(version, body.len()).expect("a supported version");
     let (mut at, mut arrived, mut topics) = (0, 0, Vec::<FetchedTopic>::new());
     let mut head = None;
     loop {
         match decoder.next(&body[at..arrived]).expect("we decode") {
             None => {
-                assert!(arrived < body.len(), "more is asked for than there is");
+                assert!(arrived < body.len(), "the decoder needs more than the whole body");
                 arrived = until(arrived).min(body.len());
                 continue;
             }
@@ -260,7 +260,7 @@ proptest! {
         let body = judge_encode(&encoded, 0);
         let decoded = ApiVersionsResponse::decode(0, body.clone()).expect("we decode");
         prop_assert_eq!(decoded.error.code(), error);
-        // of an API that is told twice the last counts
+        // If an API is listed twice, the last entry applies.
         let expected = ranges.into_iter().map(|(api, min, max)| (api, VersionRange::new(min, max)));
         prop_assert_eq!(decoded.versions, expected.collect());
         cuts_fail::<ApiVersionsResponse>(0, &body);
@@ -268,7 +268,7 @@ proptest! {
 }
 
 #[test]
-fn versions_are_chosen_from_what_a_broker_tells() {
+fn versions_are_chosen_from_what_a_broker_reports() {
     let ranges = [(1, 4, 17), (18, 0, 4), (999, 0, 0)];
     let encoded = judge::ApiVersionsResponse::default().with_error_code(35).with_api_keys(
         ranges

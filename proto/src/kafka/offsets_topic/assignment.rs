@@ -2,23 +2,23 @@ use crate::TopicPartition;
 use crate::kafka::wire::{Reader, WireError, WireProblem};
 use bytes::Bytes;
 
-/// What a member of a group of Kafka's own consumers was given (`ConsumerProtocolAssignment`).
+/// The assignment of a member of a Kafka-coordinated consumer group (`ConsumerProtocolAssignment`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerAssignment {
-    /// Version of the consumers' protocol, which says nothing about the layout.
+    /// The consumer protocol version, which does not affect the layout.
     pub version: i16,
-    /// Its partitions, in the order of the assignment.
+    /// The assigned partitions, in encoded order.
     pub partitions: Vec<TopicPartition>,
-    /// What the assignor added for the member.
+    /// The assignor's custom data for the member.
     pub user_data: Option<Bytes>,
 }
 
 impl ConsumerAssignment {
     /// Reads [`GroupMember::assignment`](super::GroupMember::assignment) of a group whose protocol type is `consumer`.
     ///
-    /// No bytes are no partitions: a member that the leader left out. Later versions than we know (0 to 3) only append
-    /// fields, and are read as far as we know them: so do Kafka's own consumers.
+    /// Empty input is an empty assignment: the leader omitted the member. Versions above 3 only append fields, which
+    /// are ignored, as in Kafka's consumers.
     ///
     /// # Errors
     /// [`WireError`] names the field that cannot be read; groups of other protocol types have other formats.

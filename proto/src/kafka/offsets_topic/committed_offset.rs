@@ -6,25 +6,25 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CommittedOffset {
-    /// Version of the value that it was read from.
+    /// The schema version of the record's value.
     pub version: i16,
     /// The offset of the next record that the group will read.
     pub offset: i64,
     /// Epoch of the partition's leader at the last record read; since version 3 and KIP-320.
     pub leader_epoch: Option<i32>,
-    /// What the member wrote beside it; empty for most.
+    /// The metadata committed with the offset; usually empty.
     pub metadata: Arc<str>,
-    /// When the broker took it, or the time that the commit itself named, in milliseconds since 1970.
+    /// The commit time, set by the broker or the request, in milliseconds since 1970.
     pub commit_timestamp: Option<i64>,
-    /// When the broker may forget it, in milliseconds since 1970; only in version 1. Else the broker's
-    /// `offsets.retention.minutes` counts.
+    /// The expiry time in milliseconds since 1970, only in version 1. Otherwise the broker's
+    /// `offsets.retention.minutes` applies.
     pub expire_timestamp: Option<i64>,
-    /// Id of the topic (KIP-516), where version 4 names it: an offset of a topic that was made again is not one of this.
+    /// The topic id (KIP-516), optional in version 4. Distinguishes the offsets of a recreated topic.
     pub topic_id: Option<[u8; 16]>,
 }
 
 impl CommittedOffset {
-    /// Reads what follows the version; nothing for a version that we do not know.
+    /// Decodes the fields after the version. Returns `None` for an unknown version.
     pub(super) fn decode(version: i16, r: Reader) -> Result<Option<Self>, WireError> {
         if !(0..=4).contains(&version) {
             return Ok(None);
@@ -47,7 +47,7 @@ impl CommittedOffset {
     }
 }
 
-/// Its tag is 0; all zeros are none.
+/// Reads tagged field 0. An all-zero id is `None`.
 fn topic_id(r: &mut Reader) -> Result<Option<[u8; 16]>, WireError> {
     let (what, at) = ("OffsetCommitValue.topic_id", r.position());
     let Some(field) = r.tagged_field(what, 0)? else { return Ok(None) };

@@ -7,19 +7,19 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMetadata {
-    /// Version of the value that it was read from.
+    /// The schema version of the record's value.
     pub version: i16,
     /// `consumer` for consumers; empty for a group that only stores offsets.
     pub protocol_type: Arc<str>,
-    /// How often it has been rebalanced.
+    /// The group generation, which increases with each rebalance.
     pub generation: i32,
-    /// The assignor that all members share; none in a group without members.
+    /// The group's assignor; `None` for an empty group.
     pub protocol: Option<Arc<str>>,
-    /// The member that assigns; none in a group without members.
+    /// The member that computes the assignment; `None` for an empty group.
     pub leader: Option<Arc<str>>,
-    /// When the group came into its state, in milliseconds since 1970; since version 2.
+    /// The time of the last state change, in milliseconds since 1970; since version 2.
     pub state_timestamp: Option<i64>,
-    /// All members; none in an empty group.
+    /// The group's members.
     pub members: Vec<GroupMember>,
 }
 
@@ -27,27 +27,27 @@ pub struct GroupMetadata {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMember {
-    /// The coordinator's name for it.
+    /// The member id that the group coordinator assigned.
     pub member_id: Arc<str>,
     /// Kafka property `group.instance.id` of a static member (KIP-345); since version 3.
     pub instance_id: Option<Arc<str>>,
     /// Kafka property `client.id`.
     pub client_id: Arc<str>,
-    /// Its address, as `/host`.
+    /// The client's address, as `/host`.
     pub client_host: Arc<str>,
-    /// How long a rebalance waits for it, in milliseconds; since version 1.
+    /// The member's rebalance timeout in milliseconds; since version 1.
     pub rebalance_timeout_ms: Option<i32>,
     /// Kafka property `session.timeout.ms`, in milliseconds.
     pub session_timeout_ms: i32,
-    /// What it subscribes to, in the format of the group's protocol type.
+    /// The member's subscription, in the format of the group's protocol type.
     pub subscription: Bytes,
-    /// What it was assigned, in the format of the group's protocol type; that of consumers is read by
+    /// The member's assignment, in the format of the group's protocol type. For consumers, decode it with
     /// [`ConsumerAssignment::decode`](super::ConsumerAssignment::decode).
     pub assignment: Bytes,
 }
 
 impl GroupMetadata {
-    /// Reads what follows the version; nothing for a version that we do not know.
+    /// Decodes the fields after the version. Returns `None` for an unknown version.
     pub(super) fn decode(version: i16, r: Reader) -> Result<Option<Self>, WireError> {
         if !(0..=4).contains(&version) {
             return Ok(None);
@@ -66,8 +66,8 @@ impl GroupMetadata {
     }
 }
 
-/// They are much larger than what they are read from, and a vector that grows is held twice: reserved at once they take
-/// at most 10 bytes per byte, as the least of them has 15.
+/// Allocates the vector once, because growing it would hold two copies. A member takes at least 15 bytes on the wire,
+/// so this uses at most 10 bytes per input byte.
 fn members(version: i16, r: &mut Reader) -> Result<Vec<GroupMember>, WireError> {
     let (what, at) = ("GroupMetadataValue.members", r.position());
     let null = WireError { what, at, problem: WireProblem::Length(-1) };

@@ -15,14 +15,14 @@
 //! }
 //! ```
 //!
-//! # Non-obvious
-//! - Nothing is an error that ends reading: what is unknown or damaged is a record like others, with its bytes. A
-//!   broker is upgraded under its readers, and then writes versions that they have never seen.
-//! - The version of the key is the kind of the record. Those from 3 on came with Kafka 4.0 (KIP-848, share and streams
-//!   groups) and are [`OffsetsRecord::Unknown`].
-//! - Bytes after the last known field are passed over, as by Kafka's own readers.
-//! - A group is removed, and an offset deleted or expired, by a record without value: [`RecordValue::Tombstone`].
-//! - The topic is internal: a wildcard of ours matches it only with `exclude.internal.topics=false`.
+//! # Decoding rules
+//! - Decoding never fails: unknown or corrupt records are returned with their bytes, because an upgraded broker may
+//!   write new versions while a reader is running.
+//! - The key version identifies the record type. Versions 3 and later (Kafka 4.0: KIP-848, share and streams groups)
+//!   are [`OffsetsRecord::Unknown`].
+//! - Bytes after the last known field are ignored, as in Kafka's readers.
+//! - A record without a value ([`RecordValue::Tombstone`]) deletes a group, or deletes or expires an offset.
+//! - The topic is internal, so a topic filter matches it only with `exclude.internal.topics=false`.
 
 mod assignment;
 mod committed_offset;
@@ -43,10 +43,10 @@ use bytes::Bytes;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-/// The topic's name.
+/// The name of the offsets topic.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// What one record of the topic says.
+/// A decoded record of the offsets topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OffsetsRecord {
@@ -54,7 +54,7 @@ pub enum OffsetsRecord {
     Offset {
         /// The group's name.
         group: Arc<str>,
-        /// The partition that the offset is of.
+        /// The partition that the offset belongs to.
         partition: TopicPartition,
         /// The offset.
         value: RecordValue<CommittedOffset>,
@@ -63,23 +63,23 @@ pub enum OffsetsRecord {
     Group {
         /// The group's name.
         group: Arc<str>,
-        /// Its state.
+        /// The group's state.
         value: RecordValue<GroupMetadata>,
     },
-    /// A key of another version; its value is not looked at.
+    /// A record with an unknown key version. The value is not decoded.
     Unknown {
         /// Version of the key, its first two bytes.
         version: i16,
         /// The whole key.
         key: Bytes,
-        /// The whole value; none is a tombstone.
+        /// The raw value; `None` for a tombstone.
         value: Option<Bytes>,
     },
-    /// A key that is not what its version says, or none.
+    /// A record with a malformed or missing key.
     Damaged {
         /// The whole key.
         key: Option<Bytes>,
-        /// The whole value; none is a tombstone.
+        /// The raw value; `None` for a tombstone.
         value: Option<Bytes>,
         /// What is wrong with the key.
         error: WireError,
@@ -90,28 +90,28 @@ pub enum OffsetsRecord {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecordValue<T> {
-    /// It could be read.
+    /// A decoded value.
     Read(T),
-    /// There is none: what the key names has been deleted or has expired.
+    /// A null value: the offset or group was deleted or has expired.
     Tombstone,
-    /// A version that we do not know.
+    /// A value with an unknown version.
     Unknown {
         /// Version of the value, its first two bytes.
         version: i16,
         /// The whole value.
         bytes: Bytes,
     },
-    /// It is not what its version says.
+    /// A malformed value.
     Damaged {
         /// The whole value.
         bytes: Bytes,
-        /// What is wrong with it.
+        /// The decoding error.
         error: WireError,
     },
 }
 
 impl<T> RecordValue<T> {
-    /// What could be read, if it could.
+    /// Returns the decoded value, if there is one.
     pub fn read(&self) -> Option<&T> {
         match self {
             Self::Read(value) => Some(value),
@@ -120,7 +120,7 @@ impl<T> RecordValue<T> {
     }
 }
 
-/// Reads a record's key and value; what cannot be read is kept as such. See [`OffsetsRecord`].
+/// Decodes a record's key and value. Unknown or malformed data is returned as raw bytes; see [`OffsetsRecord`].
 pub fn decode(key: Option<&[u8]>, value: Option<Bytes>) -> OffsetsRecord {
     let error = match read_key(key) {
         Ok(Key::Offset(group, partition)) => {
@@ -160,7 +160,7 @@ fn read_key(key: Option<&[u8]>) -> Result<Key, WireError> {
     })
 }
 
-/// `read` answers nothing for a version that it does not know.
+/// Decodes a value with `read`, which returns `None` for an unknown version.
 fn read_value<T>(
     value: Option<Bytes>,
     read: impl Fn(i16, Reader) -> Result<Option<T>, WireError>,
@@ -178,11 +178,11 @@ fn read_value<T>(
     }
 }
 
-/// The partition of the topic with all records of a group, whose leader is the group's coordinator.
+/// The partition of the offsets topic that stores a group's records. Its leader is the group coordinator.
 ///
-/// `partitions` is how many the topic really has: the brokers' `offsets.topic.num.partitions` (default 50) counts only
-/// when the topic is made. As Kafka since 0.8.2: by [`java_index`] of the name's [`java_hash`].
+/// `partitions` is the topic's actual partition count; `offsets.topic.num.partitions` (default 50) applies only at
+/// creation. Like Kafka since 0.8.2, this takes the [`java_index`] of the name's [`java_hash`].
 pub fn partition_for_group(group: &str, partitions: NonZeroU32) -> i32 {
-    // an absolute value of 32 bits is at most `i32::MAX`, and a remainder is no more
+    // The index is at most `i32::MAX`, so the cast is lossless.
     java_index(java_hash(group), partitions) as i32
 }

@@ -1,12 +1,11 @@
-//! What Kafka's own formatters of the console consumer print of a record.
+//! Reproduces the output of Kafka's console consumer formatters for the offsets topic.
 //!
-//! # Non-obvious
-//! - The text of a class changed from release to release. A line is that of the releases that write such values: of
-//!   0.9 and 0.10 by the class that only these have, else of 0.9 to 2.0 for offsets of versions 0 and 1, of 2.1 and
-//!   later for those since 2, and of 3.9 for groups since 3.
-//! - Java prints the members of a group in the order of a hash map; here they stand as in the record.
-//! - A formatter prints nothing of records that are not of its kind. What is of its kind and cannot be read is a line
-//!   as well, which says so in words of ours (`UNKNOWN`, `DAMAGED`): Java's formatters end the reading there.
+//! - The output changed between releases. Class names specific to 0.9 and 0.10 select those releases' format. Otherwise
+//!   the value version selects it: 0.9 to 2.0 for offsets of versions 0 and 1, 2.1 for later offsets, and 3.9 for
+//!   groups from version 3.
+//! - Java prints members in hash map order; Troupe keeps the record's order.
+//! - A formatter ignores other record types. For an unreadable record of its own type it prints `UNKNOWN` or `DAMAGED`,
+//!   where Java's formatters fail.
 
 use super::{CommittedOffset, GroupMember, GroupMetadata, OffsetsRecord, RecordValue};
 use std::fmt::Display;
@@ -30,9 +29,9 @@ pub enum OffsetsFormatter {
 }
 
 impl OffsetsFormatter {
-    /// By the Java class, as it is given to `--formatter`; nothing for one that we do not have.
+    /// Looks up a formatter by the Java class name given to `--formatter`. Returns `None` if it is unsupported.
     pub fn of_class(name: &str) -> Option<Self> {
-        // a script that has it in single quotes passes the backslash on
+        // A shell keeps the backslash of `\$` inside single quotes.
         let name = name.trim().replace("\\$", "$");
         let (package, class) = name.split_at(name.rfind('.')? + 1);
         match (package, class) {
@@ -44,7 +43,7 @@ impl OffsetsFormatter {
         }
     }
 
-    /// The line, without its end; nothing for a record that is not of its kind.
+    /// Formats a record without a trailing newline. Returns `None` for other record types.
     pub fn line(self, record: &OffsetsRecord) -> Option<String> {
         match (self, record) {
             (Self::OffsetManager | Self::Offsets, OffsetsRecord::Offset { group, partition, value }) => {
@@ -58,7 +57,7 @@ impl OffsetsFormatter {
             (Self::Groups, OffsetsRecord::Group { group, value }) => {
                 Some(format!("{group}::{}", value_text(value, |value| group_text(group, value))))
             }
-            // of which kind it was cannot be told; one of them says it, so that it is said once
+            // The record type is unknown. Only the offsets formatters report it, so that it appears once.
             (Self::OffsetManager | Self::Offsets, OffsetsRecord::Damaged { key: Some(key), error, .. }) => {
                 Some(format!("DAMAGED[key of {} bytes: {error}]", key.len()))
             }
@@ -103,7 +102,7 @@ fn or_minus_1(time: Option<i64>) -> i64 {
     time.unwrap_or(-1)
 }
 
-/// As Scala prints it.
+/// Formats an option as Scala does.
 fn option(value: Option<impl Display>) -> String {
     value.map_or("None".to_owned(), |value| format!("Some({value})"))
 }
@@ -117,11 +116,11 @@ fn members(group: &GroupMetadata, text: impl Fn(&GroupMember) -> String) -> Stri
     members.collect::<Vec<_>>().join(", ")
 }
 
-/// Of 0.9, which writes version 0, or of 0.10.
+/// The format of Kafka 0.9 (value version 0) or 0.10.
 fn old_group(name: &str, group: &GroupMetadata) -> String {
     let kind = match group.version {
         0 => group.protocol_type.to_string(),
-        // that of an empty group is not looked at
+        // Kafka ignores the protocol type of an empty group.
         _ => option((!group.members.is_empty()).then_some(&group.protocol_type)),
     };
     let members = members(group, |member| {
@@ -131,7 +130,7 @@ fn old_group(name: &str, group: &GroupMetadata) -> String {
     format!("[{name},{kind},{},Map({members})]", state(group))
 }
 
-/// Of 1.x, or where members may be static, of 3.9.
+/// The format of Kafka 1.x, or of 3.9 for versions with static members.
 fn group_text(name: &str, group: &GroupMetadata) -> String {
     let GroupMetadata { protocol_type, generation, .. } = group;
     let map = if group.version >= 3 { "HashMap" } else { "Map" };
@@ -152,7 +151,7 @@ fn member_text(group: &GroupMetadata, member: &GroupMember) -> String {
     format!(
         "MemberMetadata(memberId={member_id}, {instance}clientId={client_id}, clientHost={client_host}, \
          sessionTimeoutMs={session_timeout_ms}, rebalanceTimeoutMs={}, supportedProtocols=List({}){end})",
-        // where there is none, as in 0.9, sessions and rebalances end alike
+        // Kafka 0.9 uses the session timeout as the rebalance timeout.
         member.rebalance_timeout_ms.unwrap_or(*session_timeout_ms),
         group.protocol.as_deref().unwrap_or_default(),
     )

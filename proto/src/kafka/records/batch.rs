@@ -8,39 +8,39 @@ use bytes::Bytes;
 
 /// Bytes of a batch's header, with the entry head.
 pub(super) const BATCH_HEADER: usize = 61;
-/// The checksum of a batch covers all from here on.
+/// The position of the first byte that the batch checksum covers.
 pub(super) const CHECKED_FROM: usize = 21;
 pub(super) const LOG_APPEND: i16 = 0x08;
 pub(super) const TRANSACTIONAL: i16 = 0x10;
 pub(super) const CONTROL: i16 = 0x20;
 /// Length, attributes, two deltas, key and value length, header count: one byte each.
-const LEAST_RECORD: usize = 7;
+const MIN_RECORD: usize = 7;
 
 /// What a record's timestamp means (Kafka property `message.timestamp.type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum TimestampType {
-    /// The format has none (magic 0); it reads -1.
+    /// The format has no timestamps (magic 0); the timestamp is -1.
     None,
-    /// The producer's.
+    /// The time set by the producer.
     Create,
-    /// The broker's, at the append.
+    /// The time at which the broker appended the record.
     LogAppend,
 }
 
-/// What a control batch says about the transaction of its producer.
+/// The type of the marker in a control batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ControlType {
-    /// It was aborted.
+    /// The transaction was aborted.
     Abort,
-    /// It was committed.
+    /// The transaction was committed.
     Commit,
-    /// Anything else.
+    /// Another control record type.
     Other(i16),
 }
 
-/// One batch of magic 2, one wrapper of magic 0 or 1, or a row of plain messages of one of these magics.
+/// A batch of magic 2, or a compressed wrapper or a run of uncompressed messages of magic 0 or 1.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct RecordBatch {
@@ -48,27 +48,27 @@ pub struct RecordBatch {
     pub magic: i8,
     /// Offset of the first record, as far as known without decoding; compaction may have removed that record.
     pub base_offset: i64,
-    /// The offset to go on with after the batch, also where its last records are compacted away.
+    /// The offset after the batch, even if compaction removed its last records.
     pub next_offset: i64,
-    /// Epoch of the leader that appended it; -1 below magic 2.
+    /// The epoch of the leader that appended the batch; -1 below magic 2.
     pub leader_epoch: i32,
-    /// The codec it came in.
+    /// The codec that the batch was compressed with.
     pub compression: Compression,
     /// What the records' timestamps mean.
     pub timestamp_type: TimestampType,
-    /// Written in a transaction of `producer_id`.
+    /// Whether the batch belongs to a transaction of `producer_id`.
     pub is_transactional: bool,
-    /// Holds a marker ([`Self::control_type`]) and no records.
+    /// Whether the batch holds a marker ([`Self::control_type`]) instead of records.
     pub is_control: bool,
     /// The highest timestamp in ms; -1 where there is none, and for plain messages.
     pub max_timestamp: i64,
-    /// The producer, where idempotent or transactional; else -1.
+    /// The id of an idempotent or transactional producer, or -1.
     pub producer_id: i64,
-    /// Epoch of the producer; else -1.
+    /// The producer epoch, or -1.
     pub producer_epoch: i16,
-    /// Sequence number of the first record; else -1.
+    /// The sequence number of the first record, or -1.
     pub base_sequence: i32,
-    /// Records in the payload, as the header claims; 0 where all are compacted away.
+    /// The record count in the header; 0 if compaction removed all records.
     pub record_count: u32,
     /// The uncompressed bytes of the records, into which [`super::RawRecord`] points.
     pub payload: Bytes,
@@ -77,13 +77,13 @@ pub struct RecordBatch {
 }
 
 impl RecordBatch {
-    /// Walks the records from the wanted offset on; none in a control batch.
+    /// Returns a cursor over the records from the requested offset. The cursor is empty for a control batch.
     pub fn records(&self) -> RecordCursor {
         let count = if self.is_control { 0 } else { self.record_count };
         self.walk(count)
     }
 
-    /// What a control batch says; `None` for other batches, or if its marker is malformed.
+    /// The marker type of a control batch; `None` for other batches or a malformed marker.
     pub fn control_type(&self) -> Option<ControlType> {
         let marker = self.is_control.then(|| self.walk(self.record_count).from(i64::MIN).next())??;
         let key = marker.ok()?.key(&self.payload)?;
@@ -112,7 +112,7 @@ pub(super) fn decode(
     if options.check_crcs {
         check(bytes).map_err(bad)?;
     }
-    let cut = || bad(RecordsProblem::Record("the batch header is cut"));
+    let cut = || bad(RecordsProblem::Record("the batch header is truncated"));
     let attributes = int16(bytes, 21).ok_or_else(cut)?;
     let base_timestamp = int64(bytes, 27).ok_or_else(cut)?;
     let max_timestamp = int64(bytes, 35).ok_or_else(cut)?;
@@ -123,7 +123,7 @@ pub(super) fn decode(
         .map_err(|e| bad(e.into()))?;
     let record_count = u32::try_from(count)
         .ok()
-        .filter(|count| *count as usize <= payload.len() / LEAST_RECORD)
+        .filter(|count| *count as usize <= payload.len() / MIN_RECORD)
         .ok_or_else(|| bad(RecordsProblem::Count { count, bytes: payload.len() }))?;
     let log_append = attributes & LOG_APPEND != 0;
     Ok(RecordBatch {

@@ -3,15 +3,14 @@ use super::{PartialBatch, RecordBatch, RecordsError, batch, legacy};
 use crate::kafka::compression::Decompressor;
 use bytes::Bytes;
 
-/// Of a batch of magic 2.
+/// The position of the attributes in a batch of magic 2.
 const ATTRIBUTES_AT: usize = 21;
 
 /// How a record set is decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DecodeOptions {
-    /// Check each batch's (or message's) checksum; default true. (`check.crcs` of the newer consumer; the old one
-    /// always checks.)
+    /// Whether to verify the checksum of each batch or message (`check.crcs`). Defaults to true.
     pub check_crcs: bool,
 }
 
@@ -22,7 +21,7 @@ impl Default for DecodeOptions {
 }
 
 impl DecodeOptions {
-    /// With `check_crcs` as given.
+    /// Sets whether checksums are verified.
     pub fn check_crcs(self, check_crcs: bool) -> Self {
         Self { check_crcs }
     }
@@ -40,15 +39,15 @@ pub struct RecordBatches {
 }
 
 impl RecordBatches {
-    /// Reads `records` from offset `from` on (the position: a broker answers with the whole batch that holds it).
+    /// Reads `records` from offset `from`. A broker returns whole batches, so the set may start before that offset.
     pub fn new(records: Bytes, from: i64, options: DecodeOptions) -> Self {
         Self { records, at: 0, from, options, ended: false, partial: None }
     }
 
-    /// The next batch that reaches beyond the wanted offset; `None` at the end, for good, and after an error.
+    /// Decodes the next batch. After the end or an error, always returns `None`.
     ///
-    /// Batches wholly before that offset are passed over without checksum or decompression, but for control batches:
-    /// a [`super::TransactionFilter`] must see where transactions end.
+    /// Batches entirely before the requested offset are skipped without verification or decompression. Control batches
+    /// are still returned, because a [`super::TransactionFilter`] must see where transactions end.
     pub fn next_batch(
         &mut self,
         decompressor: &mut Decompressor,
@@ -66,7 +65,7 @@ impl RecordBatches {
         None
     }
 
-    /// The cut-off batch at the end of the set, once [`Self::next_batch`] has answered `None`.
+    /// The truncated batch at the end of the set, once [`Self::next_batch`] has returned `None`.
     pub fn partial(&self) -> Option<PartialBatch> {
         self.partial
     }
@@ -92,20 +91,22 @@ impl RecordBatches {
         self.at += entry.size;
         let whole = self.records.slice(start..self.at);
         if entry.next_offset <= self.from {
-            return Ok(self.passed_over(&whole, &entry, decompressor));
+            return Ok(self.earlier_control_batch(&whole, &entry, decompressor));
         }
         if entry.magic == 2 {
             return batch::decode(&whole, &entry, self.from, &self.options, decompressor).map(Some);
         }
-        if let Some(row) = legacy::plain_row(&self.records.slice(start..), &entry, self.from, &self.options) {
+        if let Some(row) =
+            legacy::uncompressed_run(&self.records.slice(start..), &entry, self.from, &self.options)
+        {
             self.at = start + row.payload.len();
             return Ok(Some(row));
         }
         legacy::decode_wrapper(&whole, &entry, self.from, &self.options, decompressor)
     }
 
-    /// Of what lies before the position, control batches are answered; not bad ones, which one has stepped over.
-    fn passed_over(
+    /// Decodes an entry before the position if it is a control batch. The caller has already skipped a corrupt one.
+    fn earlier_control_batch(
         &self,
         bytes: &Bytes,
         entry: &Entry,

@@ -1,13 +1,13 @@
-//! The checksum by which tools of the old generations compare records.
+//! The checksum that Kafka's old tools use to compare records.
 
 use super::TimestampType;
 
 const LOG_APPEND: u8 = 8;
 
-/// The CRC-32 that a record would have as an uncompressed message of magic 0, or with a timestamp of magic 1: what
-/// Kafka's `ChecksumMessageFormatter` prints, whatever the record was stored as. Headers do not count.
+/// The CRC-32 of a record encoded as an uncompressed message of magic 0, or of magic 1 if it has a timestamp. Kafka's
+/// `ChecksumMessageFormatter` prints this value for any stored format. Headers are not included.
 ///
-/// `timestamp` is -1 where the producer gave none; it does not count with [`TimestampType::None`].
+/// `timestamp` is -1 if the producer set none, and is ignored with [`TimestampType::None`].
 pub fn message_checksum(
     timestamp_type: TimestampType,
     timestamp: i64,
@@ -36,9 +36,9 @@ mod tests {
     use super::*;
     use crate::kafka::records::{NewRecord, write_messages};
 
-    /// A message's checksum stands behind its offset and size.
+    /// A message's checksum follows its offset and size.
     #[test]
-    fn it_is_what_a_message_on_the_wire_has() {
+    fn the_checksum_matches_the_encoded_message() {
         for (key, value) in [(Some(&b"k"[..]), None), (None, Some(&b""[..])), (Some(b""), Some(b"value"))] {
             let record = NewRecord { key, value, timestamp: 1_500_000_000_000, ..NewRecord::default() };
             for (magic, kind) in [(0, TimestampType::None), (1, TimestampType::Create)] {

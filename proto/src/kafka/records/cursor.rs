@@ -3,7 +3,7 @@ use super::{RecordsError, RecordsProblem, legacy};
 use crate::kafka::wire::varint::{varint, varlong};
 use bytes::Bytes;
 
-/// How the records lie in the payload.
+/// The layout of the records in the payload.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Form {
     /// Records of magic 2.
@@ -12,7 +12,7 @@ pub(super) enum Form {
     Messages { shift: i64, log_append_time: Option<i64>, check_crcs: bool },
 }
 
-/// Walks the records of one batch: no allocation, nothing decoded ahead. Owns its bytes, so that an actor may keep it.
+/// Decodes the records of one batch lazily, without allocating. Owns its bytes, so that an actor may keep it.
 #[derive(Debug, Clone)]
 pub struct RecordCursor {
     payload: Bytes,
@@ -33,13 +33,13 @@ impl RecordCursor {
         Self { payload, at, left: count, from, position, base_offset, next_offset, form }
     }
 
-    /// Passes over records below `offset`, which costs a fraction of reading them.
+    /// Skips the records below `offset`, which is much cheaper than decoding them.
     pub fn from(mut self, offset: i64) -> Self {
         self.skip_below(offset);
         self
     }
 
-    /// Like [`Self::from`], on a cursor that is under way.
+    /// Skips the remaining records below `offset`; the in-place form of [`Self::from`].
     pub fn skip_below(&mut self, offset: i64) {
         self.from = offset;
         self.position = self.position.max(offset);
@@ -50,23 +50,23 @@ impl RecordCursor {
         &self.payload
     }
 
-    /// Records not walked yet, with those that will be passed over.
+    /// The number of records left, including those that will be skipped.
     pub fn remaining(&self) -> u32 {
         self.left
     }
 
-    /// The offset after the last record walked; at the end, the one after the whole batch.
+    /// The offset after the last record returned or, at the end, after the batch.
     pub fn position(&self) -> i64 {
         if self.left == 0 { self.position.max(self.next_offset) } else { self.position }
     }
 
-    /// The next record; `None` at the end, for good, and after an error.
+    /// Decodes the next record. After the end or an error, always returns `None`.
     ///
     /// Not an [`Iterator`], since a caller needs the payload beside the records.
     #[expect(clippy::should_implement_trait, reason = "see above")]
     #[inline]
     pub fn next(&mut self) -> Option<Walked> {
-        // each form builds its answer in place: merging the two costs half as much again as the walk itself
+        // Each layout builds its result in place: merging the two paths costs about 50% more.
         match self.form {
             Form::Batch { base_timestamp, log_append_time } => {
                 self.next_in_batch(base_timestamp, log_append_time)
@@ -77,10 +77,10 @@ impl RecordCursor {
         }
     }
 
-    /// Like [`Self::next`], for the usual case only: `None`, and nothing taken, unless the next record is one of magic
-    /// 2, wanted and well formed; then [`Self::next`] tells what there is.
+    /// The fast path of [`Self::next`], for a well-formed record of magic 2 that is not skipped. In any other case it
+    /// returns `None` without advancing; call [`Self::next`] then.
     ///
-    /// With nothing else to answer, the record stays in registers until the caller writes it where it goes.
+    /// Without an error case, the record stays in registers until the caller stores it.
     #[inline(always)]
     pub fn next_usual(&mut self) -> Option<RawRecord> {
         let Form::Batch { base_timestamp, log_append_time } = self.form else { return None };
@@ -107,13 +107,15 @@ impl RecordCursor {
         while self.left > 0 {
             self.left -= 1;
             let bytes: &[u8] = &self.payload;
-            let Some((start, end)) = bounds(bytes, self.at) else { return self.bad("it is cut") };
+            let Some((start, end)) = bounds(bytes, self.at) else { return self.bad("it is truncated") };
             let bytes = &bytes[..end];
             // past the attributes, which no version uses
             let Some((timestamp_delta, at)) = varlong(bytes, start + 1) else {
-                return self.bad("its timestamp is cut");
+                return self.bad("its timestamp is truncated");
             };
-            let Some((offset_delta, at)) = varint(bytes, at) else { return self.bad("its offset is cut") };
+            let Some((offset_delta, at)) = varint(bytes, at) else {
+                return self.bad("its offset is truncated");
+            };
             let offset = self.base_offset.wrapping_add(offset_delta.into());
             if offset < self.base_offset || offset >= self.next_offset {
                 return self.bad("its offset is outside its batch");
@@ -122,10 +124,10 @@ impl RecordCursor {
                 self.at = end;
                 continue;
             }
-            let Some((key, at)) = field(bytes, at) else { return self.bad("its key is cut") };
-            let Some((value, at)) = field(bytes, at) else { return self.bad("its value is cut") };
+            let Some((key, at)) = field(bytes, at) else { return self.bad("its key is truncated") };
+            let Some((value, at)) = field(bytes, at) else { return self.bad("its value is truncated") };
             let Some((headers, header_count)) = headers(bytes, at) else {
-                return self.bad("its headers do not fill it");
+                return self.bad("its headers do not match its length");
             };
             self.at = end;
             self.position = offset.wrapping_add(1);
@@ -156,7 +158,7 @@ impl RecordCursor {
                 return self.fail(problem);
             }
             if message.attributes & 7 != 0 {
-                return self.bad("a wrapper within a wrapper");
+                return self.bad("nested compressed messages");
             }
             self.position = offset.wrapping_add(1);
             return Some(Ok(message.record(offset, log_append_time)));
@@ -165,7 +167,7 @@ impl RecordCursor {
     }
 
     fn end(&mut self) -> Option<Walked> {
-        if self.at < self.payload.len() { self.bad("bytes follow the last one") } else { None }
+        if self.at < self.payload.len() { self.bad("unexpected bytes after the last record") } else { None }
     }
 
     #[cold]
@@ -176,7 +178,7 @@ impl RecordCursor {
     #[cold]
     fn fail(&mut self, problem: RecordsProblem) -> Option<Walked> {
         (self.left, self.at) = (0, self.payload.len());
-        // single messages can be stepped over, but within a batch the next record is found only through this one
+        // A single message can be skipped, but in a batch the next record's position depends on this one.
         let resume_at = match self.form {
             Form::Batch { .. } => self.next_offset,
             Form::Messages { .. } => self.position.saturating_add(1),
@@ -185,7 +187,7 @@ impl RecordCursor {
     }
 }
 
-/// Reads a record's length; answers where the record starts and ends.
+/// Reads a record's length and returns its start and end.
 #[inline(always)]
 fn bounds(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
     let (length, start) = varint(bytes, at)?;
@@ -193,7 +195,7 @@ fn bounds(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
     (end <= bytes.len()).then_some((start, end))
 }
 
-/// Reads a length (-1 for null) and the range after it; answers it and the position after that.
+/// Reads a length-prefixed field (-1 for null). Returns its range and the position after it.
 #[inline(always)]
 fn field(bytes: &[u8], at: usize) -> Option<(Option<Range32>, usize)> {
     let (length, start) = varint(bytes, at)?;
@@ -207,7 +209,7 @@ fn field(bytes: &[u8], at: usize) -> Option<(Option<Range32>, usize)> {
     Some((Some(Range32::new(start, end)?), end))
 }
 
-/// Checks that the headers fill the record's bytes exactly; answers where they lie and how many they are.
+/// Checks that the headers end exactly where the record does. Returns their range and count.
 #[inline(always)]
 fn headers(bytes: &[u8], at: usize) -> Option<(Option<Range32>, u32)> {
     let (count, at) = varint(bytes, at)?;

@@ -1,17 +1,17 @@
-//! The shallow walk: entries of a record set, without looking inside.
+//! Scans the entries of a record set without decoding their contents.
 
 use super::{RecordsError, RecordsProblem};
 
 /// Offset and size, which every entry begins with.
 pub(super) const ENTRY_HEAD: usize = 12;
-/// Up to and with the magic, which stands at the same place in all formats.
+/// The position of the magic, which is the same in all formats.
 const MAGIC_AT: usize = 16;
 /// Size of a batch without records, after the entry head.
-const LEAST_BATCH: i32 = 49;
+const MIN_BATCH: i32 = 49;
 /// Size of a message of magic 0 without key and value, after the entry head.
-const LEAST_MESSAGE: i32 = 14;
+const MIN_MESSAGE: i32 = 14;
 /// Magic 1 adds a timestamp.
-const LEAST_TIMED_MESSAGE: i32 = 22;
+const MIN_TIMED_MESSAGE: i32 = 22;
 
 /// One whole entry.
 #[derive(Debug, Clone, Copy)]
@@ -21,23 +21,23 @@ pub(super) struct Entry {
     pub(super) magic: i8,
     /// -1 below magic 2.
     pub(super) leader_epoch: i32,
-    /// Bytes with the entry head.
+    /// The size in bytes, including the entry head.
     pub(super) size: usize,
 }
 
-/// The last entry of a record set, cut off because the response was full.
+/// The last entry of a record set, truncated because the response was full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartialBatch {
-    /// Bytes of it that are there.
+    /// The number of bytes received.
     pub present: usize,
-    /// Its base offset, if that much is there. (A wrapper of magic 0 or 1 carries its last offset.)
+    /// The base offset, if that field was received. A wrapper of magic 0 or 1 stores its last offset here.
     pub base_offset: Option<i64>,
-    /// Bytes of the whole, if that much is there.
+    /// The entry's full size in bytes, if that field was received.
     pub size: Option<usize>,
 }
 
-/// What a record set covers.
+/// The offsets and bytes that a record set covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordSetExtent {
@@ -49,14 +49,14 @@ pub struct RecordSetExtent {
     pub complete_bytes: usize,
     /// Whole entries (batches, or messages of magic 0 and 1).
     pub entries: usize,
-    /// The cut-off entry at the end.
+    /// The truncated entry at the end, if any.
     pub partial: Option<PartialBatch>,
-    /// The entry that ended the walk: what is before it is good, `next_offset` is that of before.
+    /// The error that ended the scan. The other fields describe the entries before it.
     pub error: Option<RecordsError>,
 }
 
 impl RecordSetExtent {
-    /// Bytes, but no whole entry: the batch is larger than the fetch size, and fetching it again will not help.
+    /// Whether the set holds only a truncated entry, which means that the batch needs a larger fetch size.
     pub fn is_oversize(&self) -> bool {
         self.entries == 0 && self.partial.is_some()
     }
@@ -68,7 +68,7 @@ pub(super) enum Shallow {
     Entry(Entry),
 }
 
-/// Walks the entries of `records` without checksums or decompression: a few bytes touched per entry.
+/// Scans the entry headers of `records`, without verifying checksums or decompressing.
 pub fn extent(records: &[u8]) -> RecordSetExtent {
     let mut extent = RecordSetExtent {
         next_offset: None,
@@ -111,8 +111,8 @@ pub(super) fn shallow(bytes: &[u8]) -> Result<Shallow, RecordsError> {
         return Err(bad(RecordsProblem::Offset(base_offset)));
     }
     let Some(size) = int32(bytes, 8) else { return Ok(Shallow::Partial(partial)) };
-    if size < LEAST_MESSAGE {
-        return Err(bad(RecordsProblem::Size { size, least: LEAST_MESSAGE }));
+    if size < MIN_MESSAGE {
+        return Err(bad(RecordsProblem::Size { size, least: MIN_MESSAGE }));
     }
     let whole = ENTRY_HEAD + size as usize;
     partial.size = Some(whole);
@@ -121,9 +121,9 @@ pub(super) fn shallow(bytes: &[u8]) -> Result<Shallow, RecordsError> {
     }
     let magic = bytes[MAGIC_AT] as i8;
     let least = match magic {
-        0 => LEAST_MESSAGE,
-        1 => LEAST_TIMED_MESSAGE,
-        2 => LEAST_BATCH,
+        0 => MIN_MESSAGE,
+        1 => MIN_TIMED_MESSAGE,
+        2 => MIN_BATCH,
         _ => return Err(bad(RecordsProblem::Magic(magic))),
     };
     if size < least {

@@ -1,16 +1,15 @@
 use crate::kafka::compression::CompressionError;
 
-/// A record set that cannot be read on. What came before it has been delivered; the caller adds topic and partition.
+/// An unreadable entry in a record set. Earlier records have been returned; the caller adds the topic and partition.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("records from offset {offset}: {problem}; to step over them, set the position to {resume_at}")]
+#[error("records from offset {offset}: {problem}; to skip them, set the position to {resume_at}")]
 #[non_exhaustive]
 pub struct RecordsError {
-    /// The first offset that could not be read; of a compressed wrapper of magic 0 or 1 its own, which is that of its
-    /// last message.
+    /// The first unreadable offset. For a compressed wrapper of magic 0 or 1, the offset of its last message.
     pub offset: i64,
-    /// The next offset at which reading may go on: after the batch, as far as its header can be trusted.
+    /// The offset at which reading can resume: after the batch, if its header is usable.
     pub resume_at: i64,
-    /// What is wrong. Boxed, so that the record walk returns few bytes.
+    /// The cause, boxed to keep the cursor's return value small.
     pub problem: Box<RecordsProblem>,
 }
 
@@ -25,26 +24,26 @@ impl RecordsError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordsProblem {
-    /// A format that does not exist (yet).
-    #[error("magic {0} is unknown: 0, 1 and 2 can be read")]
+    /// An unknown record format.
+    #[error("magic {0} is unknown: only 0, 1 and 2 are supported")]
     Magic(i8),
     /// A size that cannot hold the fixed fields.
-    #[error("size {size} is below the least of {least} bytes")]
+    #[error("size {size} is below the minimum of {least} bytes")]
     Size {
-        /// As it stands in the entry, in bytes.
+        /// The entry's declared size in bytes.
         size: i32,
-        /// What the fixed fields take.
+        /// The size of the fixed fields.
         least: i32,
     },
-    /// Negative, or beyond the highest offset.
+    /// An offset that is negative or overflows.
     #[error("offset or last offset delta {0} is out of range")]
     Offset(i64),
-    /// The data was damaged, on disk or on its way.
+    /// The data was corrupted on disk or in transit.
     #[error("checksum {computed:#010x} differs from the stored {stored:#010x}")]
     Checksum {
-        /// As it stands in the entry.
+        /// The checksum stored in the entry.
         stored: u32,
-        /// Over the bytes.
+        /// The checksum computed from the data.
         computed: u32,
     },
     /// See [`CompressionError`].
@@ -53,12 +52,12 @@ pub enum RecordsProblem {
     /// A negative record count, or one that cannot fit in the bytes.
     #[error("record count {count} cannot fit in {bytes} bytes")]
     Count {
-        /// As it stands in the batch.
+        /// The batch's declared record count.
         count: i32,
         /// Decompressed bytes.
         bytes: usize,
     },
-    /// A record that cannot be read: which field.
+    /// A malformed record, with a description of the invalid field.
     #[error("malformed record: {0}")]
     Record(&'static str),
 }

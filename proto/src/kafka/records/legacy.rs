@@ -1,8 +1,8 @@
 //! Messages of magic 0 and 1.
 //!
 //! A wrapper is a message whose value is a compressed inner set; its own offset is that of its *last* inner message.
-//! Inner offsets are absolute in magic 0, and in magic 1 relative, to be read from the last one back: compaction may
-//! have removed any of them, so neither the first nor the count tells anything.
+//! Inner offsets are absolute in magic 0. In magic 1 they are relative and must be resolved from the last message,
+//! because compaction may have removed any of them.
 
 use super::batch::{LOG_APPEND, TimestampType};
 use super::cursor::Form;
@@ -38,24 +38,25 @@ impl Message {
 /// Reads the message at `at`, which must be whole.
 pub(super) fn message(set: &[u8], at: usize) -> Result<Message, &'static str> {
     let bytes = set.get(at..).unwrap_or_default();
-    let size =
-        int32(bytes, 8).and_then(|size| usize::try_from(size).ok()).ok_or("its size is cut or negative")?;
+    let size = int32(bytes, 8)
+        .and_then(|size| usize::try_from(size).ok())
+        .ok_or("its size is truncated or negative")?;
     let bytes = bytes.get(..ENTRY_HEAD + size).ok_or("it runs past the end of its set")?;
-    let magic = *bytes.get(16).ok_or("its magic is cut")?;
+    let magic = *bytes.get(16).ok_or("its magic is truncated")?;
     let timed = match magic {
         0 => false,
         1 => true,
         _ => return Err("its magic differs from its set's"),
     };
-    let timestamp = if timed { int64(bytes, 18).ok_or("its timestamp is cut")? } else { -1 };
-    let (key, after_key) = sized(bytes, if timed { 26 } else { 18 }).ok_or("its key is cut")?;
-    let (value, end) = sized(bytes, after_key).ok_or("its value is cut")?;
+    let timestamp = if timed { int64(bytes, 18).ok_or("its timestamp is truncated")? } else { -1 };
+    let (key, after_key) = sized(bytes, if timed { 26 } else { 18 }).ok_or("its key is truncated")?;
+    let (value, end) = sized(bytes, after_key).ok_or("its value is truncated")?;
     if end != bytes.len() {
         return Err("bytes follow its value");
     }
     let shift = |range: Option<(usize, usize)>| range.map(|(start, end)| (start + at, end + at));
     Ok(Message {
-        offset: int64(bytes, 0).ok_or("its offset is cut")?,
+        offset: int64(bytes, 0).ok_or("its offset is truncated")?,
         attributes: i16::from(bytes[17]),
         timestamp,
         key: shift(key),
@@ -64,7 +65,7 @@ pub(super) fn message(set: &[u8], at: usize) -> Result<Message, &'static str> {
     })
 }
 
-/// A checksum problem of the message at `at..end`.
+/// Verifies the checksum of the message at `at..end`.
 pub(super) fn check(set: &[u8], at: usize, end: usize) -> Result<(), RecordsProblem> {
     let stored = int32(set, at + ENTRY_HEAD).unwrap_or_default() as u32;
     let computed = crc32fast::hash(&set[at + ENTRY_HEAD + 4..end]);
@@ -93,9 +94,9 @@ fn timestamp_type(magic: i8, attributes: i16) -> TimestampType {
     }
 }
 
-/// The row of plain messages of one magic and timestamp type that `set` begins with; `None` if it begins with a
+/// The leading run of uncompressed messages with the same magic and timestamp type; `None` if `set` starts with a
 /// wrapper.
-pub(super) fn plain_row(
+pub(super) fn uncompressed_run(
     set: &Bytes,
     first: &Entry,
     from: i64,
@@ -122,7 +123,7 @@ pub(super) fn plain_row(
     })
 }
 
-/// Decodes a wrapper; `bytes` is the whole entry. `None` if it holds nothing at all.
+/// Decodes a wrapper; `bytes` is the whole entry. Returns `None` if the wrapper is empty.
 pub(super) fn decode_wrapper(
     bytes: &Bytes,
     entry: &Entry,
@@ -137,7 +138,7 @@ pub(super) fn decode_wrapper(
     let wrapper = message(bytes, 0).map_err(|what| bad(RecordsProblem::Record(what)))?;
     let compression = Compression::from_attributes(wrapper.attributes).map_err(|e| bad(e.into()))?;
     let (start, end) =
-        wrapper.value.ok_or_else(|| bad(RecordsProblem::Record("a wrapper without inner set")))?;
+        wrapper.value.ok_or_else(|| bad(RecordsProblem::Record("a compressed message has no value")))?;
     let inner = decompressor
         .decompress(compression, &bytes.slice(start..end), Lz4Header::KafkaLegacy)
         .map_err(|e| bad(e.into()))?;
@@ -165,7 +166,7 @@ fn inner_extent(inner: &[u8]) -> Result<Option<(i64, i64, u32)>, RecordsProblem>
     loop {
         match shallow(&inner[at..]).map_err(|error| *error.problem)? {
             Shallow::End => return Ok(extent),
-            Shallow::Partial(_) => return Err(RecordsProblem::Record("the inner set is cut")),
+            Shallow::Partial(_) => return Err(RecordsProblem::Record("the inner set is truncated")),
             Shallow::Entry(entry) => {
                 let (first, _, count) = extent.unwrap_or((entry.base_offset, 0, 0));
                 extent = Some((first, entry.base_offset, count + 1));

@@ -2,7 +2,7 @@ use crate::kafka::wire::varint::varint;
 use std::borrow::Cow;
 use std::num::NonZeroU32;
 
-/// A range of bytes within a batch's payload, in 8 bytes also as an `Option`: no field of a record ends at 0.
+/// A byte range in a batch's payload. No field ends at 0, so `Option<Range32>` also takes only 8 bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Range32 {
     start: u32,
@@ -16,7 +16,7 @@ impl Range32 {
         Some(Self { start: u32::try_from(start).ok()?, end: NonZeroU32::new(u32::try_from(end).ok()?)? })
     }
 
-    /// The bytes of `payload` in the range. Panics if it is another batch's payload and shorter.
+    /// Returns the bytes of `payload` in the range. Panics if `payload` is too short, as another batch's may be.
     #[inline]
     pub fn of(self, payload: &[u8]) -> &[u8] {
         &payload[self.start as usize..self.end.get() as usize]
@@ -41,37 +41,37 @@ impl Range32 {
     }
 }
 
-/// One record: its numbers, and where its bytes lie in the payload of its batch.
+/// A record's offset and timestamp, and the ranges of its fields in the batch's payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RawRecord {
-    /// Its offset in the partition.
+    /// The record's offset in the partition.
     pub offset: i64,
-    /// In ms since 1970; what it means stands in the batch. -1 where the format has none.
+    /// The timestamp in milliseconds since 1970, or -1 if the format has none. The batch has the timestamp type.
     pub timestamp: i64,
-    /// Null is `None`, which is not the same as empty.
+    /// The key's range; `None` for a null key, which differs from an empty one.
     pub key: Option<Range32>,
-    /// Null (a tombstone) is `None`, which is not the same as empty.
+    /// The value's range; `None` for a null value (a tombstone), which differs from an empty one.
     pub value: Option<Range32>,
     pub(super) headers: Option<Range32>,
-    /// Headers of the record; always 0 below magic 2.
+    /// The number of headers; always 0 below magic 2.
     pub header_count: u32,
 }
 
 impl RawRecord {
-    /// The key, out of the payload of the record's batch.
+    /// Returns the key, given the payload of the record's batch.
     #[inline]
     pub fn key(self, payload: &[u8]) -> Option<&[u8]> {
         self.key.map(|range| range.of(payload))
     }
 
-    /// The value, out of the payload of the record's batch.
+    /// Returns the value, given the payload of the record's batch.
     #[inline]
     pub fn value(self, payload: &[u8]) -> Option<&[u8]> {
         self.value.map(|range| range.of(payload))
     }
 
-    /// Bytes of key and value.
+    /// The combined size of the key and value in bytes.
     #[inline]
     pub fn size(self) -> u64 {
         (self.key.map_or(0, Range32::len) + self.value.map_or(0, Range32::len)) as u64
@@ -88,7 +88,7 @@ impl RawRecord {
         (Self { key, value, headers, ..self }, &payload[start..end])
     }
 
-    /// The headers in their order, out of the payload of the record's batch.
+    /// Iterates over the headers, given the payload of the record's batch.
     pub fn headers(self, payload: &[u8]) -> Headers<'_> {
         Headers { bytes: self.headers.map_or(&[], |range| range.of(payload)), left: self.header_count }
     }
@@ -98,14 +98,14 @@ impl RawRecord {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Header<'a> {
-    /// The key's bytes: UTF-8 by rule, which brokers do not check.
+    /// The header key. The protocol requires UTF-8, but brokers do not validate it.
     pub key: &'a [u8],
-    /// Null is `None`.
+    /// The header value; `None` for null.
     pub value: Option<&'a [u8]>,
 }
 
 impl<'a> Header<'a> {
-    /// The key as text; what is not UTF-8 is replaced, as the Java client does.
+    /// The key as text, with invalid UTF-8 replaced as in the Java client.
     pub fn name(&self) -> Cow<'a, str> {
         String::from_utf8_lossy(self.key)
     }
@@ -134,7 +134,7 @@ impl<'a> Iterator for Headers<'a> {
     }
 }
 
-/// Reads the header at `at`; answers it and the position after it.
+/// Returns the header at `at` and the position after it.
 pub(super) fn header(bytes: &[u8], at: usize) -> Option<(Header<'_>, usize)> {
     let (key_length, at) = varint(bytes, at)?;
     let after_key = at.checked_add(usize::try_from(key_length).ok()?)?;

@@ -2,11 +2,10 @@ use super::{ControlType, RecordBatch};
 use crate::kafka::fetch::AbortedTransaction;
 use std::collections::BTreeSet;
 
-/// Tells the batches of aborted transactions, for reading committed (`isolation.level=read_committed`).
+/// Filters out the batches of aborted transactions, for `isolation.level=read_committed`.
 ///
-/// One per record set, made of what the response says about it; every batch that [`super::RecordBatches`] answers must
-/// pass through in order. Past a bad entry, fetch again instead of reading on in the same set: it may have been a
-/// marker.
+/// Create one filter per record set, and pass it every batch from [`super::RecordBatches`] in order. After a corrupt
+/// entry, fetch again instead of continuing in the same set: the entry may have been a marker.
 #[derive(Debug, Clone, Default)]
 pub struct TransactionFilter {
     /// Latest first, so that the next to begin is at the end.
@@ -21,7 +20,7 @@ impl TransactionFilter {
         Self { to_begin: aborted, aborting: BTreeSet::new() }
     }
 
-    /// Whether the batch's records count: not those of an aborted transaction, and no markers.
+    /// Whether to deliver the batch's records. `false` for aborted transactions and control batches.
     pub fn admits(&mut self, batch: &RecordBatch) -> bool {
         while let Some(next) = self.to_begin.pop_if(|next| next.first_offset < batch.next_offset) {
             self.aborting.insert(next.producer_id);

@@ -6,13 +6,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 /// A record to write.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NewRecord<'a> {
-    /// In ms since 1970.
+    /// The timestamp in milliseconds since 1970.
     pub timestamp: i64,
-    /// `None` for null.
+    /// The key; `None` for null.
     pub key: Option<&'a [u8]>,
-    /// `None` for null.
+    /// The value; `None` for null.
     pub value: Option<&'a [u8]>,
-    /// In order; a key may repeat.
+    /// The headers in order. A key may repeat.
     pub headers: &'a [(&'a str, Option<&'a [u8]>)],
 }
 
@@ -31,7 +31,7 @@ pub struct RecordBatchWriter {
 }
 
 impl RecordBatchWriter {
-    /// The first record gets `base_offset`; a producer always writes 0, and the broker sets the real one.
+    /// Starts a batch at `base_offset`. A producer writes 0, and the broker assigns the real offset.
     pub fn new(base_offset: i64) -> Self {
         Self {
             base_offset,
@@ -91,19 +91,19 @@ impl RecordBatchWriter {
         &self.payload
     }
 
-    /// Sets the offset after the batch, as where compaction has removed its last records.
+    /// Sets the offset after the batch, as if compaction had removed its last records.
     pub fn end_at(mut self, next_offset: i64) -> Self {
         self.next_offset = next_offset.max(self.next_offset);
         self
     }
 
-    /// The batch, uncompressed. Errors above 2 GiB.
+    /// Returns the uncompressed batch. Fails above 2 GiB.
     pub fn finish(self) -> Result<Bytes, WireError> {
         let payload = self.payload.clone();
         self.finish_compressed(Compression::None, &payload)
     }
 
-    /// The batch with `compressed` in place of [`Self::payload`]. Errors above 2 GiB.
+    /// Returns the batch with `compressed` in place of [`Self::payload`]. Fails above 2 GiB.
     pub fn finish_compressed(self, codec: Compression, compressed: &[u8]) -> Result<Bytes, WireError> {
         let length = BATCH_HEADER - 12 + compressed.len();
         let problem = WireProblem::TooLong(length);
@@ -113,7 +113,7 @@ impl RecordBatchWriter {
         let mut out = BytesMut::with_capacity(BATCH_HEADER + compressed.len());
         out.put_i64(self.base_offset);
         out.put_i32(size);
-        out.put_i32(-1); // partition leader epoch: the broker's to set
+        out.put_i32(-1); // partition leader epoch: set by the broker
         out.put_i8(2);
         out.put_u32(0);
         out.put_i16(self.attributes | codec.attribute());
@@ -131,8 +131,8 @@ impl RecordBatchWriter {
     }
 }
 
-/// Messages of magic 0 or 1 (brokers before 0.11), uncompressed, with offsets from 0 as a producer writes them. Magic 0
-/// has no timestamps, and neither has headers. Errors above 2 GiB.
+/// Encodes uncompressed messages of magic 0 or 1 (for brokers before 0.11), with offsets from 0. Magic 0 has no
+/// timestamps, and neither format has headers. Fails above 2 GiB.
 pub fn write_messages(magic: i8, records: &[NewRecord<'_>]) -> Result<Bytes, WireError> {
     message_set(magic, Compression::None, records)
 }

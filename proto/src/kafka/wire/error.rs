@@ -1,6 +1,6 @@
 /// A message that could not be read or written: which field, where, and why.
 ///
-/// A read error means that the peer is not a Kafka broker or that the connection is out of step: close it.
+/// After a read error, close the connection: the peer is not a Kafka broker, or the stream is out of sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{what} at byte {at}: {problem}")]
 #[non_exhaustive]
@@ -9,7 +9,7 @@ pub struct WireError {
     pub what: &'static str,
     /// Position in the message body, in bytes.
     pub at: usize,
-    /// What is wrong with it.
+    /// Why the field is invalid.
     pub problem: WireProblem,
 }
 
@@ -42,23 +42,23 @@ pub enum WireProblem {
     /// A variable-length integer that does not end, or overflows its type.
     #[error("malformed variable-length integer")]
     Varint,
-    /// The message goes on after its last field.
+    /// The message has bytes after its last field.
     #[error("{0} unread bytes after the last field")]
     TrailingBytes(usize),
-    /// The version is outside what this codec speaks.
+    /// The codec does not support the version.
     #[error("version {version} is outside {min} to {max}")]
     Version {
-        /// The version asked for.
+        /// The requested version.
         version: i16,
-        /// Lowest version spoken.
+        /// The lowest supported version.
         min: i16,
-        /// Highest version spoken.
+        /// The highest supported version.
         max: i16,
     },
     /// A value too long for its length field.
-    #[error("{0} is more than the length field can say")]
+    #[error("length {0} is too large for its length field")]
     TooLong(usize),
-    /// The first four bytes are no plausible size: the port speaks something else, or the reply is too large.
+    /// The size prefix is out of range: the peer uses another protocol, or the response is too large.
     #[error("size {size} exceeds the limit of {limit} bytes{hint}")]
     FrameSize {
         /// The size that the prefix claims, in bytes.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 /// Reads a message from its frame, field by field.
 ///
-/// Each read names the field that it reads, for the error. Nothing is reserved that the frame does not hold.
-/// A frame is [`Bytes`], or any byte slice where no byte string is to be kept.
+/// Each read takes the field's name, for errors. No allocation exceeds the size of the frame. The frame is [`Bytes`],
+/// or any byte slice if no byte strings are read.
 ///
-/// Lengths and counts of strings and arrays are of fixed size, or varints once [`Self::flexible`] says so (KIP-482).
+/// String and array lengths have a fixed size, or are varints with [`Self::flexible`] (KIP-482).
 #[derive(Debug, Clone)]
 pub struct Reader<B = Bytes> {
     frame: B,
@@ -33,7 +33,7 @@ impl<B: AsRef<[u8]>> Reader<B> {
         Self { frame, at: 0, flexible: false }
     }
 
-    /// Whether the message is of a flexible version: compact strings and arrays, tagged fields.
+    /// Sets whether the message uses a flexible version, with compact lengths and tagged fields.
     pub fn flexible(self, flexible: bool) -> Self {
         Self { flexible, ..self }
     }
@@ -125,16 +125,16 @@ impl<B: AsRef<[u8]>> Reader<B> {
         Ok(Some(count))
     }
 
-    /// Passes over the tagged fields that end each struct of a flexible message; does nothing in others.
+    /// Skips the tagged fields that end each struct of a flexible message. Does nothing in other messages.
     pub fn tagged_fields(&mut self, what: &'static str) -> Read<()> {
         self.each_tagged_field(what, |_, _| ())
     }
 
-    /// Tells the tag of each tagged field, and where in the frame it lies.
+    /// Visits the tag and byte range of each tagged field.
     fn each_tagged_field(
         &mut self,
         what: &'static str,
-        mut told: impl FnMut(usize, Range<usize>),
+        mut visit: impl FnMut(usize, Range<usize>),
     ) -> Read<()> {
         if !self.flexible {
             return Ok(());
@@ -148,7 +148,7 @@ impl<B: AsRef<[u8]>> Reader<B> {
             let tag = self.unsigned(what)?;
             let size = self.unsigned(what)?;
             let start = self.advance(what, size)?;
-            told(tag, start..start + size);
+            visit(tag, start..start + size);
         }
         Ok(())
     }
@@ -168,7 +168,7 @@ impl<B: AsRef<[u8]>> Reader<B> {
         self.variable(what, varint::varlong)
     }
 
-    /// Ends the message: anything left is an error, since then the fields were not what we took them for.
+    /// Ends the message. Unread bytes are an error, because they indicate a different layout.
     pub fn finish(self, what: &'static str) -> Read<()> {
         match self.remaining() {
             0 => Ok(()),
@@ -176,7 +176,7 @@ impl<B: AsRef<[u8]>> Reader<B> {
         }
     }
 
-    /// A length: of the flexible form (one more than it says, 0 for null), or as `fixed` reads it.
+    /// Reads a compact length (stored plus one, 0 for null) in a flexible message, and otherwise calls `fixed`.
     fn length(&mut self, what: &'static str, fixed: impl Fn(&mut Self) -> Read<i64>) -> Read<i64> {
         if self.flexible { Ok(self.unsigned(what)? as i64 - 1) } else { fixed(self) }
     }
@@ -228,7 +228,7 @@ impl<B: AsRef<[u8]>> Reader<B> {
 }
 
 impl Reader<Bytes> {
-    /// What is not read yet.
+    /// Returns the unread bytes.
     pub fn rest(self) -> Bytes {
         self.frame.slice(self.at..)
     }
@@ -246,7 +246,7 @@ impl Reader<Bytes> {
         Ok(self.sized(what, at, length)?.map(|range| self.frame.slice(range)))
     }
 
-    /// As [`Self::tagged_fields`], but answers the field with this tag, as a slice of the frame.
+    /// Consumes the tagged fields, and returns the one with `tag` as a slice of the frame.
     pub fn tagged_field(&mut self, what: &'static str, tag: usize) -> Read<Option<Bytes>> {
         let mut found = None;
         self.each_tagged_field(what, |its, range| {

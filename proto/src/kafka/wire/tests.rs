@@ -47,7 +47,7 @@ fn a_flexible_message_counts_one_more_and_null_is_0() {
 }
 
 #[test]
-fn tagged_fields_are_passed_over_within_the_frame() {
+fn tagged_fields_are_skipped_within_the_frame() {
     let mut r = reader(&[2, 0, 3, 9, 9, 9, 0x80, 1, 0, 5]).flexible(true);
     assert_eq!(r.tagged_fields("t"), Ok(()));
     assert_eq!(r.i8("after"), Ok(5));

@@ -1,6 +1,6 @@
 //! Variable-length integers: zigzag in records of magic 2, unsigned in flexible messages.
 
-/// Reads a varint at `at`; answers the value and the position after it, or `None` if it is cut or overflows.
+/// Returns the varint at `at` and the position after it, or `None` if it is truncated or overflows.
 ///
 /// One and two bytes are the common case (lengths and deltas of small records) and stay inline.
 #[inline(always)]

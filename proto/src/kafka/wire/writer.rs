@@ -3,8 +3,7 @@ use bytes::{BufMut, BytesMut};
 
 /// Writes a message into a growing buffer.
 ///
-/// A value too long for its length field is remembered and comes out of [`Writer::finish`]: encoders stay free
-/// of error handling.
+/// [`Writer::finish`] reports any value too long for its length field, so encoders need no error handling.
 ///
 /// Lengths and counts of strings and arrays are of fixed size, or varints after [`Self::begin_flexible`] (KIP-482).
 #[derive(Debug, Default)]
@@ -20,12 +19,12 @@ impl Writer {
         Self { out, failed: None, flexible: false }
     }
 
-    /// From here on the message is of a flexible version: compact strings and arrays, tagged fields.
+    /// Switches to the flexible encoding, with compact lengths and tagged fields.
     pub fn begin_flexible(&mut self) {
         self.flexible = true;
     }
 
-    /// Writes that a struct of a flexible message has no tagged fields; nothing in other messages.
+    /// Writes an empty set of tagged fields in a flexible message. Does nothing in other messages.
     pub fn no_tagged_fields(&mut self) {
         if self.flexible {
             self.out.put_u8(0);
@@ -37,12 +36,12 @@ impl Writer {
         self.out.put_slice(&uuid);
     }
 
-    /// Bytes written, with those that the buffer already held.
+    /// The length of the buffer, including its initial content.
     pub fn position(&self) -> usize {
         self.out.len()
     }
 
-    /// The buffer, or the first value that did not fit its length field.
+    /// Returns the buffer, or an error for the first value that did not fit its length field.
     pub fn finish(self) -> Result<BytesMut, WireError> {
         self.failed.map_or(Ok(self.out), Err)
     }

@@ -11,7 +11,7 @@ fn refusal(text: &str) -> String {
 }
 
 #[test]
-fn forms_of_b03_reach_the_same_tree() {
+fn equivalent_forms_have_one_canonical_form() {
     let expected = "z1:2181,z2:2181/kafka";
     for text in [
         "z1:2181,z2:2181/kafka",
@@ -46,7 +46,7 @@ fn chroots_may_be_deep() {
 }
 
 #[test]
-fn paths_go_to_and_fro() {
+fn paths_round_trip_through_the_chroot() {
     let chroot: ConnectString = "z/kafka".parse().unwrap();
     for (relative, absolute) in [("/", "/kafka"), ("/a", "/kafka/a")] {
         assert_eq!(chroot.absolute(relative), absolute);
@@ -62,7 +62,7 @@ fn paths_go_to_and_fro() {
 }
 
 #[test]
-fn ipv6_stands_in_brackets() {
+fn ipv6_is_in_brackets() {
     let parsed: ConnectString = "[2001:db8::1]:2182,[::1]/k".parse().unwrap();
     assert_eq!(parsed.hosts()[0], ServerAddress::new("2001:db8::1", 2182));
     assert_eq!(parsed.hosts()[1], ServerAddress::new("::1", 2181));
@@ -74,7 +74,7 @@ fn ipv6_stands_in_brackets() {
 fn chroots_that_differ_are_refused_with_the_right_form() {
     for text in ["z1:2181/kafka,z2:2181", "z1:2181/kafka,z2:2181/other", "z1/kafka,z2,z3/kafka"] {
         let why = refusal(text);
-        assert!(why.contains(r#""/kafka" stands after "z1:2181""#), "{why}");
+        assert!(why.contains(r#""/kafka" follows "z1:2181""#), "{why}");
         assert!(why.contains("write z1:2181,z2:2181"), "{why}");
     }
 }

@@ -1,9 +1,8 @@
 //! Registrations of members: `/consumers/<group>/ids/<consumer>`, which every member of the group reads.
 //!
-//! Written byte for byte as the Scala consumer of 0.8.2 to 0.11 does, since one record that a member cannot
-//! read stops that member's rebalances. 1.0.1 and later escape a filter twice, and so match nothing that
-//! holds a backslash; we do not copy that, but take such a record literally, because that is what every peer
-//! computes with.
+//! The encoding matches the Scala consumer of 0.8.2 to 0.11 byte for byte, because a member cannot rebalance while any
+//! registration is unreadable to it. Kafka 1.0.1 and later escape a filter twice, which breaks filters with a
+//! backslash. Troupe escapes once, but reads such a registration literally, as all its peers do.
 
 mod read;
 
@@ -15,7 +14,7 @@ use super::topic_filter::{TopicFilter, TopicFilterError};
 
 pub use read::unreadable_before_1_0;
 
-/// What a member asks for.
+/// The topics that a member subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Subscription {
@@ -38,7 +37,7 @@ pub enum Subscription {
 }
 
 impl Subscription {
-    /// The topics of a filter, as the old consumer registers them.
+    /// Creates a filter subscription, in the form that the old consumer registers.
     pub fn matching(filter: &TopicFilter, streams: u32) -> Self {
         let pattern = filter.pattern().to_owned();
         if filter.is_white_list() {
@@ -77,31 +76,31 @@ impl Subscription {
     }
 }
 
-/// The record of one member.
+/// The registration of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Registration {
-    /// What the member asks for.
+    /// The member's subscription.
     pub subscription: Subscription,
-    /// When it registered, in epoch milliseconds; 0 if it does not say. No reader uses it.
+    /// The registration time in epoch milliseconds, or 0 if absent. No consumer uses it.
     pub timestamp: i64,
 }
 
-/// A record that no consumer can read. Scala peers of such a member are stuck until its node goes away.
+/// A registration that no consumer can read. Scala members cannot rebalance until the node is removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "registration ids/{member} cannot be read: {reason}; consumers of Kafka cannot rebalance until that node is gone"
+    "registration ids/{member} cannot be read: {reason}; Scala members cannot rebalance until that node is removed"
 )]
 #[non_exhaustive]
 pub struct RegistrationError {
     /// The member's consumer id: the name of its node.
     pub member: String,
-    /// What is wrong with the record.
+    /// Why the registration is invalid.
     pub reason: String,
 }
 
 impl Registration {
-    /// A record to write at `timestamp`, in epoch milliseconds.
+    /// Creates a registration with `timestamp` in epoch milliseconds.
     pub fn new(subscription: Subscription, timestamp: i64) -> Self {
         Self { subscription, timestamp }
     }
@@ -120,11 +119,10 @@ impl Registration {
         json
     }
 
-    /// Reads the record of `member`, as leniently as the most lenient Scala consumer and no more.
+    /// Parses the registration of `member`, accepting exactly what the most lenient Scala consumer accepts.
     ///
-    /// What every generation of readers fails on is an error. For what only those before 1.0 fail on, see
-    /// [`unreadable_before_1_0`]. A filter that is a correct Java expression beyond this crate's engine is no
-    /// error here but in [`Subscription::topic_filter`].
+    /// See [`unreadable_before_1_0`] for data that only older consumers reject. A valid Java filter that this crate
+    /// does not support is accepted here, and fails in [`Subscription::topic_filter`].
     pub fn parse(member: &str, data: &[u8]) -> Result<Self, RegistrationError> {
         read::registration(data).map_err(|reason| RegistrationError { member: member.to_owned(), reason })
     }

@@ -1,4 +1,4 @@
-//! Reading a member's record: lenient where the Scala consumers are, an error where all of them fail.
+//! Parses registrations, rejecting only those that every Scala consumer rejects.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,18 +22,17 @@ pub(super) fn registration(data: &[u8]) -> Result<Registration, String> {
     }
     let topics = topics.into_iter().map(|(name, count)| Ok((name.clone(), streams(name, count)?)));
     let subscription = subscription(pattern, topics.collect::<Result<_, String>>()?);
-    // a filter that we merely cannot run is its reader's concern; one that no Java engine compiles stops
-    // every peer
+    // An unsupported filter is left to the caller, but one that Java cannot compile stops every peer.
     if let Some(Err(why @ TopicFilterError::Invalid { .. })) = subscription.topic_filter() {
         return Err(why.to_string());
     }
     Ok(Registration { subscription, timestamp: timestamp(&record) })
 }
 
-/// Why Scala consumers before 1.0 fail on a record that later ones (and [`Registration::parse`]) read; `None`
-/// if they do not.
+/// Returns the reason if Scala consumers before 1.0 reject a registration that later ones and [`Registration::parse`]
+/// accept.
 ///
-/// Their JSON reader takes every number, in any field, for a 32-bit integer.
+/// Those consumers parse every JSON number, in any field, as a 32-bit integer.
 pub fn unreadable_before_1_0(data: &[u8]) -> Option<String> {
     let record = object(data).ok()?;
     record.iter().find_map(|(field, value)| {
@@ -105,8 +104,7 @@ fn streams(name: &str, count: &Value) -> Result<u32, String> {
         .ok_or_else(|| format!("the number of streams for {name:?} is not a positive 32-bit integer"))
 }
 
-/// An unknown pattern counts as static, and so does a filter that is missing; of several filters the first
-/// counts.
+/// An unknown pattern or a missing filter means a static subscription. Only the first of several filters applies.
 fn subscription(pattern: &str, topics: Vec<(String, u32)>) -> Subscription {
     match (pattern, topics.first().cloned()) {
         ("white_list", Some((filter, streams))) => Subscription::WhiteList { filter, streams },

@@ -55,7 +55,6 @@ fn double_escaped_filters_of_1_1_are_taken_literally() {
     assert!(!filter.allows("lcsA", &[]), "as the 1.1 consumer itself matches nothing");
 }
 
-/// The "poison" table: fatal for every generation.
 #[test]
 fn what_stops_every_scala_reader_is_an_error() {
     for (json, why) in [
@@ -83,9 +82,8 @@ fn what_stops_every_scala_reader_is_an_error() {
     assert!(Registration::parse("m", b"\xff").unwrap_err().reason.contains("UTF-8"));
 }
 
-/// The "poison" table: fatal before 1.0 only.
 #[test]
-fn what_stops_readers_before_1_0_is_told_apart() {
+fn registrations_unreadable_before_1_0_are_detected() {
     let ok = r#"{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1795989706696"}"#;
     assert_eq!(unreadable_before_1_0(ok.as_bytes()), None);
     for (json, field) in [
@@ -99,7 +97,6 @@ fn what_stops_readers_before_1_0_is_told_apart() {
     }
 }
 
-/// The "poison" table: ok for every generation.
 #[test]
 fn what_every_scala_reader_takes_is_read() {
     for json in [
@@ -129,14 +126,14 @@ fn a_filter_beyond_our_engine_is_read_but_does_not_compile() {
 
 proptest! {
     #[test]
-    fn static_records_come_back(entries in prop::collection::btree_map("[a-zA-Z0-9._-]{1,9}", 1u32..1000, 0..9), at: i64) {
+    fn static_records_round_trip(entries in prop::collection::btree_map("[a-zA-Z0-9._-]{1,9}", 1u32..1000, 0..9), at: i64) {
         let record = Registration::new(Subscription::Static(entries.into_iter().collect()), at);
         prop_assert_eq!(Registration::parse("m", record.to_json().as_bytes()).unwrap(), record.clone());
         prop_assert_eq!(unreadable_before_1_0(record.to_json().as_bytes()), None);
     }
 
     #[test]
-    fn any_filter_comes_back(filter in any::<String>(), streams in 1u32..1000) {
+    fn any_filter_round_trips(filter in any::<String>(), streams in 1u32..1000) {
         let json = Registration::new(Subscription::WhiteList { filter: filter.clone(), streams }, 1).to_json();
         match Registration::parse("m", json.as_bytes()) {
             Ok(read) => prop_assert_eq!(read.subscription, Subscription::WhiteList { filter, streams }),

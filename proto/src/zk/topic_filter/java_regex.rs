@@ -1,8 +1,7 @@
 //! Translates a regular expression of `java.util.regex` into one of the `regex` crate with the same meaning.
 //!
-//! The two share most of their syntax, but not all of its meaning (`\w`, `.`, `a++`, `[a--b]`, `(?i)`), so
-//! nothing is passed through unseen: each construct is recognised and written anew, and what is not
-//! recognised is refused.
+//! The two share most syntax but differ in semantics (`\w`, `.`, `a++`, `[a--b]`, `(?i)`). Each construct is therefore
+//! parsed and rewritten, and unrecognised constructs are rejected.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -23,7 +22,7 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, TopicFilterError> {
         regex::Error::CompiledTooBig(limit) => {
             unsupported(format!("a repetition that takes more than {limit} bytes"))
         }
-        // our own translation is well-formed but for what Java refuses as well, such as a range from z to a
+        // The translation is only malformed where Java also rejects the pattern, such as the range z-a.
         why => invalid(why.to_string()),
     })
 }
@@ -156,9 +155,9 @@ impl Translation<'_> {
             '1'..='9' | 'k' => return unsupported("a back-reference"),
             'p' | 'P' => return unsupported(format!("the character property \\{c}")),
             '0' | 'c' | 'G' | 'h' | 'H' | 'N' | 'Q' | 'R' | 'v' | 'V' | 'X' => {
-                return unsupported(format!("the escape \\{c} (here)"));
+                return unsupported(format!("the escape \\{c}"));
             }
-            _ if c.is_ascii_alphabetic() => return invalid(format!("\\{c} is no escape sequence")),
+            _ if c.is_ascii_alphabetic() => return invalid(format!("\\{c} is not a valid escape sequence")),
             _ => Escaped::Literal(c),
         })
     }
@@ -166,7 +165,7 @@ impl Translation<'_> {
     fn hex(&mut self, digits: usize) -> Translated<char> {
         let text: String = (0..digits).filter_map(|_| self.rest.next_if(char::is_ascii_hexdigit)).collect();
         if text.len() < digits {
-            return invalid(format!("an escape lacks some of its {digits} hexadecimal digits"));
+            return invalid(format!("an escape needs {digits} hexadecimal digits"));
         }
         match u32::from_str_radix(&text, 16).ok().and_then(char::from_u32) {
             Some(c) => Ok(c),
@@ -178,7 +177,7 @@ impl Translation<'_> {
         match self.last {
             Last::Atom => {}
             Last::Anchor => return unsupported("a quantifier of an anchor"),
-            // Java takes `a{2}{3}` and a leading `{2}` for repetitions of nothing
+            // Java treats `a{2}{3}` and a leading `{2}` as repetitions of the empty string.
             Last::Nothing | Last::Quantifier if quantifier.starts_with('{') => {
                 return unsupported("a repetition of nothing");
             }
@@ -188,7 +187,7 @@ impl Translation<'_> {
         }
         self.emit(quantifier, Last::Quantifier);
         match self.rest.peek() {
-            // the regex crate would take it for a quantifier of the quantified
+            // The regex crate would parse this as a nested repetition.
             Some('+') => unsupported("a possessive quantifier"),
             Some('?') => {
                 self.rest.next();
@@ -206,7 +205,7 @@ impl Translation<'_> {
             count.push(digit);
         }
         if count.is_empty() || self.rest.next() != Some('}') {
-            return invalid("a repetition is not {n} (a comma means `|` in a topic filter)");
+            return invalid("a repetition must have the form {n} (a comma means `|` in a topic filter)");
         }
         self.quantifier(&format!("{{{count}}}"))
     }
@@ -244,7 +243,7 @@ impl Translation<'_> {
         }
         let starts_well = name.starts_with(|c: char| c.is_ascii_alphabetic());
         if !starts_well || self.rest.next() != Some('>') || self.group_names.contains(&name) {
-            return invalid("a group's name is not letters and digits, or is used twice");
+            return invalid("a group name must be unique, alphanumeric and start with a letter");
         }
         self.group_names.push(name);
         self.emit("(?:", Last::Nothing);
@@ -258,7 +257,7 @@ impl Translation<'_> {
             flags.push(c);
         }
         if !flags.chars().all(|c| "idmsuxU-".contains(c)) {
-            return invalid(format!("(?{flags} opens no kind of group"));
+            return invalid(format!("unknown group type (?{flags}"));
         }
         if !matches!(flags.as_str(), "i" | "-i") {
             return unsupported(format!("the flags (?{flags})"));
@@ -276,13 +275,13 @@ impl Translation<'_> {
     fn close_group(&mut self) -> Translated<()> {
         match self.depth.checked_sub(1) {
             Some(depth) => self.depth = depth,
-            None => return invalid("a `)` closes no group"),
+            None => return invalid("unmatched `)`"),
         }
         self.emit(")", Last::Atom);
         Ok(())
     }
 
-    /// `[…]`. A `]` that comes first is a member, as is a `-` that is between no two.
+    /// Translates `[…]`. A leading `]` is a literal, as is a `-` that does not form a range.
     fn class(&mut self) -> Translated<()> {
         self.emit("[", Last::Atom);
         if self.rest.next_if_eq(&'^').is_some() {
@@ -310,7 +309,7 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// A member of a class that begins with `start`: it alone, or a range.
+    /// Translates the single character or the range that begins with `start`.
     fn range(&mut self, start: char) -> Translated<()> {
         self.member(start);
         let mut ahead = self.rest.clone();

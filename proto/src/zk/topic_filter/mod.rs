@@ -1,25 +1,24 @@
-//! Topic filters: the white and black lists of wildcard subscriptions, regular expressions of Java.
+//! Topic filters: the whitelists and blacklists of wildcard subscriptions, as Java regular expressions.
 //!
-//! Every member expands every member's filter, and all must get the same topics. So a filter either means
-//! here exactly what `java.util.regex` makes of it, or is refused with the reason.
+//! Every member evaluates every member's filter, and all must get the same topics. A filter therefore either behaves
+//! exactly as in `java.util.regex` or is rejected.
 
 mod java_regex;
 
 use regex::Regex;
 use thiserror::Error;
 
-/// Topics that Kafka itself writes; kept out of wildcard subscriptions by `exclude.internal.topics` (default
-/// true).
+/// Kafka's internal topics, which `exclude.internal.topics` (default true) excludes from wildcard subscriptions.
 pub const INTERNAL_TOPICS: &[&str] = &["__consumer_offsets", TRANSACTION_STATE];
 
-/// Those that Scala consumers before 0.11 keep out: `.*` means another set to them where transactions are used
-/// (`troupe.internal.topics.peers`).
+/// The internal topics of Scala consumers before 0.11, for which `.*` also matches the transaction state topic. See
+/// `troupe.internal.topics.peers`.
 pub const INTERNAL_BEFORE_0_11: &[&str] = &["__consumer_offsets"];
 
-/// The state of transactions, since Kafka 0.11.
+/// The topic that stores transaction state, since Kafka 0.11.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
-/// A compiled white or black list.
+/// A compiled whitelist or blacklist.
 #[derive(Clone, Debug)]
 pub struct TopicFilter {
     kind: Kind,
@@ -37,23 +36,22 @@ enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TopicFilterError {
-    /// Java would not compile it either: "… is an invalid regex" in the old consumer.
+    /// The filter is not a valid Java regular expression. The old consumer reports "… is an invalid regex".
     #[error("topic filter {pattern:?} is not a regular expression: {reason}")]
     Invalid {
         /// The filter, normalised.
         pattern: String,
-        /// What is wrong with it.
+        /// Why the filter is invalid.
         reason: String,
     },
-    /// Java may compile it, but this crate's engine has no equal for it, and would match other topics than
-    /// the peers do.
+    /// The filter may be valid in Java, but this crate cannot evaluate it with the same result.
     #[error(
-        "topic filter {pattern:?} uses {construct}, which this consumer does not support; write it without"
+        "topic filter {pattern:?} uses {construct}, which this consumer does not support; rewrite the filter without it"
     )]
     Unsupported {
         /// The filter, normalised.
         pattern: String,
-        /// What is not supported.
+        /// The unsupported construct.
         construct: String,
     },
 }
@@ -76,14 +74,14 @@ impl TopicFilter {
         Ok(Self { kind, pattern, regex })
     }
 
-    /// Whether the filter lets `topic` in; never one of `kept_out`, the internal topics that the *reader* keeps
-    /// out ([`kept_out_topics`](crate::config::ConsumerConfig::kept_out_topics)).
+    /// Whether the filter selects `topic`. Always `false` for `kept_out`, the internal topics that the *evaluating*
+    /// member excludes (`ConsumerConfig::kept_out_topics`).
     pub fn allows(&self, topic: &str, kept_out: &[&str]) -> bool {
         let wanted = self.regex.is_match(topic) == (self.kind == Kind::WhiteList);
         wanted && !kept_out.contains(&topic)
     }
 
-    /// Whether it allows what matches; a black list allows what does not.
+    /// Whether the filter is a whitelist rather than a blacklist.
     pub fn is_white_list(&self) -> bool {
         self.kind == Kind::WhiteList
     }
@@ -94,10 +92,10 @@ impl TopicFilter {
     }
 }
 
-/// What the old consumer makes of a filter before it compiles it: trimmed, `,` means `|`, no spaces, no
-/// quotes around it.
+/// Normalises a filter as the old consumer does: trims it, replaces `,` with `|`, and removes spaces and surrounding
+/// quotes.
 ///
-/// So a comma cannot be matched, and `{1,3}` is not a repetition but an error.
+/// As a result, a filter cannot match a comma, and `{1,3}` is an error.
 pub fn normalise(filter: &str) -> String {
     let is_quote = |c: char| c == '\'' || c == '"';
     // Java trims every character up to the space

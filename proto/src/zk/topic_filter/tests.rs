@@ -99,7 +99,7 @@ fn line_terminators_are_javas() {
 }
 
 #[test]
-fn what_the_engine_lacks_or_means_otherwise_is_refused() {
+fn unsupported_constructs_are_rejected() {
     for (filter, construct) in [
         (r"feed-(?!tmp\b)\w+", "look-ahead"),
         (r"(?=a)a", "look-ahead"),
@@ -134,7 +134,7 @@ fn what_the_engine_lacks_or_means_otherwise_is_refused() {
     let error = TopicFilter::white_list(r"feed-(?!tmp\b)\w+").unwrap_err().to_string();
     assert_eq!(
         error,
-        r#"topic filter "feed-(?!tmp\\b)\\w+" uses look-ahead, which this consumer does not support; write it without"#
+        r#"topic filter "feed-(?!tmp\\b)\\w+" uses look-ahead, which this consumer does not support; rewrite the filter without it"#
     );
 }
 

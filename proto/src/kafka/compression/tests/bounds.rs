@@ -32,7 +32,7 @@ fn a_snappy_length_that_lies_reserves_nothing() {
 }
 
 #[test]
-fn one_buffer_does_for_batches_that_are_dropped_in_between() {
+fn a_buffer_is_reused_once_its_batch_is_dropped() {
     for codec in CODECS {
         let mut decompressor = Decompressor::default();
         let compressed = Bytes::from(compress(codec, &[3; 5000]));
@@ -79,7 +79,7 @@ proptest! {
 }
 
 #[test]
-fn b19_a_zstd_frame_of_a_huge_window_takes_no_memory_for_it() {
+fn a_zstd_frame_of_a_huge_window_takes_no_memory_for_it() {
     let mut encoder = zstd::stream::Encoder::new(Vec::new(), 22).expect("in memory");
     encoder.window_log(27).expect("as level 22 has it");
     encoder.write_all(b"a small value").expect("in memory");

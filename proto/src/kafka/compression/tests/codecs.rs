@@ -50,7 +50,7 @@ fn snappy_may_be_framed_or_bare_with_versions_of_any_order() {
         let framed = xerial(versions, &blocks);
         assert!(decompress(Compression::Snappy, &framed).unwrap() == plain);
         let cut = decompress(Compression::Snappy, &framed[..framed.len() - 1]);
-        assert!(cut.unwrap_err().to_string().contains("the last block is cut"));
+        assert!(cut.unwrap_err().to_string().contains("the last block is truncated"));
     }
     for length in [1, 10, 20, 5000] {
         let bare = snap::raw::Encoder::new().compress_vec(&plain[..length]).expect("in memory");
@@ -63,7 +63,7 @@ fn snappy_streams_may_follow_each_other() {
     let versions = [0, 0, 0, 1, 0, 0, 0, 1];
     let two = [xerial(versions, &[b"one, ", b"two, "]), xerial(versions, &[b"three"])].concat();
     assert_eq!(decompress(Compression::Snappy, &two).unwrap(), "one, two, three");
-    assert!(decompress(Compression::Snappy, &two[..two.len() - 20]).is_err(), "a header is cut");
+    assert!(decompress(Compression::Snappy, &two[..two.len() - 20]).is_err(), "a header is truncated");
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn lz4_takes_content_size_content_checksum_and_several_frames() {
 
 #[test]
 fn zstd_needs_no_content_size_and_takes_several_frames() {
-    // a stream encoder that does not know what will come leaves the size out
+    // A streaming encoder omits the content size.
     let mut encoder = zstd::stream::Encoder::new(Vec::new(), 3).expect("in memory");
     encoder.write_all(b"one, ").expect("in memory");
     let unsized_frame = encoder.finish().expect("in memory");
@@ -134,7 +134,7 @@ fn zstd_needs_no_content_size_and_takes_several_frames() {
 }
 
 #[test]
-fn a_decompressor_goes_on_after_an_error() {
+fn a_decompressor_continues_after_an_error() {
     let mut decompressor = Decompressor::default();
     for codec in CODECS {
         let compressed = compress(codec, &[5; 5000]);

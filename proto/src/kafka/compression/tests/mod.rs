@@ -1,4 +1,4 @@
-//! Field cases B16 (lz4 check byte), B17 (snappy frames), B19 (zstd without size, several frames), and the bounds.
+//! Codec variants that real producers write, and the output limit.
 
 mod bounds;
 mod codecs;

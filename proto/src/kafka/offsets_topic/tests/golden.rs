@@ -1,11 +1,11 @@
-//! Records of real brokers, held against what Kafka's own code of the same release says of them, row by row; and the
-//! partitions of groups, as Java computes them. Both by `tests/cluster/examples/golden_offsets`.
+//! Compares records from real brokers with the output of the same release's Kafka code, and group partitions with
+//! Java's. `tests/cluster/examples/golden_offsets` generates both files.
 
 use super::*;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// Of the offsets topic of those brokers.
+/// The partition count of those brokers' offsets topic.
 const PARTITIONS: NonZeroU32 = NonZeroU32::new(3).unwrap();
 
 pub(super) struct Row {
@@ -13,7 +13,7 @@ pub(super) struct Row {
     pub(super) partition: i32,
     key: Bytes,
     pub(super) value: Option<Bytes>,
-    /// What the formatter of offsets writes, that of groups, and what Kafka's consumer takes the assignments for.
+    /// Kafka's output: the offsets formatter, the group formatter and the decoded assignments.
     pub(super) said: [&'static str; 3],
 }
 
@@ -78,7 +78,7 @@ fn group_text(release: &str, name: &str, group: &GroupMetadata, members: &[&Grou
         if group.members.is_empty() { "Empty" } else { "Stable" },
         if matches!(release, "2.8.2" | "3.9.1") { "HashMap" } else { "Map" },
     );
-    // that of an empty group is not looked at below 1.0
+    // Before 1.0, Kafka ignores the protocol type of an empty group.
     let looked_at = !group.members.is_empty() || matches!(release, "1.1.1" | "2.8.2" | "3.9.1");
     let kind = option(looked_at.then_some(protocol_type));
     match release {
@@ -202,7 +202,7 @@ fn check_json<T>(said: &str, key: Value, value: &RecordValue<T>, json: impl Fn(&
 }
 
 #[test]
-fn b25_we_read_what_kafka_reads() {
+fn we_read_what_kafka_reads() {
     for row in rows() {
         match row.record() {
             OffsetsRecord::Offset { group, partition, value } => {
@@ -216,7 +216,7 @@ fn b25_we_read_what_kafka_reads() {
 }
 
 #[test]
-fn who_has_what_is_what_kafka_says() {
+fn assignments_match_kafkas() {
     let mut members = 0;
     for row in rows() {
         let OffsetsRecord::Group { value: RecordValue::Read(group), .. } = row.record() else { continue };
@@ -231,7 +231,7 @@ fn who_has_what_is_what_kafka_says() {
         said.sort_unstable();
         assert_eq!(all, said, "{}", row.release);
     }
-    // three of each release with groups, and a static one of each of the last three
+    // Three members per release that has groups, plus a static member in the last three releases.
     assert!(members >= 3 * 7 + 3, "{members}");
 }
 
@@ -246,7 +246,7 @@ fn every_record_lies_in_the_partition_of_its_group() {
 }
 
 #[test]
-fn each_release_has_written_what_it_writes() {
+fn the_samples_cover_the_versions_of_each_release() {
     let mut seen = BTreeSet::new();
     for row in rows() {
         let value = row.value.as_ref().map_or(-1, |value| i16::from_be_bytes([value[0], value[1]]));
@@ -268,7 +268,7 @@ fn each_release_has_written_what_it_writes() {
         add(release, 1, offsets);
         add(release, 2, groups);
     }
-    // a group of KIP-848: itself, its members, and what they are to have and have
+    // A KIP-848 group: its metadata, members, and target and current assignments.
     for (kind, values) in [(3, &[0][..]), (5, &[-1, 0]), (6, &[0]), (7, &[-1, 0]), (8, &[-1, 0])] {
         add("4.4.0", kind, values);
     }

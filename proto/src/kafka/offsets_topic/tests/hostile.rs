@@ -1,10 +1,10 @@
-//! Bytes that nobody wrote: never a panic, and what was kept is what came. `tests/memory` counts what it takes.
+//! Arbitrary input never panics, and undecoded bytes are preserved. `tests/memory` checks the memory use.
 
 use super::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// Short, of small bytes, and with a version that we know, or else most end at once.
+/// Favours small bytes and known versions, because other input fails at the first field.
 fn bytes() -> impl Strategy<Value = Vec<u8>> {
     let body = prop_oneof![vec(any::<u8>(), 0..80), vec(0..4_u8, 0..80)];
     (prop_oneof![4 => 0..6_u8, 1 => any::<u8>()], body)

@@ -9,10 +9,9 @@ fn partition(group: &str, partitions: u32) -> i32 {
 fn a_group_lies_where_kafka_puts_it() {
     // seen on a real broker; clearing the sign bit would give 14
     assert_eq!(partition("lcsnew", 50), 34);
-    // the hash is the least of all, whose absolute value overflows
+    // The hash is `i32::MIN`, whose absolute value overflows.
     assert_eq!(java_hash("polygenelubricants"), i32::MIN);
     assert_eq!(partition("polygenelubricants", 50), 0);
-    // the example of the guide that we were asked to implement
     assert_eq!(partition("console-consumer-50059", 50), 10);
     assert_eq!(partition("", 50), 0);
 }

@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::option::of;
 use proptest::prelude::*;
 
-/// Empty, with more bytes than characters, and of more than 127 bytes, whose compact length has two.
+/// Includes empty and multi-byte strings, and strings whose compact length takes two bytes.
 fn text() -> impl Strategy<Value = Arc<str>> {
     prop_oneof!["[a-z0-9._-]{0,12}", "[aä€𝄞\u{0}]{0,8}", "[a-z]{126,300}"].prop_map(Arc::from)
 }

@@ -1,4 +1,4 @@
-//! Single records: those that people met, and those of real brokers that the specification quotes.
+//! Edge cases, and single records captured from real brokers.
 
 use super::*;
 
@@ -21,7 +21,7 @@ fn unhex(hex: &str) -> Vec<u8> {
 }
 
 #[test]
-fn b25_the_leader_epoch_of_version_3_stands_before_the_metadata() {
+fn the_leader_epoch_of_version_3_is_before_the_metadata() {
     let time = Some(1_600_000_000_000);
     let it = CommittedOffset { leader_epoch: Some(7), commit_timestamp: time, ..committed(3, 55) };
     assert_eq!(offset_value(&encode_offset(&it, Order::Right)), RecordValue::Read(it.clone()));
@@ -29,7 +29,7 @@ fn b25_the_leader_epoch_of_version_3_stands_before_the_metadata() {
 }
 
 #[test]
-fn b25_a_time_to_expire_of_minus_1_is_none() {
+fn a_time_to_expire_of_minus_1_is_none() {
     let it = CommittedOffset { commit_timestamp: Some(5), ..committed(1, 55) };
     let bytes = encode_offset(&it, Order::Right);
     assert_eq!(bytes[20..], [0xff; 8]);
@@ -37,7 +37,7 @@ fn b25_a_time_to_expire_of_minus_1_is_none() {
 }
 
 #[test]
-fn b25_a_group_without_members_has_neither_protocol_nor_leader() {
+fn a_group_without_members_has_neither_protocol_nor_leader() {
     let value = unhex("0003 0008 636f6e73756d6572 00000002 ffff ffff 000001a2295dea9d 00000000");
     let expected = GroupMetadata {
         version: 3,
@@ -70,7 +70,7 @@ fn records_of_the_old_consumer_on_brokers_of_1_1_1_and_3_9_1() {
 }
 
 #[test]
-fn b25_a_version_that_we_do_not_know_is_kept_with_its_bytes() {
+fn a_version_that_we_do_not_know_is_kept_with_its_bytes() {
     for version in [i16::MIN, -1, 5, 6, i16::MAX] {
         let mut bytes = encode_offset(&committed(3, 55), Order::Right);
         bytes[..2].copy_from_slice(&version.to_be_bytes());
@@ -105,13 +105,15 @@ fn a_key_or_value_that_is_damaged_is_kept_with_its_bytes() {
             other => panic!("{key:?}: {other:?}"),
         }
     }
-    let RecordValue::Damaged { bytes, error } = offset_value(&[0, 3, 0, 0]) else { panic!("it is cut") };
+    let RecordValue::Damaged { bytes, error } = offset_value(&[0, 3, 0, 0]) else {
+        panic!("it is truncated")
+    };
     assert_eq!(&bytes[..], [0, 3, 0, 0]);
     assert_eq!(error.to_string(), "OffsetCommitValue.offset at byte 2: needs 8 bytes, 2 are left");
 }
 
 #[test]
-fn nothing_else_of_a_topic_id_than_16_bytes_is_one() {
+fn a_topic_id_must_have_16_bytes() {
     let with_tag = |size: usize| {
         let mut bytes = encode_offset(&committed(4, 55), Order::Right);
         assert_eq!(bytes.pop(), Some(0));
@@ -126,7 +128,7 @@ fn nothing_else_of_a_topic_id_than_16_bytes_is_one() {
 }
 
 #[test]
-fn b25_assignments_without_bytes_or_user_data_are_read() {
+fn assignments_without_bytes_or_user_data_are_read() {
     assert_eq!(ConsumerAssignment::decode(Bytes::new()), Ok(ConsumerAssignment::default()));
     let bytes = encode_assignment(0, &[("t".into(), vec![2, 0])], None);
     let partitions = vec![TopicPartition::new("t", 2), TopicPartition::new("t", 0)];

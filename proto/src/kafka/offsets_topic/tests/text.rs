@@ -1,4 +1,4 @@
-//! What Kafka's formatters print, line by line: against those of each release, and for what they cannot read.
+//! Compares the formatters with those of each Kafka release, and checks the output for unreadable records.
 
 use super::golden::rows;
 use super::*;
@@ -23,7 +23,7 @@ fn line(class: &str, record: &OffsetsRecord) -> String {
     formatter.and_then(|formatter| formatter.line(record)).unwrap_or_default()
 }
 
-/// In the order of the record: Java's is that of a hash map. There are two members at most.
+/// Reorders the members (at most two) from Java's hash map order to the record's order.
 fn as_we_order(said: &str, record: &OffsetsRecord) -> String {
     let OffsetsRecord::Group { value: RecordValue::Read(group), .. } = record else { return said.to_owned() };
     let [first, second] = &group.members[..] else { return said.to_owned() };
@@ -37,7 +37,7 @@ fn as_we_order(said: &str, record: &OffsetsRecord) -> String {
 }
 
 #[test]
-fn b25_lines_are_those_of_kafkas_formatters() {
+fn lines_are_those_of_kafkas_formatters() {
     let mut compared = 0;
     // those of 4.x write JSON
     for row in rows().filter(|row| row.release != "4.4.0") {
@@ -59,7 +59,7 @@ fn b25_lines_are_those_of_kafkas_formatters() {
 }
 
 #[test]
-fn b25_what_is_not_known_is_a_marked_line_of_its_kind() {
+fn unreadable_records_are_marked_by_their_formatter() {
     let [offsets, groups] = classes("1.1.1");
     let [value, later] = [Bytes::from_static(b"\0\x03\0"), Bytes::from_static(b"\0\x09new")];
     let offset = |value: &Bytes| decode(Some(&offset_key(1, "g", "t", 3)), Some(value.clone()));

@@ -3,12 +3,12 @@
 use super::*;
 use crate::kafka::wire::Writer;
 
-/// A mistake that a writer could make, to see that it is found.
+/// The field order, so that a test can write an incorrect layout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
     /// As the schemas say.
     Right,
-    /// With the leader epoch after the metadata, as one would guess (B25).
+    /// Incorrect: the leader epoch follows the metadata.
     EpochLast,
 }
 

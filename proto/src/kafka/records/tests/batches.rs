@@ -67,7 +67,7 @@ fn the_broker_s_time_overrides_the_producer_s() {
 }
 
 #[test]
-fn records_before_the_position_are_passed_over() {
+fn records_before_the_position_are_skipped() {
     let set = joined(&[batch(0, &[b"a", b"b", b"c"]), batch(3, &[b"d", b"e"])]);
     for from in 0..6 {
         assert_eq!(offsets(set.clone(), from), (from..5).collect::<Vec<_>>());
@@ -79,7 +79,7 @@ fn records_before_the_position_are_passed_over() {
 }
 
 #[test]
-fn a_cursor_tells_its_position_and_skips_under_way() {
+fn a_cursor_reports_its_position_and_skips_under_way() {
     let batch = only_batch(batch(7, &[b"a", b"b", b"c", b"d"]));
     let mut cursor = batch.records();
     assert_eq!((cursor.position(), cursor.remaining()), (7, 4));
@@ -108,7 +108,7 @@ fn a_set_cut_anywhere_gives_its_whole_batches_and_names_the_rest() {
 }
 
 #[test]
-fn an_oversize_batch_is_told_with_offset_and_size() {
+fn an_oversize_batch_is_reported_with_offset_and_size() {
     let large = batch(41, &[&[7; 500]]);
     let mut batches = RecordBatches::new(large.slice(..100), 41, DecodeOptions::default());
     assert!(batches.next_batch(&mut Decompressor::default()).is_none());
@@ -131,7 +131,7 @@ fn a_flipped_bit_is_an_error_after_the_batches_before_it() {
 }
 
 #[test]
-fn one_may_step_over_a_damaged_batch() {
+fn a_corrupt_batch_can_be_skipped() {
     let mut set = joined(&[batch(0, &[b"a", b"b"]), batch(2, &[b"c"])]).to_vec();
     set[70] ^= 1;
     let (_, error) = walk(set.clone(), 0);
@@ -139,7 +139,7 @@ fn one_may_step_over_a_damaged_batch() {
     assert!(matches!(*error.problem, RecordsProblem::Checksum { .. }));
     assert_eq!((error.offset, error.resume_at), (0, 2));
     assert!(error.to_string().starts_with("records from offset 0: checksum 0x"), "{error}");
-    assert!(error.to_string().ends_with("; to step over them, set the position to 2"), "{error}");
+    assert!(error.to_string().ends_with("; to skip them, set the position to 2"), "{error}");
     assert_eq!(offsets(set, error.resume_at), [2]);
 }
 

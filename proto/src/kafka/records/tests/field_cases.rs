@@ -1,4 +1,4 @@
-//! The field cases of decoding by their numbers, where one set shows them; `compression` has what concerns codecs alone.
+//! Record sets that cause decoding bugs in practice. `compression` tests the codecs alone.
 
 use super::*;
 use crate::kafka::compression::Compression;
@@ -47,7 +47,7 @@ fn times(set: &Bytes) -> Vec<(TimestampType, Vec<i64>)> {
 }
 
 #[test]
-fn b12_an_entry_cut_at_every_byte_is_no_data_and_no_error() {
+fn an_entry_cut_at_every_byte_is_no_data_and_no_error() {
     let small: Vec<_> = (0..4).map(|offset| message(0, offset, 0, 0, Some(&[7; 300]))).collect();
     let large = message(0, 4, 0, 0, Some(&[8; 5000]));
     let set = joined(&[joined(&small), large.clone()]);
@@ -61,14 +61,14 @@ fn b12_an_entry_cut_at_every_byte_is_no_data_and_no_error() {
         assert_eq!(next, (seen > 0).then_some(seen as i64), "cut at {end}");
     }
     assert_eq!(whole, 5);
-    // asked for from 4, with a fetch size of 1,000: nothing that any refetch of that size cures
+    // A fetch of 1,000 bytes from offset 4 can never return the whole message.
     let oversize = extent(&large[..1000]);
     assert!(oversize.is_oversize());
     assert_eq!(oversize.partial.and_then(|partial| partial.size), Some(large.len()));
 }
 
 #[test]
-fn b14_three_formats_in_one_reply() {
+fn three_formats_in_one_reply() {
     let headers: [(&str, Option<&[u8]>); 1] = [("h", Some(b"1"))];
     let mut writer = RecordBatchWriter::new(10);
     for offset in 10..15 {
@@ -105,7 +105,7 @@ fn b14_three_formats_in_one_reply() {
 }
 
 #[test]
-fn b16_the_old_lz4_check_byte_passes_by_the_magic_of_the_entry() {
+fn the_old_lz4_check_byte_passes_by_the_magic_of_the_entry() {
     for magic in [0, 1] {
         let inner = messages(magic, &[40, 41, 42]);
         for check in [RIGHT_CHECK, OLD_CHECK] {
@@ -124,7 +124,7 @@ fn b16_the_old_lz4_check_byte_passes_by_the_magic_of_the_entry() {
 }
 
 #[test]
-fn b17_snappy_framed_and_bare_of_any_length() {
+fn snappy_framed_and_bare_of_any_length() {
     for count in [1, 2, 2000] {
         let offsets_of: Vec<_> = (0..count).collect();
         let inner = messages(0, &offsets_of);
@@ -142,25 +142,25 @@ fn b17_snappy_framed_and_bare_of_any_length() {
             assert_eq!(offsets(message(0, count - 1, SNAPPY, 0, Some(value)), 0), offsets_of);
         }
         let cut = message(0, count - 1, SNAPPY, 0, Some(&big[..big.len() - 1]));
-        assert!(walk(cut, 0).1.expect("an error").to_string().contains("the last block is cut"));
+        assert!(walk(cut, 0).1.expect("an error").to_string().contains("the last block is truncated"));
     }
 }
 
 #[test]
-fn b18_offsets_and_times_within_wrappers() {
+fn offsets_and_times_within_wrappers() {
     let wrapper = |magic, attributes, time, inner: &[i64]| {
         message(magic, 42, GZIP | attributes, time, Some(&gzip(&messages(magic, inner))))
     };
-    // a: relative offsets count back from the last; b: also after compaction; c: absolute in magic 0
+    // Relative offsets count back from the last, also after compaction. Magic 0 has absolute offsets.
     assert_eq!(offsets(wrapper(1, 0, 7, &[0, 1, 2]), 0), [40, 41, 42]);
     assert_eq!(offsets(wrapper(1, 0, 7, &[0, 2]), 0), [40, 42]);
     assert_eq!(offsets(wrapper(0, 0, 0, &[40, 41, 42]), 0), [40, 41, 42]);
-    // d: the broker's time stands for that of each record, in magic 1 and in magic 2
+    // The log append time overrides each record's timestamp, in magic 1 and 2.
     let appended = wrapper(1, LOG_APPEND, 777, &[0, 1, 2]);
     assert_eq!(times(&appended), [(TimestampType::LogAppend, vec![777; 3])]);
     let batch = patched(&patched(&batch(0, &[b"a", b"b"]), 21, &[0, LOG_APPEND]), 35, &777_i64.to_be_bytes());
     assert_eq!(times(&batch), [(TimestampType::LogAppend, vec![777; 2])]);
-    // e: from 41 on, the first is 41, and the position after it 42
+    // Reading can start inside a wrapper.
     for set in [wrapper(1, 0, 7, &[0, 1, 2]), wrapper(0, 0, 0, &[40, 41, 42])] {
         let mut batches = RecordBatches::new(set, 41, DecodeOptions::default());
         let batch = batches.next_batch(&mut Decompressor::default()).expect("one").expect("a good one");
@@ -171,7 +171,7 @@ fn b18_offsets_and_times_within_wrappers() {
 }
 
 #[test]
-fn b19_zstd_without_size_in_several_frames_and_of_zeros() {
+fn zstd_without_size_in_several_frames_and_of_zeros() {
     let mut writer = writer(0, &[b"a"]);
     writer.push(&NewRecord { value: Some(&vec![0; 10_000_000]), ..NewRecord::default() });
     let stream = |bytes: &[u8]| {
@@ -199,7 +199,7 @@ fn b19_zstd_without_size_in_several_frames_and_of_zeros() {
 }
 
 #[test]
-fn b20_a_flipped_value_byte_is_an_error_that_can_be_stepped_over() {
+fn a_flipped_value_byte_is_an_error_that_can_be_skipped() {
     let plain: Vec<_> = (0..5).map(|offset| message(1, offset, 0, 0, Some(b"value"))).collect();
     let batches: Vec<_> = (0..5).map(|offset| batch(offset, &[b"value"])).collect();
     for mut set in [plain, batches] {
@@ -213,14 +213,14 @@ fn b20_a_flipped_value_byte_is_an_error_that_can_be_stepped_over() {
         assert_eq!(seen.iter().map(|seen| seen.0).collect::<Vec<_>>(), [0, 1, 2]);
         assert_eq!((error.offset, error.resume_at), (3, 4));
         assert!(matches!(*error.problem, RecordsProblem::Checksum { .. }), "{error}");
-        // it stays there however often it is read, until one steps over it
+        // The error repeats until the caller skips the entry.
         assert_eq!(walk(set.clone(), 3).1, Some(error.clone()));
         assert_eq!(offsets(set, error.resume_at), [4]);
     }
 }
 
 #[test]
-fn b20_a_thousand_random_good_messages_pass_top_bit_of_the_checksum_or_not() {
+fn a_thousand_random_good_messages_pass_top_bit_of_the_checksum_or_not() {
     let mut state = 0x2545_f491_u32;
     let mut random = move || {
         state ^= state << 13;

@@ -1,4 +1,4 @@
-//! Record sets that Kafka's own programs wrote, held against what Kafka's own code reads from them.
+//! Compares our decoding of record sets written by Kafka with Kafka's own decoding.
 //!
 //! - `golden/golden.txt`: by the Java classes of 1.1.1 and 2.8.2, through `golden/Golden.java`.
 //! - `golden/logs.txt`: segment files of brokers from 0.8.2.2 to 4.4.0, filled by the Java producers of the same
@@ -12,7 +12,7 @@ use std::fmt::Write;
 
 struct Golden {
     name: String,
-    /// What Kafka's consumer says of it; the classes say nothing.
+    /// The type that Kafka's consumer reports; `None` for the sets in `golden.txt`.
     timestamp_type: Option<TimestampType>,
     set: Bytes,
     records: Vec<&'static str>,
@@ -88,7 +88,7 @@ fn offset(record: &str) -> i64 {
     record.split('@').next().and_then(|offset| offset.parse().ok()).expect("an offset")
 }
 
-/// What a fetch response says beside the log: the transactions that its markers abort.
+/// The aborted transactions that a fetch response would list for this log.
 fn aborted(set: &Bytes) -> Vec<AbortedTransaction> {
     let (mut open, mut aborted) = (BTreeMap::new(), Vec::new());
     for batch in batches(set, 0) {
@@ -157,7 +157,7 @@ fn every_generation_codec_and_format_is_there() {
 }
 
 #[test]
-fn b14_a_log_of_a_real_broker_in_all_three_formats() {
+fn a_log_of_a_real_broker_in_all_three_formats() {
     let golden = logs().find(|golden| golden.name.ends_with(" mixed")).expect("it is there");
     let seen: Vec<_> = batches(&golden.set, 0)
         .iter()
@@ -177,7 +177,7 @@ fn b14_a_log_of_a_real_broker_in_all_three_formats() {
 }
 
 #[test]
-fn b16_lz4_of_real_producers_has_the_check_byte_of_its_generation() {
+fn lz4_of_real_producers_has_the_check_byte_of_its_generation() {
     let check_byte = |name: &str| {
         let golden = logs().find(|golden| golden.name == name).expect(name);
         let frame =
@@ -221,7 +221,7 @@ fn reading_committed_leaves_out_what_kafka_leaves_out() {
 }
 
 #[test]
-fn we_start_within_a_set_where_we_are_told() {
+fn reading_starts_at_the_requested_offset() {
     for golden in sets().chain(logs().filter(|golden| !is_committed(golden))) {
         let end = extent(&golden.set).next_offset.expect("a set");
         for from in golden.records.first().map_or(0, |record| offset(record)) - 1..=end {
@@ -233,7 +233,7 @@ fn we_start_within_a_set_where_we_are_told() {
 }
 
 #[test]
-fn b12_a_log_of_any_generation_cut_at_every_byte_gives_its_whole_entries() {
+fn a_log_of_any_generation_cut_at_every_byte_gives_its_whole_entries() {
     for golden in sets().chain(logs()).filter(|golden| golden.set.len() < 1000) {
         let mut whole = 0;
         for end in 0..=golden.set.len() {

@@ -1,4 +1,4 @@
-//! Magic 0 and 1: field case B18 (wrapper offsets and times), B14 (mixed formats), B20 (checksums).
+//! Magic 0 and 1: wrapper offsets and timestamps, mixed formats and checksums.
 
 use super::super::write_messages;
 use super::*;
@@ -95,7 +95,7 @@ fn formats_may_mix_within_a_set() {
 }
 
 #[test]
-fn a_damaged_message_ends_the_walk_at_its_offset_and_can_be_stepped_over() {
+fn a_damaged_message_ends_the_walk_at_its_offset_and_can_be_skipped() {
     let mut set: Vec<_> = (0..5).map(|offset| message(1, offset, 0, 0, Some(b"value"))).collect();
     let mut damaged = set[3].to_vec();
     *damaged.last_mut().unwrap() ^= 1;
@@ -120,7 +120,7 @@ fn checksums_with_the_top_bit_set_pass() {
 fn a_wrapper_within_a_wrapper_is_an_error() {
     let inner = wrapper(1, 0, 0, 0, &[0]);
     let set = message(1, 5, GZIP, 0, Some(&gzip(&inner)));
-    assert!(walk(set, 0).1.expect("an error").to_string().contains("a wrapper within a wrapper"));
+    assert!(walk(set, 0).1.expect("an error").to_string().contains("nested compressed messages"));
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_wrapper_without_value_or_with_a_cut_inner_set_is_an_error() {
     assert!(walk(message(1, 5, GZIP, 0, None), 0).1.is_some());
     let inner = message(1, 0, 0, 0, Some(b"abc"));
     let cut = message(1, 5, GZIP, 0, Some(&gzip(&inner[..inner.len() - 1])));
-    assert!(walk(cut, 0).1.expect("an error").to_string().contains("the inner set is cut"));
+    assert!(walk(cut, 0).1.expect("an error").to_string().contains("the inner set is truncated"));
     let nothing = message(1, 5, GZIP, 0, Some(&gzip(b"")));
     assert_eq!(walk(nothing, 0), (vec![], None));
 }
@@ -156,7 +156,7 @@ fn messages_that_are_written_are_read_as_they_were() {
         let values = [Some(b"first".to_vec()), None, Some(Vec::new())];
         let expected: Vec<_> = (0..).zip(values).map(|(offset, value)| (offset, timestamp, value)).collect();
         assert_eq!(seen, expected);
-        // as the tests' own writer, which real brokers were held against
+        // The bytes match the tests' writer, which was checked against real brokers.
         assert_eq!(
             set[..message(magic, 0, 0, 1234, Some(b"first")).len()],
             message(magic, 0, 0, 1234, Some(b"first"))

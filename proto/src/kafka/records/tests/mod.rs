@@ -28,7 +28,7 @@ fn walk_with(set: impl Into<Bytes>, from: i64, options: DecodeOptions) -> (Vec<S
         };
         let mut cursor = batch.records();
         loop {
-            // the short way must agree with the long one wherever it answers
+            // Whenever the fast path returns a record, it must agree with the general path.
             let mut short = cursor.clone();
             let usual = short.next_usual();
             let next = cursor.next();
@@ -71,7 +71,7 @@ fn batch(base: i64, values: &[&[u8]]) -> Bytes {
     writer(base, values).finish().expect("small enough")
 }
 
-/// Overwrites bytes of a batch and makes its checksum right again.
+/// Overwrites bytes of a batch and recomputes its checksum.
 fn patched(batch: &[u8], at: usize, bytes: &[u8]) -> Bytes {
     let mut patched = batch.to_vec();
     patched[at..at + bytes.len()].copy_from_slice(bytes);

@@ -64,7 +64,7 @@ fn a_transaction_that_ended_before_the_position_takes_nothing_after_it() {
 }
 
 #[test]
-fn a_bad_marker_can_be_stepped_over() {
+fn a_bad_marker_can_be_skipped() {
     let mut bad = marker(1, 7, 0).to_vec();
     bad[30] ^= 1;
     let set = joined(&[data(0, 7), bad.into(), batch(2, &[b"v"])]);
