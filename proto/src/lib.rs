@@ -22,6 +22,8 @@ pub mod java;
 pub mod kafka;
 pub mod offset_lines;
 pub mod schemas;
+mod secrets;
+mod servers;
 mod topic_partition;
 pub mod zk;
 

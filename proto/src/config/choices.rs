@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::property::PropertyValue;
+
 /// Declares the enum of a property's values, with its parser and `Display`.
 macro_rules! choice {
     ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $word:literal,)+ }) => {
@@ -10,12 +12,13 @@ macro_rules! choice {
         #[non_exhaustive]
         pub enum $name { $($(#[$doc])* $variant,)+ }
 
-        impl $name {
-            pub(super) fn from_word(word: &str) -> Option<Self> {
-                match word.to_ascii_lowercase().as_str() { $($word => Some(Self::$variant),)+ _ => None }
+        impl PropertyValue for $name {
+            fn parse(text: &str) -> Result<Self, String> {
+                match text.to_ascii_lowercase().as_str() {
+                    $($word => Ok(Self::$variant),)+
+                    _ => Err(format!("{text:?} is not one of {}", [$($word),+].join(", "))),
+                }
             }
-
-            pub(super) const WORDS: &[&str] = &[$($word),+];
         }
 
         impl fmt::Display for $name {

@@ -5,8 +5,8 @@ use std::fmt;
 use thiserror::Error;
 
 use super::property::advice;
-use super::secrets::without_credentials;
 use crate::input::{InputError, excerpt};
+use crate::secrets::without_credentials;
 
 /// An error in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::str::Chars;
 
 use super::ConfigError;
-use super::secrets::{HIDDEN, is_secret, without_credentials};
 use crate::input::{self, FileKind, HAS_NUL, InputError, excerpt};
+use crate::secrets::{HIDDEN, is_secret, without_credentials};
 
 const MAX_PROPERTIES: usize = 10_000;
 /// A file is refused if more lines than this, and more than half of its lines, do not look like properties.

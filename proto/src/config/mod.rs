@@ -28,11 +28,10 @@ mod nearest;
 mod offset_reset;
 mod old_consumer;
 mod property;
-mod secrets;
 mod security;
-mod servers;
 mod table;
 
+pub use crate::servers::{BootstrapServers, ServerAddress, ServerError};
 pub use choices::{AssignmentStrategy, InternalTopicsPeers, IsolationLevel, OffsetsStorage, RoundRobinPeers};
 pub use errors::{ConfigError, ConfigErrors, PropertyNotice};
 pub use file_check::{CheckedProperty, Treatment, check_file};
@@ -40,10 +39,9 @@ pub use iso_duration::parse as parse_duration;
 pub use nearest::nearest;
 pub use offset_reset::OffsetReset;
 pub use property::{Effect, Property, RENAMED, properties};
-pub(crate) use secrets::without_credentials;
-pub use servers::{BootstrapServers, ServerAddress, ServerError};
 pub use table::{ConsumerConfig, ConsumerConfigBuilder};
 
+use crate::secrets;
 use crate::zk::topic_filter::{INTERNAL_BEFORE_0_11, INTERNAL_TOPICS};
 use property::{AUTO_COMMIT, JAVA_AUTO_COMMIT, PropertyValue};
 

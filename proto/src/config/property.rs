@@ -3,17 +3,14 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::choices::{
-    AssignmentStrategy, InternalTopicsPeers, IsolationLevel, OffsetsStorage, RoundRobinPeers,
-};
 use super::errors::PropertyNotice;
 use super::nearest::nearest;
 use super::offset_reset::OffsetReset;
 use super::old_consumer::NEVER_ACTED_ON;
-use super::secrets::without_credentials;
 use super::security;
-use super::servers::{BootstrapServers, ServerError};
 use super::table::{ConsumerConfigBuilder, TABLE};
+use crate::secrets::without_credentials;
+use crate::servers::{BootstrapServers, ServerError};
 use crate::zk::connect_string::ConnectString;
 
 /// A property that the old consumer or Troupe knows.
@@ -198,40 +195,6 @@ impl PropertyValue for OffsetReset {
     fn parse(text: &str) -> Result<Self, String> {
         text.parse()
     }
-}
-
-impl PropertyValue for OffsetsStorage {
-    fn parse(text: &str) -> Result<Self, String> {
-        word(text, Self::from_word(text), Self::WORDS)
-    }
-}
-
-impl PropertyValue for AssignmentStrategy {
-    fn parse(text: &str) -> Result<Self, String> {
-        word(text, Self::from_word(text), Self::WORDS)
-    }
-}
-
-impl PropertyValue for RoundRobinPeers {
-    fn parse(text: &str) -> Result<Self, String> {
-        word(text, Self::from_word(text), Self::WORDS)
-    }
-}
-
-impl PropertyValue for InternalTopicsPeers {
-    fn parse(text: &str) -> Result<Self, String> {
-        word(text, Self::from_word(text), Self::WORDS)
-    }
-}
-
-impl PropertyValue for IsolationLevel {
-    fn parse(text: &str) -> Result<Self, String> {
-        word(text, Self::from_word(text), Self::WORDS)
-    }
-}
-
-fn word<T>(text: &str, found: Option<T>, words: &[&str]) -> Result<T, String> {
-    found.ok_or_else(|| format!("{text:?} is not one of {}", words.join(", ")))
 }
 
 /// The value of a default that the table gives as text.

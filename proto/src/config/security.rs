@@ -1,7 +1,7 @@
 //! Settings that ask for TLS or SASL. Troupe has neither, so it refuses them rather than connect in plain text.
 
 use super::nearest::{nearest, spelled};
-use super::secrets::without_credentials;
+use crate::secrets::without_credentials;
 
 pub(super) const PROTOCOL: &str = "security.protocol";
 

@@ -11,7 +11,7 @@ use super::declare::{declare, default, describe, first};
 use super::errors::{ConfigError, PropertyNotice};
 use super::offset_reset::OffsetReset;
 use super::property::{Effect, Property, PropertyValue, REQUIRED, given, parse_default};
-use super::servers::BootstrapServers;
+use crate::servers::BootstrapServers;
 use crate::zk::connect_string::ConnectString;
 
 declare! {

@@ -50,3 +50,11 @@ pub mod wire;
 
 #[cfg(test)]
 mod judge_tests;
+
+/// Decodes a hex sample, ignoring spaces.
+#[cfg(test)]
+fn unhex(hex: &str) -> bytes::Bytes {
+    let digits = hex.replace(' ', "");
+    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).expect("hex");
+    (0..digits.len()).step_by(2).map(byte).collect()
+}

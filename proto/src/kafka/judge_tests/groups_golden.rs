@@ -8,7 +8,7 @@ use crate::kafka::error_code::ErrorCode;
 use crate::kafka::frame::Response;
 use crate::kafka::list_groups::ListGroupsResponse;
 use crate::kafka::offsets_topic::ConsumerAssignment;
-use bytes::Bytes;
+use crate::kafka::unhex;
 
 /// A group that only has offsets, one of the new protocol, a classic one.
 const LIST_GROUPS_5: &str = "00000000000000040d61646d696e2d73746f7265640106456d70747908636c6173736963000f61646d696e2d636f6e73 \
@@ -29,12 +29,6 @@ const CONSUMER_GROUP_DESCRIBE_1: &str = "0000000000020000000f61646d696e2d636f6e7
 /// There is no such group.
 const CONSUMER_GROUP_DESCRIBE_1_OF_NONE: &str = "00000000000200452047726f75702061646d696e2d636f6e73756d6572206e6f7420666f756e642e0f61646d696e2d63 \
          6f6e73756d65720100000000000000000101800000000000";
-
-fn unhex(hex: &str) -> Bytes {
-    let digits: Vec<u8> =
-        hex.chars().filter_map(|digit| digit.to_digit(16)).map(|digit| digit as u8).collect();
-    digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
-}
 
 fn decoded<R: Response + std::fmt::Debug>(version: i16, hex: &str) -> R {
     let body = unhex(hex);

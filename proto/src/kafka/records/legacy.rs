@@ -11,19 +11,22 @@ use super::{DecodeOptions, Range32, RawRecord, RecordBatch, RecordsError, Record
 use crate::kafka::compression::{Compression, Decompressor, Lz4Header};
 use bytes::Bytes;
 
+/// The start and end of a key or value; `None` for null.
+type Field = Option<(usize, usize)>;
+
 /// One message, as positions within its set.
 pub(super) struct Message {
     pub(super) offset: i64,
     pub(super) attributes: i16,
     pub(super) timestamp: i64,
-    pub(super) key: Option<(usize, usize)>,
-    pub(super) value: Option<(usize, usize)>,
+    pub(super) key: Field,
+    pub(super) value: Field,
     pub(super) end: usize,
 }
 
 impl Message {
     pub(super) fn record(&self, offset: i64, log_append_time: Option<i64>) -> RawRecord {
-        let range = |bounds: Option<(usize, usize)>| bounds.and_then(|(start, end)| Range32::new(start, end));
+        let range = |bounds: Field| bounds.and_then(|(start, end)| Range32::new(start, end));
         RawRecord {
             offset,
             timestamp: log_append_time.unwrap_or(self.timestamp),
@@ -49,12 +52,12 @@ pub(super) fn message(set: &[u8], at: usize) -> Result<Message, &'static str> {
         _ => return Err("its magic differs from its set's"),
     };
     let timestamp = if timed { int64(bytes, 18).ok_or("its timestamp is truncated")? } else { -1 };
-    let (key, after_key) = sized(bytes, if timed { 26 } else { 18 }).ok_or("its key is truncated")?;
-    let (value, end) = sized(bytes, after_key).ok_or("its value is truncated")?;
+    let (key, after_key) = field(bytes, if timed { 26 } else { 18 }).ok_or("its key is truncated")?;
+    let (value, end) = field(bytes, after_key).ok_or("its value is truncated")?;
     if end != bytes.len() {
         return Err("bytes follow its value");
     }
-    let shift = |range: Option<(usize, usize)>| range.map(|(start, end)| (start + at, end + at));
+    let shift = |range: Field| range.map(|(start, end)| (start + at, end + at));
     Ok(Message {
         offset: int64(bytes, 0).ok_or("its offset is truncated")?,
         attributes: i16::from(bytes[17]),
@@ -72,7 +75,8 @@ pub(super) fn check(set: &[u8], at: usize, end: usize) -> Result<(), RecordsProb
     if stored == computed { Ok(()) } else { Err(RecordsProblem::Checksum { stored, computed }) }
 }
 
-fn sized(bytes: &[u8], at: usize) -> Option<(Option<(usize, usize)>, usize)> {
+/// Returns the length-prefixed field at `at` and the position after it, or `None` if it is malformed.
+fn field(bytes: &[u8], at: usize) -> Option<(Field, usize)> {
     let length = int32(bytes, at)?;
     let start = at + 4;
     if length == -1 {

@@ -34,7 +34,7 @@ impl Range32 {
         self.len() == 0
     }
 
-    /// As a range, for [`bytes::Bytes::slice`].
+    /// Converts to a `Range`, for [`bytes::Bytes::slice`].
     #[inline]
     pub fn range(self) -> std::ops::Range<usize> {
         self.start as usize..self.end.get() as usize

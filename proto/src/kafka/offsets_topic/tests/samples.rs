@@ -1,6 +1,7 @@
 //! Edge cases, and single records captured from real brokers.
 
 use super::*;
+use crate::kafka::unhex;
 
 fn committed(version: i16, offset: i64) -> CommittedOffset {
     CommittedOffset {
@@ -12,12 +13,6 @@ fn committed(version: i16, offset: i64) -> CommittedOffset {
         expire_timestamp: None,
         topic_id: None,
     }
-}
-
-fn unhex(hex: &str) -> Vec<u8> {
-    let digits: String = hex.split(' ').collect();
-    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).expect("hex");
-    (0..digits.len()).step_by(2).map(byte).collect()
 }
 
 #[test]

@@ -10,12 +10,6 @@ const SNAPPY: u8 = 2;
 const LZ4: u8 = 3;
 const LOG_APPEND: u8 = 8;
 
-fn gzip(bytes: &[u8]) -> Vec<u8> {
-    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    encoder.write_all(bytes).expect("in memory");
-    encoder.finish().expect("in memory")
-}
-
 /// One stored block, in a frame whose header ends with this check byte.
 fn lz4(bytes: &[u8], check: u8) -> Vec<u8> {
     let stored = (bytes.len() as u32 | 1 << 31).to_le_bytes();

@@ -4,16 +4,9 @@ use super::super::write_messages;
 use super::*;
 use crate::kafka::records::{RecordsProblem, TimestampType, extent};
 use kafka_protocol::records::RecordBatchDecoder;
-use std::io::Write;
 
 const GZIP: u8 = 1;
 const LOG_APPEND: u8 = 8;
-
-fn gzip(bytes: &[u8]) -> Vec<u8> {
-    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    encoder.write_all(bytes).expect("in memory");
-    encoder.finish().expect("in memory")
-}
 
 /// A gzip wrapper at `offset` around messages with these stored offsets and timestamps of 100 more.
 fn wrapper(magic: i8, offset: i64, attributes: u8, timestamp: i64, inner: &[i64]) -> Bytes {

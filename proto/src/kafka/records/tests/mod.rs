@@ -6,7 +6,7 @@ mod messages;
 mod transactions;
 
 use super::{DecodeOptions, NewRecord, RecordBatchWriter, RecordBatches, RecordsError};
-use crate::kafka::compression::Decompressor;
+use crate::kafka::compression::{Decompressor, gzipped};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Offset, timestamp, value.
@@ -97,6 +97,10 @@ fn message(magic: i8, offset: i64, attributes: u8, timestamp: i64, value: Option
     out.put_u32(crc32fast::hash(&body));
     out.put_slice(&body);
     out.freeze()
+}
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    gzipped(bytes).expect("in memory")
 }
 
 fn joined(sets: &[Bytes]) -> Bytes {

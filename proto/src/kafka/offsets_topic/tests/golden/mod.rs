@@ -2,6 +2,7 @@
 //! Java's. `tests/cluster/examples/golden_offsets` generates both files.
 
 use super::*;
+use crate::kafka::unhex;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -24,7 +25,7 @@ impl Row {
 }
 
 pub(super) fn rows() -> impl Iterator<Item = Row> {
-    include_str!("golden/records.txt").lines().map(|line| {
+    include_str!("records.txt").lines().map(|line| {
         let fields: Vec<_> = line.split('\t').collect();
         let [release, partition, key, value, said @ ..] = &fields[..] else { panic!("{line}") };
         Row {
@@ -35,11 +36,6 @@ pub(super) fn rows() -> impl Iterator<Item = Row> {
             said: said.try_into().expect("three answers"),
         }
     })
-}
-
-fn unhex(hex: &str) -> Bytes {
-    let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex");
-    (0..hex.len()).step_by(2).map(byte).collect()
 }
 
 /// As Kafka's formatter of the release would write it.
@@ -288,7 +284,7 @@ fn the_samples_cover_the_versions_of_each_release() {
 #[test]
 fn the_partition_of_a_group_is_javas() {
     let mut beyond_the_plane = 0;
-    for line in include_str!("golden/groups.txt").lines() {
+    for line in include_str!("groups.txt").lines() {
         let fields: Vec<_> = line.split('\t').collect();
         let [group, hash, partitions @ ..] = &fields[..] else { panic!("{line}") };
         assert_eq!(java_hash(group).to_string(), *hash, "{group}");

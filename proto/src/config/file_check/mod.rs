@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::java_properties;
 use super::old_consumer::OLD_KEYS;
 use super::property::{AUTO_COMMIT, Effect, JAVA_AUTO_COMMIT, Known, advice, properties};
-use super::secrets::{HIDDEN, is_secret, sets_a_secret, without_credentials};
 use super::{ConfigError, ConsumerConfig};
+use crate::secrets::{HIDDEN, is_secret, sets_a_secret, without_credentials};
 
 /// What Troupe does with a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

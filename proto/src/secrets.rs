@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 
 /// The placeholder for a secret.
-pub(super) const HIDDEN: &str = "[hidden]";
+pub(crate) const HIDDEN: &str = "[hidden]";
 
 /// Whether a property's value is a secret, by its name: passwords, JAAS configurations, keys and tokens.
-pub(super) fn is_secret(key: &str) -> bool {
+pub(crate) fn is_secret(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
     let words = [
         "pass",
@@ -27,7 +27,7 @@ pub(super) fn is_secret(key: &str) -> bool {
 
 /// Whether `text` assigns a secret, like the `password="p"` left over when a JAAS configuration lacks a line
 /// continuation. A `:` counts only next to a quote or a space, because it also occurs in `host:port`.
-pub(super) fn sets_a_secret(text: &str) -> bool {
+pub(crate) fn sets_a_secret(text: &str) -> bool {
     let is_quote = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\\');
     text.match_indices(['=', ':']).any(|(at, sign)| {
         let (before, after) = (&text[..at], &text[at + 1..]);
@@ -41,7 +41,7 @@ pub(super) fn sets_a_secret(text: &str) -> bool {
 }
 
 /// Returns the error `why`, or a redacted error if `value` [assigns a secret](sets_a_secret).
-pub(super) fn unless_secret(value: &str, why: String) -> String {
+pub(crate) fn unless_secret(value: &str, why: String) -> String {
     match sets_a_secret(value) {
         true => format!("{HIDDEN}: the invalid value contains a secret, possibly from a JAAS configuration"),
         false => why,

@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-use crate::config::{ServerAddress, without_credentials};
+use crate::secrets::without_credentials;
+use crate::servers::{ServerAddress, split_host_port};
 
 /// The port used for a host without one.
 pub const DEFAULT_PORT: u16 = 2181;
@@ -133,23 +134,7 @@ impl fmt::Display for ConnectString {
 
 fn parse_host(entry: &str) -> Result<ServerAddress, ConnectStringError> {
     let invalid = || ConnectStringError::Host(without_credentials(entry).into_owned());
-    if entry.contains('@') {
-        return Err(invalid());
-    }
-    let (host, port) = match entry.strip_prefix('[') {
-        Some(rest) => {
-            let (address, rest) = rest.split_once(']').ok_or_else(invalid)?;
-            let port = if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or_else(invalid)?) };
-            (address, port)
-        }
-        None => entry.split_once(':').map_or((entry, None), |(host, port)| (host, Some(port))),
-    };
-    let v6 = entry.starts_with('[');
-    let legal = |c: char| c.is_alphanumeric() || "-._%".contains(c) || (v6 && c == ':');
-    // a second colon without brackets is an IPv6 address cut in two
-    if host.is_empty() || !host.chars().all(legal) || port.is_some_and(|port| port.contains(':')) {
-        return Err(invalid());
-    }
+    let (host, port) = split_host_port(entry).ok_or_else(invalid)?;
     let port = port.map_or(Ok(DEFAULT_PORT), |port| parse_port(entry, port))?;
     Ok(ServerAddress::new(host, port))
 }

@@ -1,11 +1,11 @@
-//! The property `bootstrap.servers`: `host:port,host:port`.
+//! Server addresses, and the list in `bootstrap.servers`: `host:port,host:port`.
 
 use std::fmt;
 use std::str::FromStr;
 
 use thiserror::Error;
 
-use super::secrets::without_credentials;
+use crate::secrets::without_credentials;
 
 /// The brokers to contact first, in the order given. May be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,30 +77,26 @@ impl FromStr for ServerAddress {
             Some(_) => return Err(ServerError::Listener(shown)),
             None => entry,
         };
-        let invalid = || ServerError::Address(shown.clone());
-        let no_port = || ServerError::NoPort(shown.clone());
-        if entry.contains('@') {
-            return Err(invalid());
-        }
-        let v6 = entry.strip_prefix('[');
-        let (host, port) = match v6 {
-            Some(rest) => {
-                let (host, rest) = rest.split_once(']').ok_or_else(invalid)?;
-                let port =
-                    if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or_else(invalid)?) };
-                (host, port.ok_or_else(no_port)?)
-            }
-            None => entry.split_once(':').ok_or_else(no_port)?,
-        };
-        let legal = |c: char| c.is_alphanumeric() || "-._%".contains(c) || (v6.is_some() && c == ':');
-        // a second colon without brackets is an IPv6 address cut in two
-        if host.is_empty() || !host.chars().all(legal) || port.contains(':') {
-            return Err(invalid());
-        }
+        let (host, port) = split_host_port(entry).ok_or_else(|| ServerError::Address(shown.clone()))?;
+        let port = port.ok_or_else(|| ServerError::NoPort(shown.clone()))?;
         let number = port.parse().ok().filter(|port| *port != 0);
         let port = number.ok_or_else(|| ServerError::Port(shown, port.to_owned()))?;
         Ok(Self { host: host.to_owned(), port })
     }
+}
+
+/// Splits `host` or `[IPv6 address]` from an optional `:port`. Returns `None` if the host is invalid.
+pub(crate) fn split_host_port(entry: &str) -> Option<(&str, Option<&str>)> {
+    let (host, port) = match entry.strip_prefix('[') {
+        Some(rest) => match rest.split_once(']')? {
+            (address, "") => (address, None),
+            (address, rest) => (address, Some(rest.strip_prefix(':')?)),
+        },
+        None => entry.split_once(':').map_or((entry, None), |(host, port)| (host, Some(port))),
+    };
+    let is_host = !host.is_empty() && host.chars().all(|c| c.is_alphanumeric() || "-._%:".contains(c));
+    // A `:` in the port means IPv6 without brackets. An `@` means credentials, which a port error would print.
+    (is_host && !port.is_some_and(|port| port.contains([':', '@']))).then_some((host, port))
 }
 
 impl TryFrom<&str> for BootstrapServers {

@@ -1,12 +1,13 @@
 //! Compares our decoding of record sets written by Kafka with Kafka's own decoding.
 //!
-//! - `golden/golden.txt`: by the Java classes of 1.1.1 and 2.8.2, through `golden/Golden.java`.
-//! - `golden/logs.txt`: segment files of brokers from 0.8.2.2 to 4.4.0, filled by the Java producers of the same
+//! - `golden.txt`: by the Java classes of 1.1.1 and 2.8.2, through `Golden.java`.
+//! - `logs.txt`: segment files of brokers from 0.8.2.2 to 4.4.0, filled by the Java producers of the same
 //!   releases, through `tests/cluster/examples/golden_logs.rs`.
 
 use super::*;
 use crate::kafka::fetch::AbortedTransaction;
 use crate::kafka::records::{ControlType, RecordBatch, TimestampType, TransactionFilter, extent};
+use crate::kafka::unhex;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -19,7 +20,7 @@ struct Golden {
 }
 
 fn sets() -> impl Iterator<Item = Golden> {
-    include_str!("golden/golden.txt").lines().map(|line| {
+    include_str!("golden.txt").lines().map(|line| {
         let mut fields = line.split(' ');
         let mut field = || fields.next().expect("release, name, hex");
         let (name, set) = (format!("{} {}", field(), field()), unhex(field()));
@@ -28,7 +29,7 @@ fn sets() -> impl Iterator<Item = Golden> {
 }
 
 fn logs() -> impl Iterator<Item = Golden> {
-    include_str!("golden/logs.txt").lines().map(|line| {
+    include_str!("logs.txt").lines().map(|line| {
         let mut fields = line.split(' ');
         let mut field = || fields.next().expect("broker, producer, name, timestamp type, hex");
         let name = format!("{} {} {}", field(), field(), field());
@@ -40,11 +41,6 @@ fn logs() -> impl Iterator<Item = Golden> {
         };
         Golden { name, timestamp_type: Some(timestamp_type), set: unhex(field()), records: fields.collect() }
     })
-}
-
-fn unhex(hex: &str) -> Bytes {
-    let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex");
-    (0..hex.len()).step_by(2).map(byte).collect()
 }
 
 fn text(bytes: Option<&[u8]>) -> String {
