@@ -6,6 +6,9 @@ use std::collections::BTreeSet;
 ///
 /// Create one filter per record set, and pass it every batch from [`super::RecordBatches`] in order. After a corrupt
 /// entry, fetch again instead of continuing in the same set: the entry may have been a marker.
+///
+/// The broker lists aborted transactions from the fetch offset, so the filter must also see abort markers before the
+/// read position. Otherwise it would drop the producer's later committed records.
 #[derive(Debug, Clone, Default)]
 pub struct TransactionFilter {
     /// Latest first, so that the next to begin is at the end.
