@@ -228,11 +228,11 @@ fn what_does_not_decode_ends_it_or_is_stepped_over() {
         Troupe::consume(cluster, topic, topic, &["--from-beginning", "--value-decoder", "long"]).end();
     assert_eq!(exit_code(&ended), 3, "{ended:?}");
     assert_eq!(ended.lines, ["7"]);
-    let why = "formats-bad-0 at offset 1: value: 7 bytes are not a long, which has 8";
+    let why = "formats-bad-0 at offset 1: value: expected a long of 8 bytes, found 7 bytes";
     assert_eq!(
         ended.said(),
         format!(
-            "Processed a total of 1 messages\ntroupe: cannot decode {why}; to step over it, consume with \
+            "Processed a total of 1 messages\ntroupe: cannot decode {why}; to skip it, consume with \
              --skip-message-on-error\n"
         )
     );
@@ -241,6 +241,6 @@ fn what_does_not_decode_ends_it_or_is_stepped_over() {
     let ended = Troupe::consume(cluster, topic, topic, &more).end();
     // it counts, as with the old tool
     assert_eq!(ended.lines, ["8", "7"]);
-    assert!(ended.said().starts_with(&format!("cannot decode {why}; stepping over it\n")), "{ended:?}");
+    assert!(ended.said().starts_with(&format!("cannot decode {why}; skipping it\n")), "{ended:?}");
     znodes.assert_left(topic, topic, 4);
 }

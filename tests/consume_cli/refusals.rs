@@ -133,10 +133,10 @@ fn a_beginning_that_is_no_beginning() {
 fn a_formatter_or_a_decoder_that_there_is_not() {
     let arguments = ["--zookeeper", "zk", "--topic", "t"];
     let line = refusal(&[&arguments[..], &["--formatter", "com.example.Ours"]].concat());
-    assert!(line.starts_with("no formatter `com.example.Ours`; there are default, "), "{line}");
+    assert!(line.starts_with("unknown formatter `com.example.Ours`; use one of default, "), "{line}");
     let line = refusal(&[&arguments[..], &["--value-deserializer", "com.example.Ours"]].concat());
     assert!(
-        line.starts_with("value.deserializer: no decoder `com.example.Ours`; there are utf8, "),
+        line.starts_with("value.deserializer: unknown decoder `com.example.Ours`; use one of utf8, "),
         "{line}"
     );
 }

@@ -110,7 +110,7 @@ fn the_console_says_how_to_step_over(cluster: &Cluster, topic: &str) {
     let goes_on = ["--group", "goes-on", "--skip-message-on-error", "--max-messages", "9"];
     let goes_on = console(cluster, topic, &goes_on);
     assert_eq!((goes_on.status.success(), lines(&goes_on)), (true, 9), "{goes_on:?}");
-    assert!(String::from_utf8_lossy(&goes_on.stderr).contains("stepping over it"), "{goes_on:?}");
+    assert!(String::from_utf8_lossy(&goes_on.stderr).contains("skipping it"), "{goes_on:?}");
     let stored = |group| GroupHistory::of(cluster, group).committed(topic).get(&0).copied();
     assert_eq!((stored("stops"), stored("goes-on")), (Some(5), Some(10)));
 }

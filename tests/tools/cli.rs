@@ -30,9 +30,9 @@ fn help_says_exit_codes_and_what_each_command_takes_the_place_of() {
         assert!(help.contains(old), "{command}: {old}: {help}");
     }
     for (command, rule) in [
-        (["groups", "watch"], "with both, that in ZooKeeper"),
-        (["offsets", "get"], "has a line without offset"),
-        (["offsets", "copy"], "is to have no members"),
+        (["groups", "watch"], "the group in ZooKeeper takes precedence"),
+        (["offsets", "get"], "The offset is empty"),
+        (["offsets", "copy"], "must be stopped"),
     ] {
         let help = troupe(&[&command[..], &["--help"]].concat()).printed().join("\n");
         assert!(help.contains(rule), "{command:?}: {rule}: {help}");

@@ -66,7 +66,10 @@ fn a_file_that_would_not_do_ends_with_1_and_says_why() {
         written("bad.properties", "group.id=g\nauto.offset.reset=smalest\npassword=geheim\n");
     let ended = troupe(&["config", "check", &file]);
     assert_eq!(ended.code, 1, "{ended:#?}");
-    assert!(ended.errors.contains("does not start with it: 1 refused, 1 missing; 1 unknown"), "{ended:#?}");
+    assert!(
+        ended.errors.contains("cannot start with this file: 1 refused, 1 missing; 1 unknown"),
+        "{ended:#?}"
+    );
     let first_words: Vec<_> = ended.words().into_iter().map(|words| words[..2].join(" ")).collect();
     assert_eq!(
         first_words,

@@ -74,6 +74,6 @@ fn offsets_in_kafka_are_told_where_their_topic_may_not_be_seen() {
     let ended = troupe(&[&copy[..], &servers].concat());
     let rows = ended.rows();
     assert_eq!((ended.code, rows[0]["old_offset"].as_i64()), (0, Some(1)), "{ended:#?}");
-    assert!(rows[0]["note"].as_str().unwrap().contains("is less: kept"), "{ended:#?}");
+    assert!(rows[0]["note"].as_str().unwrap().contains("is lower: not set"), "{ended:#?}");
     assert_eq!(cluster.client().committed_offsets("hidden", "hidden").unwrap()[&0], 1);
 }

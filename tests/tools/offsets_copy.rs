@@ -98,7 +98,7 @@ fn kafkas_own_tool_reads_what_was_copied_from_zookeeper_and_the_way_back() {
     });
     let back = case.rows("kafka", "zookeeper", &[], 0);
     assert_eq!(back[0], [json!(3), json!(9), Value::Null]);
-    assert_eq!(back[1], [json!(5), Value::Null, json!("1 in kafka is less: kept (--allow-lower)")]);
+    assert_eq!(back[1], [json!(5), Value::Null, json!("1 in kafka is lower: not set (see --allow-lower)")]);
     assert_eq!(back[2], [json!(7), Value::Null, json!("the same in both")]);
     assert_eq!(back[3], [Value::Null, json!(2), Value::Null]);
     assert_eq!(case.in_zookeeper(), BTreeMap::from([(0, 9), (1, 5), (2, 7), (3, 2)]));
@@ -188,7 +188,7 @@ fn beside_members_that_commit_to_both_stores_holes_are_filled_and_no_more() {
     assert_eq!(rows[4], [Value::Null, json!(3), Value::Null]);
     assert_eq!(
         rows[5][1..],
-        [Value::Null, json!("4 in zookeeper, and in kafka too; the group has members: left alone")]
+        [Value::Null, json!("4 in zookeeper; kafka has an offset and the group has members: not set")]
     );
     let left = case.cluster.client().committed_offsets("copied-two", "copied-two-left").unwrap();
     assert_eq!(left, BTreeMap::from([(0, 3), (1, 1)]));
@@ -205,7 +205,7 @@ fn in_a_rebalance_nothing_is_copied() {
     // its partitions have no owner for a moment; it commits to ZooKeeper alone
     let refused = case.copy("zookeeper", "kafka", &[]);
     assert!(refused.code == 1 && refused.errors.contains("copied-moving-0"), "{refused:#?}");
-    assert!(refused.errors.contains("has no owner (yet)"), "{refused:#?}");
+    assert!(refused.errors.contains("has no owner"), "{refused:#?}");
     (0..4).for_each(|partition| case.znodes.ephemeral(&owner(partition), "copied-moving_a-0"));
     let refused = case.copy("zookeeper", "kafka", &[]);
     assert!(refused.code == 1 && refused.errors.contains("do not commit to both stores"), "{refused:#?}");
@@ -235,7 +235,7 @@ fn who_comes_while_offsets_are_copied_is_seen() {
         proxy.heal();
         copying.join().unwrap()
     });
-    assert!(ended.code == 1 && ended.errors.contains("have changed since it was looked at"), "{ended:#?}");
+    assert!(ended.code == 1 && ended.errors.contains("have just changed"), "{ended:#?}");
     assert_eq!(cluster.client().topics().unwrap(), ["copied-late"], "nothing is set");
 }
 

@@ -217,11 +217,7 @@ fn a_group_of_which_nothing_is_stored_is_said_and_the_code_is_1() {
     let ended =
         troupe(&["offsets", "dump", "--bootstrap-server", &cluster.bootstrap(), "--group", "unheard-of"]);
     assert_eq!((ended.code, ended.lines.len()), (1, 0), "{ended:#?}");
-    assert!(
-        ended.errors.contains("nothing of group unheard-of is in __consumer_offsets-"),
-        "{}",
-        ended.errors
-    );
+    assert!(ended.errors.contains("has no records for group unheard-of"), "{}", ended.errors);
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn patterns_of_partitions_are_those_of_the_tool_of_3_9_1() {
     let get = ["offsets", "get", "--bootstrap-server", &bootstrap, "--topic-partitions"];
     let none = troupe(&[&get[..], &["got-by-pattern:3-"]].concat());
     assert_eq!((none.code, none.lines.len()), (1, 0), "{none:#?}");
-    assert!(none.errors.contains("there is no such partition of any topic"), "{none:#?}");
+    assert!(none.errors.contains("no partition matches"), "{none:#?}");
     for (wrong, why) in [(&["t:x"][..], "TOPIC:2-5"), (&["t:1", "--topic", "t"], "cannot be used with")] {
         let ended = troupe(&[&get[..], wrong].concat());
         assert!(ended.code == 2 && ended.errors.contains(why), "{ended:#?}");
@@ -119,7 +119,7 @@ fn times_that_are_not_asked_for_are_named() {
     for time in ["max-timestamp", "-3", "earliest-local", "latest-tiered"] {
         let ended = troupe(&["offsets", "get", "--bootstrap-server", "localhost:1", "--time", time]);
         assert_eq!(ended.code, 2, "{ended:#?}");
-        let why = format!("no broker is asked for {time} here: kafka-get-offsets.sh");
+        let why = format!("{time} is not supported");
         assert!(ended.errors.contains(&why), "{ended:#?}");
     }
 }

@@ -185,7 +185,7 @@ fn what_cannot_be_is_said_before_or_after_asking() {
         (
             &["--partition", "0", "--offset", "x"],
             2,
-            "must be earliest, latest, latest-N, or an offset from 0 on",
+            "must be earliest, latest, latest-N, or a non-negative offset",
         ),
         (&["--offset", "3"], 2, "--partition"),
         (&["--partition", "0", "--group", "g"], 2, "cannot be used with"),

@@ -6,14 +6,13 @@ use clap_complete::Shell;
 
 use crate::exit::{Answer, Outcome};
 
-/// Which shell.
 #[derive(clap::Args)]
 pub struct Args {
-    /// The shell
+    /// The shell to generate the script for
     shell: Shell,
 }
 
-/// Prints what the shell reads.
+/// Prints the completion script.
 pub fn run(args: &Args, mut command: clap::Command) -> Outcome {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command, "troupe", &mut script);

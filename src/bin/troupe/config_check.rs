@@ -14,32 +14,28 @@ use crate::output::{Output, Row, or_dash};
 /// How many rows of each treatment the table lists for keys that Troupe does not know and for overridden lines.
 const MAX_ROWS: usize = 20;
 
-/// What to do with a file.
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// Says per key of an old consumer.properties what Troupe does with it
+    /// Show how Troupe treats each property of a consumer.properties file
     ///
-    /// Exit code 0 if a consumer starts with this file, 1 if not. `--zookeeper` and `--group` of a command count as
-    /// missing here where the file does not have them.
+    /// Exits with 0 if a consumer can start with this file alone, and with 1 if not. zookeeper.connect and group.id
+    /// must be in the file, even if you normally pass --zookeeper and --group.
     Check(Args),
 }
 
 impl Command {
-    /// Does it.
     pub async fn run(self, output: Output) -> Outcome {
         let Self::Check(args) = self;
         run(&args, output)
     }
 }
 
-/// Which file.
 #[derive(clap::Args)]
 pub struct Args {
-    /// A consumer.properties, of at most 1 MiB
+    /// The properties file (at most 1 MiB)
     file: PathBuf,
 }
 
-/// Checks a file.
 fn run(args: &Args, output: Output) -> Outcome {
     let checked = check_file(&files::read_properties(&args.file).map_err(Failure::usage)?);
     let mut room = BTreeMap::new();
@@ -69,10 +65,10 @@ fn summary(checked: &[CheckedProperty]) -> (Answer, String) {
         unknown => format!("; {unknown} unknown"),
     };
     match refused + missing {
-        0 => (Answer::Yes, format!("a consumer starts with it{unknown}")),
+        0 => (Answer::Yes, format!("a consumer can start with this file{unknown}")),
         _ => (
             Answer::No,
-            format!("a consumer does not start with it: {refused} refused, {missing} missing{unknown}"),
+            format!("a consumer cannot start with this file: {refused} refused, {missing} missing{unknown}"),
         ),
     }
 }
@@ -98,7 +94,7 @@ impl Row for Checked<'_> {
 }
 
 impl Checked<'_> {
-    /// Ours, and the old consumer's where it is another.
+    /// Troupe's default, and the Scala consumer's if it differs.
     fn defaults(&self) -> String {
         match (self.0.default, self.0.old_default) {
             (Some(ours), Some(old)) if ours != old => format!("{ours} (was {old})"),

@@ -1,4 +1,4 @@
-//! Signals that end what would go on for ever.
+//! The signals that end a long-running command.
 
 use std::fs;
 use std::io;
@@ -8,12 +8,12 @@ use futures_util::future::select_all;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
-/// Signals that come within this after one are the same one: `timeout` sends each twice, to the process and to its group,
-/// and a terminal's Ctrl-C reaches it beside a wrapper that passes it on.
+/// Signals within this interval count as one. `timeout` signals both the process and its group, and Ctrl-C may arrive
+/// both from the terminal and from a wrapper.
 const SAME: Duration = Duration::from_secs(1);
 
-/// Ctrl-C, SIGTERM, and SIGHUP of a terminal that is closed, unless that is ignored (`nohup`): none is lost from where this
-/// is made. The others end it also where a shell ignores them for what it runs in the background.
+/// Receives SIGINT, SIGTERM and SIGHUP from its creation on. An ignored SIGHUP (`nohup`) stays ignored; the other two
+/// are handled even if a shell ignores them for background jobs.
 pub struct Ends {
     signals: Vec<Signal>,
     last: Option<Instant>,
@@ -26,7 +26,7 @@ impl Ends {
         Ok(Self { signals: ends.map(signal).collect::<io::Result<_>>()?, last: None })
     }
 
-    /// Waits for the next one; cancel-safe.
+    /// Waits for the next signal. Cancel-safe.
     pub async fn next(&mut self) {
         loop {
             select_all(self.signals.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
@@ -36,7 +36,7 @@ impl Ends {
         }
     }
 
-    /// Whether a signal is another than the last one that counted.
+    /// Whether a signal is new rather than a duplicate of the previous one.
     fn counts(&mut self, now: Instant) -> bool {
         let is_other = self.last.is_none_or(|last| now.duration_since(last) >= SAME);
         if is_other {
@@ -46,7 +46,7 @@ impl Ends {
     }
 }
 
-/// As `/proc` has it, a bit for each signal that is ignored; where that cannot be told, it is not.
+/// Reads the mask of ignored signals from `/proc`. Returns `false` if it is unavailable.
 fn ignores_hangup() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn signals_at_once_count_as_one() {
+    async fn signals_within_a_second_count_as_one() {
         let (mut ends, begun) = (Ends::new().unwrap(), Instant::now());
         let counted = [0, 1, 999, 1_000, 1_001, 1_999, 2_000, 60_000]
             .map(|millis| ends.counts(begun + Duration::from_millis(millis)));

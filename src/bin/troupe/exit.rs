@@ -1,4 +1,4 @@
-//! How the program ends: what its exit code says.
+//! Outcomes of commands, and their exit codes.
 
 use std::error::Error;
 use std::fmt::{self, Display};
@@ -7,51 +7,51 @@ use std::process::ExitCode;
 
 use kafka_troupe::admin::AdminError;
 
-/// What `troupe --help` says about exit codes.
+/// The section of `troupe --help` on exit codes.
 pub const CODES: &str = "\
 Exit codes:
-  0  done, or the answer is yes
-  1  the answer is no: a group that is not as it should be or does not exist, a file that would not do
-  2  the command line, or a file that it names, asks for what cannot be
-  3  it could not be done: servers that are not reached or refuse, data that cannot be read";
+  0  success
+  1  a check failed, or the group is missing or in use
+  2  invalid arguments or input file
+  3  the operation failed: a server is unreachable or returned an error, or data is unreadable";
 
-/// What a command that did its work answers.
+/// The result of a command that ran to completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Done, or yes: exit code 0.
+    /// Success: exit code 0.
     Yes,
-    /// No: a group that is not as it should be or does not exist, a file that cannot be used. Exit code 1.
+    /// A check failed, or the group is missing or in use: exit code 1.
     No,
 }
 
 /// Why a command could not do its work.
 #[derive(Debug)]
 pub enum Failure {
-    /// For what the group is, which is an answer: exit code 1.
+    /// The group's state prevents the operation: exit code 1.
     No(String),
     /// Exit code 2.
     Usage(String),
     /// Exit code 3.
     Work(String),
-    /// Who reads our output has seen enough (`| head`): no failure, and nothing is said.
+    /// The reader closed stdout (`| head`). The program exits silently with 0.
     PipeClosed,
 }
 
-/// What a command ends with.
+/// The result of a command.
 pub type Outcome = Result<Answer, Failure>;
 
 impl Failure {
-    /// The command line, or a file that it names, asks for something that cannot be: exit code 2, clap's own.
+    /// Invalid arguments or input file: exit code 2, as for clap's errors.
     pub fn usage(why: impl Display) -> Self {
         Self::Usage(why.to_string())
     }
 
-    /// It could not be done: servers that are not reached or refuse, data that cannot be read. Exit code 3.
+    /// A server is unreachable or returned an error, or data is unreadable: exit code 3.
     pub fn work(why: impl Display) -> Self {
         Self::Work(why.to_string())
     }
 
-    /// As `?` does it, of an error that may be of any kind.
+    /// Classifies any error, as `?` does.
     pub fn of(error: &(dyn Error + 'static)) -> Self {
         let io = error.downcast_ref::<io::Error>().map(io::Error::kind);
         match error.downcast_ref::<AdminError>() {
@@ -62,8 +62,8 @@ impl Failure {
         }
     }
 
-    /// The same, in other words.
-    pub fn said(self, say: impl FnOnce(String) -> String) -> Self {
+    /// Changes the message and keeps the exit code.
+    pub fn map_message(self, say: impl FnOnce(String) -> String) -> Self {
         match self {
             Self::No(why) => Self::No(say(why)),
             Self::Usage(why) => Self::Usage(say(why)),
@@ -73,7 +73,7 @@ impl Failure {
     }
 }
 
-/// Whether it says what a group is, and not that something could not be done.
+/// Whether the error describes the group's state rather than a failed operation.
 pub fn is_answer(error: &AdminError) -> bool {
     matches!(
         error,
@@ -101,8 +101,8 @@ impl<E: Error + 'static> From<E> for Failure {
     }
 }
 
-/// What a command ends with whose results are printed, or are not: its own outcome, which it has told by now. That who
-/// reads the results has seen enough ends quietly what is done, and hides neither a no nor a failure.
+/// Combines the result of printing with the command's outcome. A closed stdout ends a successful command silently, but
+/// never hides a failed check or a failure.
 pub fn finish(printed: io::Result<()>, outcome: Outcome) -> Outcome {
     let not_printed = match printed.map_err(Failure::from) {
         Ok(()) => return outcome,
@@ -111,15 +111,15 @@ pub fn finish(printed: io::Result<()>, outcome: Outcome) -> Outcome {
     match (not_printed, outcome) {
         (Failure::PipeClosed, Ok(Answer::Yes)) => Err(Failure::PipeClosed),
         (Failure::PipeClosed, outcome) => outcome,
-        (why, Ok(_)) => Err(Failure::work(format!("not all results are printed: {why}"))),
+        (why, Ok(_)) => Err(Failure::work(format!("could not write all results: {why}"))),
         (why, Err(failure)) => {
-            say!("not all results are printed: {why}");
+            say!("could not write all results: {why}");
             Err(failure)
         }
     }
 }
 
-/// Says why, and the code.
+/// Reports a failure on stderr, and returns the exit code.
 pub fn code(outcome: Outcome) -> ExitCode {
     match outcome {
         Ok(Answer::Yes) | Err(Failure::PipeClosed) => ExitCode::SUCCESS,
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_ending_has_its_code() {
+    fn each_outcome_has_its_exit_code() {
         let broken = io::Error::from(io::ErrorKind::BrokenPipe);
         let denied = io::Error::from(io::ErrorKind::PermissionDenied);
         for (outcome, expected) in [
@@ -156,7 +156,7 @@ mod tests {
         }
     }
     #[test]
-    fn what_a_group_is_is_an_answer_whichever_command_it_ends() {
+    fn errors_about_the_state_of_a_group_exit_with_1() {
         let group = || "g".to_owned();
         let key = kafka_troupe::TopicPartition::new("t", 0);
         for (error, expected) in [
@@ -169,7 +169,7 @@ mod tests {
             (AdminError::Used { group: group(), path: "/consumers/g".to_owned() }, 3),
             (AdminError::Unreachable { why: "so".to_owned() }, 3),
         ] {
-            let failure = Failure::from(error).said(|why| format!("as above: {why}"));
+            let failure = Failure::from(error).map_message(|why| format!("as above: {why}"));
             let said = format!("{failure:?}");
             assert!(said.contains("as above"), "{said}");
             assert_eq!(code(Err(failure)), ExitCode::from(expected), "{said}");
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_stdout_hides_no_answer_but_yes_and_a_full_disk_none() {
+    fn a_closed_stdout_keeps_the_exit_code_and_a_full_disk_fails() {
         let closed = || Err(io::Error::from(io::ErrorKind::BrokenPipe));
         let full = || Err(io::Error::from(io::ErrorKind::StorageFull));
         for (printed, outcome, expected) in [

@@ -1,18 +1,18 @@
-//! `troupe`: what people did with Kafka's old consumer scripts, in one program.
+//! `troupe`: one program that replaces Kafka's consumer scripts.
 //!
-//! A module for each command; it takes arguments and prints, and leaves decisions to `proto` and conversations with
-//! servers to `actors::admin`. What they share:
+//! Each command has a module that parses arguments and prints results. Decisions belong to `proto`, and requests to
+//! `actors::admin`. The commands share these modules:
 //!
-//! | module | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | `old_flags` | old command lines, made new ones before clap sees them |
-//! | `servers` | the flags that say where ZooKeeper and Kafka are |
-//! | `output` | rows as tables or JSON on stdout; notes, the log and progress on stderr; colours |
-//! | `pipeline` | many ZooKeeper operations at once |
-//! | `exit` | answers, failures and their codes |
-//! | `ends`, `time`, `input_file`, `offset_row` | signals; times; files; what a reset, an import and a copy print |
+//! | `old_flags` | Translates the command lines of Kafka's tools before clap parses them |
+//! | `servers` | The connection flags for ZooKeeper and Kafka |
+//! | `output` | Tables or JSON on stdout; notes, logs and progress on stderr |
+//! | `pipeline` | Runs ZooKeeper operations concurrently |
+//! | `exit` | Outcomes and exit codes |
+//! | `ends`, `examples`, `time`, `input_file`, `offset_row` | Signals, help examples, times, files, changed offsets |
 
-/// As the standard one, but no terminal obeys what is in it, and a stderr that nobody reads any more is no panic.
+/// Like `eprintln!`, but escapes control characters and does not panic if stderr is closed.
 macro_rules! say {
     ($($text:tt)*) => { $crate::output::diagnostics::say(format_args!($($text)*)) };
 }
@@ -21,6 +21,7 @@ mod completions;
 mod config_check;
 mod consume;
 mod ends;
+mod examples;
 mod exit;
 mod groups;
 mod input_file;
@@ -33,18 +34,18 @@ mod servers;
 mod time;
 mod verify;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use tracing_subscriber::EnvFilter;
 
-/// Kafka consumer groups that are coordinated through ZooKeeper: what people did with Kafka's old scripts.
+/// Consume Kafka topics, and inspect and manage consumer groups and their offsets.
 ///
-/// Results go to stdout, everything else to stderr; RUST_LOG sets how much is logged (default: warn). Colours are for
-/// terminals only, and not where NO_COLOR is set.
+/// Results go to stdout, and everything else to stderr. RUST_LOG sets the log level (default: warn). Colours are used
+/// only on a terminal; NO_COLOR turns them off.
 #[derive(Parser)]
 #[command(version, about, after_help = exit::CODES, infer_long_args = true, propagate_version = true)]
 struct Cli {
-    /// How answers are printed: a table for people, or JSON in which what is not known is null
+    /// The output format; unknown values are - in a table and null in JSON
     #[arg(
         long,
         global = true,
@@ -60,39 +61,33 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Print the values of a topic's records, one per line, as a member of a group
+    /// Print the records of a topic, one per line
     ///
-    /// In place of kafka-console-consumer.sh (kafka.tools.ConsoleConsumer) and kafka-simple-consumer-shell.sh
-    /// (kafka.tools.SimpleConsumerShell). Their flags are taken as they were typed.
+    /// Replaces kafka-console-consumer.sh (kafka.tools.ConsoleConsumer) and kafka-simple-consumer-shell.sh
+    /// (kafka.tools.SimpleConsumerShell), and accepts their flags.
     Consume(Box<consume::Args>),
-    /// Consumer groups: list, describe, delete, reset, set-cluster, watch
+    /// Manage consumer groups: list, describe, delete, reset, set-cluster, watch
     ///
-    /// In place of kafka-consumer-groups.sh (kafka.admin.ConsumerGroupCommand) and kafka-consumer-offset-checker.sh
-    /// (kafka.tools.ConsumerOffsetChecker). `--list`, `--describe`, `--delete` and `--reset-offsets` are taken as well.
+    /// Replaces kafka-consumer-groups.sh (kafka.admin.ConsumerGroupCommand) and kafka-consumer-offset-checker.sh
+    /// (kafka.tools.ConsumerOffsetChecker). Also accepts --list, --describe, --delete and --reset-offsets.
     #[command(subcommand)]
     Groups(groups::Command),
-    /// Offsets: export, import, get, dump, partition, copy
+    /// Read and write offsets: export, import, get, dump, partition, copy
     ///
-    /// In place of kafka.tools.ExportZkOffsets, ImportZkOffsets and GetOffsetShell, and of the formatters of
+    /// Replaces kafka.tools.ExportZkOffsets, ImportZkOffsets and GetOffsetShell, and the formatters for
     /// `__consumer_offsets`.
     #[command(subcommand)]
     Offsets(offsets::Command),
-    /// Whether every partition of a group is owned once, by a live member, and read
+    /// Check that every partition of a group has one live owner and is being consumed
     ///
-    /// In place of kafka.tools.VerifyConsumerRebalance.
+    /// Replaces kafka.tools.VerifyConsumerRebalance.
     Verify(verify::Args),
-    /// Configuration files of the old consumer
+    /// Check consumer configuration files
     #[command(subcommand)]
     Config(config_check::Command),
-    /// What a shell needs to complete command lines
+    /// Print a shell completion script
     ///
-    /// bash: troupe completions bash > ~/.local/share/bash-completion/completions/troupe
-    ///
-    /// zsh: troupe completions zsh > "${fpath[1]}/_troupe"
-    ///
-    /// fish: troupe completions fish > ~/.config/fish/completions/troupe.fish
-    ///
-    /// Then open a new shell.
+    /// Save the script as in the examples, then open a new shell.
     Completions(completions::Args),
 }
 
@@ -106,7 +101,8 @@ fn main() -> std::process::ExitCode {
             return code;
         }
     };
-    let cli = Cli::parse_from(rewritten.line);
+    let matches = examples::add(Cli::command(), "troupe").get_matches_from(rewritten.line);
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     rewritten.notes.iter().for_each(|note| say!("{note}"));
     log_to_stderr();
     let (command, output) = (cli.command, rewritten.format.map_or(cli.output, output::Output::Old));
@@ -124,7 +120,7 @@ fn main() -> std::process::ExitCode {
     code
 }
 
-/// The ZooKeeper library logs the session's password at level info; it is kept out whatever RUST_LOG says.
+/// Sets up logging. The ZooKeeper library logs the session password at info level, so `RUST_LOG` cannot enable that.
 fn log_to_stderr() {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn"));
     let filter = match ZOOKEEPER_LOG_FILTER.parse() {
@@ -153,7 +149,7 @@ mod tests {
     fn flags(command: &clap::Command, found: &mut BTreeMap<String, BTreeSet<String>>) {
         for flag in command.get_arguments().filter(|it| !it.is_hide_set() && it.get_action().takes_values()) {
             let (Some(name), Some([value])) = (flag.get_long(), flag.get_value_names()) else { continue };
-            // a list of partitions may stand behind a topic
+            // a topic may be followed by a list of partitions
             let value = value.split('[').next().unwrap_or_default().to_owned();
             found.entry(name.to_owned()).or_default().insert(value.clone());
             assert!(
@@ -165,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_takes_the_same_in_every_command_and_lists_no_values() {
+    fn a_flag_has_the_same_value_name_in_every_command() {
         let mut found = BTreeMap::new();
         flags(&Cli::command(), &mut found);
         assert!(found.contains_key("group") && found.values().all(|values| values.len() == 1), "{found:#?}");

@@ -1,4 +1,4 @@
-//! One offset of a group that is set: what a reset and an import print.
+//! The row that a reset, an import or a copy prints for each offset.
 
 use std::fmt::Display;
 
@@ -14,16 +14,13 @@ pub struct OffsetRow {
     pub group: String,
     pub topic: String,
     pub partition: i32,
-    /// The position before.
     pub old_offset: Option<i64>,
-    /// The position after; none where it cannot be told.
+    /// `None` if there is no offset to write.
     pub new_offset: Option<i64>,
-    /// What is to be said of it.
     pub note: Option<String>,
 }
 
 impl OffsetRow {
-    /// A row without a new offset and a note.
     pub fn new(group: &str, key: &TopicPartition, old_offset: Option<i64>) -> Self {
         Self {
             group: group.to_owned(),
@@ -35,7 +32,6 @@ impl OffsetRow {
         }
     }
 
-    /// The partition.
     pub fn key(&self) -> TopicPartition {
         TopicPartition::new(self.topic.as_str(), self.partition)
     }
@@ -45,7 +41,7 @@ impl OffsetRow {
         self.note.iter().for_each(|note| say!("{}: {}: {note}", self.group, self.key()));
     }
 
-    /// Says one thing more of it.
+    /// Appends to the note.
     pub fn add(&mut self, note: impl Display) {
         self.note = Some(match self.note.take() {
             Some(before) => format!("{before}; {note}"),

@@ -1,4 +1,4 @@
-//! Where the servers are: the options that all commands share.
+//! The connection flags that all commands share.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,43 +13,42 @@ use kafka_troupe::proto::zk::connect_string::ConnectString;
 use crate::exit::Failure;
 use crate::input_file;
 
-/// Where ZooKeeper and Kafka are.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Servers {
-    /// Where ZooKeeper is: host:port,host:port/chroot
+    /// The ZooKeeper connect string: host:port,host:port/chroot
     #[arg(long, alias = "zkconnect", alias = "zookeeper.connect", value_name = "HOSTS/CHROOT")]
     pub zookeeper: Option<String>,
-    /// Brokers to ask, host:port,host:port; without, those that stand in ZooKeeper
+    /// The Kafka brokers: host:port,host:port (default: those registered in ZooKeeper)
     #[arg(long, alias = "broker-list", value_name = "HOSTS")]
     pub bootstrap_server: Option<String>,
-    /// A properties file with more: client.id, socket.timeout.ms, zookeeper.connection.timeout.ms
+    /// A properties file with connection settings: client.id, socket.timeout.ms, zookeeper.connection.timeout.ms
     #[arg(long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
 }
 
-/// What `--command-config`, or the consumer's properties, set.
+/// Connection settings from `--command-config` or the consumer's properties.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// `client.id`: how we are named to brokers. Default: `troupe`.
+    /// `client.id`. Default: `troupe`.
     pub client_id: String,
-    /// `socket.timeout.ms`: how long a broker may take. Default: 10 s.
+    /// `socket.timeout.ms`. Default: 10 s.
     pub socket_timeout: Duration,
-    /// `zookeeper.connection.timeout.ms`, or that of the session: how long ZooKeeper may take. Default: 6 s.
+    /// `zookeeper.connection.timeout.ms`, or else the session timeout. Default: 6 s.
     pub zookeeper_timeout: Duration,
 }
 
 impl Servers {
-    /// That one of both is named where groups are looked for.
+    /// Requires `--zookeeper` or `--bootstrap-server`.
     pub fn require_one(&self) -> Result<(), Failure> {
         match (&self.zookeeper, &self.bootstrap_server) {
-            (None, None) => Err(Failure::usage(
-                "--zookeeper HOSTS/CHROOT is missing, or --bootstrap-server HOSTS: it says which kind of group is meant",
-            )),
+            (None, None) => {
+                Err(Failure::usage("--zookeeper HOSTS/CHROOT or --bootstrap-server HOSTS is required"))
+            }
             _ => Ok(()),
         }
     }
 
-    /// ZooKeeper, which `--zookeeper` names.
+    /// Connects to `--zookeeper`.
     pub async fn zookeeper(&self) -> Result<ZooKeeperAdmin, Failure> {
         self.zookeeper_with(&self.settings()?).await
     }
@@ -58,28 +57,24 @@ impl Servers {
         Ok(ZooKeeperAdmin::connect(self.connect_string()?, settings.zookeeper_timeout).await?)
     }
 
-    /// The brokers: those of `--bootstrap-server`, else those that stand in ZooKeeper.
+    /// Connects to `--bootstrap-server`, or else to the brokers registered in ZooKeeper.
     pub async fn kafka(&self) -> Result<KafkaAdmin, Failure> {
         self.kafka_with(&self.settings()?).await
     }
 
-    /// As [`kafka`](Self::kafka), with these in place of what is in `--command-config`.
+    /// Like [`kafka`](Self::kafka), with `settings` instead of `--command-config`.
     pub async fn kafka_with(&self, settings: &Settings) -> Result<KafkaAdmin, Failure> {
         if let Some(servers) = self.bootstrap()? {
             return Ok(KafkaAdmin::connect(servers, settings.connect_options()).await?);
         }
-        if self.zookeeper.is_none() {
-            return Err(Failure::usage(
-                "--bootstrap-server HOSTS is missing, or --zookeeper HOSTS/CHROOT where the brokers stand",
-            ));
-        }
+        self.require_one()?;
         let zookeeper = self.zookeeper_with(settings).await?;
         let kafka = brokers_of(&zookeeper, settings).await;
         zookeeper.close().await;
         kafka
     }
 
-    /// As [`kafka`](Self::kafka), where ZooKeeper is at hand already. Entries there that cannot be used are told.
+    /// Like [`kafka`](Self::kafka), using an open ZooKeeper session.
     pub async fn kafka_beside(&self, zookeeper: &ZooKeeperAdmin) -> Result<KafkaAdmin, Failure> {
         let settings = self.settings()?;
         match self.bootstrap()? {
@@ -88,10 +83,10 @@ impl Servers {
         }
     }
 
-    /// Where ZooKeeper is; names the flag where it is missing or wrong.
+    /// Parses `--zookeeper`, which is required.
     pub fn connect_string(&self) -> Result<ConnectString, Failure> {
         let given = self.zookeeper.as_deref();
-        let given = given.ok_or_else(|| Failure::usage("--zookeeper HOSTS/CHROOT is missing"))?;
+        let given = given.ok_or_else(|| Failure::usage("--zookeeper HOSTS/CHROOT is required"))?;
         given.parse().map_err(|why| Failure::usage(format!("--zookeeper: {why}")))
     }
 
@@ -101,12 +96,12 @@ impl Servers {
         let servers: BootstrapServers =
             given.parse().map_err(|why| Failure::usage(format!("--bootstrap-server: {why}")))?;
         match servers.addresses() {
-            [] => Err(Failure::usage("--bootstrap-server: no broker: write host:port,host:port")),
+            [] => Err(Failure::usage("--bootstrap-server is empty: expected host:port,host:port")),
             servers => Ok(Some(servers.to_vec())),
         }
     }
 
-    /// The settings in `--command-config`, over the defaults.
+    /// Reads `--command-config`, and fills in the defaults.
     pub fn settings(&self) -> Result<Settings, Failure> {
         let Some(file) = &self.command_config else {
             return Ok(Settings::from(&consumer_config(&[])?.config));
@@ -121,12 +116,11 @@ impl Servers {
 
 async fn brokers_of(zookeeper: &ZooKeeperAdmin, settings: &Settings) -> Result<KafkaAdmin, Failure> {
     let (brokers, warnings) = zookeeper.brokers(SecurityProtocol::Plaintext).await?;
-    warnings.iter().for_each(|warning| say!("passed over: {warning}"));
+    warnings.iter().for_each(|warning| say!("skipped: {warning}"));
     Ok(KafkaAdmin::from_brokers(brokers, settings.connect_options()))
 }
 
 impl Settings {
-    /// How brokers are talked to.
     pub fn connect_options(&self) -> ConnectOptions {
         ConnectOptions::new(self.client_id.as_str(), self.socket_timeout)
     }
@@ -142,8 +136,7 @@ impl From<&ConsumerConfig> for Settings {
     }
 }
 
-/// What properties say where there is no group to be a member of, over our defaults. An old consumer.properties will do;
-/// what it must name for a consumer is not needed here.
+/// Parses properties for a command that joins no group, so `zookeeper.connect` and `group.id` are optional.
 pub fn consumer_config(properties: &[(String, String)]) -> Result<Parsed, Failure> {
     let defaults = ConsumerConfig::builder()
         .zookeeper_connect("localhost")
@@ -168,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_brokers_would_only_be_silent_about_is_refused() {
+    fn a_request_for_tls_is_refused() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let servers = Servers { command_config: Some(file.path().to_owned()), ..Servers::default() };
         fs::write(file.path(), "security.protocol=plaintext\nclient.id=t\n").unwrap();

@@ -1,4 +1,4 @@
-//! Times as people write them, and as brokers count them: milliseconds since 1970.
+//! Converts between ISO 8601 times and Kafka timestamps (milliseconds since 1970).
 
 use std::time::Duration;
 
@@ -6,23 +6,22 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-/// By the clock of this machine.
 pub fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
 }
 
-/// So long ago; 1970 at the earliest, as [`parse`].
+/// The timestamp `age` ago, clamped to 0 as in [`parse`].
 pub fn before_now(age: Duration) -> i64 {
     now_ms().saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)).max(0)
 }
 
-/// In UTC, such as `2026-11-30T16:00:00Z`; none beyond the year 9999.
+/// Formats a timestamp in UTC, such as `2026-11-30T16:00:00Z`. `None` after the year 9999.
 pub fn text(millis: i64) -> Option<String> {
     Some(Timestamp::from_millisecond(millis).ok()?.to_string())
 }
 
-/// Reads one. Without an offset from UTC it is UTC, as it was for Kafka's own tool. What is before 1970 is the beginning
-/// of it: no record is older, and to brokers -1 is the end of a log and -2 its start.
+/// Parses a time, which is UTC unless it has an offset, as in Kafka's tool. Times before 1970 are clamped to 0, because
+/// brokers interpret -1 as the log end and -2 as the log start.
 pub fn parse(text: &str) -> Result<i64, String> {
     read(text).map(|millis| millis.max(0))
 }
@@ -31,11 +30,12 @@ fn read(text: &str) -> Result<i64, String> {
     if let Ok(time) = text.parse::<Timestamp>() {
         return Ok(time.as_millisecond());
     }
-    // a zone's name without an offset would be passed over
+    // `DateTime` would silently ignore a zone name
     let local = if text.contains('[') { None } else { text.parse::<DateTime>().ok() };
     let time = local.and_then(|time| TimeZone::UTC.to_timestamp(time).ok());
-    time.map(Timestamp::as_millisecond)
-        .ok_or_else(|| "not a time like 2026-11-30T16:00:00.000 or 2026-11-30T17:00:00+01:00".to_owned())
+    time.map(Timestamp::as_millisecond).ok_or_else(|| {
+        "expected a time such as 2026-11-30T16:00:00.000 or 2026-11-30T17:00:00+01:00".to_owned()
+    })
 }
 
 #[cfg(test)]

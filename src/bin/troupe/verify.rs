@@ -15,32 +15,31 @@ use crate::output::progress::Progress;
 use crate::output::{Output, Row, or_dash};
 use crate::servers::Servers;
 
-/// Pause between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(500);
 
 const SUCCESSFUL: &str = "Rebalance operation successful !";
 const FAILED: &str = "Rebalance operation failed !";
 
-/// Which group, and for how long it may settle.
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// The group
+    /// The group to check
     #[arg(long, value_name = "GROUP")]
     pub group: String,
-    /// How long it may take to settle, in ms: until all is owned by registered members
+    /// How long to wait until a registered member owns each partition, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 10_000)]
     pub within: u64,
-    /// How long it may take until each offset has moved that is behind, in ms; longer than auto.commit.interval.ms of the
-    /// members, whose default is 60000
+    /// How long to wait until each lagging offset advances, in milliseconds. Must exceed the members'
+    /// auto.commit.interval.ms (60000 by default)
     #[arg(long, value_name = "MS", default_value_t = 65_000)]
     pub moving_within: u64,
 }
 
-/// A reason, as it is printed.
+/// The row for one problem.
 #[derive(Serialize)]
-struct Wrong<'a> {
+struct Problem<'a> {
     reason: &'static str,
     topic: Option<&'a str>,
     partition: Option<i32>,
@@ -49,7 +48,7 @@ struct Wrong<'a> {
     why: &'a str,
 }
 
-impl Row for Wrong<'_> {
+impl Row for Problem<'_> {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "MEMBER", "WHY", "PATH"];
 
     fn cells(&self) -> Vec<String> {
@@ -63,7 +62,7 @@ impl Row for Wrong<'_> {
     }
 }
 
-impl<'a> From<&'a Reason> for Wrong<'a> {
+impl<'a> From<&'a Reason> for Problem<'a> {
     fn from(reason: &'a Reason) -> Self {
         Self {
             reason: reason.kind.name(),
@@ -76,8 +75,7 @@ impl<'a> From<&'a Reason> for Wrong<'a> {
     }
 }
 
-/// Verifies a group: the reasons why it is not as it should be go to stdout, what the old tool said to stderr. Under
-/// the old tool's name it is the other way round.
+/// Verifies a group. Problems go to stdout and the verdict to stderr, or the reverse under the name of Kafka's tool.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let zookeeper = args.servers.zookeeper().await?;
     let answer = answer(&args, output, &zookeeper).await;
@@ -92,7 +90,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
 
 async fn answer(args: &Args, output: Output, zookeeper: &ZooKeeperAdmin) -> Outcome {
     let exists = match zookeeper.group_exists(&args.group).await {
-        // what can be no node's name may be a group's in Kafka
+        // a name that is invalid for a znode may be valid in Kafka
         Err(error @ AdminError::Name { .. }) => return absent(args, zookeeper, error).await,
         exists => exists?,
     };
@@ -110,12 +108,12 @@ async fn answer(args: &Args, output: Output, zookeeper: &ZooKeeperAdmin) -> Outc
     report(&view, &verdict, output)
 }
 
-/// Of a group that is none of ZooKeeper: what it is in place of that.
+/// Reports that the group is not in ZooKeeper, and whether Kafka has it.
 async fn absent(args: &Args, zookeeper: &ZooKeeperAdmin, error: AdminError) -> Outcome {
     let what = match args.servers.kafka_beside(zookeeper).await {
         Ok(kafka) => in_kafka(&kafka, &args.group).await,
-        // nor does ZooKeeper know of it, which is the answer
-        Err(why) => Some(format!("whether it is a group of Kafka cannot be told: {why}")),
+        // the check has failed regardless of this error
+        Err(why) => Some(format!("cannot check whether the group exists in Kafka: {why}")),
     };
     match (what, error) {
         (None, error @ AdminError::Name { .. }) => Err(error.into()),
@@ -130,20 +128,20 @@ async fn absent(args: &Args, zookeeper: &ZooKeeperAdmin, error: AdminError) -> O
     }
 }
 
-/// What a group is that Kafka coordinates; nothing where it coordinates none of that name.
+/// A note on the Kafka group of that name, if there is one.
 async fn in_kafka(kafka: &KafkaAdmin, group: &str) -> Option<String> {
     match kafka.describe(group).await {
         Ok(KafkaGroup { group_type, state, members, .. }) => Some(format!(
-            "brokers coordinate a group of that name ({group_type}, {state}, {} members), which is shown by \
+            "brokers coordinate a group of that name ({group_type}, {state}, {} members); see \
              `troupe groups describe --bootstrap-server`",
             members.len()
         )),
         Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => None,
-        Err(why) => Some(format!("whether it is a group of Kafka cannot be told: {why}")),
+        Err(why) => Some(format!("cannot check whether the group exists in Kafka: {why}")),
     }
 }
 
-/// Looks until all is well, or the time is up.
+/// Polls until the group passes or the time is up.
 async fn settled(
     args: &Args,
     zookeeper: &ZooKeeperAdmin,
@@ -151,19 +149,19 @@ async fn settled(
 ) -> Result<(GroupView, Verdict), AdminError> {
     let [structure, offsets] = [args.within, args.moving_within].map(Duration::from_millis);
     let (begun, mut looking) = (Instant::now(), Looking::new(structure, offsets));
-    let progress = Progress::waiting("until the group settles");
+    let progress = Progress::waiting("waiting for the group to settle");
     loop {
         let view = zookeeper.view(&args.group, Some(kafka)).await?;
         let (verdict, left) = looking.judge(&view, begun.elapsed());
         let Some(left) = left else { return Ok((view, verdict)) };
         if verdict.is_settled() {
-            progress.show(format!("until {} offsets that are behind move", verdict.reasons.len()));
+            progress.show(format!("waiting for {} lagging offsets to advance", verdict.reasons.len()));
         }
         sleep(PAUSE.min(left)).await;
     }
 }
 
-/// Subscribed to by name. A filter takes in what there is.
+/// The topics that are subscribed by name but do not exist.
 fn missing_topics(view: &GroupView) -> BTreeSet<&str> {
     let exists = |topic: &str| view.partitions.iter().any(|it| it.topic == topic && it.exists != Some(false));
     let subscribed = view.members.iter().flat_map(|member| &member.topics).map(|it| it.topic.as_str());
@@ -171,7 +169,7 @@ fn missing_topics(view: &GroupView) -> BTreeSet<&str> {
 }
 
 fn report(view: &GroupView, verdict: &Verdict, output: Output) -> Outcome {
-    let wrong: Vec<_> = verdict.reasons.iter().map(Wrong::from).collect();
+    let wrong: Vec<_> = verdict.reasons.iter().map(Problem::from).collect();
     let printed = match output {
         Output::Table if wrong.is_empty() => Ok(()),
         Output::Old(_) => {
@@ -180,26 +178,26 @@ fn report(view: &GroupView, verdict: &Verdict, output: Output) -> Outcome {
         }
         output => output.print(&wrong),
     };
-    let outcome = tell(view, verdict);
+    let outcome = summarize(view, verdict);
     if let (Output::Table | Output::Json, Ok(answer)) = (output, &outcome) {
         say!("{}", if *answer == Answer::Yes { SUCCESSFUL } else { FAILED });
     }
     finish(printed, outcome)
 }
 
-/// What goes to stderr.
-fn tell(view: &GroupView, verdict: &Verdict) -> Outcome {
+/// Writes the summary to stderr.
+fn summarize(view: &GroupView, verdict: &Verdict) -> Outcome {
     for topic in missing_topics(view) {
         say!("the topic {topic}, to which members subscribe, does not exist");
     }
-    verdict.unknown.iter().for_each(|why| say!("not known: {why}"));
+    verdict.unknown.iter().for_each(|why| say!("not checked: {why}"));
     if !verdict.reasons.is_empty() {
         return Ok(Answer::No);
     }
     if !verdict.unknown.is_empty() {
-        return Err(Failure::work(format!("whether group {} is as it should be cannot be told", view.group)));
+        return Err(Failure::work(format!("could not complete the check of group {}", view.group)));
     }
     let owned = view.partitions.iter().filter(|it| it.is_subscribed && it.exists == Some(true)).count();
-    say!("{owned} partitions, each owned once by one of {} members, all read", view.members.len());
+    say!("{owned} partitions are being consumed by {} members, each with one owner", view.members.len());
     Ok(Answer::Yes)
 }

@@ -182,7 +182,7 @@ fn b24_a_silent_broker_hides_no_group_of_another_and_is_told() {
     let get = ["offsets", "get", "--bootstrap-server", &cluster.bootstrap(), "--topic", "b24-halves"];
     let got = troupe(&[&get[..], &more].concat());
     assert_eq!((got.code, got.lines.len()), (3, 1), "{got:#?}");
-    assert!(got.lines[0].ends_with(":0") && got.errors.contains("1 partitions that are there"), "{got:#?}");
+    assert!(got.lines[0].ends_with(":0") && got.errors.contains("offsets of 1 partitions"), "{got:#?}");
     cluster.broker(0).resume().unwrap();
 }
 

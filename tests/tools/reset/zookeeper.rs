@@ -217,7 +217,7 @@ fn members_that_brokers_coordinate_by_the_same_name_keep_it_from_being_reset_by_
     });
     let ended = group.reset(&["--all-topics", "--to-earliest", "--execute"]);
     assert_eq!((ended.code, group.offsets()), (1, texts([3, 4])), "{ended:#?}");
-    assert!(ended.errors.contains("brokers coordinate it, and it is Stable"), "{ended:#?}");
+    assert!(ended.errors.contains("its state in Kafka is Stable"), "{ended:#?}");
     member.leave().unwrap();
     eventually("it is idle", || match group.reset(&["--all-topics", "--to-earliest", "--execute"]) {
         ended if ended.code == 0 => Ok(()),
@@ -325,7 +325,7 @@ fn what_a_member_does_meanwhile_stays() {
     let (code, said) = reset.end();
     // both have been written over since, the first by the same value
     assert_eq!((code, group.offsets()), (Some(1), texts([9, 3])), "{said}");
-    assert!(said.contains("somebody else sets its offsets"), "{said}");
+    assert!(said.contains("another client is writing its offsets"), "{said}");
 
     let reset = Waiting::on(&group);
     group.znodes.put(&format!("/consumers/{}/ids", group.name), "");

@@ -1,4 +1,4 @@
-//! What is done with the group before its member comes and after it has gone.
+//! Prepares the group before the member joins, and deletes a temporary group afterwards.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::{Duration, Instant};
@@ -10,25 +10,24 @@ use tokio::time::sleep;
 use super::kafka_offsets::{self, KafkaOffsets};
 use crate::exit::Failure;
 
-/// So long what is left of a member may be in the way of the group's removal: one that was cut off at its end.
+/// How long the deletion of a temporary group is retried.
 const REMOVAL: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Whether the member may come.
+/// Whether the member may join.
 pub enum Prepared {
     Ready,
-    /// It may not, and this is why.
     Refused(String),
 }
 
-/// A name as the old tool makes them.
+/// A random group name in the style of Kafka's console consumer.
 pub fn temporary_name() -> String {
-    // no crate for one number: the keys of a hasher are random
+    // a hasher's random keys save a dependency
     format!("console-consumer-{}", RandomState::new().build_hasher().finish() % 100_000)
 }
 
-/// Looks whether there are brokers, and whether what the group has stored is in the way. A temporary group is given
-/// another name when there is a group of that name: it would be removed with ours.
+/// Checks that brokers are registered and that stored offsets do not conflict with the flags. A temporary group is
+/// renamed if its name is taken, because the existing group would be deleted on exit.
 pub async fn prepare(
     config: &mut ConsumerConfig,
     temporary: bool,
@@ -45,7 +44,7 @@ pub async fn prepare(
     prepared
 }
 
-/// Until the name is nobody's.
+/// Renames the group until its name is unused.
 async fn take_free(
     admin: &ZooKeeperAdmin,
     config: &mut ConsumerConfig,
@@ -88,7 +87,7 @@ async fn prepare_with(
     Ok(Prepared::Ready)
 }
 
-/// Wherever the group stores them.
+/// Whether the group has offsets in either store.
 async fn has_offsets(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<bool, AdminError> {
     if !admin.offsets(&config.group_id).await?.is_empty() {
         return Ok(true);
@@ -99,8 +98,8 @@ async fn has_offsets(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<
     }
 }
 
-/// From Kafka first: it may refuse, and then nothing is deleted. ZooKeeper refuses for itself while the group has
-/// members, but nothing in Kafka fences its offsets, so that they are looked for before.
+/// Deletes from Kafka first, so that nothing is deleted if Kafka refuses. Only the deletion in ZooKeeper is fenced
+/// against members, so the deletion in Kafka checks for them beforehand.
 async fn delete_stored(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<(), Failure> {
     let group = &config.group_id;
     if let Some(kafka) = KafkaOffsets::of(config, admin).await? {
@@ -123,8 +122,7 @@ async fn delete_nodes(admin: &ZooKeeperAdmin, group: &str) -> Result<(), AdminEr
     }
 }
 
-/// Removes all of a temporary group whose member has gone. One that was cut off may be registered still, or write a
-/// last time: it is tried again until nothing of it is left.
+/// Deletes a temporary group. Retries, because a member whose shutdown timed out may still be registered or commit.
 pub async fn remove(config: &ConsumerConfig) {
     let begun = Instant::now();
     loop {
@@ -140,14 +138,14 @@ pub async fn remove(config: &ConsumerConfig) {
             Ok(()) => return,
             Err(_) if begun.elapsed() < REMOVAL => sleep(PAUSE).await,
             Err(why) => {
-                say!("the temporary group {} is left behind: {why}", config.group_id);
+                say!("could not delete the temporary group {}: {why}", config.group_id);
                 return;
             }
         }
     }
 }
 
-/// Its offsets in Kafka too, if it has any there.
+/// Deletes the group's znodes and its offsets in Kafka.
 async fn removed_by(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<(), String> {
     let removed = async {
         delete_nodes(admin, &config.group_id).await?;
@@ -157,7 +155,7 @@ async fn removed_by(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<(
         }
     };
     match removed.await {
-        // they go by themselves, after offsets.retention.minutes
+        // on old brokers the offsets expire after offsets.retention.minutes
         Ok(()) | Err(AdminError::Unsupported { .. }) => Ok(()),
         Err(error) => Err(error.to_string()),
     }
@@ -176,7 +174,7 @@ mod tests {
     use super::*;
 
     #[actix::test]
-    async fn a_temporary_group_takes_no_name_that_another_has() {
+    async fn a_temporary_group_gets_an_unused_name() {
         let zookeeper = MemoryZooKeeper::default();
         for taken in ["1", "2"] {
             zookeeper.put(&format!("/consumers/console-consumer-{taken}/ids"), b"");

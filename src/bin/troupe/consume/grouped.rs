@@ -1,4 +1,4 @@
-//! Records as a member of a group gets them.
+//! Consumes as a member of a group.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -21,7 +21,7 @@ use crate::exit::{Answer, Failure, Outcome};
 /// How long a fetch response may be overdue before the leader counts as silent.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// Joins the group, prints, and leaves it; a temporary group is removed.
+/// Joins the group, prints records and leaves. A temporary group is then deleted.
 pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends: Ends) -> Outcome {
     let named = settings.group()?.map(str::to_owned);
     let temporary = named.is_none();
@@ -36,7 +36,7 @@ pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends:
         say!("{why}");
         return Ok(Answer::No);
     }
-    let printing = printing.patient_for(config.consumer_timeout);
+    let printing = printing.with_default_timeout(config.consumer_timeout);
     let builder = ConsumerSystem::builder(config.clone());
     let builder = match (filter, &args.topics.topic) {
         (Some(filter), _) => builder.pull_matching(filter, args.threads),
@@ -46,7 +46,7 @@ pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends:
     if temporary {
         tokio::select! {
             () = group::remove(&config) => {}
-            () = ends.next() => say!("the temporary group {} may be left behind", config.group_id),
+            () = ends.next() => say!("interrupted: the temporary group {} may still exist", config.group_id),
         }
     }
     outcome
@@ -57,7 +57,7 @@ async fn consume(args: &Args, builder: Builder, group: &str, printing: Printing,
     let system = tokio::select! {
         started = &mut starting => started?,
         () = ends.next() => {
-            // what is half made ends as a whole does, unless a second signal says at once
+            // finish starting and leave cleanly, unless a second signal arrives
             tokio::select! {
                 started = starting => leave(&started?, ends).await,
                 () = ends.next() => {}
@@ -68,28 +68,28 @@ async fn consume(args: &Args, builder: Builder, group: &str, printing: Printing,
     let streams = args.topics.streams(&system);
     let membership = Membership { streams, last: 0, system: system.clone(), group: group.to_owned() };
     let (membership, outcome) = printing.print(membership, ends).await;
-    // a record that failed is not waited for
+    // the shutdown must not wait for a failed record
     drop(membership);
     leave(&system, ends).await;
     outcome
 }
 
-/// Says what could not be done within `troupe.shutdown.timeout.ms`, or before another signal.
+/// Leaves the group, and reports what did not finish within `troupe.shutdown.timeout.ms` or before another signal.
 async fn leave(system: &ConsumerHandle, ends: &mut Ends) {
     tokio::select! {
         left = system.shutdown_within(system.config().shutdown_timeout) => {
             for what in left.cut_off {
-                say!("not done before the end: {what}");
+                say!("incomplete shutdown: {what}");
             }
         }
-        () = ends.next() => say!("ended before the member had left its group"),
+        () = ends.next() => say!("interrupted before the member had left its group"),
     }
 }
 
 /// The streams of a member.
 struct Membership {
     streams: Vec<KafkaStream>,
-    /// Which one gave out the last record.
+    /// The index of the stream that delivered the last record.
     last: usize,
     system: ConsumerHandle,
     group: String,
@@ -115,9 +115,9 @@ impl Source for Membership {
         .await
     }
 
-    async fn step_over(&mut self, unread: &ConsumeError) -> Result<(), Failure> {
+    async fn skip(&mut self, unread: &ConsumeError) -> Result<(), Failure> {
         match self.system.seek(&unread.topic, unread.partition, unread.resume_at).await {
-            // it has moved away meanwhile; who has it now steps over it
+            // the partition was revoked, so the record is up to its new owner
             Ok(()) | Err(SeekError::NotOwned(_)) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -126,7 +126,7 @@ impl Source for Membership {
     fn advice(&self, unread: &ConsumeError) -> Option<String> {
         let ConsumeError { topic, partition, resume_at, .. } = unread;
         let path = GroupPaths::new(&self.group).offset(&TopicPartition::new(topic.as_str(), *partition));
-        Some(format!("set {path} to {resume_at} while no member of the group runs"))
+        Some(format!("stop the group and set {path} to {resume_at}"))
     }
 
     async fn timed_out(&mut self) {
@@ -150,11 +150,11 @@ impl Source for Membership {
         }
     }
 
-    fn all_handled(&mut self) {
+    fn ack_all(&mut self) {
         self.streams.iter_mut().for_each(KafkaStream::ack);
     }
 
-    fn all_but_the_last_handled(&mut self) {
+    fn ack_all_but_last(&mut self) {
         let last = self.last;
         let others = self.streams.iter_mut().enumerate().filter(|(at, _)| *at != last);
         others.for_each(|(_, stream)| stream.ack());

@@ -1,5 +1,5 @@
-//! What a group has stored in Kafka (`offsets.storage=kafka`). The old tool looked at ZooKeeper alone: then the offsets
-//! in Kafka were still there, and counted.
+//! A group's offsets in Kafka (`offsets.storage=kafka`). Kafka's console consumer checked and deleted only those in
+//! ZooKeeper, so the ones in Kafka stayed in effect.
 
 use std::time::Duration;
 
@@ -12,17 +12,16 @@ use kafka_troupe::proto::zk::broker::SecurityProtocol;
 
 use crate::exit::Failure;
 
-/// So long its coordinator may take to be there.
+/// How long to wait for the group coordinator.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The brokers that have them.
 pub struct KafkaOffsets<'a> {
     brokers: KafkaAdmin,
     config: &'a ConsumerConfig,
 }
 
 impl<'a> KafkaOffsets<'a> {
-    /// None where the group stores nothing in Kafka.
+    /// Returns `None` unless the group stores its offsets in Kafka.
     pub async fn of(
         config: &'a ConsumerConfig,
         zookeeper: &ZooKeeperAdmin,
@@ -38,14 +37,13 @@ impl<'a> KafkaOffsets<'a> {
         Ok(Some(Self { brokers: brokers.with_timeout(PATIENCE), config }))
     }
 
-    /// Whether there are any. Who asks for a coordinator has the topic of offsets made: so that is looked for first.
+    /// Whether the group has offsets. Checks for the offsets topic first, because a coordinator lookup creates it.
     pub async fn any(&self) -> Result<bool, AdminError> {
         let kept = self.brokers.topics().await?.contains_key(OFFSETS_TOPIC);
         Ok(kept && !self.brokers.committed(&self.config.group_id, None).await?.is_empty())
     }
 
-    /// Deletes them, with what else brokers know of the group; those before 1.1 cannot
-    /// ([`AdminError::Unsupported`]).
+    /// Deletes the group from Kafka. Fails with [`AdminError::Unsupported`] on brokers before 1.1.
     pub async fn delete(&self) -> Result<(), AdminError> {
         if !self.any().await? {
             return Ok(());
@@ -57,11 +55,11 @@ impl<'a> KafkaOffsets<'a> {
     }
 }
 
-/// What else can be done where brokers cannot delete them.
+/// Adds a workaround to the error of brokers that cannot delete groups.
 pub fn advice(config: &ConsumerConfig, error: &AdminError) -> Failure {
     let ConsumerConfig { group_id: group, zookeeper_connect, .. } = config;
     Failure::work(format!(
-        "{error}. The group has offsets in Kafka, and these count: nothing is deleted. To begin again, set them, with \
+        "{error}. Nothing was deleted, because the group's offsets in Kafka would still apply. To start over, run \
          troupe groups reset --zookeeper {zookeeper_connect} --group {group} --all-topics --to-earliest --execute; then \
          consume without --delete-consumer-offsets and --from-beginning"
     ))

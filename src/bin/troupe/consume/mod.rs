@@ -1,15 +1,15 @@
-//! `troupe consume`: the old console consumer.
+//! `troupe consume`: the console consumer.
 //!
-//! | file | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`args`] | the command line |
-//! | [`settings`] | the consumer's properties, from the file, the command line and what the old tool adds |
-//! | [`grouped`] | records as a member of a group gets them |
-//! | [`group`] | what is done with a group before and after |
-//! | [`kafka_offsets`] | what of it is in Kafka |
-//! | [`simple`] | records of partitions, without a group |
-//! | [`decoder`] | what keys and values are |
-//! | [`printing`] | records from either, printed by a [`formatter`] until the end that was asked for |
+//! | [`args`] | The command line |
+//! | [`settings`] | Merges consumer properties from files and flags |
+//! | [`grouped`] | Consumes as a member of a group |
+//! | [`group`] | Prepares and deletes the group |
+//! | [`kafka_offsets`] | Checks and deletes the group's offsets in Kafka |
+//! | [`simple`] | Consumes without a group |
+//! | [`decoder`] | Decodes keys and values |
+//! | [`printing`] | Prints records with a [`formatter`] until a limit is reached |
 
 mod args;
 mod decoder;
@@ -29,12 +29,12 @@ use crate::output::Output;
 use printing::Printing;
 use settings::Settings;
 
-/// Consumes until the end that was asked for, Ctrl-C or SIGTERM.
+/// Consumes until a limit is reached or a signal arrives.
 pub async fn run(mut args: Args, output: Output) -> Outcome {
     if output == Output::Json {
         args.formatter.get_or_insert_with(|| "json".to_owned());
     }
-    // from here on a signal is not lost, whatever is going on
+    // install the handlers first, so that no signal is lost
     let ends = Ends::new()?;
     let (formatter, rest) = formatter::chosen(&args).map_err(Failure::usage)?;
     let settings = Settings::gather(&args, rest)?;

@@ -1,4 +1,4 @@
-//! Prints records until the end that was asked for.
+//! Prints records until a limit is reached or a signal arrives.
 
 use std::io::{self, Write};
 use std::thread;
@@ -14,44 +14,44 @@ use super::formatter::Formatter;
 use crate::ends::Ends;
 use crate::exit::{Answer, Failure, Outcome};
 
-/// So long a line that is being written may take when it is to end: a reader of stdout that stands still takes none.
+/// How long a write to a blocked stdout may delay the exit after a signal.
 const LAST_LINE: Duration = Duration::from_secs(2);
 
-/// Where records come from.
+/// A source of records.
 pub trait Source {
-    /// The next record, and the one before it is handled; none when no more will come. Cancel-safe.
+    /// Acknowledges the previous record and returns the next, or `None` at the end. Cancel-safe.
     async fn next(&mut self) -> Option<Result<Record, ConsumeError>>;
 
-    /// Goes on behind what cannot be read.
-    async fn step_over(&mut self, unread: &ConsumeError) -> Result<(), Failure>;
+    /// Resumes after an unreadable record.
+    async fn skip(&mut self, unread: &ConsumeError) -> Result<(), Failure>;
 
-    /// What to do about what cannot be read, beside `--skip-message-on-error`.
+    /// A way to skip the unreadable record other than `--skip-message-on-error`.
     fn advice(&self, unread: &ConsumeError) -> Option<String>;
 
     /// Called when no record arrived in time. Names the partitions that could not be read, so that the timeout is not
     /// mistaken for the end of the topic.
     async fn timed_out(&mut self);
 
-    /// All that was given out is handled.
-    fn all_handled(&mut self);
+    /// Acknowledges every delivered record.
+    fn ack_all(&mut self);
 
-    /// All that was given out is handled, but for the last one.
-    fn all_but_the_last_handled(&mut self);
+    /// Acknowledges every delivered record except the last.
+    fn ack_all_but_last(&mut self);
 }
 
-/// How records are printed, and until when.
+/// The formatter and the limits of a run.
 pub struct Printing {
     formatter: Box<dyn Formatter>,
     skip_on_error: bool,
-    most: Option<u64>,
-    patience: Duration,
+    limit: Option<u64>,
+    idle_timeout: Duration,
     processed: u64,
     line: Vec<u8>,
 }
 
-/// Why it ended before it was asked to.
+/// Why printing stopped early.
 enum Stopped {
-    /// Nobody reads what is printed.
+    /// The reader closed stdout.
     Closed,
     Failed(Failure),
 }
@@ -67,24 +67,24 @@ impl Printing {
         Self {
             formatter,
             skip_on_error: args.skip_message_on_error,
-            most: args.most(),
-            patience: args.patience(),
+            limit: args.limit(),
+            idle_timeout: args.idle_timeout(),
             processed: 0,
             line: Vec::new(),
         }
     }
 
-    /// Ends after so long without a record, unless the command line says how long (`consumer.timeout.ms`).
-    pub fn patient_for(mut self, limit: Option<Duration>) -> Self {
-        if let (Duration::MAX, Some(limit)) = (self.patience, limit) {
-            self.patience = limit;
+    /// Applies `consumer.timeout.ms`, unless `--timeout-ms` is set.
+    pub fn with_default_timeout(mut self, limit: Option<Duration>) -> Self {
+        if let (Duration::MAX, Some(limit)) = (self.idle_timeout, limit) {
+            self.idle_timeout = limit;
         }
         self
     }
 
-    /// Prints what comes until there is enough, or no more, or a signal; what was printed is handled then, and nothing
-    /// else. It does so in a thread of its own, which is left alone where nobody reads what it writes: then the source
-    /// does not come back.
+    /// Prints until a limit, the end of the source or a signal, and acknowledges exactly the printed records. Printing
+    /// runs on its own thread. If stdout is blocked at a signal, that thread is abandoned and the source is not
+    /// returned.
     pub async fn print<S: Source + Send + 'static>(
         self,
         mut source: S,
@@ -98,7 +98,7 @@ impl Printing {
         };
         thread::spawn(move || {
             let outcome = runtime.block_on(self.print_until(&mut source, stopped));
-            // nobody waits for it any more: the process ends
+            // the receiver is gone only if the process is exiting
             let _ = tell.send((source, outcome));
         });
         let printed = tokio::select! {
@@ -108,7 +108,7 @@ impl Printing {
                 match timeout(LAST_LINE, over).await {
                     Ok(printed) => printed,
                     Err(_) => {
-                        say!("nobody reads what is printed: the last line is not waited for");
+                        say!("stdout is blocked; exiting without the last line");
                         return (None, Ok(Answer::Yes));
                     }
                 }
@@ -116,7 +116,7 @@ impl Printing {
         };
         match printed {
             Ok((source, outcome)) => (Some(source), outcome),
-            Err(_) => (None, Err(Failure::work("printing has ended unexpectedly"))),
+            Err(_) => (None, Err(Failure::work("the printing thread ended unexpectedly"))),
         }
     }
 
@@ -124,11 +124,11 @@ impl Printing {
         let stopped = self.print_all(source, stopped).await;
         let outcome = match stopped {
             Ok(()) => {
-                source.all_handled();
+                source.ack_all();
                 Ok(Answer::Yes)
             }
             Err(stopped) => {
-                source.all_but_the_last_handled();
+                source.ack_all_but_last();
                 match stopped {
                     Stopped::Closed => {
                         say!("Unable to write to standard out, closing consumer.");
@@ -147,24 +147,24 @@ impl Printing {
         source: &mut impl Source,
         mut stop: oneshot::Receiver<()>,
     ) -> Result<(), Stopped> {
-        while self.most.is_none_or(|most| self.processed < most) {
-            // a chunk of records that are all there must not keep a signal waiting
+        while self.limit.is_none_or(|limit| self.processed < limit) {
+            // yield, so that a backlog does not delay a signal
             tokio::task::consume_budget().await;
             let record = tokio::select! {
                 biased;
                 _ = &mut stop => break,
-                record = timeout(self.patience, source.next()) => record,
+                record = timeout(self.idle_timeout, source.next()) => record,
             };
             match record {
                 Ok(Some(Ok(record))) => self.print_one(&record)?,
                 Ok(Some(Err(unread))) if self.skip_on_error => {
-                    say!("{unread}; stepping over it");
-                    source.step_over(&unread).await?;
+                    say!("{unread}; skipping it");
+                    source.skip(&unread).await?;
                 }
                 Ok(Some(Err(unread))) => return Err(cannot_be_read(&unread, source.advice(&unread)).into()),
                 Ok(None) => break,
                 Err(_) => {
-                    say!("No record for {:?}.", self.patience);
+                    say!("No record for {:?}.", self.idle_timeout);
                     source.timed_out().await;
                     break;
                 }
@@ -173,21 +173,21 @@ impl Printing {
         Ok(())
     }
 
-    /// A line is out before its record is handled.
+    /// Flushes each line, so that it is written before its record is acknowledged.
     fn print_one(&mut self, record: &Record) -> Result<(), Stopped> {
         self.line.clear();
         let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
         match self.formatter.write(record, &mut self.line) {
             Ok(()) => {}
             Err(why) if self.skip_on_error => {
-                say!("cannot decode {topic}-{partition} at offset {offset}: {why}; stepping over it");
-                // it counts, as it did
+                say!("cannot decode {topic}-{partition} at offset {offset}: {why}; skipping it");
+                // Kafka's tool counts skipped records too
                 self.processed += 1;
                 return Ok(());
             }
             Err(why) => {
                 return Err(Failure::work(format!(
-                    "cannot decode {topic}-{partition} at offset {offset}: {why}; to step over it, consume with \
+                    "cannot decode {topic}-{partition} at offset {offset}: {why}; to skip it, consume with \
                      --skip-message-on-error"
                 ))
                 .into());
@@ -209,7 +209,7 @@ fn cannot_be_read(unread: &ConsumeError, advice: Option<String>) -> Failure {
     let ConsumeError { topic, partition, offset, why, .. } = unread;
     let or = advice.map(|advice| format!(", or {advice}")).unwrap_or_default();
     Failure::work(format!(
-        "cannot read {topic}-{partition} at offset {offset}: {why}; to step over it, consume with \
+        "cannot read {topic}-{partition} at offset {offset}: {why}; to skip it, consume with \
          --skip-message-on-error{or}"
     ))
 }

@@ -1,4 +1,4 @@
-//! The consumer's properties: from the file, the command line, and what the old tool adds.
+//! Merges the consumer's properties from files and flags.
 
 use kafka_troupe::ConsumerConfig;
 use kafka_troupe::proto::config::{ConfigErrors, Parsed, PropertyNotice, nearest};
@@ -13,14 +13,14 @@ const RESET: &str = "auto.offset.reset";
 /// How many warnings about properties are printed.
 const MAX_WARNINGS: usize = 20;
 
-/// Properties in the order in which they count: the last of a key is the one.
+/// Properties in order of increasing precedence.
 pub struct Settings(Properties);
 
 impl Settings {
-    /// From the file, the command line's properties, of which `rest` are those that are no formatter's, and its flags.
+    /// Merges files, properties and flags. `rest` holds the properties that the formatter did not recognize.
     pub fn gather(args: &Args, rest: Properties) -> Result<Self, Failure> {
         let mut properties = Properties::new();
-        // what is the consumer's own counts more
+        // --consumer-config overrides --command-config
         for file in args.servers.command_config.iter().chain(&args.consumer_config) {
             properties.extend(input_file::properties(file)?);
         }
@@ -40,7 +40,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// `--from-beginning`, which must not be said otherwise elsewhere.
+    /// Applies `--from-beginning`, and refuses a conflicting `auto.offset.reset`.
     fn reset(&mut self, from_beginning: bool) -> Result<(), Failure> {
         match (from_beginning, self.get(RESET).map(str::to_ascii_lowercase).as_deref()) {
             (false, _) | (true, Some("smallest" | "earliest")) => {}
@@ -55,18 +55,18 @@ impl Settings {
         Ok(())
     }
 
-    /// The value that counts.
+    /// The effective value of a property.
     pub fn get(&self, key: &str) -> Option<&str> {
         let found = self.0.iter().rev().find(|(known, _)| known == key);
         found.map(|(_, value)| value.trim())
     }
 
-    /// Whether there is only brokers to ask.
+    /// Whether brokers are configured but ZooKeeper is not.
     pub fn without_zookeeper(&self) -> bool {
         self.get("zookeeper.connect").is_none() && self.get("bootstrap.servers").is_some()
     }
 
-    /// The group that was named, wherever; the same one everywhere.
+    /// The group id, on which all sources must agree.
     pub fn group(&self) -> Result<Option<&str>, Failure> {
         let mut groups: Vec<&str> = Vec::new();
         for (_, group) in self.0.iter().filter(|(key, _)| key == "group.id") {
@@ -85,7 +85,7 @@ impl Settings {
         Ok(groups.first().copied())
     }
 
-    /// The member's configuration; what it says about properties goes to stderr.
+    /// Builds the member's configuration, and prints warnings about properties to stderr.
     pub fn config(&self, group: &str) -> Result<ConsumerConfig, Failure> {
         let builder = self
             .0
@@ -93,16 +93,16 @@ impl Settings {
             .fold(ConsumerConfig::builder(), |builder, (key, value)| builder.property(key, value));
         let builder = builder.property("group.id", group);
         let parsed = builder.build_with_report().map_err(|errors: ConfigErrors| Failure::usage(errors))?;
-        Ok(told(parsed))
+        Ok(print_warnings(parsed))
     }
 
-    /// The same where there is no group.
+    /// Like [`config`](Self::config), for reading without a group.
     pub fn config_without_group(&self) -> Result<ConsumerConfig, Failure> {
-        consumer_config(&self.0).map(told)
+        consumer_config(&self.0).map(print_warnings)
     }
 }
 
-fn told(parsed: Parsed) -> ConsumerConfig {
+fn print_warnings(parsed: Parsed) -> ConsumerConfig {
     // a misspelled key must not be crowded out by the application's own keys
     let mut warnings: Vec<_> = parsed.report.iter().map(warning).collect();
     if warnings.len() > MAX_WARNINGS {

@@ -1,5 +1,5 @@
-//! Records of partitions, without a group: `--partition` and `--offset`, as the simple consumer shell; and all of a
-//! topic where there is no ZooKeeper to coordinate a group.
+//! Consumes without a group: one partition, like Kafka's simple consumer shell, or whole topics if no ZooKeeper is
+//! configured.
 
 use std::io::{self, Write};
 use std::str::FromStr;
@@ -19,24 +19,24 @@ use crate::ends::Ends;
 use crate::exit::{Answer, Failure, Outcome};
 use crate::servers::Servers;
 
-/// Kafka's own topics, which a filter leaves out unless `exclude.internal.topics=false`.
+/// Kafka's internal topics, which a filter excludes unless `exclude.internal.topics=false`.
 const INTERNAL: &[&str] = &["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
-/// Which partition, and where in it.
+/// The flags for reading without a group.
 #[derive(clap::Args)]
 pub struct SimpleArgs {
-    /// Just this partition of --topic, without a group
+    /// Read only this partition of --topic, without a group
     #[arg(long, value_name = "N", requires = "topic", conflicts_with_all = ["group", "delete_consumer_offsets"])]
     pub partition: Option<i32>,
-    /// Where in the partition to begin: earliest (the default), latest, latest-N for the last N, or an offset; -2 and
-    /// -1 are earliest and latest
+    /// Where to start in the partition: earliest (-2, the default), latest (-1), latest-N for the last N records, or an
+    /// offset
     #[arg(long, value_name = "OFFSET", requires = "partition", allow_hyphen_values = true)]
     #[arg(conflicts_with = "from_beginning")]
     pub offset: Option<Place>,
-    /// End at the end that the log has now
+    /// Without a group: exit at the current end of the log
     #[arg(long)]
     pub no_wait_at_logend: bool,
-    /// Before each record, print `next offset = ` and the offset after it; to stderr where records are JSON
+    /// Print `next offset = N` before each record (to stderr if records are printed as JSON)
     #[arg(long, requires = "partition")]
     pub print_offsets: bool,
 }
@@ -59,7 +59,7 @@ impl FromStr for Place {
                 Ok(-2) => StartAt::Earliest,
                 Ok(-1) => StartAt::Latest,
                 Ok(offset) if offset >= 0 => StartAt::Offset(offset),
-                _ => return Err("must be earliest, latest, latest-N, or an offset from 0 on".to_owned()),
+                _ => return Err("must be earliest, latest, latest-N, or a non-negative offset".to_owned()),
             },
         };
         Ok(Self(place))
@@ -67,12 +67,12 @@ impl FromStr for Place {
 }
 
 impl SimpleArgs {
-    /// Whether it is to be read without a group.
+    /// Whether the flags select a single partition.
     pub fn wanted(&self) -> bool {
         self.partition.is_some()
     }
 
-    /// The formatter, with a line before each record if that is asked for.
+    /// Wraps the formatter for `--print-offsets`.
     pub fn with_offsets(&self, formatter: Box<dyn Formatter>, is_json: bool) -> Box<dyn Formatter> {
         if self.print_offsets { Box::new(WithOffsets { formatter, is_json }) } else { formatter }
     }
@@ -80,7 +80,7 @@ impl SimpleArgs {
 
 struct WithOffsets {
     formatter: Box<dyn Formatter>,
-    /// The lines are no JSON: they go to stderr.
+    /// Whether stdout carries JSON, so that the offsets must go to stderr.
     is_json: bool,
 }
 
@@ -96,7 +96,7 @@ impl Formatter for WithOffsets {
     }
 }
 
-/// Prints the records of partitions; as JSON, nothing but these to stdout.
+/// Prints the records of the selected partitions. With `is_json`, nothing else goes to stdout.
 pub async fn run(
     args: &Args,
     settings: &Settings,
@@ -107,7 +107,7 @@ pub async fn run(
     refuse_groups(args, settings)?;
     let servers = servers(args, settings)?;
     let config = settings.config_without_group()?;
-    let printing = printing.patient_for(config.consumer_timeout);
+    let printing = printing.with_default_timeout(config.consumer_timeout);
     let options = options(args, settings, &config);
     let opened = tokio::select! {
         opened = open(args, &servers, &config, options) => opened?,
@@ -133,17 +133,17 @@ pub async fn run(
 fn refuse_groups(args: &Args, settings: &Settings) -> Result<(), Failure> {
     if args.group.is_some() || args.delete_consumer_offsets {
         return Err(Failure::usage(
-            "--group and --delete-consumer-offsets: groups are coordinated through ZooKeeper, and stand in it: name it \
-             with --zookeeper HOSTS/CHROOT; without it, partitions are read and nothing is committed",
+            "--group and --delete-consumer-offsets require --zookeeper HOSTS/CHROOT, because groups are coordinated \
+             through ZooKeeper; omit them to read without committing",
         ));
     }
     if let Some(group) = settings.group()? {
-        say!("read without a group: group.id={group} is not used, and nothing is committed");
+        say!("reading without a group: group.id={group} is not used, and nothing is committed");
     }
     Ok(())
 }
 
-/// Those of the command line, and what properties say counts as well. What is wrong with a flag names the flag.
+/// The servers from flags or properties. Flags are validated first, so that an error names the flag.
 fn servers(args: &Args, settings: &Settings) -> Result<Servers, Failure> {
     let mut servers = args.servers.clone();
     servers.bootstrap()?;
@@ -165,7 +165,7 @@ fn options(args: &Args, settings: &Settings, config: &ConsumerConfig) -> Partiti
     options.read = config.into();
     options.retry_in_background = true;
     options.fetch_bytes = bytes(config.fetch_message_max_bytes);
-    // without it, a large record is read here: there is no memory to be shared with others
+    // by default there is no limit, because this process does nothing else with its memory
     if settings.get("troupe.fetch.message.max.bytes.limit").is_some() {
         options.most_fetch_bytes = bytes(config.fetch_message_max_bytes_limit);
     }
@@ -202,7 +202,7 @@ async fn open(
     })
 }
 
-/// All partitions of the topics, from their ends on or from the beginning.
+/// All partitions of the selected topics, with their start positions.
 async fn all_of(
     args: &Args,
     config: &ConsumerConfig,
@@ -228,14 +228,14 @@ async fn all_of(
     if partitions.is_empty() {
         return Err(Failure::work(match &args.topics.topic {
             Some(topic) => format!("the topic {topic} does not exist"),
-            None => "no topic matches; with --bootstrap-server alone, those that come later are not seen"
+            None => "no topic matches; with --bootstrap-server alone, topics created later are not read"
                 .to_owned(),
         }));
     }
     Ok(partitions)
 }
 
-/// The old shell's last line, for each partition.
+/// Prints the simple consumer shell's last line for each partition.
 fn say_ends(reader: &PartitionReader, is_json: bool) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     for (TopicPartition { topic, partition, .. }, progress) in reader.progress() {
@@ -251,16 +251,16 @@ fn say_ends(reader: &PartitionReader, is_json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What is read, and how it ended.
+/// The record source without a group.
 struct Partitions {
     reader: PartitionReader,
-    /// Just one, of which `--offset` can be given.
+    /// Whether `--partition` is set, so that `--offset` applies.
     is_single: bool,
-    /// It does not wait for what is to come.
+    /// Whether reading stops at the log end.
     ends: bool,
-    /// All was read.
+    /// Whether the reader has finished.
     is_over: bool,
-    /// What ended it otherwise.
+    /// The error that stopped the reader.
     failed: Option<Failure>,
     /// The partitions that were still unavailable when their time ran out.
     unread: Vec<String>,
@@ -292,30 +292,30 @@ impl Source for Partitions {
         }
     }
 
-    async fn step_over(&mut self, unread: &ConsumeError) -> Result<(), Failure> {
+    async fn skip(&mut self, unread: &ConsumeError) -> Result<(), Failure> {
         self.reader.seek(&unread.topic, unread.partition, unread.resume_at);
         Ok(())
     }
 
     fn advice(&self, unread: &ConsumeError) -> Option<String> {
-        self.is_single.then(|| format!("begin behind it, with --offset {}", unread.resume_at))
+        self.is_single.then(|| format!("start after it with --offset {}", unread.resume_at))
     }
 
     async fn timed_out(&mut self) {
         self.unread.extend(self.reader.unavailable().map(|(key, _)| key.to_string()));
     }
 
-    fn all_handled(&mut self) {}
+    fn ack_all(&mut self) {}
 
-    fn all_but_the_last_handled(&mut self) {}
+    fn ack_all_but_last(&mut self) {}
 }
 
 fn failure(error: &PartitionReadError) -> Failure {
     match error {
         PartitionReadError::OutOfRange { partition, offset, log_start, log_end, .. } => {
             Failure::work(format!(
-                "{partition} has no offset {offset}: its log goes from {log_start} to {log_end}; begin with --offset \
-             earliest, latest, or one of these"
+                "{partition} has no offset {offset}: its log goes from {log_start} to {log_end}; set --offset to \
+                 earliest, latest, or an offset in that range"
             ))
         }
         error => Failure::work(error),
@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_are_taken_as_old_and_new_tools_take_them() {
+    fn offsets_parse_in_the_syntax_of_old_and_new_tools() {
         for (text, expected) in [
             ("earliest", StartAt::Earliest),
             ("-2", StartAt::Earliest),

@@ -1,4 +1,4 @@
-//! A group that Kafka coordinates, or that only stores offsets there, read whole.
+//! Reads a group that Kafka coordinates, or that only stores its offsets there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,16 +6,16 @@ use kafka_troupe::TopicPartition;
 use kafka_troupe::admin::{AdminError, Committed, KafkaAdmin, KafkaGroup, LogOffsets};
 use kafka_troupe::proto::kafka::list_offsets::LATEST;
 
-/// What brokers say of it.
+/// A group's description, offsets and log ends.
 pub struct ReadGroup {
     pub group: KafkaGroup,
     pub committed: BTreeMap<TopicPartition, Committed>,
-    /// Of the partitions that exist.
+    /// The log ends of the partitions that exist.
     pub ends: LogOffsets,
 }
 
 impl ReadGroup {
-    /// None where there is no such group.
+    /// Returns `None` if the group does not exist.
     pub async fn read(admin: &KafkaAdmin, group: &str) -> Result<Option<Self>, AdminError> {
         let group = match admin.describe(group).await {
             Ok(group) => group,
@@ -28,25 +28,25 @@ impl ReadGroup {
         let exists = |key: &TopicPartition| {
             known.get(&key.topic).is_some_and(|topic| topic.partitions.contains(&key.partition))
         };
-        // whoever asks old brokers for a topic makes it
+        // old brokers auto-create a topic that a request names
         let existing: Vec<_> = read.keys().into_iter().filter(exists).collect();
         read.ends = admin.log_offsets(&existing, LATEST).await;
         Ok(Some(read))
     }
 
-    /// The partitions that it has an offset of, or that a member has.
+    /// The partitions that have an offset or an owner.
     pub fn keys(&self) -> BTreeSet<TopicPartition> {
         let owned = self.group.members.iter().flat_map(|member| &member.partitions);
         self.committed.keys().chain(owned).cloned().collect()
     }
 }
 
-/// Whether a group of this type has members that can be asked for.
+/// Whether the members of this type of group can be described.
 pub fn shows_members(group_type: &str) -> bool {
     !matches!(group_type, "share" | "streams")
 }
 
-/// That it has not, and why nothing is said of them.
+/// The note for a type of group whose members cannot be described.
 pub fn hidden(group_type: &str) -> Option<String> {
     (!shows_members(group_type)).then(|| format!("a {group_type} group: its members are not shown"))
 }

@@ -13,7 +13,6 @@ use crate::output::{Output, Row, or_dash};
 use crate::pipeline;
 use crate::servers::Servers;
 
-/// Which groups.
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
@@ -26,7 +25,7 @@ pub struct Args {
     pub r#type: Option<Vec<String>>,
 }
 
-/// Whether it is one of those asked for; without any, all are.
+/// Whether the value passes the filter. An empty filter passes everything.
 fn is_wanted(value: Option<&String>, wanted: Option<&Vec<String>>) -> bool {
     match wanted.map(Vec::as_slice) {
         None | Some([]) => true,
@@ -36,14 +35,13 @@ fn is_wanted(value: Option<&String>, wanted: Option<&Vec<String>>) -> bool {
     }
 }
 
-/// A group.
 #[derive(Debug, Serialize)]
 struct Listed {
     group: String,
     coordination: Coordination,
-    /// Of a Kafka group: classic, consumer (KIP-848), share, streams; brokers tell from 3.8 on.
+    /// The type of a Kafka group: classic, consumer (KIP-848), share or streams. Brokers list it since 3.8.
     r#type: Option<String>,
-    /// Of a Kafka group as its coordinator names it; of one in ZooKeeper, Active with members and Empty without.
+    /// The state that the group coordinator reports. A group in ZooKeeper is Active or Empty.
     state: Option<String>,
     members: Option<usize>,
 }
@@ -68,17 +66,17 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     let (mut rows, mut failed) = (Vec::new(), None);
     if let Some(zookeeper) = &places.zookeeper {
         match in_zookeeper(zookeeper).await {
-            Ok((told, why)) => (rows, failed) = (told, why.map(Failure::from)),
+            Ok((listed, why)) => (rows, failed) = (listed, why.map(Failure::from)),
             Err(why) => failed = Some(why.into()),
         }
     }
     if let Some(kafka) = &places.kafka {
         match in_kafka(kafka).await {
-            Ok((told, why)) => {
-                rows.extend(told);
+            Ok((listed, why)) => {
+                rows.extend(listed);
                 failed = first(failed, why);
             }
-            // there are none, then: brokers of 0.8 coordinate no groups
+            // 0.8 brokers coordinate no groups
             Err(AdminError::Unsupported { .. }) if places.zookeeper.is_some() => {}
             Err(why) => failed.replace(why.into()).into_iter().for_each(|why| say!("{why}")),
         }
@@ -117,7 +115,7 @@ fn old_lines(args: &Args, rows: &[Listed]) -> Vec<String> {
     table.lines()
 }
 
-/// Its groups, and why it does not tell members of some; these are listed all the same.
+/// The groups in ZooKeeper, including those whose members are unreadable, and the first such error.
 async fn in_zookeeper(admin: &ZooKeeperAdmin) -> Result<(Vec<Listed>, Option<AdminError>), AdminError> {
     let groups = admin.groups().await?;
     let rows = groups.into_iter().map(|group| async move {
@@ -126,10 +124,10 @@ async fn in_zookeeper(admin: &ZooKeeperAdmin) -> Result<(Vec<Listed>, Option<Adm
         let state = members.map(|members| Coordination::state(members).to_owned());
         (Listed { group, coordination: Coordination::ZooKeeper, r#type: None, state, members }, why)
     });
-    let (mut told, mut rows, mut first) = (pipeline::run(rows), Vec::new(), None);
-    while let Some((row, why)) = told.next().await {
+    let (mut listed, mut rows, mut first) = (pipeline::run(rows), Vec::new(), None);
+    while let Some((row, why)) = listed.next().await {
         match why {
-            // it is away: the others would be waited for as long
+            // ZooKeeper is unreachable, so every other read would time out too
             Some(AdminError::ZooKeeper(why)) if why.is_in_doubt() => return Err(why.into()),
             why => first = first.or(why),
         }
@@ -138,28 +136,28 @@ async fn in_zookeeper(admin: &ZooKeeperAdmin) -> Result<(Vec<Listed>, Option<Adm
     Ok((rows, first))
 }
 
-/// Its groups, and why some may be missing.
+/// The groups in Kafka, and a failure if the list may be incomplete.
 async fn in_kafka(admin: &KafkaAdmin) -> Result<(Vec<Listed>, Option<Failure>), AdminError> {
     let (groups, missing) = of_kafka(admin).await?;
     let rows = groups.into_iter().map(|group| kafka_group(admin, group));
-    let told: Vec<_> = stream::iter(rows).buffered(AT_A_TIME).collect().await;
-    let (rows, errors): (Vec<_>, Vec<_>) = told.into_iter().unzip();
+    let listed: Vec<_> = stream::iter(rows).buffered(AT_A_TIME).collect().await;
+    let (rows, errors): (Vec<_>, Vec<_>) = listed.into_iter().unzip();
     let why = errors.into_iter().flatten().next().map(Failure::from);
     Ok((rows, first(missing, why)))
 }
 
-/// The one that the program ends with; the other is said.
+/// Returns the first failure, and reports the second on stderr.
 fn first(one: Option<Failure>, other: Option<Failure>) -> Option<Failure> {
     let Some(one) = one else { return other };
     other.iter().for_each(|why| say!("{why}"));
     Some(one)
 }
 
-/// A group that cannot be described is listed all the same, with why.
+/// The row for a group, and the error if the group cannot be described.
 async fn kafka_group(admin: &KafkaAdmin, listed: KafkaGroupListing) -> (Listed, Option<AdminError>) {
     let (described, why) = match admin.describe(&listed.name).await {
         Ok(described) => (Some(described), None),
-        // gone since, or of brokers that list more than they describe
+        // the group was deleted meanwhile, or the broker cannot describe it
         Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => (None, None),
         Err(why) => (None, Some(why)),
     };

@@ -1,4 +1,4 @@
-//! `troupe groups`: consumer groups, those of ZooKeeper and those that Kafka coordinates.
+//! `troupe groups`: consumer groups coordinated through ZooKeeper or by Kafka.
 
 mod delete;
 mod describe;
@@ -16,36 +16,34 @@ use serde::Serialize;
 use crate::exit::Outcome;
 use crate::output::Output;
 
-/// What to do with groups.
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// The groups there are
+    /// List consumer groups
     ///
-    /// Those of ZooKeeper with --zookeeper, those that Kafka coordinates with --bootstrap-server; with both, both.
+    /// --zookeeper lists the groups in ZooKeeper, and --bootstrap-server those in Kafka. You can give both.
     List(list::Args),
-    /// Who owns which partition of a group, and how far each is
+    /// Show the owner, offset and lag of each partition of a group
     ///
-    /// Of ZooKeeper with --zookeeper, of Kafka with --bootstrap-server; with both, a name that is a group in each is
-    /// shown twice. Exit code 1: a group does not exist.
+    /// --zookeeper looks in ZooKeeper, and --bootstrap-server in Kafka. With both, a group that exists in both is shown
+    /// twice. Exits with 1 if a group does not exist.
     Describe(describe::Args),
-    /// Remove groups that have no members
+    /// Delete groups that have no members
     ///
-    /// From ZooKeeper with --zookeeper, from Kafka with --bootstrap-server; with both, from each where it is. Exit code
-    /// 1: a group has members, or does not exist, and is left as it is.
+    /// --zookeeper deletes from ZooKeeper, and --bootstrap-server from Kafka. You can give both. Exits with 1 if a
+    /// group has members or does not exist.
     Delete(delete::Args),
-    /// Set offsets of a group that has no members; shows what it would do, unless told --execute
+    /// Reset the offsets of a stopped group; a dry run unless --execute is given
     Reset(reset::Args),
     /// Assign a stopped group to another Kafka cluster; a dry run unless --execute is given
     SetCluster(set_cluster::Args),
-    /// A group, live
+    /// Show a live view of a group
     ///
-    /// The one in ZooKeeper with --zookeeper, the one that Kafka coordinates with --bootstrap-server; with both, that in
-    /// ZooKeeper where there is one. Without a terminal, and with --output json, each read is printed.
+    /// --zookeeper looks in ZooKeeper, and --bootstrap-server in Kafka. With both, the group in ZooKeeper takes
+    /// precedence. Without a terminal, or with --output json, each refresh is printed.
     Watch(watch::Args),
 }
 
 impl Command {
-    /// Does it.
     pub async fn run(self, output: Output) -> Outcome {
         match self {
             Self::List(args) => list::run(args, output).await,
@@ -58,10 +56,10 @@ impl Command {
     }
 }
 
-/// Groups that are asked for at a time, where a command asks for many.
+/// How many groups are processed concurrently.
 const AT_A_TIME: usize = 8;
 
-/// By what a group is coordinated. One name may be a group in each.
+/// What coordinates a group. The same name can exist in both systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Coordination {
@@ -70,7 +68,7 @@ enum Coordination {
 }
 
 impl Coordination {
-    /// What stands for the state of a group in ZooKeeper, which has none.
+    /// The state shown for a group in ZooKeeper, which stores none.
     fn state(members: usize) -> &'static str {
         if members == 0 { "Empty" } else { "Active" }
     }

@@ -1,11 +1,11 @@
-//! Where groups are: in ZooKeeper, in Kafka, or in both.
+//! Connects to the systems that hold groups: ZooKeeper, Kafka, or both.
 
 use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroupListing, ZooKeeperAdmin};
 
 use crate::exit::Failure;
 use crate::servers::Servers;
 
-/// The servers that a command is told of.
+/// Clients for the servers on the command line.
 pub struct Places {
     /// `--zookeeper`
     pub zookeeper: Option<ZooKeeperAdmin>,
@@ -14,7 +14,7 @@ pub struct Places {
 }
 
 impl Places {
-    /// An error that names both flags where neither is given.
+    /// Connects. At least one of the two flags is required.
     pub async fn of(servers: &Servers) -> Result<Self, Failure> {
         servers.require_one()?;
         let zookeeper = match &servers.zookeeper {
@@ -28,7 +28,7 @@ impl Places {
         Ok(Self { zookeeper, kafka })
     }
 
-    /// The names of all groups, once each; and why some may be missing.
+    /// The distinct names of all groups, and a failure if the list may be incomplete.
     pub async fn names(&self) -> Result<(Vec<String>, Option<Failure>), AdminError> {
         let (mut names, mut failed) = (Vec::new(), None);
         if let Some(zookeeper) = &self.zookeeper {
@@ -40,7 +40,7 @@ impl Places {
                     names.extend(groups.into_iter().map(|group| group.name));
                     failed = why;
                 }
-                // there are none, then: brokers of 0.8 coordinate no groups
+                // 0.8 brokers coordinate no groups
                 Err(AdminError::Unsupported { .. }) if self.zookeeper.is_some() => {}
                 Err(why) => return Err(why),
             }
@@ -50,7 +50,7 @@ impl Places {
         Ok((names, failed))
     }
 
-    /// Ends the session.
+    /// Closes the ZooKeeper session.
     pub async fn close(self) {
         if let Some(zookeeper) = self.zookeeper {
             zookeeper.close().await;
@@ -58,13 +58,13 @@ impl Places {
     }
 }
 
-/// What groups of consumers speak; that of Kafka Connect, for one, is something else.
-const OF_CONSUMERS: [&str; 4] = ["", "consumer", "share", "streams"];
+/// The protocol types of consumer groups, as opposed to Kafka Connect's, for example.
+const CONSUMER_PROTOCOLS: [&str; 4] = ["", "consumer", "share", "streams"];
 
-/// The groups of consumers, of brokers that tell; and why some may be missing.
+/// The consumer groups of the brokers that respond, and a failure if any broker does not.
 pub async fn of_kafka(kafka: &KafkaAdmin) -> Result<(Vec<KafkaGroupListing>, Option<Failure>), AdminError> {
     let (mut groups, silent) = kafka.groups().await?;
-    for other in groups.extract_if(.., |group| !OF_CONSUMERS.contains(&group.protocol_type.as_str())) {
+    for other in groups.extract_if(.., |group| !CONSUMER_PROTOCOLS.contains(&group.protocol_type.as_str())) {
         say!(
             "group {:?} is left out: it is a {} group, not a consumer group",
             other.name,

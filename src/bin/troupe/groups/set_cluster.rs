@@ -14,10 +14,7 @@ cluster of --bootstrap-server, or without that flag to the cluster that is regis
 
 Offsets are neither changed nor translated. The table shows those in ZooKeeper beside the new cluster's logs. Unless
 these logs have the same offsets as the former ones, run `troupe groups reset` before you start the members.
-Exit code 1: the group has members or does not exist.
-
-Example:
-  troupe groups set-cluster --zookeeper zk:2181 --bootstrap-server new:9092 --group billing --execute";
+Exits with 1 if the group has members or does not exist.";
 
 /// The group and its new cluster.
 #[derive(clap::Args)]
@@ -63,7 +60,7 @@ async fn set(args: &Args, zookeeper: &ZooKeeperAdmin, output: Output) -> Outcome
     }
     match args.execute {
         true => say!("changed the cluster id of group {group:?} from {from} to {to}"),
-        false => say!("a dry run: --execute changes the cluster id of group {group:?} from {from} to {to}"),
+        false => say!("dry run: --execute changes the cluster id of group {group:?} from {from} to {to}"),
     }
     say!(
         "offsets are not translated: if the logs differ, run `troupe groups reset` before you start the members"

@@ -1,4 +1,7 @@
 //! `troupe offsets copy`.
+//!
+//! While members run, an offset is copied only if the partition has no owner and the destination has no offset. Commits
+//! to Kafka are not fenced, so the copy could otherwise undo a concurrent commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,24 +16,23 @@ use crate::output::Output;
 use crate::pipeline;
 use crate::servers::Servers;
 
-/// Of which group, from where to where.
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// The group
+    /// The group whose offsets are copied
     #[arg(long, value_name = "GROUP")]
     pub group: String,
-    /// Where they are
+    /// The source store
     #[arg(long, value_enum, value_name = "zookeeper|kafka", hide_possible_values = true)]
     pub from: Store,
-    /// Where they are to be too
+    /// The destination store
     #[arg(long, value_enum, value_name = "zookeeper|kafka", hide_possible_values = true)]
     pub to: Store,
-    /// Only these topics; may be repeated
+    /// Copy only this topic; may be repeated
     #[arg(long, value_name = "TOPIC")]
     pub topic: Vec<String>,
-    /// Also where the other store is further: the group handles records again
+    /// Also overwrite higher offsets, which makes the group consume records again
     #[arg(long)]
     pub allow_lower: bool,
     /// Only show what would be done
@@ -38,7 +40,7 @@ pub struct Args {
     pub dry_run: bool,
 }
 
-/// A place of offsets.
+/// An offset store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Store {
     /// /consumers/GROUP/offsets
@@ -56,10 +58,11 @@ impl Store {
     }
 }
 
-/// Does it.
 pub async fn run(args: Args, output: Output) -> Outcome {
     if args.from == args.to {
-        return Err(Failure::usage("--from and --to name the same store: one is zookeeper, the other kafka"));
+        return Err(Failure::usage(
+            "--from and --to name the same store: one must be zookeeper, the other kafka",
+        ));
     }
     let zookeeper = args.servers.zookeeper().await?;
     let copied = copy(&args, &zookeeper).await;
@@ -68,7 +71,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     let printed = output.print(&rows);
     problems.iter().for_each(|why| say!("{why}"));
     if args.dry_run {
-        say!("a dry run: no offset was set; do it without --dry-run");
+        say!("dry run: no offset was set; omit --dry-run to apply the changes");
     }
     let outcome = match problems.is_empty() {
         _ if failed => Err(Failure::work("not every offset could be set: see above")),
@@ -78,29 +81,27 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     finish(printed, outcome)
 }
 
-/// What has come of it.
 struct Copied {
     rows: Vec<OffsetRow>,
     problems: Vec<String>,
-    /// Servers are among them.
+    /// Whether any of the problems is a server failure.
     failed: bool,
 }
 
-/// What was found on both sides.
+/// The state of both stores before the copy.
 struct Found {
     copying: Copying,
     used: Used,
-    /// In ZooKeeper.
     nodes: BTreeMap<TopicPartition, OffsetNode>,
     topics: BTreeSet<Arc<str>>,
 }
 
-/// Who uses the group.
+/// The group's members and partition owners.
 #[derive(Default, PartialEq, Eq)]
 struct Used {
     members: Vec<String>,
     owners: BTreeMap<TopicPartition, String>,
-    /// What members subscribe to and nobody owns, as in a rebalance.
+    /// Subscribed partitions without an owner, as during a rebalance.
     unowned: Vec<TopicPartition>,
 }
 
@@ -111,7 +112,7 @@ impl Used {
         if used.members.is_empty() {
             return Ok(used);
         }
-        // which topics there are, brokers say where Kafka has no ZooKeeper
+        // a KRaft cluster has no topics in ZooKeeper, so the brokers are needed
         for it in zookeeper.view(group, Some(kafka)).await?.partitions {
             let key = TopicPartition::new(it.topic, it.partition);
             match it.owner_thread.filter(|_| !it.owner_is_missing) {
@@ -123,11 +124,11 @@ impl Used {
         Ok(used)
     }
 
-    /// Why nothing can be told of what members own.
+    /// The refusal for a group that is rebalancing.
     fn rebalance(&self, group: &str) -> Option<String> {
         (!self.unowned.is_empty()).then(|| {
             format!(
-                "nothing is set: group {group:?} has members, and {} has no owner (yet): try again when it has",
+                "nothing was set: group {group:?} has members, but {} has no owner; try again after the rebalance",
                 joined(&self.unowned)
             )
         })
@@ -148,7 +149,7 @@ async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Copied, Failure
     for topic in
         args.topic.iter().filter(|topic| !found.copying.from.keys().any(|key| *key.topic == ***topic))
     {
-        say!("group {:?} has no offsets of topic {topic} in {from}", args.group);
+        say!("group {:?} has no offsets for topic {topic} in {from}", args.group);
     }
     let mut problems = kafka_members(&kafka, &args.group).await?;
     problems.extend(found.used.rebalance(&args.group));
@@ -163,7 +164,7 @@ async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Copied, Failure
     let rows: Vec<_> = steps.into_iter().map(|(key, step)| row(args, &found, &key, step)).collect();
     problems.extend(unreadable(args, &found));
     if rows.is_empty() {
-        problems.push(format!("group {:?} has no offsets in {from} to be copied to {to}", args.group));
+        problems.push(format!("group {:?} has no offsets in {from} to copy to {to}", args.group));
     }
     let mut copied = Copied { rows, problems, failed: false };
     if copied.problems.is_empty() && !args.dry_run {
@@ -173,11 +174,11 @@ async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Copied, Failure
 }
 
 async fn find(args: &Args, zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin) -> Result<Found, Failure> {
-    // first: who comes later is seen at the second look
+    // read the members first, so that the second check detects any that join later
     let used = Used::look(zookeeper, kafka, &args.group).await?;
     zookeeper.check_cluster(&args.group, kafka).await?;
     let topics: BTreeSet<_> = kafka.topics().await?.into_keys().collect();
-    // where it is copied from first: what is committed meanwhile makes the other one larger, which is kept
+    // read the source first: a concurrent commit then makes the destination higher, which is kept
     let (nodes, in_kafka) = match args.from {
         Store::Zookeeper => {
             let nodes = zookeeper.offsets(&args.group).await?;
@@ -205,11 +206,11 @@ async fn find(args: &Args, zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin) -> Re
     Ok(Found { copying, used, nodes, topics })
 }
 
-/// Brokers take no commit from outside beside members of theirs; and what these commit moves on meanwhile.
+/// The refusal for a group with members in Kafka: brokers reject outside commits, and the offsets keep moving.
 async fn kafka_members(kafka: &KafkaAdmin, group: &str) -> Result<Vec<String>, Failure> {
     let members = match kafka.describe(group).await {
         Ok(described) => described.members,
-        // brokers before 0.9 have no members
+        // brokers before 0.9 coordinate no groups
         Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => Vec::new(),
         Err(error) => return Err(error.into()),
     };
@@ -217,7 +218,7 @@ async fn kafka_members(kafka: &KafkaAdmin, group: &str) -> Result<Vec<String>, F
     Ok(match ids.is_empty() {
         true => Vec::new(),
         false => vec![format!(
-            "nothing is set: group {group:?} has members that brokers coordinate: stop {} first",
+            "nothing was set: group {group:?} has members that brokers coordinate: stop {} first",
             ids.join(", ")
         )],
     })
@@ -225,7 +226,7 @@ async fn kafka_members(kafka: &KafkaAdmin, group: &str) -> Result<Vec<String>, F
 
 fn one_sided(args: &Args, members: &[String], keys: &[TopicPartition]) -> String {
     format!(
-        "nothing is set: group {:?} has members, and no offset in {} of what they own ({}): they do not commit to both \
+        "nothing was set: group {:?} has no offset in {} for owned partitions ({}), so its members do not commit to both \
          stores. Stop {} first, or restart them with offsets.storage=kafka and dual.commit.enabled=true",
         args.group,
         args.to.name(),
@@ -248,19 +249,19 @@ fn row(args: &Args, found: &Found, key: &TopicPartition, step: Step) -> OffsetRo
         _ if !found.topics.contains(&key.topic) => row.add("no such topic: not set"),
         Step::Write => row.new_offset = offset,
         Step::Same => row.add("the same in both"),
-        Step::Lower => row.add(format!("{shown} in {from} is less: kept (--allow-lower)")),
-        Step::Owned(owner) => row.add(format!("{shown} in {from}; {owner} commits it: left alone")),
+        Step::Lower => row.add(format!("{shown} in {from} is lower: not set (see --allow-lower)")),
+        Step::Owned(owner) => row.add(format!("{shown} in {from}; owned by {owner}: not set")),
         Step::InUse => {
-            row.add(format!("{shown} in {from}, and in {to} too; the group has members: left alone"));
+            row.add(format!("{shown} in {from}; {to} has an offset and the group has members: not set"));
         }
     }
     row
 }
 
-/// Of what is to be copied.
+/// A refusal for each invalid offset in the source.
 fn unreadable(args: &Args, found: &Found) -> Vec<String> {
     let nodes = found.nodes.values().filter(|_| args.from == Store::Zookeeper);
-    nodes.filter_map(|node| Some(format!("nothing is set: {}", node.offset.as_ref().err()?))).collect()
+    nodes.filter_map(|node| Some(format!("nothing was set: {}", node.offset.as_ref().err()?))).collect()
 }
 
 async fn write(
@@ -273,8 +274,8 @@ async fn write(
     let offsets = copied.rows.iter().filter_map(|row| Some((row.key(), row.new_offset?)));
     let offsets: Vec<_> = offsets.collect();
     if Used::look(zookeeper, kafka, &args.group).await? != found.used {
-        let why = "its members, or what they own, have changed since it was looked at: try again";
-        copied.problems.push(format!("nothing is set: group {:?}: {why}", args.group));
+        let why = "its members or partition owners have just changed; try again";
+        copied.problems.push(format!("nothing was set: group {:?}: {why}", args.group));
         return Ok(());
     }
     let outcomes = match args.to {
@@ -288,27 +289,26 @@ async fn write(
         }
     };
     copied.note(outcomes);
-    // nothing fences Kafka's offsets, and who begins meanwhile may have begun at the old ones
+    // offsets in Kafka are not fenced, and a member that joined meanwhile may have read the old ones
     match Used::look(zookeeper, kafka, &args.group).await {
         Ok(used) if used == found.used => {}
         Ok(_) => {
-            let why =
-                "its members, or what they own, have changed while offsets were set: see where they are";
+            let why = "its members or partition owners changed during the copy; check the offsets";
             copied.problems.push(format!("group {:?}: {why}, and copy them again", args.group));
         }
         Err(why) => {
             copied.failed = true;
-            copied.problems.push(format!("whether a member came meanwhile is not known: {why}"));
+            copied.problems.push(format!("cannot check whether a member joined meanwhile: {why}"));
         }
     }
     Ok(())
 }
 
-/// Why an offset is not set.
+/// Why an offset was not set.
 #[derive(Debug, PartialEq, Eq)]
 struct NotSet {
     why: String,
-    /// For what the servers are, not the group.
+    /// Whether the cause is a server failure rather than the group's state.
     failed: bool,
 }
 
@@ -317,12 +317,12 @@ type Outcomes = BTreeMap<TopicPartition, Result<(), NotSet>>;
 async fn to_kafka(kafka: &KafkaAdmin, group: &str, offsets: &[(TopicPartition, i64)]) -> Outcomes {
     let failed = |why| NotSet { why, failed: true };
     match kafka.commit(group, offsets).await {
-        Ok(told) => told
+        Ok(results) => results
             .into_iter()
             .map(|(key, it)| (key, it.map_err(|why| failed(format!("not set: {why}")))))
             .collect(),
         Err(error) => {
-            let not_set = || Err(failed(format!("set or not, which is not known: {error}")));
+            let not_set = || Err(failed(format!("possibly not set: {error}")));
             offsets.iter().map(|(key, _)| (key.clone(), not_set())).collect()
         }
     }
@@ -338,14 +338,14 @@ async fn to_zookeeper(
     let outcomes = pipeline::write(writes, is_away).await.into_iter().map(|result| match result {
         Some(Ok(())) => Ok(()),
         Some(Err(error)) => Err(NotSet { why: format!("not set: {error}"), failed: !is_answer(&error) }),
-        None => Err(NotSet { why: "not set: ZooKeeper did not answer before".to_owned(), failed: true }),
+        None => Err(NotSet { why: "not set: ZooKeeper stopped responding".to_owned(), failed: true }),
     });
     offsets.iter().map(|(key, _)| key.clone()).zip(outcomes).collect()
 }
 
 impl Copied {
     fn note(&mut self, mut outcomes: Outcomes) {
-        let silent = || "not set: the coordinator does not say that it is".to_owned();
+        let silent = || "not set: missing from the group coordinator's response".to_owned();
         for row in self.rows.iter_mut().filter(|row| row.new_offset.is_some()) {
             let key = row.key();
             let outcome =

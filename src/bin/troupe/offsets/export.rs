@@ -20,23 +20,22 @@ use crate::pipeline;
 use crate::servers::Servers;
 
 const HELP: &str = "\
-Lines are as kafka.tools.ExportZkOffsets wrote them: /consumers/GROUP/offsets/TOPIC/PARTITION:OFFSET, with paths below
-the chroot. Offsets that groups store in Kafka are not among them. A node that is not a partition's offset is left
-out and named on stderr (exit code 1).
+The format is that of kafka.tools.ExportZkOffsets: /consumers/GROUP/offsets/TOPIC/PARTITION:OFFSET, relative to the
+chroot. Offsets stored in Kafka are not exported. A node that is not a partition's offset is left out and reported on
+stderr (exit code 1).
 
-The output file takes the place of one of that name when all is read and written; else that one stays, and what was
-read is in FILE.partial (exit code 3).";
+An existing output file is replaced only by a complete export. After a failure (exit code 3), the offsets that were
+read are in FILE.partial.";
 
-/// Of which groups, where to.
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// A group; may be repeated. Without, all groups
+    /// The group to export; may be repeated (default: all groups)
     #[arg(long, value_name = "GROUP")]
     pub group: Vec<String>,
-    /// Where to; without, stdout
+    /// The file to write (default: stdout)
     #[arg(long, value_name = "FILE")]
     pub output_file: Option<PathBuf>,
 }
@@ -52,7 +51,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         Some(path) => {
             let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
             let written = write(path, &text, failure.is_none());
-            written.map(|to| say!("{} offsets are in {}", lines.len(), to.display()))
+            written.map(|to| say!("wrote {} offsets to {}", lines.len(), to.display()))
         }
         None => print(&lines, output),
     };
@@ -64,13 +63,12 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     finish(printed, outcome)
 }
 
-/// What is in ZooKeeper.
 #[derive(Default)]
 struct Exported {
     lines: Vec<OffsetLine>,
-    /// What was asked for and is not among them.
+    /// A message for each group or node that was left out.
     problems: Vec<String>,
-    /// Why not all of it is.
+    /// The last read error.
     failure: Option<AdminError>,
 }
 
@@ -96,7 +94,7 @@ async fn read(zookeeper: &ZooKeeperAdmin, named: &[String]) -> Result<Exported, 
                 exported.failure = Some(why);
                 continue;
             }
-            // a group that was deleted since the listing is no problem
+            // the group was deleted after it was listed
             None if named.is_empty() => continue,
             None => {
                 exported.problems.push(AdminError::NoSuchGroup { group }.to_string());
@@ -122,12 +120,11 @@ async fn read(zookeeper: &ZooKeeperAdmin, named: &[String]) -> Result<Exported, 
     Ok(exported)
 }
 
-/// To where it is written: beside the file, whose place it takes when it is complete and on the disk.
+/// Writes and syncs `FILE.partial`, and renames it if the export is complete. Returns the path that has the text.
 fn write(path: &Path, text: &str, is_complete: bool) -> io::Result<PathBuf> {
-    let named = |path: &Path, error: io::Error| {
-        io::Error::new(error.kind(), format!("{} is not written: {error}", path.display()))
-    };
-    // a link stays one; there is no place to be taken of a pipe or a terminal
+    let named =
+        |path: &Path, error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+    // preserve a symlink, and write directly to a pipe or terminal
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let before = fs::metadata(&path).ok();
     if before.as_ref().is_some_and(|it| !it.is_file()) {
@@ -200,10 +197,10 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_is_named_and_code_3() {
+    fn a_write_error_names_the_file_and_exits_with_3() {
         let folder = tempfile::tempdir().unwrap();
         let error = write(&folder.path().join("none/offsets"), "", true).unwrap_err();
-        assert!(error.to_string().contains("none/offsets.partial is not written"), "{error}");
+        assert!(error.to_string().contains("none/offsets.partial: "), "{error}");
         assert!(matches!(finish(Err(error), Ok(Answer::Yes)), Err(Failure::Work(_))));
     }
 }

@@ -15,47 +15,45 @@ use crate::output::{Output, print_json};
 use crate::servers::Servers;
 use crate::time;
 
-/// Of which logs, at what time.
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// A topic, or a pattern of names where none is called so; without, all topics
+    /// A topic name, or else a regular expression (default: all topics)
     #[arg(long, value_name = "TOPIC")]
     pub topic: Option<String>,
-    /// Which partitions: 0,1; without, all
+    /// The partitions, such as 0,1 (default: all)
     #[arg(long, value_name = "P,P", value_delimiter = ',')]
     pub partitions: Vec<i32>,
-    /// Which partitions of which topics: TOPIC:3, TOPIC:2-5 (without 5), TOPIC:2-, TOPIC:-5 or TOPIC, some with commas
-    /// between them; TOPIC is a pattern of names, and without it all topics are meant
+    /// A comma-separated list of TOPIC, TOPIC:3, TOPIC:2-5 (excluding 5), TOPIC:2- or TOPIC:-5. TOPIC is a regular
+    /// expression; if empty, it matches all topics
     #[arg(long, value_name = "TOPIC:P,..", value_delimiter = ',', conflicts_with_all = ["topic", "partitions"])]
     pub topic_partitions: Vec<PartitionPattern>,
-    /// latest (-1), earliest (-2), milliseconds since 1970, or a time as in 2026-11-30T12:00:00Z
+    /// latest (-1), earliest (-2), milliseconds since 1970, or a time such as 2026-11-30T12:00:00Z
     #[arg(long, default_value = "latest", allow_hyphen_values = true, value_parser = time)]
     pub time: i64,
-    /// Leave Kafka's own topics out
+    /// Exclude Kafka's internal topics
     #[arg(long)]
     pub exclude_internal_topics: bool,
-    /// How many offsets of each partition; brokers of today know of one
+    /// The number of offsets per partition; current brokers return only one
     #[arg(long, hide = true, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=1))]
     pub offsets: i32,
 }
 
-/// What brokers tell of since 3.0: of the youngest record, and of what is kept in other tiers.
-const NOT_ASKED_FOR: &[&str] =
+/// Unsupported values of `--time` from Kafka 3.0 and later: the largest timestamp, and tiered storage.
+const UNSUPPORTED_TIMES: &[&str] =
     &["max-timestamp", "-3", "earliest-local", "-4", "latest-tiered", "-5", "earliest-pending-upload", "-6"];
 
-/// As the flag has it.
+/// Parses `--time`.
 fn time(given: &str) -> Result<i64, String> {
     match (given, given.parse()) {
         ("latest", _) => Ok(LATEST),
         ("earliest", _) => Ok(EARLIEST),
-        _ if NOT_ASKED_FOR.contains(&given) => Err(format!(
-            "no broker is asked for {given} here: kafka-get-offsets.sh of 3.0 and later does; there are latest (-1), \
-             earliest (-2) and times"
+        _ if UNSUPPORTED_TIMES.contains(&given) => Err(format!(
+            "{given} is not supported; use latest (-1), earliest (-2) or a time, or Kafka's own kafka-get-offsets.sh"
         )),
         (_, Ok(number @ EARLIEST..)) => Ok(number),
-        (_, Ok(_)) => Err("none of latest (-1), earliest (-2) and milliseconds since 1970".to_owned()),
+        (_, Ok(_)) => Err("must be latest (-1), earliest (-2) or milliseconds since 1970".to_owned()),
         (_, Err(_)) => time::parse(given),
     }
 }
@@ -65,50 +63,47 @@ fn time(given: &str) -> Result<i64, String> {
 struct Found {
     topic: String,
     partition: i32,
-    /// None where there is nothing of that time or younger, or it cannot be told.
+    /// `None` if no record is at or after the time, or the lookup failed.
     offset: Option<i64>,
-    /// Why it cannot be told.
     error: Option<String>,
 }
 
-/// Does it.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let kafka = args.servers.kafka().await?;
     let topics = kafka.topics().await?;
     let keys = args.keys(&topics)?;
     let Some(keys) = keys else {
         match args.topic.as_deref() {
-            _ if !args.topic_partitions.is_empty() => say!("there is no such partition of any topic"),
-            topic => say!("there is no topic {}", topic.unwrap_or("at all")),
+            _ if !args.topic_partitions.is_empty() => say!("no partition matches --topic-partitions"),
+            Some(topic) => say!("there is no topic {topic}"),
+            None => say!("the cluster has no topics"),
         }
         return Ok(Answer::No);
     };
-    let found = kafka.log_offsets(&keys, args.time).await.into_iter().map(|(key, told)| Found {
+    let found = kafka.log_offsets(&keys, args.time).await.into_iter().map(|(key, result)| Found {
         topic: key.topic.to_string(),
         partition: key.partition,
-        offset: told.clone().ok().flatten(),
-        error: told.err(),
+        offset: result.clone().ok().flatten(),
+        error: result.err(),
     });
     let found: Vec<_> = found.collect();
     let printed = print(&found, output);
     for Found { topic, partition, error, .. } in &found {
         error.iter().for_each(|why| say!("{topic}-{partition}: {why}"));
     }
-    let untold: Vec<_> = found.iter().filter(|it| it.error.is_some()).collect();
+    let unknown: Vec<_> = found.iter().filter(|it| it.error.is_some()).collect();
     let is_there =
         |it: &&&Found| topics.get(&*it.topic).is_some_and(|topic| topic.partitions.contains(&it.partition));
-    let outcome = match (untold.len(), untold.iter().filter(is_there).count()) {
+    let outcome = match (unknown.len(), unknown.iter().filter(is_there).count()) {
         (0, _) => Ok(Answer::Yes),
         (_, 0) => Ok(Answer::No),
-        (_, there) => {
-            Err(Failure::work(format!("the offsets of {there} partitions that are there were not told")))
-        }
+        (_, there) => Err(Failure::work(format!("could not get the offsets of {there} partitions"))),
     };
     finish(printed, outcome)
 }
 
 impl Args {
-    /// What is asked for, whether it is there or not; none without any topic, or where no pattern matches.
+    /// The selected partitions, including requested ones that do not exist. `None` if nothing matches.
     fn keys(&self, topics: &BTreeMap<Arc<str>, KnownTopic>) -> Result<Option<Vec<TopicPartition>>, Failure> {
         let asked: BTreeSet<i32> = self.partitions.iter().copied().collect();
         let chosen = self.chosen(topics)?;
@@ -141,7 +136,7 @@ impl Args {
     }
 }
 
-/// The old tools' lines, or JSON.
+/// Prints the lines of `GetOffsetShell`, or JSON.
 fn print(found: &[Found], output: Output) -> io::Result<()> {
     if output == Output::Json {
         return print_json(found);

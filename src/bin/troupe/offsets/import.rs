@@ -18,26 +18,25 @@ use crate::pipeline;
 use crate::servers::Servers;
 
 const HELP: &str = "\
-The file is one of `troupe offsets export`, or of kafka.tools.ExportZkOffsets. Offsets are set in ZooKeeper only: what
-Kafka stores for a group stays, and where both do the larger wins (`troupe groups reset --from-file` sets both).
+Reads a file written by `troupe offsets export` or kafka.tools.ExportZkOffsets, and sets offsets in ZooKeeper only.
+If a group also has offsets in Kafka, it resumes from the larger; `troupe groups reset --from-file` sets both.
 
-Nothing is set where a line cannot be read (exit code 2) or a group has members (exit code 1). The old tool
-kafka.tools.ImportZkOffsets set them all the same, as --force does; it stopped at the first empty line, which means
-nothing here. What failed halfway says per offset whether it was set.";
+Nothing is set if a line is invalid (exit code 2) or a group has members (exit code 1). If the import fails midway,
+the table shows which offsets were set. kafka.tools.ImportZkOffsets behaved like --force and stopped at the first
+empty line; this command ignores empty lines.";
 
-/// From where.
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// The file, of at most 32 MiB
+    /// The file to import (at most 32 MiB)
     #[arg(long, value_name = "FILE")]
     pub input_file: PathBuf,
     /// Only show what would be done
     #[arg(long)]
     pub dry_run: bool,
-    /// Also of groups with members, who may overwrite it, and over what is committed meanwhile
+    /// Import even if a group has members, and overwrite concurrent commits; the members may overwrite the result
     #[arg(long)]
     pub force: bool,
 }
@@ -65,7 +64,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     };
     problems.iter().for_each(|why| say!("{why}"));
     if args.dry_run {
-        say!("a dry run: no offset was set; do it without --dry-run");
+        say!("dry run: no offset was set; omit --dry-run to apply the changes");
     }
     let outcome = match failure {
         Some(failure) => Err(failure),
@@ -75,16 +74,15 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     finish(printed, outcome)
 }
 
-/// What has come of it.
 struct Imported {
     rows: Vec<OffsetRow>,
-    /// Why nothing is set.
+    /// A message for each group that is in use.
     problems: Vec<String>,
-    /// Why not all is set.
+    /// The first write error.
     failure: Option<Failure>,
 }
 
-/// The nodes that groups have, by group and partition.
+/// The existing offset znodes, by group and partition.
 type Nodes = BTreeMap<(String, TopicPartition), OffsetNode>;
 
 async fn import(
@@ -106,22 +104,22 @@ async fn import(
     };
     if !args.force {
         let members = members(zookeeper, &groups).await?;
-        let why = |it| format!("nothing is set: {it} first, or say --force");
+        let why = |it| format!("nothing was set: {it} first, or use --force");
         imported.problems = members.into_iter().map(why).collect();
     }
     if imported.problems.is_empty() && !args.dry_run {
         imported.failure = write(zookeeper, args.force, &nodes, &mut imported.rows).await;
         if !args.force && imported.failure.is_none() {
-            // where one began that came meanwhile is not known
+            // a member that joined meanwhile may have read the old offsets
             let members = members(zookeeper, &groups).await?;
-            let why = |it| format!("since offsets are being set, {it}, and import them again");
+            let why = |it| format!("a member joined during the import; {it}, and import again");
             imported.problems = members.into_iter().map(why).collect();
         }
     }
     Ok(imported)
 }
 
-/// Groups that have members.
+/// A message for each group that has members.
 async fn members(zookeeper: &ZooKeeperAdmin, groups: &BTreeSet<&String>) -> Result<Vec<String>, Failure> {
     let mut active = Vec::new();
     let members: Vec<_> =
@@ -139,7 +137,7 @@ fn row(line: &OffsetLine, nodes: &Nodes) -> OffsetRow {
     let old = node.and_then(|node| node.offset.as_ref().ok().copied()).filter(|offset| *offset >= 0);
     let mut row = OffsetRow::new(&line.group, &line.key, old);
     match line.offset {
-        ..0 => row.add(format!("{} says that there is no position: not set", line.offset)),
+        ..0 => row.add(format!("{} means no position: not set", line.offset)),
         offset => row.new_offset = Some(offset),
     }
     node.and_then(|node| node.offset.as_ref().err()).into_iter().for_each(|why| row.add(why));
@@ -177,8 +175,8 @@ async fn write(
             None => row.add("not set"),
         }
     }
-    let said = |why| format!("{set} offsets are set and the others are not, as above: {why}");
-    error.map(|why| Failure::from(why).said(said))
+    let said = |why| format!("only {set} offsets were set, see above: {why}");
+    error.map(|why| Failure::from(why).map_message(said))
 }
 
 #[cfg(test)]

@@ -11,36 +11,34 @@ mod partition_pattern;
 use crate::exit::Outcome;
 use crate::output::Output;
 
-/// What to do with offsets.
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// Write the offsets of groups in ZooKeeper to a file
+    /// Export group offsets from ZooKeeper to a file
     Export(export::Args),
-    /// Set offsets in ZooKeeper from such a file
+    /// Import group offsets from a file into ZooKeeper
     Import(import::Args),
-    /// The offsets of logs: their beginnings, their ends, or at a time
+    /// Show the earliest or latest offset of each partition, or the offset at a time
     ///
-    /// Lines are topic:partition:offset, as kafka.tools.GetOffsetShell prints them. A partition that has no record of that
-    /// time or younger has a line without offset, as it had until 2.x (from 3.x on it has none). Brokers before 0.10.1 go
-    /// by segments: they tell where the youngest begins that was not written after that time.
+    /// Prints topic:partition:offset, like kafka.tools.GetOffsetShell. The offset is empty if the partition has no
+    /// record at or after that time, as in Kafka 2.x (3.x omits the line). Brokers before 0.10.1 return the start of
+    /// the newest segment that was last written before that time.
     Get(get::Args),
-    /// What `__consumer_offsets` holds
+    /// Print the records of `__consumer_offsets`
     Dump(dump::Args),
-    /// Which partition of `__consumer_offsets` a group is in
+    /// Show which partition of `__consumer_offsets` holds a group
     Partition(partition::Args),
-    /// Copy a group's offsets from one store to the other
+    /// Copy a group's offsets between ZooKeeper and Kafka
     ///
-    /// Never to less than that has (see --allow-lower), nor of topics that do not exist.
+    /// Offsets are never lowered (see --allow-lower), and topics that do not exist are skipped.
     ///
-    /// The group is to have no members. Members in ZooKeeper may stay where they commit to both stores
-    /// (offsets.storage=kafka, dual.commit.enabled=true): then only partitions that nobody owns are set, where the other
-    /// store has nothing of them. It is what to do before the last step of a migration to Kafka's offsets; --dry-run is
-    /// the check that they are complete: a row without note is a hole.
+    /// The group must be stopped, unless its members are in ZooKeeper and commit to both stores (offsets.storage=kafka,
+    /// dual.commit.enabled=true). In that case only unowned partitions that are missing from the destination are set.
+    /// Run this before the last step of a migration to Kafka. With --dry-run, each row without a note is an offset that
+    /// still has to be copied.
     Copy(copy::Args),
 }
 
 impl Command {
-    /// Does it.
     pub async fn run(self, output: Output) -> Outcome {
         match self {
             Self::Export(args) => export::run(args, output).await,

@@ -1,4 +1,4 @@
-//! `troupe offsets partition`: where in `__consumer_offsets` a group is.
+//! `troupe offsets partition`: the partition of `__consumer_offsets` that holds a group.
 
 use std::num::NonZeroU32;
 
@@ -9,18 +9,17 @@ use crate::exit::{Answer, Failure, Outcome};
 use crate::output::{Output, Row};
 use crate::servers::Servers;
 
-/// Brokers make the topic with so many, unless `offsets.topic.num.partitions` says otherwise.
-const USUAL: NonZeroU32 = NonZeroU32::new(50).unwrap();
+/// The brokers' default for `offsets.topic.num.partitions`.
+const DEFAULT_COUNT: NonZeroU32 = NonZeroU32::new(50).unwrap();
 
-/// Which group, and of how many partitions.
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// A group; may be repeated
+    /// The group to look up; may be repeated
     #[arg(long, value_name = "GROUP", required = true)]
     pub group: Vec<String>,
-    /// How many partitions __consumer_offsets has; without, the servers are asked if they are named, else 50 are assumed
+    /// The partition count of __consumer_offsets (default: read from the servers if given, otherwise 50)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
     pub count: Option<u32>,
 }
@@ -65,11 +64,11 @@ async fn asked(servers: &Servers) -> Result<NonZeroU32, Failure> {
         zookeeper.close().await;
         partitions?.map(|partitions| partitions.len())
     } else {
-        return Ok(USUAL);
+        return Ok(DEFAULT_COUNT);
     };
     let count = count.and_then(|count| NonZeroU32::new(u32::try_from(count).ok()?));
     Ok(count.unwrap_or_else(|| {
-        say!("there is no {OFFSETS_TOPIC} yet: {USUAL} partitions assumed, as brokers make it");
-        USUAL
+        say!("there is no {OFFSETS_TOPIC} yet; assuming the default of {DEFAULT_COUNT} partitions");
+        DEFAULT_COUNT
     }))
 }

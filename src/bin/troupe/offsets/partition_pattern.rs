@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use kafka_troupe::TopicFilter;
 
-/// `TOPIC:PARTITIONS`: topics whose whole name matches, all without; partitions as in `3`, `2-5` (without 5), `2-`, `-5`,
-/// all without.
+/// `TOPIC:PARTITIONS`: a regular expression for whole topic names, and `3`, `2-5` (excluding 5), `2-` or `-5`. An empty
+/// part matches everything.
 #[derive(Clone, Debug)]
 pub struct PartitionPattern {
     topic: Option<TopicFilter>,
@@ -14,7 +14,6 @@ pub struct PartitionPattern {
 }
 
 impl PartitionPattern {
-    /// Whether it is meant.
     pub fn allows(&self, topic: &str, partition: i32) -> bool {
         self.partitions.contains(&partition) && self.topic.as_ref().is_none_or(|it| it.allows(topic, &[]))
     }
@@ -48,7 +47,7 @@ impl FromStr for PartitionPattern {
 
 fn wrong(text: &str) -> String {
     format!(
-        "{text:?} is no partition: write TOPIC:3, TOPIC:2-5 (without 5), TOPIC:2-, TOPIC:-5, or TOPIC alone"
+        "invalid partition {text:?}: expected TOPIC, TOPIC:3, TOPIC:2-5 (excluding 5), TOPIC:2- or TOPIC:-5"
     )
 }
 
@@ -57,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_mean_what_they_meant() {
+    fn patterns_match_as_in_get_offset_shell() {
         for (pattern, allowed, others) in [
             ("orders", &[("orders", 0), ("orders", 9)][..], &[("order", 0), ("orders2", 0)][..]),
             ("ord.*:3", &[("orders", 3), ("ord", 3)], &[("orders", 2), ("orders", 4), ("x", 3)]),

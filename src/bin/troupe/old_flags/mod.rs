@@ -1,18 +1,16 @@
-//! Old command lines, with nothing but the program's name changed: what clap's aliases cannot express is rewritten
-//! before clap sees it.
+//! Rewrites the command lines of Kafka's tools before clap parses them, where clap's aliases are not enough.
 //!
-//! | as typed | as clap sees it |
+//! | Typed | Rewritten |
 //! |---|---|
 //! | a link `kafka-console-consumer.sh` to `troupe`, or `troupe bin/kafka-console-consumer.sh ...` | `troupe consume ...` |
 //! | `troupe kafka-run-class.sh kafka.tools.GetOffsetShell ...` | `troupe offsets get ...` |
 //! | `troupe groups --zookeeper z --list` | `troupe groups list --zookeeper z` |
-//! | `-topic t`, which the old parser took too | `--topic t` |
+//! | `-topic t`, which Kafka's parser accepts | `--topic t` |
 //! | `--time -1` | `--time=-1` |
 //! | `... kafka.tools.UpdateOffsetsInZK earliest consumer.properties t` | `troupe groups reset --to-earliest --topic t ...` |
-//! | `--new-consumer` and the like | nothing, and a note |
+//! | `--new-consumer` and other obsolete flags | Removed, with a note |
 //!
-//! Flags that nobody knows stay, so that the error is clap's. What an old tool took and its successor does not is refused
-//! with what to write instead.
+//! Unknown flags are left for clap to report. Unsupported options of Kafka's tools are refused with an alternative.
 
 mod table;
 #[cfg(test)]
@@ -28,26 +26,23 @@ use crate::input_file;
 use crate::output::old::{OldFormat, Release};
 use crate::servers::consumer_config;
 use table::{
-    GROUP_ACTIONS, IGNORED, Ignored, Implied, OF_DELETE_OFFSETS, OldTool, REFUSED, TOOLS, UPDATE_OFFSETS,
+    DELETE_OFFSETS_FLAGS, GROUP_ACTIONS, IGNORED, Ignored, Implied, OldTool, REFUSED, TOOLS, UPDATE_OFFSETS,
 };
 
 const RUN_CLASS: &str = "kafka-run-class";
 
-/// A command line for clap, and what its author should be told.
+/// A rewritten command line.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Rewritten {
-    /// With the program's name first.
+    /// The arguments, starting with the program's name.
     pub line: Vec<OsString>,
-    /// Flags that were taken and do nothing.
+    /// A note for each ignored flag.
     pub notes: Vec<String>,
     /// The output format that the name of an old tool selects.
     pub format: Option<OldFormat>,
 }
 
-/// Rewrites a command line; `cli` tells which flags a command has.
-///
-/// # Errors
-/// It asks for what an old tool did and no command does, or not so: exit code 2.
+/// Rewrites a command line for the commands of `cli`. An unsupported option is a usage error.
 pub fn rewrite(given: &[OsString], cli: &clap::Command) -> Result<Rewritten, Failure> {
     let (program, words) = given.split_first().map_or((OsStr::new(""), given), |(first, rest)| (first, rest));
     let (tool, words) = selected(program, words);
@@ -96,8 +91,8 @@ fn output_format(format: OldFormat, words: &mut Vec<OsString>) -> Option<OldForm
     Some(format)
 }
 
-/// The old tool that is named by a link to this program or by the first word (after `kafka-run-class.sh`, if that
-/// stands before it), and the words after its name.
+/// The Kafka tool selected by the program's name or the first argument (after an optional `kafka-run-class.sh`), and
+/// the remaining arguments.
 fn selected<'a>(program: &OsStr, words: &'a [OsString]) -> (Option<&'static OldTool>, &'a [OsString]) {
     if let Some(tool) = tool(program) {
         return (Some(tool), words);
@@ -117,13 +112,13 @@ fn tool(word: &OsStr) -> Option<&'static OldTool> {
     TOOLS.iter().find(|tool| tool.script == Some(name) || tool.classes.contains(&name))
 }
 
-/// Without its folder, and without the ending of a script.
+/// The file name without `.sh` or `.bat`.
 fn name(word: &OsStr) -> &str {
     let name = Path::new(word).file_name().and_then(OsStr::to_str).unwrap_or("");
     name.strip_suffix(".sh").or_else(|| name.strip_suffix(".bat")).unwrap_or(name)
 }
 
-/// The old parser (jopt-simple) takes long flags with one dash as well, and a negative number for a value.
+/// Kafka's parser (jopt-simple) accepts long flags with one dash, and negative numbers as values.
 fn spelled_for_clap(words: &[OsString]) -> Vec<OsString> {
     let mut spelled: Vec<OsString> = Vec::new();
     for word in words {
@@ -144,8 +139,8 @@ fn spelled_for_clap(words: &[OsString]) -> Vec<OsString> {
     spelled
 }
 
-/// `earliest|latest consumer.properties topic`, where the file names ZooKeeper and the group. Other arguments are an error
-/// of clap.
+/// Translates `earliest|latest consumer.properties topic`, taking ZooKeeper and the group from the file. Other
+/// arguments are left to clap.
 fn reset_as_in_file(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
     let [to, file, topic] = &words[..] else { return Ok(words) };
     let file = Path::new(file);
@@ -174,7 +169,7 @@ fn imply(implied: &Implied, words: &mut Vec<OsString>) {
     }
 }
 
-/// `groups ... --list ...` is `groups list ...`.
+/// Rewrites `groups ... --list ...` to `groups list ...`.
 fn action_first(words: &mut Vec<OsString>) -> Result<(), Failure> {
     let Some(at) = command_at(words).filter(|at| words[*at] == "groups") else { return Ok(()) };
     if words.get(at + 1).is_some_and(|next| !text(next).starts_with('-')) {
@@ -188,7 +183,7 @@ fn action_first(words: &mut Vec<OsString>) -> Result<(), Failure> {
         words.iter().enumerate().find_map(|(at, word)| Some((at, action(word)?)))
     {
         if *action == "delete-offsets" {
-            requires(words, action, OF_DELETE_OFFSETS)?;
+            requires(words, action, DELETE_OFFSETS_FLAGS)?;
         }
         words.remove(found);
         words.insert(at + 1, (*command).into());
@@ -196,11 +191,11 @@ fn action_first(words: &mut Vec<OsString>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// As Kafka's tool does: without a topic the whole group would go, without a group the topic of every group.
+/// Requires the flags, as Kafka's tool does. Otherwise the whole group, or the topic of every group, would be deleted.
 fn requires(words: &[OsString], action: &str, flags: &[&str]) -> Result<(), Failure> {
     match flags.iter().find(|flag| values(words, flag).iter().all(|value| value.is_empty())) {
         Some(missing) => Err(Failure::usage(format!(
-            "--{action} requires --{missing}: it deletes a group's offsets of a topic, and --delete a whole group"
+            "--{action} requires --{missing}: it deletes a group's offsets for one topic; use --delete for a whole group"
         ))),
         None => Ok(()),
     }
@@ -219,7 +214,7 @@ fn refuse(words: &[OsString]) -> Result<(), Failure> {
     }
 }
 
-/// What a flag is given: `--flag value` or `--flag=value`.
+/// The values of a flag, given as `--flag value` or `--flag=value`.
 fn values<'a>(words: &'a [OsString], wanted: &str) -> Vec<&'a str> {
     let value = |at: usize| match flag(&words[at])? {
         (name, value) if name == wanted => {
@@ -230,7 +225,7 @@ fn values<'a>(words: &'a [OsString], wanted: &str) -> Vec<&'a str> {
     (0..words.len()).filter_map(value).collect()
 }
 
-/// Takes out what does nothing, where the command has no such flag itself.
+/// Removes the obsolete flags that the command does not define, and returns a note for each.
 fn drop_ignored(words: &mut Vec<OsString>, cli: &clap::Command) -> Vec<String> {
     let Some(command) = command(words, cli) else { return Vec::new() };
     let ignored = |word: &OsString| -> Option<(&'static Ignored, bool)> {
@@ -247,7 +242,7 @@ fn drop_ignored(words: &mut Vec<OsString>, cli: &clap::Command) -> Vec<String> {
                 if value_follows {
                     rest.next();
                 }
-                notes.push(format!("--{} is not acted on: {}", ignored.flag, ignored.why));
+                notes.push(format!("--{} is ignored: {}", ignored.flag, ignored.why));
             }
         }
     }
@@ -255,7 +250,7 @@ fn drop_ignored(words: &mut Vec<OsString>, cli: &clap::Command) -> Vec<String> {
     notes
 }
 
-/// Where the command stands: the first word that is neither a flag nor the value of `--output`.
+/// The index of the subcommand: the first word that is neither a flag nor the value of `--output`.
 fn command_at(words: &[OsString]) -> Option<usize> {
     let is_value = |at: usize| at > 0 && words[at - 1] == "--output";
     (0..words.len()).find(|at| !text(&words[*at]).starts_with('-') && !is_value(*at))
@@ -267,7 +262,7 @@ fn command<'a>(words: &[OsString], cli: &'a clap::Command) -> Option<&'a clap::C
     Some(words.get(at + 1).and_then(|word| command.find_subcommand(word)).unwrap_or(command))
 }
 
-/// Whether the command has the flag, or one that it may be short for: `--timeout` was `--timeout-ms`.
+/// Whether the command has the flag, or one that it abbreviates, such as `--timeout` for `--timeout-ms`.
 fn means(command: &clap::Command, flag: &str) -> bool {
     command.get_arguments().any(|argument| {
         argument.get_long().is_some_and(|long| long.starts_with(flag))
@@ -275,13 +270,13 @@ fn means(command: &clap::Command, flag: &str) -> bool {
     })
 }
 
-/// `--name` or `--name=value`.
+/// Parses `--name` or `--name=value`.
 fn flag(word: &OsStr) -> Option<(&str, Option<&str>)> {
     let flag = text(word).strip_prefix("--").filter(|flag| !flag.is_empty())?;
     Some(flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value))))
 }
 
-/// Empty, if it is not UTF-8: then it is no flag that we know.
+/// A word that is not UTF-8 becomes empty, so it matches no flag.
 fn text(word: &OsStr) -> &str {
     word.to_str().unwrap_or("")
 }

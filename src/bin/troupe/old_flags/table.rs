@@ -1,28 +1,26 @@
-//! Which command takes the place of which old tool, and which old flags mean nothing any more.
+//! Kafka's tools, the commands that replace them, and their unsupported or obsolete flags.
 
 use crate::output::old::{OldFormat, Release};
 
-/// A tool of Kafka.
+/// One of Kafka's tools.
 pub struct OldTool {
-    /// Its script in Kafka's `bin`, without `.sh`.
+    /// The script in Kafka's `bin`, without `.sh`.
     pub script: Option<&'static str>,
-    /// Its class, as given to `kafka-run-class.sh`; where it has moved, from the oldest to the newest.
+    /// The class names for `kafka-run-class.sh`, oldest first.
     pub classes: &'static [&'static str],
-    /// The command that takes its place.
+    /// The command that replaces the tool.
     pub command: &'static [&'static str],
-    /// Flags that it has even when they are not given, each with its other spellings.
     pub defaults: &'static [Implied],
-    /// Its output, where that differs from the command's own.
+    /// The tool's output format, if it differs from the command's.
     pub format: Option<OldFormat>,
 }
 
-/// A flag that an old tool has when it is not given.
+/// A tool's default for a flag.
 pub struct Implied {
-    /// The flag, and the names that stand for it.
+    /// The flag, followed by the others that suppress the default.
     pub flags: &'static [&'static str],
-    /// Its value.
     pub value: &'static str,
-    /// Only beside this flag.
+    /// The default applies only if this flag is given.
     pub beside: Option<&'static str>,
 }
 
@@ -33,10 +31,10 @@ const fn implied(flags: &'static [&'static str], value: &'static str) -> Implied
 const LOCAL_ZOOKEEPER: &[Implied] =
     &[implied(&["zookeeper", "zkconnect", "zookeeper.connect"], "localhost:2181")];
 
-/// Its arguments are no flags: `earliest|latest consumer.properties topic`.
+/// The tool with positional arguments: `earliest|latest consumer.properties topic`.
 pub const UPDATE_OFFSETS: &str = "kafka.tools.UpdateOffsetsInZK";
 
-/// Every tool that has a successor here.
+/// Every tool that Troupe replaces.
 pub const TOOLS: &[OldTool] = &[
     OldTool {
         script: Some("kafka-console-consumer"),
@@ -121,7 +119,7 @@ pub const TOOLS: &[OldTool] = &[
     },
 ];
 
-/// The actions of `kafka-consumer-groups`, and what stands for them.
+/// The action flags of `kafka-consumer-groups`, and their subcommands.
 pub const GROUP_ACTIONS: &[(&str, &str)] = &[
     ("list", "list"),
     ("describe", "describe"),
@@ -130,22 +128,20 @@ pub const GROUP_ACTIONS: &[(&str, &str)] = &[
     ("reset-offsets", "reset"),
 ];
 
-/// What an old tool took and its successor does not.
+/// An option of a Kafka tool that Troupe does not support.
 pub struct Refusal {
-    /// Of which command.
     pub command: &'static [&'static str],
-    /// The flag.
     pub flag: &'static str,
-    /// Whether it is meant, with these values.
+    /// Whether the refusal applies to these values of the flag.
     pub is: fn(&[&str]) -> bool,
     /// What to do instead.
     pub why: &'static str,
 }
 
 const NO_ALL_GROUPS: &str =
-    "--all-groups: name each group that is meant with --group; `troupe groups list` tells what there is";
+    "--all-groups is not supported; pass each group with --group (see `troupe groups list`)";
 
-/// All of it; everything else that an old tool took is taken.
+/// The options that are refused before clap parses the command line.
 pub const REFUSED: &[Refusal] = &[
     Refusal { command: &["groups", "delete"], flag: "all-groups", is: |_| true, why: NO_ALL_GROUPS },
     Refusal { command: &["groups", "reset"], flag: "all-groups", is: |_| true, why: NO_ALL_GROUPS },
@@ -153,26 +149,24 @@ pub const REFUSED: &[Refusal] = &[
         command: &["groups", "delete"],
         flag: "topic",
         is: |topics| topics.len() > 1,
-        why: "--topic: one at a time; write a command for each",
+        why: "only one --topic is supported; run the command once for each topic",
     },
     Refusal {
         command: &["offsets", "get"],
         flag: "offsets",
         is: |numbers| numbers.iter().any(|number| number.parse().is_ok_and(|number: i64| number > 1)),
-        why: "--offsets: brokers of today know of one offset for a time; leave the flag out, and ask once for each time",
+        why: "--offsets must be 1, because current brokers return one offset; run the command once for each --time",
     },
 ];
 
-/// What `--delete-offsets` must have, or it would mean more than it says.
-pub const OF_DELETE_OFFSETS: &[&str] = &["group", "topic"];
+/// The flags that `--delete-offsets` requires.
+pub const DELETE_OFFSETS_FLAGS: &[&str] = &["group", "topic"];
 
-/// A flag that is taken and does nothing.
+/// A flag that is accepted and ignored.
 pub struct Ignored {
-    /// The flag.
     pub flag: &'static str,
-    /// Whether a value comes with it.
+    /// Whether the flag takes a value.
     pub value: bool,
-    /// Why nothing is done.
     pub why: &'static str,
 }
 
@@ -182,21 +176,21 @@ const fn ignored(flag: &'static str, value: bool, why: &'static str) -> Ignored 
 
 const NO_REPORTERS: &str = "there are no metrics reporters";
 const FROM_LEADERS: &str = "partitions are read from their leaders";
-const SETTING: &str = "it is socket.timeout.ms in a file given by --command-config";
+const SETTING: &str = "set socket.timeout.ms in the --command-config file instead";
 
-/// Flags of old tools that mean nothing any more, where the command does not have them itself.
+/// Obsolete flags, which are ignored unless the command defines them.
 pub const IGNORED: &[Ignored] = &[
-    ignored("new-consumer", false, "--zookeeper and --bootstrap-server say which kind of group is meant"),
+    ignored("new-consumer", false, "--zookeeper and --bootstrap-server select the kind of group"),
     ignored("csv-reporter-enabled", false, NO_REPORTERS),
     ignored("metrics-dir", true, NO_REPORTERS),
     ignored("enable-systest-events", false, "there are no events for Kafka's own system tests"),
-    ignored("max-wait-ms", true, "brokers answer as soon as there is something"),
-    ignored("fetchsize", true, "a larger message is fetched all the same"),
-    ignored("clientId", true, "it is client.id in a file given by --command-config"),
+    ignored("max-wait-ms", true, "brokers respond as soon as they have data"),
+    ignored("fetchsize", true, "the fetch size grows to fit large records"),
+    ignored("clientId", true, "set client.id in the --command-config file instead"),
     ignored("replica", true, FROM_LEADERS),
-    ignored("broker-info", false, "brokers are named in what is printed where it matters"),
+    ignored("broker-info", false, "only the output format of ConsumerOffsetChecker lists brokers"),
     ignored("socket.timeout.ms", true, SETTING),
-    ignored("retry.backoff.ms", true, "what can be tried again is, until the time for it is over"),
+    ignored("retry.backoff.ms", true, "requests are retried until their timeout"),
     ignored("timeout", true, SETTING),
-    ignored("verbose", false, "all is shown anyway"),
+    ignored("verbose", false, "all details are always shown"),
 ];

@@ -5,7 +5,7 @@ use clap::CommandFactory;
 use super::*;
 use crate::Cli;
 
-/// Why a line is refused before clap sees it.
+/// The error with which `rewrite` refuses a line.
 fn refused(line: &str) -> String {
     let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
     match rewrite(&words, &Cli::command()) {
@@ -14,7 +14,7 @@ fn refused(line: &str) -> String {
     }
 }
 
-/// As a shell would split it, without quotes.
+/// The rewritten line and its notes. Quotes are not supported.
 fn rewritten(line: &str) -> (String, Vec<String>) {
     let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
     let Rewritten { line, notes, .. } = rewrite(&words, &Cli::command()).unwrap();
@@ -80,7 +80,7 @@ fn an_old_tools_name_selects_its_command() {
             "troupe kafka.tools.SimpleConsumerShell --topic t --offset -1",
             "consume --topic t --offset=-1 --partition=0",
         ),
-        // it has begun at the end since it could read a partition; the shell, and we, at the beginning
+        // the console consumer starts a partition at its end; the simple shell and `troupe consume` at its start
         (
             "kafka-console-consumer.sh --topic t --partition 1",
             "consume --topic t --partition 1 --offset=latest",
@@ -110,7 +110,7 @@ fn an_old_tools_name_selects_its_command() {
             "troupe kafka.tools.VerifyConsumerRebalance --group g --zookeeper.connect=z",
             "verify --group g --zookeeper.connect=z",
         ),
-        // not ours
+        // tools that Troupe does not replace
         ("troupe kafka-topics.sh --list", "kafka-topics.sh --list"),
         ("troupe kafka-run-class.sh kafka.tools.JmxTool", "kafka-run-class.sh kafka.tools.JmxTool"),
         ("kafka-topics.sh --list", "--list"),
@@ -120,7 +120,7 @@ fn an_old_tools_name_selects_its_command() {
 }
 
 #[test]
-fn what_means_nothing_any_more_is_taken_with_a_note() {
+fn obsolete_flags_are_ignored_with_a_note() {
     let line = "kafka-console-consumer.sh --topic t --zookeeper z --new-consumer --csv-reporter-enabled --metrics-dir /tmp/m \
                 --enable-systest-events --max-wait-ms 1000 --fetchsize 1048576 --clientId c --replica -1";
     let (rewritten, notes) = rewritten(line);
@@ -130,11 +130,11 @@ fn what_means_nothing_any_more_is_taken_with_a_note() {
         ["new-consumer", "csv-reporter-enabled", "metrics-dir", "enable-systest-events", "max-wait-ms"];
     assert_eq!(named[..5], expected.map(|flag| format!("--{flag}")));
     assert_eq!(named[5..], ["--fetchsize", "--clientId", "--replica"]);
-    assert!(notes.iter().all(|note| note.contains(" is not acted on: ")), "{notes:?}");
+    assert!(notes.iter().all(|note| note.contains(" is ignored: ")), "{notes:?}");
 }
 
 #[test]
-fn a_flag_that_the_command_has_is_left_to_it() {
+fn a_flag_that_the_command_defines_is_kept() {
     let cli = clap::Command::new("troupe").subcommand(
         clap::Command::new("consume").arg(clap::Arg::new("replica").long("replica").alias("fetchsize")),
     );
@@ -146,7 +146,7 @@ fn a_flag_that_the_command_has_is_left_to_it() {
 }
 
 #[test]
-fn what_nobody_knows_is_an_error_of_clap() {
+fn an_unknown_flag_is_reported_by_clap() {
     let words = ["troupe", "groups", "--zookeeper", "z", "--list", "--no-such"].map(OsString::from);
     let error =
         <Cli as clap::Parser>::try_parse_from(rewrite(&words, &Cli::command()).unwrap().line).err().unwrap();
@@ -155,7 +155,7 @@ fn what_nobody_knows_is_an_error_of_clap() {
 }
 
 #[test]
-fn every_command_of_the_table_is_there() {
+fn every_command_in_the_table_exists() {
     for tool in TOOLS {
         let mut command = Cli::command();
         for word in tool.command {
@@ -171,7 +171,7 @@ fn every_command_of_the_table_is_there() {
 }
 
 #[test]
-fn offsets_are_updated_as_a_file_says() {
+fn update_offsets_reads_zookeeper_and_group_from_its_file() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "zookeeper.connect = z/kafka\ngroup.id=g\n").unwrap();
     let line = format!(
@@ -206,7 +206,7 @@ fn delete_offsets_never_means_a_whole_group() {
     }
 }
 
-/// Each of `REFUSED`.
+/// One line for each entry of `REFUSED`.
 const REFUSED_LINES: &[&str] = &[
     "kafka-consumer-groups.sh --bootstrap-server b --delete --all-groups",
     "kafka-consumer-groups.sh --bootstrap-server b --reset-offsets --all-groups --all-topics --to-earliest",
@@ -215,7 +215,7 @@ const REFUSED_LINES: &[&str] = &[
 ];
 
 #[test]
-fn what_an_old_tool_took_and_no_command_does_is_refused_with_what_to_write() {
+fn unsupported_options_are_refused_with_an_alternative() {
     assert_eq!(REFUSED.len(), REFUSED_LINES.len());
     for (refusal, line) in REFUSED.iter().zip(REFUSED_LINES) {
         assert_eq!(refused(line), format!("{}: {}", refusal.command.join(" "), refusal.why), "{line}");
@@ -223,7 +223,7 @@ fn what_an_old_tool_took_and_no_command_does_is_refused_with_what_to_write() {
 }
 
 /// Both columns of a row of the manual's table.
-fn readme() -> Vec<(String, String)> {
+fn manual() -> Vec<(String, String)> {
     let text = include_str!("../../../../docs/tools.md");
     let from = text.find("<!-- old scripts").unwrap();
     let table = &text[from..from + text[from..].find("<!-- end of old scripts").unwrap()];
@@ -236,7 +236,7 @@ fn readme() -> Vec<(String, String)> {
     .collect()
 }
 
-/// What clap makes of a line as a shell would split it.
+/// Unquotes, rewrites and parses a line.
 fn parsed(line: &str) -> Cli {
     let words: Vec<OsString> =
         line.replace('"', "").replace("\\$", "$").split(' ').map(OsString::from).collect();
@@ -245,8 +245,8 @@ fn parsed(line: &str) -> Cli {
 }
 
 #[test]
-fn every_command_line_of_the_readme_is_understood() {
-    let rows = readme();
+fn every_command_line_in_the_manual_parses() {
+    let rows = manual();
     assert!(rows.len() > 15, "{rows:#?}");
     for (old, new) in &rows {
         parsed(new);
@@ -257,7 +257,7 @@ fn every_command_line_of_the_readme_is_understood() {
 }
 
 #[test]
-fn every_command_line_of_the_page_about_migration_is_understood() {
+fn every_command_line_in_the_migration_guide_parses() {
     let page = include_str!("../../../migration.rs");
     let lines = page.lines().filter_map(|line| line.strip_prefix("//! troupe "));
     let lines: Vec<_> = lines.map(|line| line.split("  ").next().unwrap()).collect();
@@ -270,8 +270,8 @@ fn every_command_line_of_the_page_about_migration_is_understood() {
 }
 
 #[test]
-fn every_old_tool_stands_in_the_readme() {
-    let old: Vec<String> = readme().into_iter().map(|(old, _)| old).collect();
+fn the_manual_lists_every_old_tool() {
+    let old: Vec<String> = manual().into_iter().map(|(old, _)| old).collect();
     // a class that moved to `org.apache` is listed under its original name
     for tool in TOOLS.iter().filter(|tool| tool.classes[0].starts_with("kafka.")) {
         let named = |line: &&String| {

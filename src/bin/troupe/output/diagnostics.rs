@@ -1,7 +1,7 @@
-//! Where the log goes: to stderr; kept back while a screen is drawn, which it would garble.
+//! Writes notes and logs to stderr, or buffers them while a full-screen view is drawn.
 //!
-//! A thread of its own writes it, so that a stderr that nobody reads (`2>&1 | less`) holds up nobody else: neither a
-//! signal, nor who has a group to leave.
+//! A dedicated thread does the writing, so that a blocked stderr (`2>&1 | less`) cannot keep the program from handling
+//! a signal or leaving its group.
 
 use std::collections::VecDeque;
 use std::fmt::Arguments;
@@ -12,19 +12,19 @@ use std::time::{Duration, Instant};
 
 use super::shown::shown;
 
-/// So many writes, by rule lines, are kept back: the last ones.
+/// How many of the latest writes (usually lines) are kept when older ones must be dropped.
 const KEPT: usize = 50;
 
-/// So many writes wait for who reads slowly, and behind them the last [`KEPT`].
+/// The queue's capacity in writes, not counting the last [`KEPT`].
 const WAITING: usize = 1024;
 
-/// So long in all those who have something to say wait for who reads slowly, until that one has read all.
+/// The total time for which callers may block on a full queue. The budget is renewed when the queue drains.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// So long the end waits for who reads slowly.
+/// How long the exit waits for the queue to drain.
 const LAST_LINES: Duration = Duration::from_secs(1);
 
-/// What waits for the writer.
+/// The writer thread's queue.
 struct Queue {
     state: Mutex<State>,
     changed: Condvar,
@@ -32,11 +32,11 @@ struct Queue {
 
 struct State {
     waiting: VecDeque<Vec<u8>>,
-    /// Lines that came behind these and are left out.
+    /// The number of lines dropped between `waiting` and `last`.
     left_out: usize,
-    /// What came last, behind what is left out.
+    /// The latest writes that did not fit into `waiting`.
     last: VecDeque<Vec<u8>>,
-    /// How long may still be waited for space.
+    /// The remainder of [`PATIENCE`].
     patience: Duration,
     is_writing: bool,
 }
@@ -61,7 +61,7 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits a little where there is no space; then the oldest of what came last is left out.
+    /// Queues a write. If the queue stays full, the oldest write of the overflow is dropped.
     fn put(&self, text: &[u8]) {
         let mut state = self.state();
         while state.is_full() && !state.patience.is_zero() {
@@ -74,7 +74,7 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    /// The next to write; waits for it.
+    /// Blocks until there is something to write.
     fn next(&self) -> Vec<u8> {
         let mut state = self.state();
         state.is_writing = false;
@@ -90,17 +90,17 @@ impl Queue {
         }
     }
 
-    /// Waits until all is written, or so long.
+    /// Blocks until everything is written, or for `limit`.
     fn wait_written(&self, limit: Duration) {
         let is_written =
             |state: &mut State| state.waiting.is_empty() && !state.is_behind() && !state.is_writing;
-        // in time or not: it was the last thing
+        // the process exits either way
         drop(self.changed.wait_timeout_while(self.state(), limit, |state| !is_written(state)));
     }
 }
 
 impl State {
-    /// Something is kept apart already, which what comes must not overtake.
+    /// Whether there is an overflow, which new writes must not overtake.
     fn is_behind(&self) -> bool {
         self.left_out > 0 || !self.last.is_empty()
     }
@@ -127,14 +127,14 @@ impl State {
             std::mem::swap(&mut self.waiting, &mut self.last);
             if self.left_out > 0 {
                 let lines = std::mem::take(&mut self.left_out);
-                return Some(format!("{lines} lines left out: stderr is not read\n").into_bytes());
+                return Some(format!("{lines} lines dropped: stderr was blocked\n").into_bytes());
             }
         }
         self.waiting.pop_front()
     }
 }
 
-/// Whether there is the one writer: none where no thread can be had.
+/// Starts the writer thread on first use. Returns `false` if it could not be spawned.
 fn has_writer() -> bool {
     static WRITER: OnceLock<bool> = OnceLock::new();
     let start = || thread::Builder::new().name("stderr".to_owned()).spawn(write_all).is_ok();
@@ -143,7 +143,7 @@ fn has_writer() -> bool {
 
 fn write_all() {
     loop {
-        // nobody is left to tell that it failed
+        // there is nowhere to report this error
         drop(io::stderr().write_all(&QUEUE.next()));
     }
 }
@@ -156,7 +156,7 @@ fn write(text: &[u8]) {
     }
 }
 
-/// Waits until all is written, but not for ever: before the process ends.
+/// Waits briefly for queued output. Call this before the process exits.
 pub fn flush() {
     if has_writer() {
         QUEUE.wait_written(LAST_LINES);
@@ -165,24 +165,23 @@ pub fn flush() {
 
 static HELD: Mutex<Option<VecDeque<Vec<u8>>>> = Mutex::new(None);
 
-/// Lines for stderr, in which names stand that others chose.
+/// Writes lines to stderr, escaping control characters in untrusted names.
 pub fn say(text: Arguments) {
     let lines: String = text.to_string().lines().map(|line| shown(line) + "\n").collect();
-    // it does not fail
+    // `Diagnostics` never fails
     let _ = Diagnostics.write_all(lines.as_bytes());
 }
 
-/// stderr, or what keeps back what goes there. Never fails: where nobody reads it any more (`2>&1 | head`), nobody is left
-/// to tell, and there may be a group to leave.
+/// A writer to stderr that never fails: after stderr is closed (`2>&1 | head`), the member must still leave its group.
 #[derive(Clone, Copy, Debug)]
 pub struct Diagnostics;
 
-/// Keeps the log back until it is dropped; then its last lines are printed.
+/// A guard that buffers diagnostics, and prints the last lines when it is dropped.
 #[must_use]
 pub struct Held(());
 
 impl Held {
-    /// From now on.
+    /// Starts buffering.
     pub fn back() -> Self {
         *HELD.lock().unwrap_or_else(PoisonError::into_inner) = Some(VecDeque::new());
         Self(())
@@ -235,22 +234,22 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_reads_is_left_out_and_counted_but_for_the_last_lines() {
+    fn a_full_queue_counts_dropped_lines_and_keeps_the_latest() {
         let queue = Queue::new(Duration::from_millis(20));
         let (all, more) = (WAITING + 7 + KEPT, 3);
         (0..all).for_each(|n| queue.put(&line(n)));
         (0..WAITING).for_each(|n| assert_eq!(queue.next(), line(n)));
-        assert_eq!(queue.next(), b"7 lines left out: stderr is not read\n");
-        // what comes now stands behind it
+        assert_eq!(queue.next(), b"7 lines dropped: stderr was blocked\n");
+        // new lines follow the kept ones
         (all..all + more).for_each(|n| queue.put(&line(n)));
         (WAITING + 7..all + more).for_each(|n| assert_eq!(queue.next(), line(n)));
-        // the last one is being written, without end
+        // the last write never completes
         queue.wait_written(Duration::from_millis(1));
         assert!(queue.state().is_writing);
     }
 
     #[test]
-    fn nothing_is_left_out_while_it_is_read_slowly() {
+    fn a_slow_reader_loses_no_lines() {
         let queue = Queue::new(Duration::from_secs(60));
         let all = WAITING + 2 * KEPT;
         thread::scope(|threads| {

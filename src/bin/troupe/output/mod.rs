@@ -1,6 +1,6 @@
-//! What commands print: rows, as a table for people or as JSON for programs.
+//! Prints rows as a table or as JSON.
 //!
-//! On stdout are results and nothing else; notes, warnings, counts and progress go to stderr.
+//! Only results go to stdout. Notes, warnings, counts and progress go to stderr.
 
 pub mod diagnostics;
 pub mod old;
@@ -16,30 +16,27 @@ use serde::Serialize;
 /// How rows are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Output {
-    /// Columns under a head, for people
+    /// Aligned columns with a header
     #[default]
     Table,
-    /// One JSON array; what is not known is null
+    /// One JSON array; unknown values are null
     Json,
     /// The format of the Kafka tool by whose name the program was called. Each command prints it itself.
     #[value(skip)]
     Old(old::OldFormat),
 }
 
-/// What is printed as rows.
+/// A row of a table, or an element of a JSON array.
 pub trait Row: Serialize {
-    /// The columns' heads.
+    /// The column headers.
     const HEAD: &'static [&'static str];
 
-    /// One cell per column; what is not known is `-`.
+    /// One cell per column, with `-` for an unknown value.
     fn cells(&self) -> Vec<String>;
 }
 
 impl Output {
-    /// Prints rows to stdout.
-    ///
-    /// # Errors
-    /// Of stdout. `?` makes of a closed one (`| head`) the quiet end that people expect.
+    /// Prints rows to stdout. If stdout is closed (`| head`), `?` turns the error into a silent exit.
     pub fn print<R: Row>(self, rows: &[R]) -> io::Result<()> {
         let mut out = io::stdout().lock();
         self.write(rows, &mut out)?;
@@ -47,9 +44,6 @@ impl Output {
     }
 
     /// Prints rows to a writer.
-    ///
-    /// # Errors
-    /// Of the writer.
     pub fn write<R: Row>(self, rows: &[R], out: &mut impl Write) -> io::Result<()> {
         match self {
             Self::Table | Self::Old(_) => {
@@ -60,15 +54,12 @@ impl Output {
     }
 }
 
-/// A cell: what is not known is `-`.
+/// Formats a cell, with `-` for `None`.
 pub fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// Prints a value to stdout, as [`Output::Json`] does rows.
-///
-/// # Errors
-/// Of stdout.
+/// Prints a value to stdout as JSON.
 pub fn print_json(value: &(impl Serialize + ?Sized)) -> io::Result<()> {
     let mut out = io::stdout().lock();
     json(value, &mut out)?;
@@ -80,12 +71,12 @@ fn json(value: &(impl Serialize + ?Sized), out: &mut impl Write) -> io::Result<(
     writeln!(out)
 }
 
-/// Whether a stream is shown in colours: it is a terminal, and nobody asked for none (<https://no-color.org>).
+/// Whether to use colours: the stream is a terminal, and `NO_COLOR` is not set (<https://no-color.org>).
 pub fn colours(stream: &impl IsTerminal) -> bool {
     stream.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// Columns of whole numbers stand at the right.
+/// Builds the table. Integer columns are right-aligned.
 fn table<R: Row>(rows: &[R]) -> Table {
     let rows: Vec<Vec<String>> = rows
         .iter()

@@ -1,43 +1,36 @@
-//! Bars of long work: on stderr, only on a terminal, and gone when the work is. Elsewhere nothing is drawn.
-//!
-//! ```ignore
-//! let progress = Progress::beside_results("offsets read", Some(total)); // or Progress::of("written", None)
-//! for record in records {
-//!     progress.add(1);
-//! }
-//! ```
+//! Progress bars on stderr. A bar is drawn only on a terminal, and is cleared when the work ends.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// Of a total that is known.
+/// The template for a known total.
 const BAR: &str = "{msg} [{bar:30}] {human_pos}/{human_len} ({per_sec}, {eta} left)";
-/// Of work whose end is not known.
+/// The template for an unknown total.
 const COUNT: &str = "{msg} {spinner} {human_pos} ({per_sec}, {elapsed})";
-/// Of waiting, where there is nothing to count.
+/// The template for a wait with nothing to count.
 const WAIT: &str = "{msg} {spinner} {elapsed}";
 /// How often a spinner turns.
 const TURN: Duration = Duration::from_millis(250);
 
-/// How far a piece of work is. Its bar goes when it is dropped.
+/// A progress bar, which is cleared on drop.
 pub struct Progress(ProgressBar);
 
 impl Progress {
-    /// Of work that prints nothing until it is done, or all of it to a file. `what` is done, as in `offsets written`.
+    /// A bar for work that prints nothing while it runs. `what` is a label such as `offsets written`.
     pub fn of(what: &'static str, total: Option<u64>) -> Self {
         Self::drawn(ProgressDrawTarget::stderr(), what, total)
     }
 
-    /// Of work that prints its results to stdout meanwhile: no bar where that is a terminal too, as both would tangle.
+    /// A bar for work that prints results while it runs. Hidden if stdout is a terminal, where the two would mix.
     pub fn beside_results(what: &'static str, total: Option<u64>) -> Self {
         let tangles = io::stdout().is_terminal();
         let target = if tangles { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
         Self::drawn(target, what, total)
     }
 
-    /// Of waiting: just what for, and since when.
+    /// A spinner with a label and the elapsed time.
     pub fn waiting(what: &'static str) -> Self {
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
         Self::styled(bar, what, WAIT)
@@ -58,17 +51,16 @@ impl Progress {
         Self(bar)
     }
 
-    /// So many more are done.
     pub fn add(&self, done: u64) {
         self.0.inc(done);
     }
 
-    /// Shows from now on that it is about something else.
+    /// Changes the label.
     pub fn show(&self, what: String) {
         self.0.set_message(what);
     }
 
-    /// Prints to stderr with `say`, the bar out of the way meanwhile: warnings, notes.
+    /// Hides the bar while `say` writes to stderr.
     pub fn beside<R>(&self, say: impl FnOnce() -> R) -> R {
         self.0.suspend(say)
     }
@@ -88,7 +80,7 @@ mod tests {
 
     use super::*;
 
-    /// A terminal that keeps what stands on its last line.
+    /// A terminal that records its last line.
     #[derive(Clone, Debug, Default)]
     struct Line(Arc<Mutex<String>>);
 
@@ -143,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bar_shows_how_far_the_work_is_and_goes_with_it() {
+    fn a_bar_shows_progress_and_is_cleared_on_drop() {
         let line = Line::default();
         let progress = line.bar("offsets written", Some(2_000));
         progress.add(999);
@@ -167,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_is_about_may_change() {
+    fn the_label_can_change() {
         let line = Line::default();
         let progress = line.bar("members", None);
         progress.show("offsets".to_owned());
@@ -176,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_do_not_tangle_with_the_bar() {
+    fn the_bar_is_hidden_while_a_note_is_printed() {
         let line = Line::default();
         let progress = line.bar("records read", Some(2));
         progress.0.force_draw();
@@ -186,7 +178,7 @@ mod tests {
 
     #[test]
     fn nothing_is_drawn_without_a_terminal() {
-        // whether the test's own stderr and stdout are terminals is not known: the rule is
+        // the test itself may or may not run on a terminal
         let beside = Progress::beside_results("records read", Some(2));
         assert_eq!(beside.0.is_hidden(), io::stdout().is_terminal() || !io::stderr().is_terminal());
         assert_eq!(Progress::waiting("members").0.is_hidden(), !io::stderr().is_terminal());

@@ -1,9 +1,8 @@
-//! Names that others chose, as text that a terminal cannot mistake for commands.
+//! Escapes untrusted names, so that they cannot control a terminal.
 
 use std::borrow::Cow;
 
-/// `text` with escapes for what a terminal obeys or hides: control characters, and the invisible ones that turn the
-/// direction of writing or join what looks apart.
+/// Escapes control characters, and invisible ones such as direction overrides and zero-width joiners.
 pub fn shown(text: &str) -> Cow<'_, str> {
     if !text.chars().any(is_odd) {
         return Cow::Borrowed(text);
@@ -30,7 +29,7 @@ mod tests {
     use super::shown;
 
     #[test]
-    fn b27_names_are_shown_as_text() {
+    fn only_control_and_invisible_characters_are_escaped() {
         for name in ["orders", "data/x:y", "p_#1", "sp ace", "<img src=x onerror=1>", "größe", "注文"] {
             assert_eq!(shown(name), name);
         }

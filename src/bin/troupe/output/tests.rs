@@ -21,7 +21,7 @@ fn printed(output: Output, rows: &[Lag]) -> String {
 }
 
 #[test]
-fn a_table_has_its_numbers_at_the_right() {
+fn numbers_are_right_aligned() {
     let rows = [
         Lag { topic: "orders", lag: Some(12_345) },
         Lag { topic: "a", lag: Some(7) },
@@ -32,7 +32,7 @@ fn a_table_has_its_numbers_at_the_right() {
 }
 
 #[test]
-fn json_is_an_array_with_null_for_what_is_not_known() {
+fn json_is_an_array_with_null_for_unknown_values() {
     let json = printed(Output::Json, &[Lag { topic: "a", lag: None }]);
     assert_eq!(json, "[\n  {\n    \"topic\": \"a\",\n    \"lag\": null\n  }\n]\n");
     assert_eq!(printed(Output::Json, &[]), "[]\n");

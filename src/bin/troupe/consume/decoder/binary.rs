@@ -1,9 +1,9 @@
-//! Bytes as text from which they can be had again.
+//! Reversible text encodings of bytes.
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
 const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// Two lower-case digits a byte.
+/// Two lower-case digits per byte.
 pub fn hex(bytes: &[u8]) -> String {
     bytes
         .iter()
@@ -26,7 +26,7 @@ pub fn base64(bytes: &[u8]) -> String {
     text
 }
 
-/// As Java's `Bytes.toString`.
+/// Escapes bytes like Java's `Bytes.toString`.
 pub fn escaped(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for &byte in bytes {

@@ -1,5 +1,5 @@
-//! Numbers as `Float.toString` and `Double.toString` of Java 19 and later write them: the fewest digits that name it,
-//! and an exponent outside of 0.001 to 10 000 000.
+//! Formats numbers like `Float.toString` and `Double.toString` of Java 19 and later: the shortest digits that
+//! round-trip, with an exponent outside the range from 0.001 to 10,000,000.
 
 pub fn double(number: f64) -> String {
     java(number.abs(), format!("{number:e}"), number.to_string())
@@ -9,7 +9,7 @@ pub fn float(number: f32) -> String {
     java(number.abs().into(), format!("{number:e}"), number.to_string())
 }
 
-/// `scientific` and `plain` as Rust writes it.
+/// Converts Rust's `scientific` or `plain` notation, chosen by the magnitude `size`.
 fn java(size: f64, scientific: String, plain: String) -> String {
     if size.is_infinite() {
         return plain.replace("inf", "Infinity");

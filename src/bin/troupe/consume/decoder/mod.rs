@@ -1,4 +1,4 @@
-//! What keys, values and values of headers are printed as.
+//! Decodes keys, values and header values for printing.
 
 mod binary;
 mod java_numbers;
@@ -11,14 +11,14 @@ use serde::de::IgnoredAny;
 pub use binary::base64;
 use protobuf::Protobuf;
 
-/// How bytes that are not null are made text.
+/// A conversion of non-null bytes to text.
 #[derive(Clone, Debug)]
 pub enum Decoder {
-    /// The bytes as they are; in JSON text, or base64 where they are not UTF-8.
+    /// The raw bytes. In JSON they become a string, or base64 if they are not UTF-8.
     Utf8,
-    /// Text in which what is not UTF-8 is replaced by U+FFFD: Java's `StringDeserializer`.
+    /// Java's `StringDeserializer`: replaces invalid UTF-8 with U+FFFD.
     Text,
-    /// Java's `BytesDeserializer`: what is not printable ASCII as `\xNN`.
+    /// Java's `BytesDeserializer`: writes bytes other than printable ASCII as `\xNN`.
     Escaped,
     Json,
     Hex,
@@ -33,16 +33,15 @@ pub enum Decoder {
     Protobuf(Protobuf),
 }
 
-/// What came of it.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decoded<'a> {
     Bytes(&'a [u8]),
     Text(Cow<'a, str>),
-    /// A value in JSON.
+    /// A serialized JSON value.
     Json(String),
 }
 
-/// Names of the decoders that need no more; those of Java's classes have `Deserializer` behind them.
+/// The decoders without parameters: our name, and the Java class name without `Deserializer`.
 const NAMES: &[(&str, &str, Decoder)] = &[
     ("utf8", "ByteArray", Decoder::Utf8),
     ("utf8", "ByteBuffer", Decoder::Utf8),
@@ -62,7 +61,7 @@ const NAMES: &[(&str, &str, Decoder)] = &[
 ];
 
 impl Decoder {
-    /// By our name, a Java class, or `protobuf:FILE#MESSAGE`.
+    /// Looks up a decoder by our name, by Java class, or as `protobuf:FILE#MESSAGE`.
     pub fn named(name: &str) -> Result<Self, String> {
         let name = name.trim();
         if let Some(schema) = name.strip_prefix("protobuf:") {
@@ -76,13 +75,13 @@ impl Decoder {
             known.dedup();
             let known = known.join(", ");
             format!(
-                "no decoder `{name}`; there are {known}, protobuf:FILE#MESSAGE (FILE is a descriptor set), and \
-                 org.apache.kafka.common.serialization.*Deserializer of these"
+                "unknown decoder `{name}`; use one of {known}, protobuf:FILE#MESSAGE (FILE is a descriptor set), or \
+                 the matching org.apache.kafka.common.serialization.*Deserializer"
             )
         })
     }
 
-    /// The bytes as text; the error says what they are not.
+    /// Decodes the bytes. The error names the expected type.
     pub fn decode<'a>(&self, bytes: &'a [u8]) -> Result<Decoded<'a>, String> {
         Ok(match self {
             Self::Utf8 => Decoded::Bytes(bytes),
@@ -112,7 +111,7 @@ impl Decoded<'_> {
         }
     }
 
-    /// As a JSON value; bytes that are no text are marked by an object around them.
+    /// Serializes to JSON. Bytes that are not UTF-8 become `{"base64":"..."}`.
     pub fn to_json(&self) -> String {
         match self {
             Self::Bytes(bytes) => match str::from_utf8(bytes) {
@@ -130,7 +129,7 @@ pub fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// The part of a Java class's name, or of an old Scala one, that says what it decodes.
+/// The type in the name of a Java deserializer or Scala decoder class, such as `Long`.
 fn java_name(class: &str) -> Option<&str> {
     let java = class.strip_prefix("org.apache.kafka.common.serialization.");
     let scala = class.strip_prefix("kafka.serializer.");
@@ -140,18 +139,18 @@ fn java_name(class: &str) -> Option<&str> {
 }
 
 fn sized<const N: usize>(bytes: &[u8], what: &str) -> Result<[u8; N], String> {
-    bytes.try_into().map_err(|_| format!("{} bytes are not {what}, which has {N}", bytes.len()))
+    bytes.try_into().map_err(|_| format!("expected {what} of {N} bytes, found {} bytes", bytes.len()))
 }
 
 fn boolean(bytes: &[u8]) -> Result<bool, String> {
     match sized(bytes, "a boolean")? {
         [0] => Ok(false),
         [1] => Ok(true),
-        [other] => Err(format!("byte {other} is not a boolean, which is 0 or 1")),
+        [other] => Err(format!("expected a boolean (0 or 1), found {other}")),
     }
 }
 
-/// A number that JSON has no form for is text.
+/// JSON cannot represent NaN and the infinities, so these become strings.
 fn number<'a>(text: String) -> Decoded<'a> {
     if text.ends_with(|last: char| last.is_ascii_digit()) {
         Decoded::Json(text)
@@ -167,10 +166,10 @@ fn uuid(bytes: &[u8]) -> Result<String, String> {
             .map(|group| group.bytes().all(|digit| digit.is_ascii_hexdigit()).then_some(group.len()));
         groups.eq([8, 4, 4, 4, 12].map(Some))
     });
-    text.map(str::to_ascii_lowercase).ok_or_else(|| format!("{} bytes are not a UUID's text", bytes.len()))
+    text.map(str::to_ascii_lowercase).ok_or_else(|| format!("not a UUID string ({} bytes)", bytes.len()))
 }
 
-/// JSON in one line, with its numbers and the order of its keys as they are.
+/// Removes the white space between JSON tokens, preserving number literals and key order.
 fn compact_json(bytes: &[u8]) -> Result<String, String> {
     let text = str::from_utf8(bytes).map_err(|error| format!("not JSON: {error}"))?;
     serde_json::from_str::<IgnoredAny>(text).map_err(|error| format!("not JSON: {error}"))?;

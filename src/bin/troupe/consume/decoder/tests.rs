@@ -16,7 +16,7 @@ fn json(decoder: &str, bytes: &[u8]) -> String {
 }
 
 #[test]
-fn bytes_go_through_as_they_are() {
+fn utf8_passes_bytes_through_unchanged() {
     let decoder = Decoder::named("utf8").unwrap();
     assert_eq!(decoder.decode(b"\xff\x00a").unwrap().as_bytes(), b"\xff\x00a");
     assert_eq!(json("utf8", "é\"\n".as_bytes()), r#""é\"\n""#);
@@ -24,16 +24,16 @@ fn bytes_go_through_as_they_are() {
 }
 
 #[test]
-fn base64_is_rfc_4648s() {
+fn base64_matches_rfc_4648() {
     let vectors = ["", "f", "fo", "foo", "foob", "fooba", "foobar"]
         .map(|plain| text("base64", plain.as_bytes()).unwrap());
     assert_eq!(vectors, ["", "Zg==", "Zm8=", "Zm9v", "Zm9vYg==", "Zm9vYmE=", "Zm9vYmFy"]);
     assert_eq!(text("hex", b"\x00\xffA"), Ok("00ff41".to_owned()));
 }
 
-/// What jshell 21 prints.
+/// The expected strings come from jshell 21.
 #[test]
-fn numbers_read_as_in_java() {
+fn numbers_are_formatted_as_in_java() {
     let doubles = [0.0, -0.0, 1.0, 1e7, 9_999_999.5, 1e-3, 1e-4, -2.5e10, 0.1, f64::MAX, f64::MIN_POSITIVE];
     let doubles = doubles.map(|number: f64| text("double", &number.to_be_bytes()).unwrap());
     let expected = [
@@ -76,23 +76,23 @@ fn java_classes_are_known_by_their_names() {
     {
         let error = Decoder::named(unknown).unwrap_err();
         assert!(
-            error.starts_with(&format!("no decoder `{unknown}`; there are utf8, string, escaped")),
+            error.starts_with(&format!("unknown decoder `{unknown}`; use one of utf8, string, escaped")),
             "{error}"
         );
     }
 }
 
 #[test]
-fn what_does_not_decode_says_what_it_is_not() {
-    assert_eq!(text("long", b"null"), Err("4 bytes are not a long, which has 8".to_owned()));
-    assert_eq!(text("boolean", &[2]), Err("byte 2 is not a boolean, which is 0 or 1".to_owned()));
-    assert_eq!(text("uuid", b"123"), Err("3 bytes are not a UUID's text".to_owned()));
+fn a_decode_error_names_the_expected_type() {
+    assert_eq!(text("long", b"null"), Err("expected a long of 8 bytes, found 4 bytes".to_owned()));
+    assert_eq!(text("boolean", &[2]), Err("expected a boolean (0 or 1), found 2".to_owned()));
+    assert_eq!(text("uuid", b"123"), Err("not a UUID string (3 bytes)".to_owned()));
     assert!(text("json", b"{\"a\":").unwrap_err().starts_with("not JSON: "));
     assert!(text("json", b"\"\xff\"").unwrap_err().starts_with("not JSON: "));
 }
 
 #[test]
-fn json_becomes_one_line_and_stays_as_it_is_otherwise() {
+fn json_is_compacted_but_otherwise_unchanged() {
     let json =
         "{ \"z\": [1.10, 123456789012345678901234567890],\n\t\"a b\" : \"c \\\" \\\\\" , \"d\" : null }";
     let expected = r#"{"z":[1.10,123456789012345678901234567890],"a b":"c \" \\","d":null}"#;
@@ -100,7 +100,7 @@ fn json_becomes_one_line_and_stays_as_it_is_otherwise() {
 }
 
 #[test]
-fn a_descriptor_set_tells_a_message() {
+fn protobuf_is_decoded_with_a_descriptor_set() {
     let field = |name: &str, number, kind: Type| FieldDescriptorProto {
         name: Some(name.to_owned()),
         number: Some(number),
@@ -128,7 +128,7 @@ fn a_descriptor_set_tells_a_message() {
     assert_eq!(json(&decoder, b"\x08\x05\x12\x02hi"), r#"{"orderId":"5","note":"hi"}"#);
     assert!(text(&decoder, b"\x08").unwrap_err().starts_with("not a shop.Order: "));
     let unknown = Decoder::named(&format!("protobuf:{path}#shop.Nothing")).unwrap_err();
-    assert_eq!(unknown, format!("{path}: no message shop.Nothing; there are shop.Order"));
+    assert_eq!(unknown, format!("{path}: unknown message shop.Nothing; use one of shop.Order"));
     assert!(Decoder::named("protobuf:no.such#a.B").unwrap_err().starts_with("no.such: "));
     assert!(
         Decoder::named("protobuf:order.pb").unwrap_err().contains("must be protobuf:FILE#package.Message")

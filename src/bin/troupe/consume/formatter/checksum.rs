@@ -1,4 +1,4 @@
-//! Kafka's `ChecksumMessageFormatter`, which it had up to 1.1.
+//! The `ChecksumMessageFormatter` of Kafka 1.1 and earlier.
 
 use kafka_troupe::Record;
 use kafka_troupe::proto::kafka::records::message_checksum;
@@ -6,7 +6,7 @@ use kafka_troupe::proto::kafka::records::message_checksum;
 use super::Formatter;
 use super::layout::Layout;
 
-/// What property `topic` says, and the checksum of the record as a message of magic 0 or 1.
+/// Prints the `topic` property and the checksum that the record has in message format 0 or 1.
 pub struct Checksum(pub Layout);
 
 impl Formatter for Checksum {

@@ -6,8 +6,8 @@ use super::Formatter;
 use super::layout::{Layout, timestamp};
 use crate::consume::decoder::Decoder;
 
-/// Timestamp, partition, offset, headers, key, value: the order of 2.7 and later, and of those before as far as they print
-/// these (1.1: timestamp, key and value). Only 2.5 and 2.6 differ: they have the partition's bare number behind the value.
+/// Prints timestamp, partition, offset, headers, key and value, in the order of Kafka 2.7 and later. Earlier releases
+/// print a subset in the same order, except 2.5 and 2.6, which put the partition number after the value.
 pub struct Default(pub Layout);
 
 impl Formatter for Default {
@@ -35,7 +35,7 @@ impl Formatter for Default {
             self.decoded(&layout.value_decoder, value, |value| line.field(value))
                 .map_err(|why| format!("value: {why}"))?;
         }
-        // nothing at all has no end either
+        // without any field, no line separator is printed either
         if line.begun {
             line.out.extend_from_slice(layout.end.as_bytes());
         }
@@ -60,7 +60,7 @@ impl Default {
         Ok(text)
     }
 
-    /// Null is not decoded. (Java decodes the bytes of the literal in its place: four, which are an integer.)
+    /// Null is not decoded. (Java decodes the four bytes of the literal `null` instead, for example as an integer.)
     fn decoded(
         &self,
         decoder: &Decoder,
@@ -75,7 +75,7 @@ impl Default {
     }
 }
 
-/// Fields with a separator between.
+/// Joins fields with a separator.
 struct Line<'a> {
     out: &'a mut Vec<u8>,
     separator: &'a str,

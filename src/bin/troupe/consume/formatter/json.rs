@@ -1,4 +1,4 @@
-//! A record as one JSON object in one line.
+//! Prints each record as a JSON object on one line.
 
 use kafka_troupe::Record;
 
@@ -6,7 +6,7 @@ use super::Formatter;
 use super::layout::Layout;
 use crate::consume::decoder::{Decoder, quoted};
 
-/// All that the record has, whatever the layout leaves out; keys and values as their decoders say.
+/// Prints every field, ignoring the `print.*` properties. Only the layout's decoders are used.
 pub struct Json(pub Layout);
 
 impl Formatter for Json {

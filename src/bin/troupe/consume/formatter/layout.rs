@@ -1,4 +1,4 @@
-//! What the properties of Kafka's formatters say.
+//! The properties of Kafka's formatters.
 
 use kafka_troupe::{Record, TimestampType};
 
@@ -22,7 +22,7 @@ pub const KEYS: [&str; 14] = [
     "topic",
 ];
 
-/// What is printed of a record, and how.
+/// Which fields of a record are printed, and how.
 pub struct Layout {
     pub timestamp: bool,
     pub partition: bool,
@@ -30,16 +30,16 @@ pub struct Layout {
     pub headers: bool,
     pub key: bool,
     pub value: bool,
-    /// Between what is printed.
+    /// Printed between fields.
     pub separator: String,
-    /// Behind the last.
+    /// Printed after the last field.
     pub end: String,
     pub between_headers: String,
     pub null: String,
     pub key_decoder: Decoder,
     pub value_decoder: Decoder,
     pub headers_decoder: Decoder,
-    /// Before a checksum.
+    /// Printed before a checksum.
     pub topic: Option<String>,
 }
 
@@ -65,7 +65,7 @@ impl Default for Layout {
 }
 
 impl Layout {
-    /// Sets a property, if it is a formatter's.
+    /// Sets a property. Returns `false` if the key is not a formatter property.
     pub fn set(&mut self, key: &str, value: &str) -> Result<bool, String> {
         if let Some(flag) = self.flag(key) {
             *flag = boolean(value).ok_or_else(|| format!("{key}: must be true or false, not `{value}`"))?;
@@ -112,14 +112,14 @@ impl Layout {
         })
     }
 
-    /// The same, but all bytes in hex.
+    /// Replaces all decoders with the hex decoder.
     pub fn in_hex(self) -> Self {
         let (key_decoder, value_decoder, headers_decoder) = (Decoder::Hex, Decoder::Hex, Decoder::Hex);
         Self { key_decoder, value_decoder, headers_decoder, ..self }
     }
 }
 
-/// As in Java: white space and case do not count.
+/// Ignores white space and case, as Java does.
 fn boolean(text: &str) -> Option<bool> {
     match text.trim() {
         text if text.eq_ignore_ascii_case("true") => Some(true),
@@ -128,7 +128,7 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// As Java's `TimestampType` and the time read beside each other; none in message format 0.
+/// The timestamp and its type as Java prints them. Message format 0 has none.
 pub fn timestamp(record: &Record) -> Option<String> {
     let kind = match record.timestamp_type() {
         TimestampType::Create => "CreateTime",

@@ -7,7 +7,7 @@ use super::Formatter;
 use super::default::Default;
 use super::layout::timestamp;
 
-/// As the default one, and says the same in the log at level info, whatever the layout leaves out.
+/// Prints like the default formatter, and also logs timestamp, key and value at info level.
 pub struct Logging(pub Default);
 
 impl Formatter for Logging {

@@ -1,4 +1,4 @@
-//! How a record is printed.
+//! The output formats for records.
 
 mod checksum;
 mod default;
@@ -22,13 +22,12 @@ use logging::Logging;
 use offsets::Offsets;
 use offsets_json::OffsetsJson;
 
-/// Prints records, each as a whole.
+/// Turns records into text.
 pub trait Formatter: Send {
-    /// Puts one record's text, with what ends it, behind what is in `out`; the error is why it does not decode, and
-    /// then `out` may hold a part of it.
+    /// Appends the record's text and line separator to `out`. After a decode error, `out` may hold partial output.
     fn write(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), String>;
 
-    /// Whether stdout is for programs: then nothing else may go there.
+    /// Whether the output is JSON, in which case nothing else may be written to stdout.
     fn is_json(&self) -> bool {
         false
     }
@@ -39,7 +38,7 @@ pub type Properties = Vec<(String, String)>;
 
 type Make = fn(Layout) -> Box<dyn Formatter>;
 
-/// What there is, by our names.
+/// The formatters by name.
 const FORMATTERS: &[(&str, Make)] = &[
     ("default", |layout| Box::new(Default(layout))),
     ("logging", |layout| Box::new(Logging(Default(layout)))),
@@ -49,7 +48,7 @@ const FORMATTERS: &[(&str, Make)] = &[
     ("hex", |layout| Box::new(Default(layout.in_hex()))),
 ];
 
-/// The classes that people have in their scripts, each generation's by its package.
+/// Kafka's formatter classes, and our names for them.
 const CLASSES: &[(&str, &str)] = &[
     ("DefaultMessageFormatter", "default"),
     ("LoggingMessageFormatter", "logging"),
@@ -57,10 +56,10 @@ const CLASSES: &[(&str, &str)] = &[
     ("ChecksumMessageFormatter", "checksum"),
 ];
 
-/// Of [`CLASSES`]: up to 0.8.1, up to 3.4, from 3.5.
+/// The packages of [`CLASSES`]: up to 0.8.1, up to 3.4, and since 3.5.
 const PACKAGES: &[&str] = &["kafka.consumer.", "kafka.tools.", "org.apache.kafka.tools.consumer."];
 
-/// The formatter that the command line asks for, and the properties that are not its own.
+/// Returns the selected formatter, and the properties that it did not recognize.
 pub fn chosen(args: &Args) -> Result<(Box<dyn Formatter>, Properties), String> {
     let mut layout = Layout::default();
     let mut rest = Properties::new();
@@ -102,8 +101,8 @@ fn named(name: &str, layout: Layout) -> Result<Box<dyn Formatter>, String> {
         let ours: Vec<_> = FORMATTERS.iter().map(|(name, _)| *name).collect();
         let classes: Vec<_> = CLASSES.iter().map(|(class, _)| *class).collect();
         format!(
-            "no formatter `{name}`; there are {}, and of Kafka's classes, of any generation, {}, and for \
-             __consumer_offsets OffsetsMessageFormatter and GroupMetadataMessageFormatter",
+            "unknown formatter `{name}`; use one of {}, or the full name of a Kafka class: {}, or for \
+             __consumer_offsets OffsetsMessageFormatter or GroupMetadataMessageFormatter",
             ours.join(", "),
             classes.join(", ")
         )

@@ -1,11 +1,11 @@
-//! Kafka's formatters of the records of `__consumer_offsets`.
+//! Kafka's text formatters for `__consumer_offsets`.
 
 use kafka_troupe::Record;
 use kafka_troupe::proto::kafka::offsets_topic::{OffsetsFormatter, decode};
 
 use super::Formatter;
 
-/// A line for each record of its kind, nothing for others.
+/// Prints either offset or group records, and ignores the other kind.
 pub struct Offsets(pub OffsetsFormatter);
 
 impl Formatter for Offsets {

@@ -1,7 +1,7 @@
-//! What Kafka's formatters of 3.9 and later print of the records of `__consumer_offsets`: JSON.
+//! The JSON formatters for `__consumer_offsets` of Kafka 3.9 and later.
 //!
-//! They put no line's end behind it; here each record is a line. What stands for the kind of a key is called `version`
-//! by those of 3.9, and so here; `type` by those of 4.x.
+//! Unlike Kafka's, these end each record with a newline. The key's type is called `version`, as in 3.9; Kafka 4.x calls
+//! it `type`.
 
 use kafka_troupe::Record;
 use kafka_troupe::proto::kafka::offsets_topic::{
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::Formatter;
 use crate::consume::decoder::base64;
 
-/// A line for each record of its kind, nothing for others.
+/// Prints either offset or group records, and ignores the other kind.
 pub enum OffsetsJson {
     /// `org.apache.kafka.tools.consumer.OffsetsMessageFormatter`
     Offsets,
@@ -22,7 +22,6 @@ pub enum OffsetsJson {
 }
 
 impl OffsetsJson {
-    /// By the Java class.
     pub fn of_class(name: &str) -> Option<Self> {
         match name.strip_prefix("org.apache.kafka.tools.consumer.")? {
             "OffsetsMessageFormatter" => Some(Self::Offsets),
@@ -32,7 +31,6 @@ impl OffsetsJson {
     }
 }
 
-/// A record, or a part of one.
 #[derive(Serialize)]
 struct Pair<K, V> {
     key: Versioned<K>,
@@ -57,7 +55,7 @@ struct GroupKey<'a> {
     group: &'a str,
 }
 
-/// Fields that a version does not have are left out; what is not known in one that has them is -1.
+/// Fields that the value's version lacks are omitted. Unset fields are -1.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Committed<'a> {
@@ -136,7 +134,7 @@ fn line<'a, K: Serialize, T, V: Serialize>(
         }
         RecordValue::Unknown { version, .. } => Some(Versioned { version: *version, data: json!("unknown") }),
         RecordValue::Damaged { error, .. } => return Err(error.to_string()),
-        _ => return Err("a value of a kind that is not known here".to_owned()),
+        _ => return Err("unknown value type".to_owned()),
     };
     serde_json::to_string(&Pair { key, value }).map_err(|error| error.to_string())
 }

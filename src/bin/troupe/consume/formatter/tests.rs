@@ -43,7 +43,7 @@ fn formatters_are_known_by_our_names_and_by_kafkas() {
     }
     let error = named("com.example.OurFormatter", Layout::default()).err().unwrap();
     assert!(
-        error.starts_with("no formatter `com.example.OurFormatter`; there are default, logging, no-op"),
+        error.starts_with("unknown formatter `com.example.OurFormatter`; use one of default, logging, no-op"),
         "{error}"
     );
     assert!(named("kafka.tools.json", Layout::default()).is_err());

@@ -18,45 +18,43 @@ use crate::output::{Output, Row, or_dash};
 use crate::pipeline;
 use crate::servers::Servers;
 
-/// Which groups.
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// A group; may be repeated
+    /// The group to delete; may be repeated
     #[arg(long, required_unless_present = "topic", value_name = "GROUP")]
     pub group: Vec<String>,
-    /// Only what the groups have of this topic; without --group, of all groups in ZooKeeper that have no members
+    /// Delete only this topic's offsets; without --group, from every group in ZooKeeper that has no members
     #[arg(long, value_name = "TOPIC", value_parser = whole_topic)]
     pub topic: Option<String>,
 }
 
-/// A topic without partitions, which `groups reset` takes and this does not.
+/// Refuses the `TOPIC:PARTITIONS` syntax, which `groups reset` accepts.
 fn whole_topic(given: &str) -> Result<String, String> {
     match given.split_once(':') {
         Some((topic, _)) => Err(format!(
-            "partitions cannot be deleted one by one: it is all of a topic, as in --topic {topic} (no topic has a colon \
-             in its name)"
+            "the offsets of single partitions cannot be deleted; use --topic {topic} for the whole topic"
         )),
         None => Ok(given.to_owned()),
     }
 }
 
-/// What came of a group.
+/// The result for one group.
 #[derive(Debug, Serialize)]
 struct Deleted {
     group: String,
     coordination: Option<Coordination>,
-    /// None: the whole group.
+    /// `None` for the whole group.
     topic: Option<String>,
     deleted: bool,
-    /// Why not.
+    /// Why the group was not deleted.
     reason: Option<String>,
 }
 
 impl Deleted {
-    /// On stderr, why it is not; for who does not read it in the rows.
-    fn tell(&self) {
+    /// Writes the reason to stderr, for when the rows are not printed.
+    fn report(&self) {
         self.reason.iter().for_each(|why| say!("{}: not deleted: {why}", self.group));
     }
 }
@@ -79,7 +77,7 @@ impl Row for Deleted {
 pub async fn run(args: Args, output: Output) -> Outcome {
     if args.group.is_empty() && args.servers.zookeeper.is_none() {
         return Err(Failure::usage(
-            "--group is missing, or --zookeeper: --topic alone means groups that stand there",
+            "--topic without --group requires --zookeeper: it applies to the groups in ZooKeeper",
         ));
     }
     let places = Places::of(&args.servers).await?;
@@ -104,10 +102,10 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         results.into_iter().flat_map(|(group, results)| outcome(group, topic, results)).collect();
     let printed = old_lines.as_deref().map_or_else(|| output.print(&rows), print_lines);
     if printed.is_err() || old_lines.is_some() {
-        rows.iter().for_each(Deleted::tell);
+        rows.iter().for_each(Deleted::report);
     }
     let outcome = match rows.iter().all(|row| row.deleted) {
-        _ if failed => Err(Failure::work("not everything was tried to its end: see the reasons")),
+        _ if failed => Err(Failure::work("some deletions failed; see the reasons above")),
         true => Ok(Answer::Yes),
         false => Ok(Answer::No),
     };
@@ -131,16 +129,16 @@ async fn idle_with(zookeeper: &ZooKeeperAdmin, topic: &str) -> Result<Vec<String
         }
         match members.is_empty() {
             true => idle.push(group),
-            false => say!("{group:?} is left as it is: it has members"),
+            false => say!("skipped group {group:?}: it has members"),
         }
     }
     Ok(idle)
 }
 
-/// What came of it in a place.
+/// The result in each store.
 type Results = Vec<(Coordination, Result<(), AdminError>)>;
 
-/// Wherever it is: while members are registered in ZooKeeper, what brokers have of it is theirs as well.
+/// Deletes from ZooKeeper first and stops if that fails: members registered there also use the offsets in Kafka.
 async fn delete(places: &Places, group: &str, topic: Option<&str>) -> Results {
     let mut results = Vec::new();
     if let Some(zookeeper) = &places.zookeeper {
@@ -164,22 +162,22 @@ async fn delete(places: &Places, group: &str, topic: Option<&str>) -> Results {
     results
 }
 
-/// Whether it is done, or refused for what the group is.
+/// Whether the deletion succeeded, or was refused because of the group's state.
 fn is_answer(result: &Result<(), AdminError>) -> bool {
     is_missing(result) || result.as_ref().err().is_none_or(exit::is_answer)
 }
 
-/// There is none of that name, or can be none; or nothing of the topic.
+/// Whether there was nothing to delete.
 fn is_missing(result: &Result<(), AdminError>) -> bool {
     is_without(result) || matches!(result, Err(AdminError::NoSuchGroup { .. } | AdminError::Name { .. }))
 }
 
-/// The group is there, and has nothing of the topic.
+/// Whether the group exists but has no offsets for the topic.
 fn is_without(result: &Result<(), AdminError>) -> bool {
     matches!(result, Err(AdminError::NothingOfTopic { .. }))
 }
 
-/// That it is in one place only is nothing to tell.
+/// The rows for a group. A store that lacks the group gets no row if the other store has it.
 fn outcome(group: &str, topic: Option<&str>, results: Results) -> Vec<Deleted> {
     let row = |coordination, result: Result<(), AdminError>| Deleted {
         group: group.to_owned(),
@@ -213,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn where_a_group_has_nothing_of_the_topic_it_is_said_unless_another_place_had() {
+    fn a_missing_topic_is_reported_only_if_neither_store_has_it() {
         let nothing = || Err(AdminError::NothingOfTopic { group: "g".to_owned(), topic: "tpyo".to_owned() });
         let none = || Err(AdminError::NoSuchGroup { group: "g".to_owned() });
         for (zookeeper, kafka, expected) in [
@@ -229,7 +227,7 @@ mod tests {
             assert_eq!(told, expected, "{rows:?}");
         }
         let rows = outcome("g", Some("tpyo"), vec![(Coordination::Kafka, nothing())]);
-        assert!(rows[0].reason.as_ref().unwrap().contains("has nothing of topic tpyo"), "{rows:?}");
+        assert!(rows[0].reason.as_ref().unwrap().contains("has no offsets for topic tpyo"), "{rows:?}");
         assert!(is_answer(&nothing()));
     }
 

@@ -1,4 +1,4 @@
-//! A group that Kafka coordinates. Its coordinator takes offsets from outside only while it has no members.
+//! Resets a group that Kafka coordinates. The group coordinator accepts outside commits only for an empty group.
 
 use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroup};
 use kafka_troupe::proto::TopicPartition;
@@ -7,10 +7,10 @@ use kafka_troupe::proto::group::reset::StoredOffsets;
 use super::plan::{Found, Plan, Written};
 use crate::exit::Failure;
 
-/// Types of groups whose offsets are committed ones.
+/// The group types whose offsets can be reset.
 const TYPES: [&str; 2] = ["classic", "consumer"];
 
-/// Looks at it.
+/// Reads the group's state and offsets.
 pub async fn find(kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
     let (state, busy) = users(kafka, group).await?;
     let mut found = Found { exists: state.is_some(), state, busy, ..Found::default() };
@@ -21,11 +21,11 @@ pub async fn find(kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
     Ok(found)
 }
 
-/// The state of the group if brokers coordinate it, and why it takes no offsets.
+/// The group's state if Kafka coordinates it, and the reasons why it cannot be reset.
 pub async fn users(kafka: &KafkaAdmin, group: &str) -> Result<(Option<String>, Vec<String>), Failure> {
     let KafkaGroup { group_type, state, members, .. } = match kafka.describe(group).await {
         Ok(described) => described,
-        // one that does not exist may be given offsets to begin at; 0.8 coordinates none
+        // a new group may be given start offsets, and 0.8 brokers coordinate no groups
         Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => {
             return Ok((None, Vec::new()));
         }
@@ -33,15 +33,12 @@ pub async fn users(kafka: &KafkaAdmin, group: &str) -> Result<(Option<String>, V
     };
     let why = match state.as_str() {
         _ if !TYPES.contains(&group_type.as_str()) => {
-            format!("it is a {group_type} group, which keeps no such offsets")
+            format!("it is a {group_type} group; only classic and consumer groups can be reset")
         }
         "Empty" | "Dead" => return Ok((Some(state), Vec::new())),
         _ => {
             let members: Vec<&str> = members.iter().map(|it| it.id.as_str()).collect();
-            format!(
-                "brokers coordinate it, and it is {state}, not Empty: stop its members {} first",
-                members.join(", ")
-            )
+            format!("its state in Kafka is {state}, not Empty: stop its members {} first", members.join(", "))
         }
     };
     Ok((Some(state), vec![why]))
@@ -66,12 +63,12 @@ pub async fn commit(
             let refused: Vec<_> =
                 answers.into_iter().filter_map(|(key, answer)| Some((key, answer.err()?))).collect();
             if !refused.is_empty() {
-                written.failures.push("Kafka did not take all offsets".to_owned());
+                written.failures.push("Kafka rejected some offsets".to_owned());
             }
             written
                 .errors
                 .extend(refused.into_iter().map(|(key, why)| (key, format!("not set in Kafka: {why}"))));
         }
-        Err(error) => written.failures.push(format!("it is not known what was set in Kafka: {error}")),
+        Err(error) => written.failures.push(format!("the offsets may not have been set in Kafka: {error}")),
     }
 }

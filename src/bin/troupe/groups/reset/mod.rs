@@ -1,8 +1,8 @@
 //! `troupe groups reset`.
 //!
-//! - `target`: where a group is to begin; `scope`: which partitions.
-//! - `plan`: what a reset would do, row by row.
-//! - `zookeeper`, `kafka`: what a group has, who uses it, and the writing.
+//! - `target` and `scope`: the new position, and the partitions to reset.
+//! - `plan`: the old and new offset of each partition.
+//! - `zookeeper` and `kafka`: read a group, check that it is stopped, and write its offsets.
 //! - `old`: the output of Kafka's own tools.
 
 mod kafka;
@@ -29,37 +29,35 @@ use scope::Scope;
 use target::Target;
 
 const HELP: &str = "\
-With --zookeeper the group is one that is coordinated there, and its offsets are set wherever it stores them: in
-ZooKeeper, in Kafka, or in both. With --bootstrap-server alone it is one that Kafka coordinates: members that
-ZooKeeper coordinates are seen only with --zookeeper.
+With --zookeeper, offsets are set wherever the group stores them: in ZooKeeper, in Kafka, or in both. Use
+--bootstrap-server alone only for a group that Kafka coordinates, because members in ZooKeeper are then not detected.
 
-Nothing is set of a group that has members (exit code 1), nor where it cannot be told for each partition to what.
-An offset outside of the log becomes the end of the log that is nearer to it; the note says so.";
+A group is left unchanged (exit code 1) if it has members, or if the new offset of any partition cannot be determined.
+An offset outside the log is clamped to the start or end of the log, with a note.";
 
-/// Which offsets, to what.
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// A group; may be repeated
+    /// The group to reset; may be repeated
     #[arg(long, required = true, value_name = "GROUP")]
     pub group: Vec<String>,
-    /// A topic, or some partitions of it as in orders:0,1; may be repeated
+    /// A topic, or some of its partitions (orders:0,1); may be repeated
     #[arg(long, value_name = "TOPIC[:P,P]")]
     pub topic: Vec<String>,
-    /// Every partition that the group has an offset of
+    /// Reset every partition for which the group has an offset
     #[arg(long, conflicts_with = "topic")]
     pub all_topics: bool,
     #[command(flatten)]
     pub target: target::TargetArgs,
-    /// Do it
+    /// Write the new offsets
     #[arg(long, conflicts_with = "dry_run")]
     pub execute: bool,
-    /// Only show what would be done (this is the default)
+    /// Only show the new offsets (this is the default)
     #[arg(long)]
     pub dry_run: bool,
-    /// Print lines for --from-file in place of the table: topic,partition,offset; with several groups
+    /// Print CSV for --from-file instead of a table: topic,partition,offset, or with several groups
     /// group,topic,partition,offset
     #[arg(long)]
     pub export: bool,
@@ -81,9 +79,8 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     done.end(&args, names.len() > 1, output)
 }
 
-/// Where groups and logs are.
 struct Places {
-    /// For groups that are coordinated there.
+    /// Set if the groups are coordinated through ZooKeeper.
     zookeeper: Option<ZooKeeperAdmin>,
     kafka: KafkaAdmin,
 }
@@ -114,14 +111,14 @@ impl Places {
     }
 }
 
-/// What has come of all groups.
+/// The results of all groups.
 #[derive(Default)]
 struct Done {
     plans: Vec<Plan>,
     failures: Vec<Failure>,
 }
 
-/// One group that fails keeps no other from being reset, nor what was done from being shown.
+/// Resets each group independently, so that one failure neither stops nor hides the others.
 async fn reset(places: &Places, names: &[String], scope: &Scope, target: &Target, execute: bool) -> Done {
     let mut done = Done::default();
     let resets = names.iter().map(async |name| {
@@ -169,20 +166,20 @@ impl Done {
             self.failures.extend(written.failures.iter().map(|why| Failure::work(format!("{group}: {why}"))));
         }
         if !args.execute && self.plans.iter().any(|plan| plan.refusals.is_empty()) {
-            say!("a dry run: no offset was set; do it with --execute");
+            say!("dry run: no offset was set; add --execute to apply the changes");
         }
         let last = self.failures.pop();
         self.failures.iter().for_each(|why| say!("{why}"));
         let outcome = match last {
             Some(failure) => Err(failure),
-            None if self.plans.iter().all(Plan::is_well) => Ok(Answer::Yes),
+            None if self.plans.iter().all(Plan::is_ok) => Ok(Answer::Yes),
             None => Ok(Answer::No),
         };
         finish(printed, outcome)
     }
 }
 
-/// What `--from-file` takes.
+/// Prints the CSV that `--from-file` reads.
 fn export(rows: &[OffsetRow], of_several: bool) -> io::Result<()> {
     let mut out = io::stdout().lock();
     for row in rows {

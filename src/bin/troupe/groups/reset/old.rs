@@ -6,7 +6,7 @@ use crate::output::or_dash;
 
 /// The lines for all groups. Scripts take a row as proof of success, so a group whose reset failed has none.
 pub fn lines(plans: &[Plan], format: OldFormat) -> Vec<String> {
-    let rows: Vec<_> = plans.iter().filter(|plan| plan.is_well()).flat_map(|plan| &plan.rows).collect();
+    let rows: Vec<_> = plans.iter().filter(|plan| plan.is_ok()).flat_map(|plan| &plan.rows).collect();
     let mut lines = Vec::new();
     let OldFormat::Groups { release, .. } = format else {
         for row in &rows {

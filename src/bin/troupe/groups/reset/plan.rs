@@ -1,4 +1,4 @@
-//! What a reset would do, row by row.
+//! Computes the new offset of each partition.
 
 use std::collections::BTreeMap;
 
@@ -10,55 +10,52 @@ use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
 use super::target::Target;
 use crate::offset_row::OffsetRow;
 
-/// What a group has, and who uses it.
+/// A group before the reset.
 #[derive(Debug, Default)]
 pub struct Found {
-    /// Whether there is such a group.
     pub exists: bool,
-    /// Its state, if Kafka coordinates it.
+    /// The group's state, if Kafka coordinates it.
     pub state: Option<String>,
-    /// Why it must not be reset: its members.
+    /// Reasons why the group must not be reset, such as its members.
     pub busy: Vec<String>,
-    /// Its offsets.
     pub stored: BTreeMap<TopicPartition, StoredOffsets>,
-    /// The versions of its offsets' nodes in ZooKeeper.
+    /// The versions of the offset znodes.
     pub versions: BTreeMap<TopicPartition, i32>,
-    /// What is odd about an offset.
+    /// Notes on invalid or conflicting stored offsets.
     pub odd: BTreeMap<TopicPartition, String>,
 }
 
 impl Found {
-    /// Says of a group without offsets why it has none.
+    /// Explains why no offsets were found.
     pub fn nothing(&self) -> &'static str {
         if self.exists { "it has no offsets" } else { "it does not exist" }
     }
 }
 
-/// What has come of writing.
+/// The problems that occurred while writing.
 #[derive(Debug, Default)]
 pub struct Written {
     /// Why an offset was not set, or not in every store.
     pub errors: BTreeMap<TopicPartition, String>,
-    /// Why the group is not as it should be: it is in use.
+    /// Signs that the group is in use (exit code 1).
     pub in_use: Vec<String>,
-    /// What servers did not do.
+    /// Server failures (exit code 3).
     pub failures: Vec<String>,
 }
 
-/// What a reset would do to one group.
+/// The reset of one group.
 #[derive(Debug)]
 pub struct Plan {
     pub group: String,
     pub found: Found,
     pub rows: Vec<OffsetRow>,
-    /// Why it is not done.
+    /// Reasons why the reset is refused.
     pub refusals: Vec<String>,
-    /// What came of doing it.
     pub written: Written,
 }
 
 impl Plan {
-    /// Asks the brokers for what their logs hold.
+    /// Plans the reset from the current log offsets.
     pub async fn of(
         group: &str,
         found: Found,
@@ -71,7 +68,7 @@ impl Plan {
             let stored = found.stored.get(key).copied().unwrap_or_default();
             let planned = match target.of(group, key) {
                 Some(target) => logs.plan(key, target, stored.position()),
-                None => Err("the file has no row of it".to_owned()),
+                None => Err("the file has no row for this partition".to_owned()),
             };
             let mut row = OffsetRow::new(group, key, stored.position());
             match planned {
@@ -85,19 +82,19 @@ impl Plan {
             row
         };
         let rows: Vec<OffsetRow> = keys.iter().map(row).collect();
-        let untold = rows.iter().filter(|row| row.new_offset.is_none()).count();
-        let untold = (untold > 0)
-            .then(|| format!("of {untold} of {} partitions it cannot be told to what offset", rows.len()));
-        let refusals = found.busy.iter().cloned().chain(untold).collect();
+        let unknown = rows.iter().filter(|row| row.new_offset.is_none()).count();
+        let unknown = (unknown > 0)
+            .then(|| format!("cannot determine the new offset for {unknown} of {} partitions", rows.len()));
+        let refusals = found.busy.iter().cloned().chain(unknown).collect();
         Self { group: group.to_owned(), found, rows, refusals, written: Written::default() }
     }
 
-    /// What is to be written.
+    /// The offsets to write.
     pub fn offsets(&self) -> Vec<(TopicPartition, i64)> {
         self.rows.iter().filter_map(|row| Some((row.key(), row.new_offset?))).collect()
     }
 
-    /// Takes down what has come of it.
+    /// Records the result of writing.
     pub fn note(&mut self, written: Written) {
         for row in &mut self.rows {
             written.errors.get(&row.key()).into_iter().for_each(|why| row.add(why));
@@ -105,21 +102,20 @@ impl Plan {
         self.written = written;
     }
 
-    /// Whether it is done, or could be.
-    pub fn is_well(&self) -> bool {
+    /// Whether the reset succeeded or, in a dry run, is possible.
+    pub fn is_ok(&self) -> bool {
         let Written { errors, in_use, failures } = &self.written;
         self.refusals.is_empty() && errors.is_empty() && in_use.is_empty() && failures.is_empty()
     }
 }
 
-/// What is asked of logs: an offset each, or why it is not told.
+/// An offset or an error for each partition.
 type Asked = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
 
-/// What logs hold.
 struct Logs {
     starts: Asked,
     ends: Asked,
-    /// Where records of the target's time begin.
+    /// The first offset at or after the target time.
     at_time: Asked,
 }
 
@@ -130,7 +126,7 @@ impl Logs {
             Target::Rule(ResetTarget::Time(time)) => kafka.log_positions(keys, *time).await,
             Target::Rule(_) | Target::Rows(_) => Asked::new(),
         };
-        // last, so that none is below what was told before
+        // read the ends last, so that they are not below the other offsets
         Self { starts, at_time, ends: kafka.log_offsets(keys, LATEST).await }
     }
 
@@ -140,10 +136,10 @@ impl Logs {
         target: ResetTarget,
         committed: Option<i64>,
     ) -> Result<(i64, Option<String>), String> {
-        let log = LogRange { start: told(&self.starts, key)?, end: told(&self.ends, key)? };
+        let log = LogRange { start: offset_of(&self.starts, key)?, end: offset_of(&self.ends, key)? };
         let at_time = match target {
-            // a position at the end is that of no record
-            ResetTarget::Time(_) => Some(told(&self.at_time, key)?).filter(|offset| *offset < log.end),
+            // the log end means that no record is that recent
+            ResetTarget::Time(_) => Some(offset_of(&self.at_time, key)?).filter(|offset| *offset < log.end),
             _ => None,
         };
         let planned = target.plan(committed, log, at_time).map_err(|why| why.to_string())?;
@@ -151,10 +147,10 @@ impl Logs {
     }
 }
 
-fn told(asked: &Asked, key: &TopicPartition) -> Result<i64, String> {
+fn offset_of(asked: &Asked, key: &TopicPartition) -> Result<i64, String> {
     match asked.get(key) {
         Some(Ok(Some(offset))) => Ok(*offset),
         Some(Err(why)) => Err(why.clone()),
-        Some(Ok(None)) | None => Err("its leader does not tell what its log holds".to_owned()),
+        Some(Ok(None)) | None => Err("the leader returned no offset".to_owned()),
     }
 }

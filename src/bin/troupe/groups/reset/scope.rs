@@ -1,4 +1,4 @@
-//! Which partitions are reset.
+//! Selects the partitions to reset.
 
 use std::collections::BTreeSet;
 
@@ -9,25 +9,23 @@ use super::plan::Found;
 use super::target::Target;
 use crate::exit::Failure;
 
-/// Which partitions are reset.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Those that the group has an offset of.
+    /// The partitions for which the group has an offset.
     Stored,
-    /// Those in the file.
+    /// The partitions in `--from-file`.
     File,
-    /// Of these topics all, or these.
+    /// The given partitions of each topic, or all for `None`.
     Topics(Vec<(String, Option<BTreeSet<i32>>)>),
 }
 
 impl Scope {
-    /// From the command line.
     pub fn of(topics: &[String], all: bool, target: &Target) -> Result<Self, Failure> {
         match target {
             Target::Rows(_) => Ok(Self::File),
             Target::Rule(_) if all => Ok(Self::Stored),
             Target::Rule(_) if topics.is_empty() => {
-                Err(Failure::usage("which partitions? --topic TOPIC, or --all-topics"))
+                Err(Failure::usage("--topic TOPIC or --all-topics is required"))
             }
             Target::Rule(_) => {
                 topics.iter().map(|topic| named(topic)).collect::<Result<_, _>>().map(Self::Topics)
@@ -35,7 +33,7 @@ impl Scope {
         }
     }
 
-    /// The partitions, in order, and what is named and not there.
+    /// The partitions in order, and a message for each selection that matches nothing.
     pub async fn keys(
         &self,
         group: &str,
@@ -45,7 +43,10 @@ impl Scope {
     ) -> Result<(Vec<TopicPartition>, Vec<String>), Failure> {
         let topics = match self {
             Self::Stored if found.stored.is_empty() => {
-                return Ok((Vec::new(), vec![format!("{}, so --all-topics names none", found.nothing())]));
+                return Ok((
+                    Vec::new(),
+                    vec![format!("{}, so --all-topics selects nothing", found.nothing())],
+                ));
             }
             Self::Stored => return Ok((found.stored.keys().cloned().collect(), Vec::new())),
             Self::File => return Ok((target.keys(group), Vec::new())),
@@ -65,9 +66,9 @@ impl Scope {
     }
 }
 
-/// `orders`, or `orders:0,1`.
+/// Parses `orders` or `orders:0,1`.
 fn named(text: &str) -> Result<(String, Option<BTreeSet<i32>>), Failure> {
-    let wrong = || Failure::usage(format!("--topic {text:?}: write orders, or orders:0,1"));
+    let wrong = || Failure::usage(format!("invalid --topic {text:?}: expected TOPIC or TOPIC:0,1"));
     let Some((topic, numbers)) = text.split_once(':') else {
         return if text.is_empty() { Err(wrong()) } else { Ok((text.to_owned(), None)) };
     };

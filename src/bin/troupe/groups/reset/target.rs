@@ -1,4 +1,4 @@
-//! Where a group is to begin.
+//! The position to which a group is reset.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,47 +12,45 @@ use kafka_troupe::proto::group::reset::file::{self, ResetRow};
 use crate::exit::Failure;
 use crate::{input_file, time};
 
-/// One of these.
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 pub struct TargetArgs {
-    /// To where each log starts
+    /// Reset to the start of each log
     #[arg(long)]
     to_earliest: bool,
-    /// To where each log ends
+    /// Reset to the end of each log
     #[arg(long)]
     to_latest: bool,
-    /// To where the group is; to the log's end where it has no offset
+    /// Keep the committed offsets, and use the log end for partitions that have none
     #[arg(long)]
     to_current: bool,
-    /// To this offset, or the end of the log that is nearer to it
+    /// Reset to this offset
     #[arg(long, value_name = "OFFSET", allow_negative_numbers = true)]
     to_offset: Option<i64>,
-    /// By so many records, ahead or (-N) back
+    /// Move forward by N offsets, or back if N is negative
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// To the first record since this time, such as 2026-11-30T16:00:00.000; UTC unless it names its offset (+01:00)
+    /// Reset to the first record at or after this time, such as 2026-11-30T16:00:00 (UTC) or 2026-11-30T17:00:00+01:00
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     to_datetime: Option<i64>,
-    /// To the first record since so long ago, such as PT6H or P1DT30M
+    /// Reset to this long before now, such as PT6H or P1DT30M
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     by_duration: Option<Duration>,
-    /// To the offsets in a CSV file of at most 8 MiB, as --export prints them
+    /// Reset to the offsets in a CSV file (at most 8 MiB), as printed by --export
     #[arg(long, value_name = "FILE", conflicts_with_all = ["topic", "all_topics"])]
     from_file: Option<PathBuf>,
 }
 
-/// Where a group is to begin.
 #[derive(Debug)]
 pub enum Target {
-    /// By a rule for every partition.
+    /// One rule for all partitions.
     Rule(ResetTarget),
-    /// Each partition of these at its own offset.
+    /// An offset for each listed partition.
     Rows(Vec<ResetRow>),
 }
 
 impl TargetArgs {
-    /// Reads the file, if one is named, and the clock, if it counts.
+    /// Resolves the flags, reading the file or the clock if necessary.
     pub fn read(&self) -> Result<Target, Failure> {
         let flags = [
             (self.to_earliest, ResetTarget::Earliest),
@@ -68,31 +66,31 @@ impl TargetArgs {
         match (rule, &self.from_file) {
             (Some(rule), _) => Ok(Target::Rule(rule)),
             (None, Some(path)) => input_file::offsets(path, FileKind::ResetCsv, file::read).map(Target::Rows),
-            // clap has asked for one
-            (None, None) => Err(Failure::usage("where to is missing, such as --to-earliest")),
+            // clap requires one of the flags
+            (None, None) => Err(Failure::usage("a target such as --to-earliest is required")),
         }
     }
 }
 
 impl Target {
-    /// Whether the rows of a file are of the groups that are named.
+    /// Checks that every row of the file belongs to one of the groups.
     pub fn check(&self, groups: &[String]) -> Result<(), Failure> {
         let Self::Rows(rows) = self else { return Ok(()) };
         match rows.iter().find(|row| row.group.as_ref().is_none_or(|group| !groups.contains(group))) {
             None => Ok(()),
             Some(ResetRow { group: Some(group), .. }) => {
-                Err(Failure::usage(format!("the file has rows of group {group:?}: name it with --group too")))
+                Err(Failure::usage(format!("the file has rows for group {group:?}: add it with --group")))
             }
             Some(_) if groups.len() == 1 => Ok(()),
             Some(_) => {
                 let why =
-                    "the file does not say which rows are of which group: write group,topic,partition,offset";
+                    "to reset several groups, the file needs a group column: group,topic,partition,offset";
                 Err(Failure::usage(why))
             }
         }
     }
 
-    /// What is to become of one partition; nothing where the file does not have it.
+    /// The target of one partition, or `None` if the file does not list it.
     pub fn of(&self, group: &str, key: &TopicPartition) -> Option<ResetTarget> {
         match self {
             Self::Rule(target) => Some(*target),
@@ -103,7 +101,7 @@ impl Target {
         }
     }
 
-    /// The partitions of a group that a file has.
+    /// The partitions that the file lists for a group.
     pub fn keys(&self, group: &str) -> Vec<TopicPartition> {
         match self {
             Self::Rule(_) => Vec::new(),
@@ -127,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_a_file_must_be_of_the_groups_named() {
+    fn rows_must_belong_to_the_given_groups() {
         let groups = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
         let of_one = rows("t,0,5");
         assert!(of_one.check(&groups(&["a"])).is_ok());

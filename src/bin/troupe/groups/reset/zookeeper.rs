@@ -1,8 +1,8 @@
-//! A group that is coordinated through ZooKeeper.
+//! Resets a group that is coordinated through ZooKeeper.
 //!
-//! Its offsets are in ZooKeeper, in Kafka (`offsets.storage`), or in both (`dual.commit.enabled`): then both are set, for
-//! the larger wins when they are read. Those in ZooKeeper are set by version, so that what a member commits meanwhile
-//! stays; nothing fences those in Kafka, so that members are looked for again at the end.
+//! If the group has offsets in both ZooKeeper and Kafka, both are set, because members resume from the larger. Writes
+//! to ZooKeeper check the znode version, so they never overwrite a concurrent commit. Writes to Kafka cannot be fenced,
+//! so the group is checked for members again afterwards.
 
 use kafka_troupe::actors::zk_session::ZkError;
 use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
@@ -13,9 +13,9 @@ use crate::exit::Failure;
 use crate::offset_row::left_out;
 use crate::pipeline;
 
-const SOMEBODY: &str = "somebody else sets its offsets: stop that, and begin again";
+const CONCURRENT_WRITER: &str = "another client is writing its offsets: stop that client and try again";
 
-/// Looks at it: who uses it last, so that who comes after that changes an offset that was looked at before.
+/// Reads the offsets before the members, so that a commit by a member that joins later causes a version conflict.
 pub async fn find(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
     let mut found = Found { exists: zookeeper.group_exists(group).await?, ..Found::default() };
     left_out(zookeeper, group).await?.iter().for_each(|note| say!("{note}"));
@@ -48,8 +48,8 @@ pub async fn find(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -
     Ok(found)
 }
 
-/// Who uses it: its members, who stands in owner nodes, and members that brokers coordinate by the same name: these
-/// take no offset from outside, and one that is set in ZooKeeper only is half a reset.
+/// Reasons why the group is in use: members, owner znodes, or members of a Kafka group of the same name. In the last
+/// case Kafka would reject the commit, and only the offsets in ZooKeeper would be reset.
 async fn users(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> Result<Vec<String>, Failure> {
     let members = zookeeper.members(group).await?;
     if !members.is_empty() {
@@ -57,11 +57,11 @@ async fn users(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> R
     }
     let owners = match zookeeper.owners(group).await {
         Err(error @ AdminError::ZooKeeper(ZkError::NoAuth(_))) => {
-            return Ok(vec![format!("not all of its owners are known: {error}")]);
+            return Ok(vec![format!("cannot read all partition owners: {error}")]);
         }
         owners => owners?,
     };
-    let what = "which is no member's: wait until its session has ended, or delete the owner node";
+    let what = "which is not a member: wait for its session to expire, or delete the owner node";
     let owned = owners.iter().map(|(key, owner)| format!("{key} is owned by {owner}, {what}"));
     let (_, in_kafka) = super::kafka::users(kafka, group).await?;
     Ok(owned.chain(in_kafka).collect())
@@ -74,7 +74,9 @@ pub async fn write(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, plan: &Plan) 
     match users(zookeeper, kafka, &plan.group).await {
         Ok(users) if users.is_empty() => {}
         Ok(users) => {
-            written.in_use.extend(users.iter().map(|why| format!("not reset: since it was looked at {why}")));
+            written
+                .in_use
+                .extend(users.iter().map(|why| format!("not reset: the group became active: {why}")));
             return written;
         }
         Err(why) => {
@@ -88,7 +90,7 @@ pub async fn write(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, plan: &Plan) 
     if stores.kafka {
         super::kafka::commit(kafka, &plan.group, &plan.offsets(), &mut written).await;
     }
-    look_again((zookeeper, kafka), plan, stores, &mut written).await;
+    recheck((zookeeper, kafka), plan, stores, &mut written).await;
     written
 }
 
@@ -103,8 +105,8 @@ async fn set(zookeeper: &ZooKeeperAdmin, plan: &Plan, written: &mut Written) -> 
             Some(Ok(())) => continue,
             Some(Err(error)) => {
                 match error {
-                    AdminError::Changed { .. } => written.in_use = vec![SOMEBODY.to_owned()],
-                    _ => written.failures = vec!["ZooKeeper did not take all offsets".to_owned()],
+                    AdminError::Changed { .. } => written.in_use = vec![CONCURRENT_WRITER.to_owned()],
+                    _ => written.failures = vec!["some writes to ZooKeeper failed".to_owned()],
                 }
                 format!("not set: {error}")
             }
@@ -115,8 +117,8 @@ async fn set(zookeeper: &ZooKeeperAdmin, plan: &Plan, written: &mut Written) -> 
     written.errors.is_empty()
 }
 
-/// A member that came meanwhile may have begun at the old offsets, and committed since.
-async fn look_again(
+/// Checks for a member that joined during the reset. Such a member may have started from the old offsets and committed.
+async fn recheck(
     (zookeeper, kafka): (&ZooKeeperAdmin, &KafkaAdmin),
     plan: &Plan,
     stores: Stores,
@@ -124,27 +126,27 @@ async fn look_again(
 ) {
     match users(zookeeper, kafka, &plan.group).await {
         Ok(users) => written.in_use.extend(users.iter().map(|why| {
-            format!("since its offsets are being set {why}; where it began is not known: reset it again")
+            format!("the group became active and may have read the old offsets: {why}, then reset it again")
         })),
-        Err(why) => written.failures.push(format!("whether a member came meanwhile is not known: {why}")),
+        Err(why) => written.failures.push(format!("cannot check whether a member joined meanwhile: {why}")),
     }
     if !stores.zookeeper {
         return;
     }
     let nodes = match zookeeper.offsets(&plan.group).await {
         Ok(nodes) => nodes,
-        Err(why) => return written.failures.push(format!("whether its offsets stay is not known: {why}")),
+        Err(why) => return written.failures.push(format!("cannot verify the new offsets: {why}")),
     };
     let mut changed = false;
     for (key, offset) in plan.offsets() {
         let now = nodes.binary_search_by(|node| node.key.cmp(&key)).ok().map(|at| &nodes[at].offset);
         if now != Some(&Ok(offset)) && !written.errors.contains_key(&key) {
-            written.errors.insert(key, "set, and changed since".to_owned());
+            written.errors.insert(key, "set, but then overwritten".to_owned());
             changed = true;
         }
     }
     if changed {
-        written.in_use.push(SOMEBODY.to_owned());
+        written.in_use.push(CONCURRENT_WRITER.to_owned());
     }
 }
 

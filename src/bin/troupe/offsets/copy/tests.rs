@@ -8,7 +8,7 @@ fn offsets() -> Vec<(TopicPartition, i64)> {
     (0..4).map(|partition| (TopicPartition::new("t", partition), 5)).collect()
 }
 
-/// Sets all but the second, and says which were tried.
+/// Copies four offsets, of which the second fails with `error`. Also returns the partitions that were attempted.
 async fn copied(error: AdminError) -> (Vec<i32>, Copied) {
     let tried = RefCell::new(Vec::new());
     let all = offsets();
@@ -28,7 +28,7 @@ async fn copied(error: AdminError) -> (Vec<i32>, Copied) {
 }
 
 #[actix::test]
-async fn the_first_that_zookeeper_does_not_answer_is_the_last_that_is_tried() {
+async fn writing_stops_after_a_connection_loss() {
     let away = ZkError::ConnectionLoss(ZkCall::new("set", "/consumers/g/offsets/t/1"));
     let (tried, copied) = copied(away.into()).await;
     assert_eq!(tried, [0, 1]);
@@ -38,7 +38,7 @@ async fn the_first_that_zookeeper_does_not_answer_is_the_last_that_is_tried() {
 }
 
 #[actix::test]
-async fn an_offset_that_has_changed_keeps_no_other_from_being_set() {
+async fn a_version_conflict_does_not_stop_the_other_writes() {
     let changed = AdminError::Changed { group: "g".to_owned(), key: TopicPartition::new("t", 1) };
     let (tried, copied) = copied(changed).await;
     assert_eq!(tried, [0, 1, 2, 3]);

@@ -1,9 +1,4 @@
-//! `troupe offsets dump`: what the brokers keep of groups in `__consumer_offsets`.
-//!
-//! | file | what |
-//! |---|---|
-//! | `reading` | all records of the topic, or those of one group's partition |
-//! | `row` | a record as JSON |
+//! `troupe offsets dump`: prints the records of `__consumer_offsets`.
 
 mod reading;
 mod row;
@@ -21,32 +16,31 @@ use crate::servers::Servers;
 use reading::Reading;
 use row::{DumpedRow, Place};
 
-/// What to print of it.
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// Only this group's records; just the partition is read in which they are
+    /// Print only this group's records; only its partition is read
     #[arg(long, value_name = "GROUP")]
     pub group: Option<String>,
-    /// offsets, groups, both, or the class of Kafka's formatter as it was given to the console consumer
+    /// The records to print: offsets, groups, both, or the name of a Kafka formatter class
     #[arg(long, value_name = "NAME", default_value = "both")]
     pub formatter: Kinds,
-    /// Only what counts now: the last record of each key, unless it is a deletion
+    /// Print only the current state: the last record of each key, unless it is a tombstone
     #[arg(long, conflicts_with = "follow")]
     pub latest: bool,
-    /// Go on with what is written from now on; as JSON, an object a line instead of one array
+    /// Keep printing new records; JSON output is then one object per line instead of an array
     #[arg(long)]
     pub follow: bool,
     #[arg(long, hide = true)]
     pub from_beginning: bool,
 }
 
-/// `--formatter`: which records, and whose lines.
+/// `--formatter`: which records are printed, and in which format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kinds {
     formatters: Vec<OffsetsFormatter>,
-    /// Records of kinds that no formatter has are marked, too.
+    /// Whether a placeholder is printed for records that no formatter handles.
     marks_unknown: bool,
 }
 
@@ -71,7 +65,7 @@ impl FromStr for Kinds {
 }
 
 impl Kinds {
-    /// The line of a record; none for one that is not asked for.
+    /// Formats a record, or returns `None` if its kind is not selected.
     fn line(&self, record: &OffsetsRecord) -> Option<String> {
         let line = self.formatters.iter().find_map(|formatter| formatter.line(record));
         line.or_else(|| match record {
@@ -86,7 +80,7 @@ impl Kinds {
     }
 }
 
-/// Prints the records, and goes on over what cannot be read.
+/// Prints the records. Unreadable ones are reported and skipped.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let admin = args.servers.kafka().await?;
     let Some(mut reading) = Reading::open(&admin, args.group.as_deref(), args.follow).await? else {
@@ -97,7 +91,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         return Ok(if args.group.is_some() { Answer::No } else { Answer::Yes });
     };
     let mut dump = Dump { kinds: &args.formatter, output, follow: args.follow, printed: 0 };
-    // of each key: copies, as a record keeps all of the answer that it came in
+    // copy the bytes, because a record keeps its whole fetch response in memory
     let mut last = BTreeMap::<Vec<u8>, (Place, Vec<u8>)>::new();
     let mut skipped = 0;
     while let Some(record) = reading.next().await {
@@ -131,7 +125,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     match (reading.unread(), &args.group) {
         (Some(failure), _) => Err(failure),
         (None, Some(group)) if dump.printed == 0 => {
-            say!("nothing of group {group} is in {}", reading.place());
+            say!("{} has no records for group {group}", reading.place());
             Ok(Answer::No)
         }
         _ => Ok(Answer::Yes),
@@ -143,7 +137,7 @@ fn is_unidentified(record: &OffsetsRecord) -> bool {
     matches!(record, OffsetsRecord::Unknown { .. } | OffsetsRecord::Damaged { .. })
 }
 
-/// Whether a record is of the group.
+/// Whether a record passes the `--group` filter.
 fn is_wanted(record: &OffsetsRecord, wanted: Option<&str>) -> bool {
     let Some(wanted) = wanted else { return true };
     match record {
@@ -165,7 +159,7 @@ impl Dump<'_> {
         let Some(line) = self.kinds.line(decoded) else { return Ok(()) };
         let mut out = io::stdout().lock();
         match self.output {
-            // names that others chose
+            // names are untrusted input
             Output::Table if out.is_terminal() => writeln!(out, "{}", shown(&line))?,
             Output::Table | Output::Old(_) => writeln!(out, "{line}")?,
             Output::Json => {

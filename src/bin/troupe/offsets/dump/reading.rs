@@ -1,4 +1,4 @@
-//! All records of `__consumer_offsets`, or those of the partition that a group is in.
+//! Reads all of `__consumer_offsets`, or the partition of one group.
 
 use std::num::NonZeroU32;
 
@@ -11,19 +11,19 @@ use kafka_troupe::{Record, TopicPartition};
 use crate::exit::Failure;
 use crate::output::progress::Progress;
 
-/// Records that come, and what could not be read of them.
+/// A reader that shows progress and counts errors.
 pub struct Reading {
     reader: PartitionReader,
     progress: Progress,
-    /// Which partition is read, where it is just one.
+    /// The partition, if only one is read.
     only: Option<i32>,
-    /// It does not follow what is written.
+    /// Whether reading stops at the log end.
     ends: bool,
     unread: u64,
 }
 
 impl Reading {
-    /// Begins at the beginning; nothing where the topic does not exist.
+    /// Starts at the earliest offsets. Returns `None` if the topic does not exist.
     pub async fn open(
         admin: &KafkaAdmin,
         group: Option<&str>,
@@ -46,7 +46,7 @@ impl Reading {
         Ok(Some(Self { reader, progress, only, ends: !follow, unread: 0 }))
     }
 
-    /// The next record; what cannot be read is told and stepped over.
+    /// Returns the next record. Unreadable ones are reported and skipped.
     pub async fn next(&mut self) -> Option<Record> {
         loop {
             let error = match self.reader.next().await? {
@@ -56,17 +56,17 @@ impl Reading {
                 }
                 Err(error) => error,
             };
-            self.step_over(&error);
-            // it would be tried for ever, and the others are worth something
+            self.skip(&error);
+            // endless retries would keep the other partitions' results from being printed
             if self.ends && matches!(error, PartitionReadError::Unavailable { .. }) {
                 self.reader.leave(&error.partition());
             }
         }
     }
 
-    fn step_over(&mut self, error: &PartitionReadError) {
+    fn skip(&mut self, error: &PartitionReadError) {
         let resume_at = error.resume_at();
-        let more = resume_at.map_or(String::new(), |offset| format!("; going on at {offset}"));
+        let more = resume_at.map_or(String::new(), |offset| format!("; resuming at {offset}"));
         self.progress.beside(|| say!("{error}{more}"));
         self.unread += u64::from(!matches!(error, PartitionReadError::Retrying { .. }));
         if let Some(offset) = resume_at {
@@ -75,13 +75,14 @@ impl Reading {
         }
     }
 
-    /// Why it is not all.
+    /// The failure to exit with, if anything was skipped.
     pub fn unread(&self) -> Option<Failure> {
-        (self.unread > 0)
-            .then(|| Failure::work(format!("not all could be read: {} times, see above", self.unread)))
+        (self.unread > 0).then(|| {
+            Failure::work(format!("the output is incomplete: {} read errors, see above", self.unread))
+        })
     }
 
-    /// What is read, for messages.
+    /// The name of the topic or partition, for messages.
     pub fn place(&self) -> String {
         self.only.map_or(OFFSETS_TOPIC.to_owned(), |partition| format!("{OFFSETS_TOPIC}-{partition}"))
     }

@@ -1,4 +1,4 @@
-//! A record as JSON.
+//! The JSON form of a record of `__consumer_offsets`.
 
 use kafka_troupe::Record;
 use kafka_troupe::proto::kafka::offsets_topic::{
@@ -9,22 +9,21 @@ use serde::Serialize;
 /// One record of the topic.
 #[derive(Serialize)]
 pub struct DumpedRow<'a> {
-    /// What its key says: `offset`, `group`, `unknown` or `damaged`.
+    /// The type of the key: `offset`, `group`, `unknown` or `damaged`.
     kind: &'static str,
     group: Option<&'a str>,
     topic: Option<&'a str>,
     partition: Option<i32>,
-    /// The offset or the group; null where it was deleted, or could not be read.
+    /// Null for a tombstone or an undecodable value.
     value: Option<Value<'a>>,
-    /// The record deletes what its key names.
+    /// Whether the record is a tombstone.
     deleted: bool,
-    /// What could not be read, and why.
+    /// The decode error.
     problem: Option<String>,
-    /// Where it stands.
     record: Place,
 }
 
-/// Where a record stands.
+/// A record's position in the topic.
 #[derive(Clone, Copy, Serialize)]
 pub struct Place {
     partition: i32,
@@ -63,7 +62,7 @@ struct Member<'a> {
     client_host: &'a str,
     rebalance_timeout_ms: Option<i32>,
     session_timeout_ms: i32,
-    /// Of a group of consumers, as `topic-partition`.
+    /// The assignment as `topic-partition`, for consumer groups only.
     partitions: Option<Vec<String>>,
 }
 
@@ -73,14 +72,13 @@ impl Place {
         Self { partition, offset, timestamp }
     }
 
-    /// In the order of the partitions.
+    /// The sort key.
     pub fn order(&self) -> (i32, i64) {
         (self.partition, self.offset)
     }
 }
 
 impl<'a> DumpedRow<'a> {
-    /// What a record says, of which this stands there.
     pub fn new(place: Place, deleted: bool, decoded: &'a OffsetsRecord) -> Self {
         let mut row = Self {
             kind: "unknown",
@@ -103,7 +101,7 @@ impl<'a> DumpedRow<'a> {
                 row.set(value, group_value);
             }
             OffsetsRecord::Unknown { version, .. } => {
-                row.problem = Some(format!("a key of version {version} is not known"));
+                row.problem = Some(format!("unknown key version {version}"));
             }
             OffsetsRecord::Damaged { error, .. } => {
                 (row.kind, row.problem) = ("damaged", Some(error.to_string()));
@@ -117,7 +115,7 @@ impl<'a> DumpedRow<'a> {
         match value {
             RecordValue::Read(value) => self.value = Some(shown(value)),
             RecordValue::Unknown { version, .. } => {
-                self.problem = Some(format!("a value of version {version} is not known"));
+                self.problem = Some(format!("unknown value version {version}"));
             }
             RecordValue::Damaged { error, .. } => self.problem = Some(error.to_string()),
             _ => {}

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn kinds_go_by_short_names_and_by_those_of_kafkas_classes() {
+fn formatters_are_selected_by_short_name_or_class() {
     use OffsetsFormatter::{Groups, OffsetManager, Offsets, OldGroups};
     for (name, expected) in [
         ("both", &[Offsets, Groups][..]),
@@ -19,7 +19,7 @@ fn kinds_go_by_short_names_and_by_those_of_kafkas_classes() {
 }
 
 #[test]
-fn b25_what_no_formatter_has_is_marked_where_all_is_asked_for() {
+fn unknown_records_are_marked_only_when_both_kinds_are_selected() {
     let unknown = decode(Some(b"\0\x05new"), None);
     let kinds = |name: &str| name.parse::<Kinds>().expect("a formatter").line(&unknown);
     assert_eq!(kinds("both").as_deref(), Some("UNKNOWN[key of version 5, 5 bytes]"));

@@ -1,8 +1,8 @@
-//! What the old tools took.
+//! The flags of Kafka's tools.
 
 use super::*;
 
-/// Each old tool with what it must have, and its other flags, of all versions (the tools' own help), but for
+/// Each tool with its required flags, and the optional flags from its help in any version, except for
 /// [`REFUSED_LINES`](super::REFUSED_LINES).
 const FLAGS: &[(&str, &[&str])] = &[
     (
@@ -126,7 +126,7 @@ const FLAGS: &[(&str, &[&str])] = &[
 ];
 
 #[test]
-fn every_flag_of_the_old_tools_is_taken() {
+fn every_flag_of_the_old_tools_is_accepted() {
     let mut refused = Vec::new();
     for (tool, flags) in FLAGS {
         for flag in *flags {
