@@ -370,7 +370,11 @@ impl Cluster {
         read_all(self.java_source(KafkaVersion::V3_9_1, "Consumer", &arguments)?)
     }
 
-    pub(crate) fn java_source(
+    /// Starts a program from this crate's `java` folder, such as `Tools`.
+    ///
+    /// # Errors
+    /// Those of [`Cluster::java`]; [`ClusterError::Fetch`] without a JDK.
+    pub fn java_source(
         &self,
         version: KafkaVersion,
         program: &str,
