@@ -2,16 +2,19 @@
 
 use actix::prelude::*;
 
-use crate::broker_fetcher::BrokerFetcher;
-use crate::consumer_system::ConsumerSystem;
-use crate::coordinator::RebalanceCoordinator;
-use crate::dead_letters::DeadLetterWriter;
-use crate::fetcher_manager::FetcherManager;
-use crate::group_view::GroupReader;
-use crate::offset_committer::OffsetCommitter;
-use crate::stream_queue::StreamQueue;
-use crate::topic_metadata::TopicMetadata;
-use crate::zk_session::ZkSession;
+use crate::actors::broker_fetcher::BrokerFetcher;
+use crate::actors::coordinator::RebalanceCoordinator;
+use crate::actors::fetcher_manager::FetcherManager;
+use crate::actors::offset_committer::OffsetCommitter;
+use crate::actors::stream_queue::{StreamHandle, StreamQueue};
+use crate::actors::zk_session::ZkSession;
+use crate::services::dead_letters::DeadLetterWriter;
+use crate::services::topic_metadata::TopicMetadata;
+use crate::system::consumer_system::ConsumerSystem;
+use crate::system::consumer_system::children::{
+    COMMITTER, COORDINATOR, FETCHERS, GROUP_READER, LETTERS, METADATA, SESSION, STREAM,
+};
+use crate::system::group_view::GroupReader;
 
 /// Makes the receiving actor panic.
 #[derive(Message, Clone, Copy, Debug)]
@@ -87,6 +90,43 @@ impl Handler<CrashFetchers> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, _: CrashFetchers, _: &mut Self::Context) {
-        self.crash_fetchers();
+        self.send_to_fetchers(Crash);
+    }
+}
+
+impl ConsumerSystem {
+    fn crash(&self, child: &str) {
+        match child {
+            SESSION => self.parts.session.do_send(Crash),
+            METADATA => self.parts.metadata.do_send(Crash),
+            COORDINATOR => self.parts.coordinator.do_send(Crash),
+            FETCHERS => self.parts.fetchers.do_send(Crash),
+            COMMITTER => self.parts.committer.do_send(Crash),
+            LETTERS => self.parts.letters.do_send(Crash),
+            GROUP_READER => self.parts.group_reader.do_send(Crash),
+            "consumer-system" => panic!("the consumer system was told to panic"),
+            "broker-fetchers" => self.parts.fetchers.do_send(CrashFetchers),
+            stream => {
+                let its = |queue: &&StreamHandle| stream.strip_prefix(STREAM) == Some(&queue.name);
+                self.parts.streams.all().filter(its).for_each(|stream| stream.queue.do_send(Crash));
+            }
+        }
+    }
+
+    /// Ends all children without cleanup. Fetchers end with their manager, and handlers with their streams.
+    fn vanish(&self) {
+        let parts = &self.parts;
+        parts.registry.all().iter().for_each(|partition| partition.gate.close());
+        parts.session.do_send(Vanish);
+        parts.metadata.do_send(Vanish);
+        parts.coordinator.do_send(Vanish);
+        parts.fetchers.do_send(Vanish);
+        parts.committer.do_send(Vanish);
+        parts.letters.do_send(Vanish);
+        parts.group_reader.do_send(Vanish);
+        for stream in parts.streams.all() {
+            stream.queue.do_send(Vanish);
+            stream.queue.clear();
+        }
     }
 }

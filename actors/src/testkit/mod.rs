@@ -19,8 +19,8 @@ pub use brokers::{
 use kafka_troupe_proto::config::ConsumerConfig;
 pub use zookeeper::{MemoryConnector, MemoryZooKeeper, Znode};
 
-use crate::broker_connection::ConnectOptions;
-use crate::fetcher_manager::FetchSettings;
+use crate::actors::broker_fetcher::FetchSettings;
+use crate::clients::broker_connection::ConnectOptions;
 
 /// How long the next request or answer is under way. Asked once for each; zero at first.
 pub type Pace = Arc<dyn Fn() -> Duration + Send + Sync>;

@@ -109,7 +109,7 @@ impl MemoryBrokers {
         let read_time = self.state().read_time(&request);
         super::pause_until(deadline.min(Instant::now() + read_time)).await;
         loop {
-            let changed = self.0.changed.notified();
+            let changed = self.shared().changed.notified();
             let (mut answer, bytes) = self.state().fetch(broker, &request, limit);
             let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
             let is_due = bytes >= request.min_bytes

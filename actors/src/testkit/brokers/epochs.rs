@@ -12,7 +12,7 @@ impl MemoryBrokers {
     /// Has a partition's leader be of this epoch, and write its records in it; without, no epoch is told or looked at.
     pub fn set_leader_epoch(&self, partition: &TopicPartition, epoch: i32) {
         self.with(partition, |it| it.epoch = Some(epoch));
-        self.0.changed.notify_waiters();
+        self.shared().changed.notify_waiters();
     }
 }
 

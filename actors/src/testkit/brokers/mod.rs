@@ -10,6 +10,7 @@ mod connection;
 mod coordinator;
 mod epochs;
 mod generation;
+mod handle;
 mod log;
 mod produce;
 mod sessions;
@@ -31,6 +32,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::{MemoryZooKeeper, Pace, pause_until};
+pub use crate::clients::broker_connection::memory::MemoryBrokers;
 use coordinator::Coordinator;
 pub use coordinator::{OffsetStored, OffsetsFault};
 pub use generation::Generation;
@@ -44,10 +46,6 @@ use stored::{Members, Refused};
 const WINDOW: usize = 64 << 10;
 /// Every broker's port; their host names differ.
 const PORT: u16 = 9092;
-
-/// A cluster; clones are the same one.
-#[derive(Clone, Default)]
-pub struct MemoryBrokers(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
@@ -140,7 +138,7 @@ impl MemoryBrokers {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared().state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Shows brokers and topics in `zookeeper`, now and when they change.
@@ -235,7 +233,7 @@ impl MemoryBrokers {
         if let Some(zookeeper) = zookeeper {
             zookeeper.remove(&paths::topic(name));
         }
-        self.0.changed.notify_waiters();
+        self.shared().changed.notify_waiters();
     }
 
     /// Until the next call a broker has not heard of a topic that the others know.
@@ -262,7 +260,7 @@ impl MemoryBrokers {
     /// The same, with the records' keys.
     pub fn append_keyed(&self, partition: &TopicPartition, records: &[(Option<&str>, &str)]) -> i64 {
         let end = self.with(partition, |it| it.log.append_keyed(records, it.epoch)).unwrap_or_default();
-        self.0.changed.notify_waiters();
+        self.shared().changed.notify_waiters();
         end
     }
 
@@ -289,7 +287,7 @@ impl MemoryBrokers {
     /// Makes a broker the leader, or nobody.
     pub fn set_leader(&self, partition: &TopicPartition, leader: Option<i32>) {
         self.with(partition, |it| it.leader = leader);
-        self.0.changed.notify_waiters();
+        self.shared().changed.notify_waiters();
     }
 
     /// Gives each partition without a leader to a broker that is up, and the groups a coordinator.
@@ -345,7 +343,7 @@ impl MemoryBrokers {
     }
 
     /// Dials a broker.
-    pub(crate) async fn dial(&self, host: &str, port: u16, client: &str) -> io::Result<DuplexStream> {
+    async fn dial(&self, host: &str, port: u16, client: &str) -> io::Result<DuplexStream> {
         let arrival = self.state().arrival();
         pause_until(arrival).await;
         let mut state = self.state();

@@ -51,7 +51,7 @@ impl MemoryBrokers {
         let throttle = if version >= 1 { state.throttle_ms } else { 0 };
         let observer = state.produce_observer.clone();
         drop(state);
-        self.0.changed.notify_waiters();
+        self.shared().changed.notify_waiters();
         if let Some(observer) = observer {
             show(&topics, &*observer);
         }

@@ -14,7 +14,7 @@ use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use prost::Message;
 
 use super::{MemoryBrokers, State};
-use crate::registry::{OwnedPartition, TopicRegistry};
+use crate::data::registry::{OwnedPartition, TopicRegistry};
 
 /// A record as it stands in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl MemoryBrokers {
     /// Appends a record, as a batch of its own, to a partition that exists; gives its offset.
     pub fn append_record(&self, partition: &TopicPartition, record: &NewRecord<'_>) -> Option<i64> {
         let end = self.with(partition, |it| it.log.append_all(std::slice::from_ref(record), it.epoch));
-        self.0.changed.notify_waiters();
+        self.shared().changed.notify_waiters();
         end.map(|end| end - 1)
     }
 
@@ -125,7 +125,7 @@ impl MemoryBrokers {
     }
 
     /// A member reads from these brokers.
-    pub(crate) fn introduce(&self, group: &str, registry: &Arc<TopicRegistry>) {
+    pub(super) fn introduce(&self, group: &str, registry: &Arc<TopicRegistry>) {
         let State { members: Members(members), .. } = &mut *self.state();
         members.retain(|(_, registry)| registry.strong_count() > 0);
         members.push((group.to_owned(), Arc::downgrade(registry)));

@@ -9,10 +9,10 @@ use tokio::time::timeout;
 use super::session::{Delivery, Link, Request, Session};
 use super::tree::Tree;
 use super::{Ensemble, MemoryZooKeeper};
-use crate::zk_session::port::{
+use crate::clients::zookeeper::port::{
     ConnectSpec, EventSink, NodeMode, Stat, ZkClient, ZkConnector, ZkEvent, ZkFuture, ZkTask,
 };
-use crate::zk_session::{ZkCall, ZkError};
+use crate::clients::zookeeper::{ZkCall, ZkError};
 
 /// Opens sessions of the ensemble in memory, known there by a name.
 #[derive(Clone)]

@@ -23,8 +23,8 @@ pub use tree::Znode;
 use tree::{Changes, Tree};
 
 use super::Pace;
-use crate::zk_session::ZkCall;
-use crate::zk_session::port::{NodeChange, ZkEvent};
+use crate::clients::zookeeper::ZkCall;
+use crate::clients::zookeeper::port::{NodeChange, ZkEvent};
 
 /// The ensemble; clones are the same one.
 #[derive(Clone, Default)]

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::super::pause_until;
 use super::tree::Tree;
 use super::{Ensemble, MemoryZooKeeper};
-use crate::zk_session::port::{EventSink, NodeChange, ZkEvent};
+use crate::clients::zookeeper::port::{EventSink, NodeChange, ZkEvent};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Link {

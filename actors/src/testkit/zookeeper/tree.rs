@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::clock;
-use crate::zk_session::port::{NodeChange, Stat};
-use crate::zk_session::{ZkCall, ZkError};
+use crate::base::clock;
+use crate::clients::zookeeper::port::{NodeChange, Stat};
+use crate::clients::zookeeper::{ZkCall, ZkError};
 
 /// A node as it stands.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,0 +1,156 @@
+//! Fetch sessions (KIP-227, from Fetch 7). Mirrors the broker's session state, so that a request lists only the
+//! partitions that changed. No I/O.
+//!
+//! ```text
+//!       full fetch, epoch 0          response with an id
+//! none ---------------------> sent ----------------------> session: incremental fetches, epoch 1, 2, ...
+//!  ^                            |  response with id 0         |
+//!  '----------------------------+-----------------------------'  error 70 or 71, id 0, or a new connection
+//! ```
+//!
+//! A broker fetches *every* partition of the session, listed or not. A paused or full partition must therefore be
+//! removed (forgotten) and added again later. Every request is a full fetch before Fetch 7, or if the broker's session
+//! cache is full. A request for a new session carries the old id, so that the broker can evict the old one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
+use kafka_troupe_proto::kafka::fetch::{
+    FetchHead, FetchPartition, FetchTopic, ForgottenTopic, NEW_SESSION_EPOCH,
+};
+
+const NO_SESSION: i32 = 0;
+
+/// The client's copy of a broker's fetch session.
+#[derive(Debug, Default)]
+pub(super) struct FetchSession {
+    id: i32,
+    /// The epoch of the next request; [`NEW_SESSION_EPOCH`] starts a session.
+    epoch: i32,
+    /// The session's partitions once the broker has processed the last request.
+    known: BTreeMap<TopicPartition, FetchPartition>,
+    /// Whether the next request must start a new session.
+    renew: bool,
+}
+
+/// The fields of a fetch request that depend on the session.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct SessionRequest {
+    pub(super) session_id: i32,
+    pub(super) session_epoch: i32,
+    /// Partitions that are new to the session or have changed.
+    pub(super) topics: Vec<FetchTopic>,
+    /// Partitions to remove from the session.
+    pub(super) forgotten: Vec<ForgottenTopic>,
+}
+
+/// The state of the session according to a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Continued {
+    /// The response is valid.
+    Yes,
+    /// The broker has lost the session. The response is empty, and the next request starts a new session.
+    Lost,
+}
+
+impl FetchSession {
+    /// Makes the next request start a new session.
+    pub(super) fn renew(&mut self) {
+        self.renew = true;
+    }
+
+    /// Renews the session if it has `partition`: the broker would not resend an unchanged log end for a new claim.
+    pub(super) fn renew_if_knows(&mut self, partition: &TopicPartition) {
+        self.renew |= self.known.contains_key(partition);
+    }
+
+    /// Builds the request fields that fetch exactly the `wanted` partitions, in the given order.
+    pub(super) fn ask(&mut self, wanted: &[(TopicPartition, FetchPartition)]) -> SessionRequest {
+        if std::mem::take(&mut self.renew) {
+            self.reset();
+        }
+        let mut topics = Vec::new();
+        for (key, asked) in wanted {
+            match self.known.get_mut(key) {
+                Some(known) if known == asked => continue,
+                Some(known) => *known = *asked,
+                None => drop(self.known.insert(key.clone(), *asked)),
+            }
+            push_by_topic(&mut topics, key, *asked);
+        }
+        SessionRequest {
+            session_id: self.id,
+            session_epoch: self.epoch,
+            topics,
+            forgotten: self.forget_all_but(wanted),
+        }
+    }
+
+    fn forget_all_but(&mut self, wanted: &[(TopicPartition, FetchPartition)]) -> Vec<ForgottenTopic> {
+        let mut topics: Vec<ForgottenTopic> = Vec::new();
+        if self.known.len() == wanted.len() {
+            return topics;
+        }
+        let wanted: BTreeSet<_> = wanted.iter().map(|(key, _)| key).collect();
+        self.known.retain(|key, _| {
+            let stays = wanted.contains(key);
+            match topics.last_mut() {
+                _ if stays => {}
+                Some(last) if last.topic == key.topic => last.partitions.push(key.partition),
+                _ => {
+                    let (topic, partitions) = (Arc::clone(&key.topic), vec![key.partition]);
+                    topics.push(ForgottenTopic { topic, partitions });
+                }
+            }
+            stays
+        });
+        topics
+    }
+
+    /// Updates the session from the response to the last request.
+    ///
+    /// # Errors
+    /// Returns the error code if the broker rejected the whole request.
+    pub(super) fn answered(&mut self, head: &FetchHead) -> Result<Continued, ErrorCode> {
+        let was_new = self.epoch == NEW_SESSION_EPOCH;
+        match head.error {
+            ErrorCode::None => {}
+            ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch if !was_new => {
+                self.reset();
+                return Ok(Continued::Lost);
+            }
+            error => {
+                self.reset();
+                return Err(error);
+            }
+        }
+        if head.session_id == NO_SESSION || !(was_new || head.session_id == self.id) {
+            // the session does not continue, but the response is still valid
+            self.reset();
+            self.id = head.session_id;
+        } else {
+            self.id = head.session_id;
+            self.epoch = if self.epoch == i32::MAX { 1 } else { self.epoch + 1 };
+        }
+        Ok(Continued::Yes)
+    }
+
+    /// Clears the session but keeps its id, so that the next request evicts it from the broker.
+    fn reset(&mut self) {
+        self.epoch = NEW_SESSION_EPOCH;
+        self.known.clear();
+    }
+}
+
+/// Appends a partition. Order is preserved, so a topic may appear more than once.
+fn push_by_topic(topics: &mut Vec<FetchTopic>, key: &TopicPartition, asked: FetchPartition) {
+    match topics.last_mut() {
+        Some(last) if last.topic == key.topic => last.partitions.push(asked),
+        _ => topics.push(FetchTopic { topic: Arc::clone(&key.topic), partitions: vec![asked] }),
+    }
+}
+
+#[cfg(test)]
+mod tests;

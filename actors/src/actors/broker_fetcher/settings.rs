@@ -1,0 +1,77 @@
+//! Fetch settings, derived from the validated configuration.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::config::{ConsumerConfig, IsolationLevel, OffsetReset};
+
+use crate::base::supervise::Slot;
+use crate::clients::broker_connection::ConnectOptions;
+use crate::services::topic_metadata::TopicMetadata;
+
+/// The settings of all fetchers of one member.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FetchSettings {
+    /// `client.id` and `socket.timeout.ms`.
+    pub connect: ConnectOptions,
+    /// `num.consumer.fetchers` (1): fetchers, each with a connection, that share the partitions of one broker.
+    pub fetchers: u32,
+    /// `fetch.wait.max.ms` (100): how long a broker waits for [`min_bytes`](Self::min_bytes).
+    pub wait_max: Duration,
+    /// `fetch.min.bytes` (1): the number of available bytes at which a broker responds without further waiting.
+    pub min_bytes: i32,
+    /// `fetch.message.max.bytes` (1 MiB): the limit per partition and response. The first batch may exceed it.
+    pub partition_max_bytes: i32,
+    /// `troupe.fetch.message.max.bytes.limit` (`fetch.message.max.bytes`): how far the partition limit may be raised
+    /// for an oversized batch. Applies to brokers before 0.10.1.
+    pub partition_max_bytes_limit: i32,
+    /// `troupe.fetch.response.max.bytes` (8 MiB): the limit per response. Values below 4 MiB cost broker and client
+    /// more CPU per byte; values above 8 MiB only use more memory.
+    pub response_max_bytes: i32,
+    /// `client.rack` (empty): the client's rack. Leaders may redirect fetches to a replica in that rack (KIP-392).
+    pub rack: Arc<str>,
+    /// `refresh.leader.backoff.ms` (200): the wait before a failed partition's leader is looked up again.
+    pub leader_backoff: Duration,
+    /// `auto.offset.reset` (largest): where a partition starts if its offset is missing or out of range.
+    pub offset_reset: OffsetReset,
+    /// `troupe.new.partitions.reset` (smallest): where a partition starts if it appeared while the group was running.
+    pub new_partitions_reset: OffsetReset,
+    /// `isolation.level` (read_uncommitted): with read_committed, a log ends at its last stable offset, which is the
+    /// start of the oldest open transaction.
+    pub isolation: IsolationLevel,
+    /// The actor that checks for deleted or recreated topics when partitions fail. Empty without `bootstrap.servers`.
+    pub metadata: Slot<TopicMetadata>,
+    /// `metadata.max.age.ms` (5000): the interval at which leaders are refreshed while nothing fails.
+    pub(crate) leader_max_age: Duration,
+}
+
+impl From<&ConsumerConfig> for FetchSettings {
+    fn from(config: &ConsumerConfig) -> Self {
+        // the protocol uses signed lengths
+        let bytes = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
+        Self {
+            connect: ConnectOptions::from(config),
+            fetchers: config.num_consumer_fetchers,
+            wait_max: config.fetch_wait_max,
+            min_bytes: bytes(config.fetch_min_bytes),
+            partition_max_bytes: bytes(config.fetch_message_max_bytes),
+            partition_max_bytes_limit: bytes(config.fetch_message_max_bytes_limit),
+            response_max_bytes: bytes(config.fetch_response_max_bytes),
+            rack: config.client_rack.as_deref().unwrap_or_default().into(),
+            leader_backoff: config.refresh_leader_backoff,
+            offset_reset: config.auto_offset_reset,
+            new_partitions_reset: config.new_partitions_reset,
+            isolation: config.isolation_level,
+            metadata: Slot::default(),
+            leader_max_age: config.metadata_max_age,
+        }
+    }
+}
+
+impl FetchSettings {
+    /// Whether open and aborted transactions are left out.
+    pub(crate) fn read_committed(&self) -> bool {
+        self.isolation == IsolationLevel::ReadCommitted
+    }
+}

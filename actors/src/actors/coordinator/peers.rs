@@ -1,0 +1,111 @@
+//! Reads owner nodes for [`PeerCheck`] and logs members that do not follow the assignment.
+//!
+//! A Scala member that has exhausted its rebalance retries stays registered and owns nothing, so it causes no conflict
+//! and fires no watch. Only comparing owner nodes with the plan reveals it, after a grace period. That period restarts
+//! when the group changes, not at each rebalance: members with filters also rebalance for irrelevant topics.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::assignor::Plan;
+use kafka_troupe_proto::group::peers::{Look, Owners, PeerFault};
+use kafka_troupe_proto::group::{GroupSnapshot, PeerCheck, Settings};
+
+use super::{RebalanceCoordinator, Znodes};
+use crate::clients::zookeeper::ZkError;
+
+/// The limit on concurrent reads. It is low because the check is not urgent.
+const READS: usize = 4;
+
+/// The peer check and the timer for its next read.
+pub(super) struct Peers {
+    check: PeerCheck,
+    timer: Option<SpawnHandle>,
+}
+
+impl Peers {
+    /// `late` is the longest delay with which other members learn of topic changes.
+    pub(super) fn new(settings: Settings, late: Duration) -> Self {
+        let late = u64::try_from(late.as_millis()).unwrap_or(u64::MAX);
+        Self { check: PeerCheck::new(settings).learning_late(late), timer: None }
+    }
+
+    /// The assignment of the whole group.
+    pub(super) fn plan(&self) -> &Arc<Plan> {
+        self.check.plan()
+    }
+
+    pub(super) fn faults(&self) -> &[PeerFault] {
+        self.check.faults()
+    }
+}
+
+impl RebalanceCoordinator {
+    /// Checks other members against `snapshot` from now on.
+    pub(super) fn expect_of_peers(&mut self, snapshot: &GroupSnapshot, ctx: &mut Context<Self>) {
+        self.peers.check.group_read(self.now(), snapshot);
+        self.schedule_peer_check(ctx);
+    }
+
+    fn schedule_peer_check(&mut self, ctx: &mut Context<Self>) {
+        if let Some(timer) = self.peers.timer.take() {
+            ctx.cancel_future(timer);
+        }
+        if let Some(due) = self.peers.check.due() {
+            let delay = Duration::from_millis(due.saturating_sub(self.now()));
+            self.peers.timer = Some(ctx.run_later(delay, Self::run_peer_check));
+        }
+    }
+
+    fn run_peer_check(&mut self, ctx: &mut Context<Self>) {
+        self.peers.timer = None;
+        let Some((asked, look)) = self.peers.check.look(self.now()) else { return };
+        // the owner nodes of our running partitions are already watched
+        let ours = self.machine.running().map(|(tp, _)| tp.clone()).collect();
+        let io = owners(self.znodes.clone(), self.peers.check.clone(), look, ours);
+        ctx.spawn(io.into_actor(self).map(move |outcome, this, ctx| {
+            let outcome = outcome.inspect_err(
+                |error| tracing::debug!(%error, "failed to read the owner nodes of other members"),
+            );
+            let before = this.peers.faults().to_vec();
+            if this.peers.check.owners_read(this.now(), asked, outcome) {
+                log(&before, this.peers.faults());
+            }
+            this.schedule_peer_check(ctx);
+        }));
+    }
+}
+
+/// Logs each fault once.
+fn log(before: &[PeerFault], faults: &[PeerFault]) {
+    for fault in faults.iter().filter(|fault| !before.contains(fault)) {
+        tracing::error!(member = fault.member, why = %fault, "another member does not follow the assignment");
+    }
+    if faults.is_empty() {
+        tracing::info!("all members follow the assignment again");
+    }
+}
+
+async fn owners(
+    znodes: Znodes,
+    check: PeerCheck,
+    look: Look,
+    ours: BTreeSet<TopicPartition>,
+) -> Result<Owners, ZkError> {
+    let mut wanted = match look {
+        Look::These(partitions) => partitions,
+        Look::All => znodes.owned(|topic| check.concerns(topic)).await?,
+    };
+    wanted.retain(|tp| !ours.contains(tp));
+    let znodes = &znodes;
+    let reads = wanted.into_iter().map(async |tp| {
+        let owner = znodes.owner(&tp, false).await?;
+        Ok(owner.map(|owner| (tp, owner)))
+    });
+    let found = stream::iter(reads).buffer_unordered(READS);
+    found.try_filter_map(async |owner| Ok(owner)).try_collect().await
+}

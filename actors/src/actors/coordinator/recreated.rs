@@ -1,0 +1,165 @@
+//! Handles topics that are deleted and recreated under the same name. The group's snapshot looks unchanged, but an
+//! offset of the old topic would skip records of the new one.
+//!
+//! * An offset node written before the transaction that created the topic's node belongs to the old topic. No old
+//!   offset may therefore be written after that transaction. Commits stop from when the change is noticed until the
+//!   position is reset, and a deleted topic gets no final commit.
+//! * One gap remains: a member commits an old offset between the recreation and the watch event, then dies before it
+//!   resets the position. Its successor applies that offset to the new topic.
+//! * The claim records that its position is outdated (`Incarnation::is_outdated`), so
+//!   the fact survives a restart of the stream or the fetcher manager.
+//! * A reset that overlaps the recreation could refer to either topic, so it is repeated. The claim counts recreations
+//!   for this purpose. Revoked claims are notified too, until their final commit is done.
+//! * Offset 0 is always valid: it skips nothing, and operators store it before they create a topic. Other offsets that
+//!   are copied to a new ZooKeeper before the topics exist look outdated, so `auto.offset.reset` applies. Write them
+//!   again after creating the topics.
+//! * With `bootstrap.servers`, a node of the group replaces the topic's node ([`topic_ids`]). If brokers report an id
+//!   that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::metadata::TopicId;
+use kafka_troupe_proto::zk::paths;
+use kafka_troupe_proto::zk::topic_ids::{self, Standing, TopicIds};
+
+use super::topics::{Incarnation, Topic};
+use super::{RebalanceCoordinator, Znodes};
+use crate::actors::fetcher_manager::TopicsRemade;
+use crate::clients::zookeeper::ZkError;
+use crate::data::lease::SessionEpoch;
+use crate::data::registry::OwnedPartition;
+
+/// The number of attempts when other members write the same node concurrently.
+const ATTEMPTS: usize = 4;
+
+/// Why a topic id could not be recorded.
+#[derive(Debug)]
+pub(super) enum TopicIdError {
+    /// Another member has recorded a newer id. The message includes the remedy.
+    Outdated(String),
+    /// A ZooKeeper operation failed.
+    Failed(String),
+}
+
+impl Znodes {
+    /// Records the topic's id in the group's node and returns the transaction since which that id is current. The node
+    /// is watched, so all members learn of a recreation from the first that notices it.
+    pub(super) async fn record_topic_id(
+        &self,
+        session: SessionEpoch,
+        name: &str,
+        id: TopicId,
+    ) -> Result<i64, TopicIdError> {
+        let path = self.paths.topic(name);
+        for _ in 0..ATTEMPTS {
+            let noted = match self.data(&path, true).await {
+                Ok((data, stat)) => {
+                    let known = TopicIds::parse(&data);
+                    match known.standing(id.0) {
+                        Standing::Present => return Ok(topic_ids::since(stat.version, stat.mzxid)),
+                        Standing::Earlier => {
+                            return Err(TopicIdError::Outdated(format!(
+                                "{path} shows that topic {name} was recreated, but the brokers still report its \
+                                 old id; if the group was moved back to another cluster, delete this node"
+                            )));
+                        }
+                        Standing::New => {}
+                    }
+                    self.set(session, &path, known.succeeded_by(id.0).to_string(), stat.version).await
+                }
+                Err(ZkError::NoNode(_)) => {
+                    self.create(session, &path, TopicIds::default().succeeded_by(id.0).to_string()).await
+                }
+                Err(error) => Err(error),
+            };
+            match noted {
+                // the next iteration reads and watches the node
+                Ok(()) | Err(ZkError::BadVersion(_) | ZkError::NodeExists(_) | ZkError::NoNode(_)) => {}
+                Err(error) => return Err(TopicIdError::Failed(error.to_string())),
+            }
+        }
+        Err(TopicIdError::Failed(format!("{path}: too many concurrent writes by other clients; retrying")))
+    }
+}
+
+impl RebalanceCoordinator {
+    /// Applies the topics of a group read. Unwatches those that no longer matter, such as deleted topics of a filter
+    /// and topics of a member that left.
+    pub(super) fn apply_topics(&mut self, topics: BTreeMap<Arc<str>, Topic>, filtered: bool) {
+        self.filtered = filtered;
+        for topic in std::mem::replace(&mut self.topics, topics).keys() {
+            if !self.topics.contains_key(topic) {
+                self.znodes.unwatch(paths::topic(topic));
+                self.znodes.unwatch(self.znodes.paths.topic(topic));
+            }
+        }
+        let existing = self.topics.iter().filter(|(_, topic)| topic.exists);
+        self.parts.registry.history.set_topics(existing.map(|(name, it)| (Arc::clone(name), it.identity)));
+        self.keep_outdated_uncommitted();
+        self.mark_recreated();
+        self.parts.registry.unflushed().iter().for_each(|partition| self.keep_unflushed_if_gone(partition));
+    }
+
+    /// Stops commits for topics with a superseded id, whose offsets would be attributed to the new topic.
+    fn keep_outdated_uncommitted(&self) {
+        let is_outdated =
+            |key: &&TopicPartition| self.topics.get(&key.topic).is_some_and(|topic| topic.is_outdated);
+        let outdated = self.incarnations.keys().filter(is_outdated);
+        for partition in outdated.filter_map(|key| self.parts.registry.get(key)) {
+            partition.topic_recreated();
+        }
+    }
+
+    /// The incarnation of `topic` at the last group read.
+    pub(super) fn incarnation(&self, topic: &str) -> Option<Incarnation> {
+        self.topics.get(topic)?.incarnation
+    }
+
+    /// Records the incarnation in which a partition starts. Returns whether the last group read found a newer one.
+    pub(super) fn begin_under(
+        &mut self,
+        partition: &TopicPartition,
+        incarnation: Option<Incarnation>,
+    ) -> bool {
+        let last = self.incarnation(&partition.topic);
+        if last.is_some() && incarnation > last {
+            self.parts.registry.history.topic_recreated(&partition.topic);
+        }
+        let is_recreated = last.zip(incarnation).is_some_and(|(last, begun)| last > begun);
+        self.incarnations.insert(partition.clone(), if is_recreated { last } else { incarnation.or(last) });
+        is_recreated
+    }
+
+    /// Marks the partitions of recreated topics. They are not committed until they have a position in the new topic.
+    fn mark_recreated(&mut self) {
+        let mut recreated = Vec::new();
+        // revoked partitions are kept until their final commit is done
+        self.incarnations.retain(|partition, _| self.parts.registry.may_be_written(partition));
+        for (partition, begun) in &mut self.incarnations {
+            let Some(now) = self.topics.get(&partition.topic).and_then(|topic| topic.incarnation) else {
+                continue;
+            };
+            // upgraded brokers report ids for topics that had none, and a read may predate the partition's start
+            let began = begun.get_or_insert(now);
+            if now > *began {
+                *began = now;
+                tracing::warn!(%partition, "topic was deleted and recreated; resetting the position");
+                recreated.push(partition.clone());
+            }
+        }
+        recreated.iter().for_each(|partition| self.parts.registry.topic_remade(partition));
+        if !recreated.is_empty() {
+            self.parts.fetchers.do_send(TopicsRemade(recreated));
+        }
+    }
+
+    /// Suppresses the final commit if the topic was deleted. The topic could be recreated before the write, and the
+    /// offset would then be attributed to the new topic.
+    pub(super) fn keep_unflushed_if_gone(&self, partition: &OwnedPartition) {
+        if !self.topics.get(&partition.topic_partition.topic).is_some_and(|topic| topic.exists) {
+            partition.topic_recreated();
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Logs and traces of rebalances.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::{Generation, Progress};
+use kafka_troupe_proto::schemas::rebalance::v1::{Outcome, Partition, RebalanceTrace, WaitedFor};
+use tokio::time::Instant;
+use tracing::Span;
+
+use super::rebalance_span::{self, RebalanceSpan};
+use crate::base::clock;
+
+/// How many past rebalances are kept.
+const KEPT: usize = 32;
+
+/// Past rebalances, the current one, and persistent failures.
+#[derive(Default)]
+pub(super) struct Traces {
+    /// Group and consumer id.
+    member: (String, String),
+    past: VecDeque<RebalanceTrace>,
+    current: Option<Current>,
+    settled: u64,
+    /// The total duration of all finished rebalances.
+    took: Duration,
+    /// Why assigned partitions have remained unclaimed for too long.
+    unowned: Option<String>,
+    /// Why a claimed partition has failed to start for too long.
+    unstarted: Option<String>,
+}
+
+/// A rebalance in progress.
+struct Current {
+    trace: RebalanceTrace,
+    began: Instant,
+    span: RebalanceSpan,
+}
+
+impl Traces {
+    pub(super) fn new(group: &str, consumer_id: &str) -> Self {
+        Self { member: (group.to_owned(), consumer_id.to_owned()), ..Self::default() }
+    }
+
+    pub(super) fn settled(&self) -> u64 {
+        self.settled
+    }
+
+    pub(super) fn took(&self) -> Duration {
+        self.took
+    }
+
+    pub(super) fn last(&self) -> Vec<RebalanceTrace> {
+        self.past.iter().cloned().collect()
+    }
+
+    pub(super) fn failing(&self) -> Option<&str> {
+        self.unowned.as_deref().or(self.unstarted.as_deref())
+    }
+
+    /// Reports that a claimed partition has failed to start for too long.
+    pub(super) fn report_start_failure(&mut self, generation: Generation, why: &str) {
+        fail(&mut self.unstarted, generation, why, "a partition keeps failing to start; still retrying");
+    }
+
+    pub(super) fn clear_start_failure(&mut self) {
+        self.unstarted = None;
+    }
+
+    pub(super) fn note(&mut self, progress: &Progress) {
+        if let Progress::Started { generation, reasons } = progress {
+            self.begin(generation.0, reasons.iter().map(|reason| reason.as_str().to_owned()).collect());
+        }
+        let span = self.current.as_ref().map_or_else(Span::none, |current| current.span.0.clone());
+        span.in_scope(|| self.log(progress));
+    }
+
+    /// Logs `progress` and updates the trace. Called inside the rebalance's span.
+    fn log(&mut self, progress: &Progress) {
+        match progress {
+            Progress::Started { generation, reasons } => {
+                let reasons: Vec<_> = reasons.iter().map(|reason| reason.as_str()).collect();
+                tracing::info!(%generation, why = reasons.join(","), "rebalance begins");
+            }
+            Progress::Planned { generation, kept, released, claimed, moved } => {
+                tracing::info!(%generation, kept, released, claimed, moved, "rebalance planned");
+                self.with(|trace| {
+                    (trace.kept, trace.released) = (count(*kept), count(*released));
+                    (trace.claimed, trace.moved) = (count(*claimed), count(*moved));
+                });
+            }
+            Progress::Waiting { generation, holders } => {
+                tracing::info!(%generation, ?holders, "waiting for owners to release partitions");
+                self.with(|trace| trace.waited_for = holders.iter().map(waited_for).collect());
+            }
+            Progress::Settled { generation, owned } => {
+                tracing::info!(%generation, owned, "rebalance done");
+                self.unowned = None;
+                self.settled += 1;
+                self.end(Outcome::Stable, "");
+            }
+            Progress::Failing { generation, why } => {
+                let what = "assigned partitions have remained unclaimed for too long; still retrying";
+                fail(&mut self.unowned, *generation, why, what);
+            }
+            Progress::Lost { partitions, why } => {
+                tracing::warn!(partitions = partitions.len(), why, "partitions lost");
+                self.with(|trace| trace.error.clone_from(why));
+            }
+            Progress::Retrying { generation, why } => {
+                tracing::warn!(%generation, why, "rebalance step failed; retrying after rebalance.backoff.ms");
+                self.end(Outcome::BackingOff, why);
+            }
+            unknown => tracing::info!(?unknown, "rebalance"),
+        }
+    }
+
+    /// Starts a trace, or adds the reasons to the current one if the rebalance restarted before it settled.
+    fn begin(&mut self, generation: u64, reasons: Vec<String>) {
+        match &mut self.current {
+            Some(Current { trace, span, .. }) => {
+                trace.generation = generation;
+                trace.reasons.extend(reasons);
+                trace.reasons.dedup();
+                span.begin(trace);
+            }
+            None => {
+                let started_ms = clock::millis(clock::now());
+                let trace = RebalanceTrace { generation, started_ms, reasons, ..RebalanceTrace::default() };
+                let (group, consumer_id) = &self.member;
+                let span = rebalance_span::new(group, consumer_id, &trace);
+                self.current = Some(Current { trace, began: Instant::now(), span });
+            }
+        }
+    }
+
+    fn with(&mut self, change: impl FnOnce(&mut RebalanceTrace)) {
+        if let Some(Current { trace, .. }) = &mut self.current {
+            change(trace);
+        }
+    }
+
+    fn end(&mut self, outcome: Outcome, error: &str) {
+        if let Some(Current { mut trace, began, span }) = self.current.take() {
+            let took = began.elapsed();
+            self.took += took;
+            trace.duration_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+            trace.set_outcome(outcome);
+            error.clone_into(&mut trace.error);
+            span.end(&trace);
+            if self.past.len() == KEPT {
+                self.past.pop_front();
+            }
+            self.past.push_back(trace);
+        }
+    }
+}
+
+/// Logs the first of consecutive failures and keeps the latest reason.
+fn fail(failure: &mut Option<String>, generation: Generation, why: &str, what: &str) {
+    if failure.is_none() {
+        tracing::error!(%generation, why, "{what}");
+    }
+    *failure = Some(why.to_owned());
+}
+
+fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
+fn waited_for((tp, holder): (&TopicPartition, &String)) -> WaitedFor {
+    let partition = Partition { topic: tp.topic.to_string(), partition: tp.partition };
+    WaitedFor { partition: Some(partition), holder: holder.clone() }
+}

@@ -1,0 +1,112 @@
+//! Reads the group: members from ZooKeeper, each read and watched in one operation; topics and brokers from their
+//! [source](super::topics).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use kafka_troupe_proto::config::{AssignmentStrategy, ConsumerConfig};
+use kafka_troupe_proto::group::{GroupSnapshot, Member};
+use kafka_troupe_proto::zk::registration::{Registration, Subscription};
+use kafka_troupe_proto::zk::topic_filter::TopicFilterError;
+
+use super::Znodes;
+use super::cluster::ClusterCheck;
+use super::topics::{Source, Topic};
+use crate::clients::brokers::BrokerAddress;
+use crate::clients::zookeeper::ZkError;
+use crate::data::lease::SessionEpoch;
+
+/// The result of one group read.
+pub(super) struct Read {
+    pub(super) snapshot: GroupSnapshot,
+    pub(super) brokers: Vec<BrokerAddress>,
+    /// The topics that affect this member's assignment.
+    pub(super) topics: BTreeMap<Arc<str>, Topic>,
+    /// Whether any member subscribes with a filter, so that the list of topics matters.
+    pub(super) filtered: bool,
+}
+
+/// Reads the group. `before` holds the topics of the previous read. Errors are retriable and name the node or the
+/// brokers.
+pub(super) async fn read(
+    znodes: Znodes,
+    source: Source,
+    cluster: ClusterCheck,
+    session: SessionEpoch,
+    config: Arc<ConsumerConfig>,
+    own: Subscription,
+    before: BTreeMap<Arc<str>, Topic>,
+) -> Result<Read, String> {
+    let reading = source.open(session).await?;
+    let brokers = reading.brokers().await?;
+    let registrations = registrations(&znodes, true).await?;
+    let filtered = registrations.iter().any(|(_, subscription)| subscription.topic_filter().is_some());
+    let topics = if filtered { reading.names(&config).await? } else { Vec::new() };
+    let expand = |id: String, subscription: &Subscription| {
+        let path = znodes.paths.id(&id);
+        let member = Member::expand(id, subscription, &topics, config.kept_out_topics());
+        member.map_err(|error| unusable(&path, &error))
+    };
+    let members = registrations.into_iter().map(|(id, subscription)| expand(id, &subscription));
+    let members = members.collect::<Result<Vec<_>, _>>()?;
+    let own = expand("our own".to_owned(), &own)?;
+    let wanted = wanted_topics(&members, own, &config);
+    cluster.bind(&reading, &Vec::from_iter(wanted.iter().cloned()), &znodes, session).await?;
+    let topics = reading.topics(wanted, &before).await?;
+    let partitions =
+        topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions.clone())).collect();
+    let snapshot = GroupSnapshot { members, partitions, brokers: brokers.len() };
+    Ok(Read { snapshot, brokers, topics, filtered })
+}
+
+/// Checks before joining that this member can compute the group's assignment. Otherwise the other members would leave
+/// it partitions that it never reads.
+pub(super) async fn check_peers(znodes: &Znodes) -> Result<(), String> {
+    let registrations = registrations(znodes, false).await?;
+    registrations.iter().try_for_each(|(id, subscription)| match subscription.topic_filter() {
+        Some(Err(error)) => Err(unusable(&znodes.paths.id(id), &error)),
+        Some(Ok(_)) | None => Ok(()),
+    })
+}
+
+/// Reads all registrations. Skips members that leave between the listing and the read; the watch reports them.
+async fn registrations(znodes: &Znodes, watch: bool) -> Result<Vec<(String, Subscription)>, String> {
+    let ids = znodes.children(&znodes.paths.ids(), watch).await.map_err(|error| error.to_string())?;
+    let reads = ids.into_iter().map(async |id| match znodes.data(&znodes.paths.id(&id), false).await {
+        Ok((data, _)) => Ok(Some((id, data))),
+        Err(ZkError::NoNode(_)) => Ok(None),
+        Err(error) => Err(error.to_string()),
+    });
+    let read = try_join_all(reads).await?;
+    Ok(read.into_iter().flatten().filter_map(|(id, data)| parse(znodes, id, &data)).collect())
+}
+
+/// Skips an invalid registration with a warning, whereas it stops every Scala member (rule 11).
+fn parse(znodes: &Znodes, id: String, data: &[u8]) -> Option<(String, Subscription)> {
+    match Registration::parse(&id, data) {
+        Ok(registration) => Some((id, registration.subscription)),
+        Err(error) => {
+            let path = znodes.paths.id(&id);
+            tracing::warn!(path, %error, "invalid registration; planning without this member");
+            None
+        }
+    }
+}
+
+/// The error for a filter that Java's regex engine supports and ours does not. Such a member cannot be skipped like an
+/// invalid registration: it is active, and a plan without it would take its partitions. No plan is made, so owned
+/// partitions keep running and nothing is claimed.
+fn unusable(path: &str, error: &TopicFilterError) -> String {
+    format!(
+        "cannot compute the assignment while {path} is in the group, because its topic filter is unsupported: {error}"
+    )
+}
+
+/// Range needs the partitions of our own topics only; round-robin those of all members.
+fn wanted_topics(members: &[Member], own: Member, config: &ConsumerConfig) -> BTreeSet<Arc<str>> {
+    if config.partition_assignment_strategy == AssignmentStrategy::Range {
+        return own.topics.into_keys().collect();
+    }
+    members.iter().flat_map(|member| member.topics.keys().cloned()).collect()
+}

@@ -1,0 +1,300 @@
+//! The manager's work: looks up leaders, resolves positions, and assigns partitions to fetchers.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::*;
+use crate::actors::broker_fetcher::{AddPartitions, NameNoReplica};
+use crate::actors::fetcher_manager::placements::{Found, InDoubt, Reported};
+use crate::actors::fetcher_manager::positions::{NewPosition, Outcome, Resolution, resolve};
+use crate::clients::brokers::{Leaders, Led, find_leaders};
+
+/// How long the last lookup is reused for starting partitions. If a leader has moved, the first fetch fails and
+/// triggers a new lookup.
+const LEADER_CACHE_TTL: Duration = Duration::from_secs(10);
+
+/// The shortest backoff after an error that needs an operator, such as a missing ACL.
+const REPAIR_BACKOFF: Duration = Duration::from_secs(3);
+
+impl FetcherManager {
+    /// Starts all work that is due, and sets the timer for the rest. Called after every state change.
+    pub(super) fn drive(&mut self, ctx: &mut Context<Self>) {
+        let back =
+            self.placements.back_to_leaders(|broker| self.brokers.contains_key(&broker), Instant::now());
+        self.remove_from_fetchers(back);
+        let (placements, sharing) = (&self.placements, self.fetchers.sharing());
+        self.fetchers.stop_idle(|id| {
+            placements.is_fetching_at(id.broker, |key| sharing.fetcher_of(id.broker, key) == id)
+        });
+        self.place_known(ctx);
+        self.look_up_leaders(ctx);
+        self.set_timer(ctx);
+    }
+
+    /// Places newly started partitions from the cached lookup.
+    fn place_known(&mut self, ctx: &mut Context<Self>) {
+        if let Some((_, leaders)) = self.known.as_ref().filter(|(at, _)| at.elapsed() < LEADER_CACHE_TTL) {
+            let has_address = |led: &Led| self.brokers.contains_key(&led.broker);
+            let leader_of = |key: &TopicPartition| leaders.of(key).ok().filter(has_address);
+            let found = self.placements.leaders_known(leader_of, Instant::now());
+            self.place(found, ctx);
+        }
+    }
+
+    fn set_timer(&mut self, ctx: &mut Context<Self>) {
+        if let Some(timer) = self.timer.take() {
+            ctx.cancel_future(timer);
+        }
+        // no timer is needed: the end of the lookup, or `SetBrokers`, calls `drive`
+        if self.looking_up || self.brokers.is_empty() {
+            return;
+        }
+        self.timer = self.placements.next_due().map(|due| {
+            let delay = due.saturating_duration_since(Instant::now());
+            ctx.run_later(delay, |act, ctx| {
+                act.timer = None;
+                act.drive(ctx);
+            })
+        });
+    }
+
+    fn look_up_leaders(&mut self, ctx: &mut Context<Self>) {
+        let topics = self.placements.due_topics(Instant::now());
+        if self.looking_up || self.brokers.is_empty() || topics.is_empty() {
+            return;
+        }
+        self.looking_up = true;
+        let brokers = self.in_turn(self.ask_first, &self.placements.suspects());
+        let lookup = find_leaders(brokers, self.settings.connect.clone(), topics.clone());
+        ctx.spawn(lookup.into_actor(self).map(move |found, act, ctx| {
+            act.looking_up = false;
+            match found {
+                Ok((answered, leaders)) => {
+                    act.leaders_found(answered, &leaders, &topics, ctx);
+                    act.known = Some((Instant::now(), leaders));
+                }
+                Err(why) => act.lookup_failed(&why),
+            }
+            act.drive(ctx);
+        }));
+    }
+
+    /// The brokers in the order in which to ask them: from `first` on, with suspects and unregistered brokers last.
+    pub(super) fn in_turn(&self, first: i32, suspects: &BTreeSet<i32>) -> Vec<BrokerAddress> {
+        let mut brokers: Vec<_> = self.brokers.values().cloned().collect();
+        brokers.sort_by_key(|it| {
+            (!self.registered.contains_key(&it.id), suspects.contains(&it.id), it.id < first)
+        });
+        brokers
+    }
+
+    fn leaders_found(
+        &mut self,
+        answered: i32,
+        leaders: &Leaders,
+        topics: &BTreeSet<Arc<str>>,
+        ctx: &mut Context<Self>,
+    ) {
+        // if another lookup is needed, this answer may have been stale
+        self.ask_first = answered.saturating_add(1);
+        self.lookup_error = None;
+        for broker in leaders.brokers.clone() {
+            self.learn_address(broker, "metadata");
+        }
+        let leader_of = |key: &TopicPartition| leaders.among(key, &self.brokers);
+        let found = self.placements.leaders_found(topics, leader_of, Instant::now(), self.retry_at());
+        self.place(found, ctx);
+    }
+
+    fn lookup_failed(&mut self, why: &str) {
+        if self.lookup_error.as_deref() != Some(why) {
+            tracing::warn!(why, "leader lookup failed at every broker; retrying");
+            self.lookup_error = Some(why.to_owned());
+        }
+        // the next round begins with another broker
+        self.ask_first = self.ask_first.saturating_add(1);
+        self.placements.lookup_failed(Instant::now(), self.retry_at(), why);
+    }
+
+    pub(super) fn place(&mut self, found: Found, ctx: &mut Context<Self>) {
+        if !found.leaderless.is_empty() || !found.newly_behind.is_empty() {
+            // the topic may have been deleted or recreated
+            self.settings.metadata.do_send(PollNow);
+        }
+        for partition in found.newly_behind {
+            tracing::info!(%partition, "metadata reports a stale leader epoch; asking other brokers");
+        }
+        for (partition, why) in found.leaderless {
+            tracing::warn!(%partition, why, "partition waits for a leader");
+        }
+        for (broker, partitions) in found.fetch {
+            self.hand_over(broker, partitions, false, ctx);
+        }
+        for (broker, in_doubt) in found.resolve {
+            self.resolve_positions(broker, in_doubt, ctx);
+        }
+    }
+
+    /// Distributes partitions among a broker's fetchers. `follows` means that the broker is not their leader.
+    pub(super) fn hand_over(
+        &mut self,
+        broker: i32,
+        partitions: Vec<Assigned>,
+        follows: bool,
+        ctx: &mut Context<Self>,
+    ) {
+        let (sharing, mut by_fetcher) = (self.fetchers.sharing(), BTreeMap::<_, Vec<_>>::new());
+        for assigned in partitions {
+            let fetcher = sharing.fetcher_of(broker, &assigned.partition.topic_partition);
+            by_fetcher.entry(fetcher).or_default().push(assigned);
+        }
+        for (fetcher, partitions) in by_fetcher {
+            self.give(fetcher, partitions, follows, ctx);
+        }
+    }
+
+    /// Assigns partitions to a fetcher, starting it if necessary.
+    fn give(
+        &mut self,
+        fetcher: FetcherId,
+        partitions: Vec<Assigned>,
+        follows: bool,
+        ctx: &mut Context<Self>,
+    ) {
+        if let Some(address) = self.brokers.get(&fetcher.broker) {
+            self.fetchers.ensure(fetcher, address, &ctx.address());
+        } else if !self.fetchers.runs(fetcher) {
+            self.fetcher_gone(fetcher, "the broker is not registered", self.retry_at());
+            return;
+        }
+        let led_until = |assigned: &Assigned| self.placements.led_until(&assigned.partition.topic_partition);
+        let led_until = partitions.iter().filter_map(led_until).max();
+        if let Some(until) = led_until.filter(|until| !follows && *until > Instant::now()) {
+            self.fetchers.send(fetcher, NameNoReplica { until });
+        }
+        self.fetchers.send(fetcher, AddPartitions { partitions, follows });
+    }
+
+    /// Schedules a leader lookup at `retry_at` for the partitions of a fetcher that is not running.
+    pub(super) fn fetcher_gone(&mut self, gone: FetcherId, why: &str, retry_at: Instant) {
+        let sharing = self.fetchers.sharing();
+        let selects = |key: &TopicPartition| sharing.fetcher_of(gone.broker, key) == gone;
+        self.placements.fetcher_gone(gone.broker, selects, why, retry_at);
+    }
+
+    fn resolve_positions(&mut self, broker: i32, in_doubt: Vec<InDoubt>, ctx: &mut Context<Self>) {
+        // partitions are placed only at brokers with a known address
+        let Some(address) = self.brokers.get(&broker).cloned() else { return };
+        let made = resolve(address, Arc::clone(&self.settings), self.store.clone(), in_doubt);
+        ctx.spawn(made.into_actor(self).map(move |resolutions, act, ctx| {
+            for resolution in resolutions {
+                act.resolved(broker, resolution, ctx);
+            }
+            act.drive(ctx);
+        }));
+    }
+
+    fn resolved(
+        &mut self,
+        broker: i32,
+        Resolution { partition, outcome }: Resolution,
+        ctx: &mut Context<Self>,
+    ) {
+        match outcome {
+            Ok(Outcome::Forbidden(why)) => {
+                if self.placements.forbidden(broker, &partition, &why, Instant::now()) {
+                    tracing::error!(partition = %partition.topic_partition, why, "partition failed; fetching is stopped until a seek");
+                }
+            }
+            Ok(outcome) => {
+                match &outcome {
+                    // even if the partition was revoked meanwhile: the position is stored
+                    Outcome::Reset(position) => report(&partition, position),
+                    Outcome::InRange => {
+                        tracing::info!(partition = %partition.topic_partition, broker, "the leader's log contains the offset that was reported as out of range; it is kept");
+                    }
+                    Outcome::Good | Outcome::Forbidden(_) => {}
+                }
+                if let Some(assigned) = self.placements.resolved(broker, &partition, Instant::now()) {
+                    self.hand_over(broker, vec![assigned], false, ctx);
+                }
+            }
+            Err((disposition, why)) => {
+                let (at, retry_at) = (Place::Resolving { broker }, self.retry_at());
+                self.partition_failed(&at, &partition, disposition, &why, retry_at);
+            }
+        }
+    }
+
+    /// See [`Placements::failed`].
+    pub(super) fn partition_failed(
+        &mut self,
+        at: &Place,
+        partition: &Arc<OwnedPartition>,
+        disposition: Disposition,
+        why: &str,
+        retry_at: Instant,
+    ) -> Reported {
+        let retry_at = match disposition {
+            Disposition::Fatal => retry_at.max(Instant::now() + REPAIR_BACKOFF),
+            _ => retry_at,
+        };
+        let given_back = self.placements.failed(at, partition, disposition, why, retry_at);
+        let key = &partition.topic_partition;
+        match (given_back, disposition) {
+            (Reported::Stale | Reported::Repeated, _) => {}
+            (Reported::New, Disposition::Fatal) => {
+                tracing::error!(partition = %key, why, "partition failed; it is retried until the cause is repaired");
+            }
+            (Reported::New, _) if retry_at > self.retry_at() => {
+                tracing::error!(partition = %key, why, "partition cannot be fetched now");
+            }
+            (Reported::New, _) => tracing::warn!(partition = %key, ?disposition, why, "partition failed"),
+        }
+        given_back
+    }
+
+    /// Updates the registered brokers. A broker whose registration is unchanged keeps its address from metadata, which
+    /// may belong to another listener.
+    pub(super) fn registered(&mut self, brokers: Vec<BrokerAddress>, ctx: &mut Context<Self>) {
+        let before = std::mem::take(&mut self.registered);
+        self.registered = brokers.into_iter().map(|broker| (broker.id, broker)).collect();
+        if self.registered != before {
+            self.known = None;
+        }
+        if before.keys().any(|id| !self.registered.contains_key(id)) {
+            self.refresh_in(self.settings.leader_backoff, ctx);
+        } else if self.refreshing.is_none() {
+            self.refresh_in(self.settings.leader_max_age, ctx);
+        }
+        self.brokers.retain(|id, _| self.registered.contains_key(id));
+        for (id, broker) in self.registered.clone() {
+            if before.get(&id) != Some(&broker) || !self.brokers.contains_key(&id) {
+                self.learn_address(broker, "registered");
+            }
+        }
+    }
+
+    /// Records a broker's address, and replaces its fetchers if the address has changed.
+    fn learn_address(&mut self, broker: BrokerAddress, why: &'static str) {
+        if self.fetchers.drop_moved(&broker) {
+            tracing::info!(broker = broker.id, host = broker.host, port = broker.port, why, "broker moved");
+            self.placements.fetcher_gone(broker.id, |_| true, "its broker moved", Instant::now());
+        }
+        self.brokers.insert(broker.id, broker);
+    }
+}
+
+/// Logs a new position, and counts what it skips of a partition that was already being read.
+fn report(partition: &OwnedPartition, position: &NewPosition) {
+    let NewPosition { old, offset: new, why, was_read, skipped, lost, .. } = position;
+    let tp = &partition.topic_partition;
+    match lost {
+        Some(lost) => tracing::warn!(partition = %tp, old, new, lost, why, "position reset"),
+        None if *was_read => {
+            partition.problems.note_skipped_by_reset(skipped.unwrap_or(0).unsigned_abs());
+            tracing::warn!(partition = %tp, old, new, skipped, why, "position reset");
+        }
+        None => tracing::info!(partition = %tp, new, skipped, why, "position reset"),
+    }
+}

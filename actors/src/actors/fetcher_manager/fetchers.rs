@@ -1,0 +1,156 @@
+//! Starts, stops and tracks the fetchers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::dev::ToEnvelope;
+use actix::{Actor, Addr, ArbiterHandle, Context, Handler, Message};
+
+use kafka_troupe_proto::config::ServerAddress;
+
+use super::sharing::{FetcherId, Sharing};
+use super::{BrokerAddress, BrokerStatus, FetchSettings, FetcherManager};
+use crate::actors::broker_fetcher::{BrokerFetcher, Budget, FetcherStats, Manager, Stop};
+use crate::base::supervise::{ChildExited, ExitGuard, RestartBudget};
+
+/// The restart delay of a fetcher that has exhausted its restart budget.
+const COOL_DOWN: Duration = Duration::from_secs(60);
+
+/// All fetchers of one manager.
+pub(super) struct Fetchers {
+    settings: Arc<FetchSettings>,
+    arbiter: ArbiterHandle,
+    running: BTreeMap<FetcherId, Running>,
+    /// The state of each fetcher that survives restarts.
+    histories: BTreeMap<FetcherId, History>,
+    /// The byte budgets by broker id.
+    budgets: BTreeMap<i32, Arc<Budget>>,
+    last_life: u64,
+}
+
+/// A running fetcher. Dropping this value stops it.
+struct Running {
+    address: BrokerAddress,
+    life: u64,
+    addr: Addr<BrokerFetcher>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.addr.do_send(Stop);
+    }
+}
+
+#[derive(Default)]
+struct History {
+    stats: Arc<FetcherStats>,
+    budget: RestartBudget,
+    address: String,
+}
+
+impl Fetchers {
+    pub(super) fn new(settings: Arc<FetchSettings>, arbiter: ArbiterHandle) -> Self {
+        let (running, histories, budgets) = Default::default();
+        Self { settings, arbiter, running, histories, budgets, last_life: 0 }
+    }
+
+    pub(super) fn sharing(&self) -> Sharing {
+        Sharing(self.settings.fetchers)
+    }
+
+    /// Starts a fetcher for the broker at `address`, unless it is already running.
+    pub(super) fn ensure(
+        &mut self,
+        fetcher: FetcherId,
+        address: &BrokerAddress,
+        manager: &Addr<FetcherManager>,
+    ) {
+        if !self.running.contains_key(&fetcher) {
+            let running = self.start(fetcher, address, manager);
+            self.running.insert(fetcher, running);
+        }
+    }
+
+    pub(super) fn runs(&self, fetcher: FetcherId) -> bool {
+        self.running.contains_key(&fetcher)
+    }
+
+    fn start(&mut self, id: FetcherId, address: &BrokerAddress, manager: &Addr<FetcherManager>) -> Running {
+        self.last_life += 1;
+        let life = self.last_life;
+        let guard = ExitGuard::new(self.sharing().name_of(id), life, manager.clone().recipient());
+        let history = self.histories.entry(id).or_default();
+        history.address = ServerAddress::new(&address.host, address.port).to_string();
+        let new_budget = || Arc::new(Budget::new(self.settings.fetchers));
+        let budget = Arc::clone(self.budgets.entry(id.broker).or_insert_with(new_budget));
+        let (broker, settings, stats) =
+            (address.clone(), Arc::clone(&self.settings), Arc::clone(&history.stats));
+        let manager = manager.clone().into();
+        let fetcher = BrokerFetcher::new(broker, id.index, settings, manager, guard, stats, budget);
+        let addr = BrokerFetcher::start_in_arbiter(&self.arbiter, |_| fetcher);
+        Running { address: address.clone(), life, addr }
+    }
+
+    /// Sends a message to a fetcher if it is running.
+    pub(super) fn send<M>(&self, fetcher: FetcherId, message: M)
+    where
+        M: Message<Result = ()> + Send + 'static,
+        BrokerFetcher: Handler<M>,
+        Context<BrokerFetcher>: ToEnvelope<BrokerFetcher, M>,
+    {
+        if let Some(running) = self.running.get(&fetcher) {
+            running.addr.do_send(message);
+        }
+    }
+
+    /// Lists the running fetchers.
+    #[cfg(feature = "chaos")]
+    pub(super) fn all(&self) -> Vec<FetcherId> {
+        self.running.keys().copied().collect()
+    }
+
+    /// Stops the fetchers that have no partitions.
+    pub(super) fn stop_idle(&mut self, is_needed: impl Fn(FetcherId) -> bool) {
+        self.running.retain(|fetcher, _| is_needed(*fetcher));
+    }
+
+    /// Stops a broker's fetchers that use an outdated address. Returns whether there were any.
+    pub(super) fn drop_moved(&mut self, now_at: &BrokerAddress) -> bool {
+        let before = self.running.len();
+        self.running.retain(|fetcher, running| fetcher.broker != now_at.id || running.address == *now_at);
+        self.running.len() < before
+    }
+
+    /// Returns the fetcher that exited and its restart delay, or `None` if it was already stopped or replaced.
+    pub(super) fn exited(&mut self, exited: &ChildExited) -> Option<(FetcherId, Duration)> {
+        let (&fetcher, _) = self.running.iter().find(|(_, running)| running.life == exited.life)?;
+        self.running.remove(&fetcher);
+        let budget = &mut self.histories.entry(fetcher).or_default().budget;
+        Some((fetcher, budget.next_delay().unwrap_or(COOL_DOWN)))
+    }
+
+    pub(super) fn describe(&self) -> Vec<BrokerStatus> {
+        let status = |(&fetcher, history): (&FetcherId, &History)| BrokerStatus {
+            broker: fetcher.broker,
+            fetcher: fetcher.index,
+            name: self.sharing().name_of(fetcher),
+            address: history.address.clone(),
+            connected: history.stats.connected(),
+            partitions: history.stats.partitions(),
+            requests: history.stats.requests(),
+            bytes: history.stats.bytes(),
+            errors: history.stats.errors(),
+            waited: history.stats.waited(),
+            restarts: history.budget.restarts,
+            last_error: history.stats.last_error(),
+        };
+        self.histories.iter().map(status).collect()
+    }
+}
+
+impl From<Addr<FetcherManager>> for Manager {
+    fn from(manager: Addr<FetcherManager>) -> Self {
+        Self { failed: manager.clone().recipient(), moved: manager.recipient() }
+    }
+}

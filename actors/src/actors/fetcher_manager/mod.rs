@@ -1,0 +1,334 @@
+//! # FetcherManager: assigns partitions to fetchers
+//!
+//! Finds leaders, resets missing or invalid positions, and supervises the
+//! [`BrokerFetcher`](crate::broker_fetcher::BrokerFetcher)s. Each broker has up to `num.consumer.fetchers` of them;
+//! only those with partitions run (`sharing.rs`).
+//!
+//! - *Mailbox*: requests [`StartFetching`], [`StopFetching`], [`SetBrokers`], [`Describe`], [`Stop`]; events
+//!   [`PartitionsFailed`], [`ReplicaPreferred`], [`TopicsRemade`], [`ChildExited`]. Internal: `Drive`, and the results
+//!   of leader lookups and position checks.
+//! - *State*: each partition's state (`placements.rs`), the brokers, and the running fetchers. After each change,
+//!   `drive` starts the work that is due. `Drive` combines a burst of starts into one such call.
+//! - *Supervision*: a child of the consumer system. The partitions of a fetcher that exits restart from their
+//!   fetched offsets. The fetchers stop whenever the manager does.
+//! - *Talks to*: brokers (Metadata, ListOffsets and OffsetForLeaderEpoch, on short-lived connections); its fetchers;
+//!   the [`OffsetCommitter`](crate::offset_committer) ([`CommitReset`](crate::offset_committer::CommitReset));
+//!   [`TopicMetadata`](crate::topic_metadata) ([`PollNow`]).
+//!
+//! # Rules
+//! * A failed partition waits `refresh.leader.backoff.ms`, then its leader is looked up; other partitions continue. The
+//!   wait is at least 3 s if the error needs an operator. Only the policy `none` stops a partition until a seek.
+//! * One lookup runs at a time, and each starts at the next broker. If that broker fails or is silent for 3 s, the next
+//!   is tried too. The result is reused for 10 s for starting partitions that have not failed. Lookups create no topics.
+//! * Leaders are also refreshed every `metadata.max.age.ms`, and when a broker deregisters (`refreshing.rs`).
+//! * An offset that the leader's log contains is never reset, nor is a remembered one whose stored copy has vanished.
+//! * A position is reset if it is missing or out of range, the topic was recreated, or the log was truncated
+//!   (`reset_rule.rs`, `truncation.rs`). Otherwise only a seek lowers a position.
+//! * A new position is stored before its first record is fetched (rule 8). A reset therefore waits until all fetched
+//!   records are handled, including chunks in a stream's mailbox; otherwise a crash would skip them.
+//! * With `client.rack`, a leader can redirect a partition to a replica for five minutes. If the replica fails,
+//!   requests omit the rack for 30 s, because the leader may keep naming a replica that this client cannot reach.
+//! * Metadata of an earlier leader epoch is ignored, until every lookup has reported it for 5 s (`placed.rs`).
+
+mod describe;
+mod driving;
+mod fetchers;
+mod placed;
+mod placements;
+mod positions;
+mod refreshing;
+mod reset_rule;
+mod sharing;
+mod truncation;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::error_code::Disposition;
+use tokio::time::Instant;
+
+use crate::actors::broker_fetcher::RemovePartitions;
+pub use crate::actors::broker_fetcher::{
+    Assigned, FailedPartition, FetchSettings, PartitionsFailed, ReplicaPreferred,
+};
+use crate::base::supervise::{ChildExited, ExitGuard};
+use crate::clients::brokers::Leaders;
+pub use crate::clients::brokers::{BrokerAddress, KnownBrokers, SetBrokers};
+use crate::data::registry::OwnedPartition;
+use crate::services::topic_metadata::PollNow;
+pub use describe::{BrokerStatus, Describe, FetchingStatus, WaitingPartition};
+use fetchers::Fetchers;
+use placements::{Place, Placements, Reported};
+pub use positions::ResetStore;
+use sharing::FetcherId;
+
+/// Starts fetching partitions, or restarts them after a rewind. Replaces any earlier claim of the same partition.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct StartFetching(pub Vec<Assigned>);
+
+/// Stops fetching partitions. A partition's closed gate rejects chunks that are still in transit.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct StopFetching(pub Vec<TopicPartition>);
+
+/// Reports partitions whose topic was deleted and recreated. Each gets a new position once its fetched records have
+/// been handled.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct TopicsRemade(pub Vec<TopicPartition>);
+
+/// Stops the manager and all its fetchers.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Stop;
+
+/// Calls `drive` once for a burst of [`StartFetching`] messages.
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Drive;
+
+/// The actor that finds leaders and assigns partitions to fetchers. See the [module documentation](self).
+pub struct FetcherManager {
+    settings: Arc<FetchSettings>,
+    store: ResetStore,
+    /// Notifies the supervisor of an unexpected exit.
+    guard: ExitGuard,
+    placements: Placements,
+    /// Addresses by broker id, from the registration or from metadata, whichever changed last.
+    brokers: BTreeMap<i32, BrokerAddress>,
+    /// The brokers of the last [`SetBrokers`].
+    registered: BTreeMap<i32, BrokerAddress>,
+    fetchers: Fetchers,
+    /// A Metadata request is in flight.
+    looking_up: bool,
+    /// The last lookup and its time. A rebalance starts partitions one by one, and each would otherwise need a lookup.
+    known: Option<(Instant, Leaders)>,
+    /// Whether a [`Drive`] is queued.
+    driving: bool,
+    /// The broker to ask first: the one after the broker that answered last.
+    ask_first: i32,
+    /// The broker to ask first in the next refresh.
+    refresh_first: i32,
+    /// The timer of the next refresh, or the refresh in flight.
+    refreshing: Option<SpawnHandle>,
+    /// Why the last lookup failed, so that it is logged once.
+    lookup_error: Option<String>,
+    /// The timer of the next lookup.
+    timer: Option<SpawnHandle>,
+    /// Messages handled, for the metrics.
+    messages: u64,
+}
+
+impl FetcherManager {
+    /// Creates a manager with no partitions or brokers. Its fetchers run on `arbiter`.
+    pub fn new(settings: FetchSettings, store: ResetStore, arbiter: ArbiterHandle, guard: ExitGuard) -> Self {
+        let settings = Arc::new(settings);
+        Self {
+            fetchers: Fetchers::new(Arc::clone(&settings), arbiter),
+            settings,
+            store,
+            guard,
+            placements: Placements::default(),
+            brokers: BTreeMap::new(),
+            registered: BTreeMap::new(),
+            looking_up: false,
+            known: None,
+            driving: false,
+            ask_first: i32::MIN,
+            refresh_first: i32::MIN,
+            refreshing: None,
+            lookup_error: None,
+            timer: None,
+            messages: 0,
+        }
+    }
+
+    #[cfg(feature = "chaos")]
+    pub(crate) fn send_to_fetchers<M: Message<Result = ()> + Copy + Send + 'static>(&self, message: M)
+    where
+        crate::actors::broker_fetcher::BrokerFetcher: Handler<M>,
+    {
+        for fetcher in self.fetchers.all() {
+            self.fetchers.send(fetcher, message);
+        }
+    }
+
+    /// Removes partitions from their fetchers. `place` updates a partition's state and returns its former broker.
+    fn take_from_fetchers(
+        &mut self,
+        partitions: Vec<TopicPartition>,
+        place: impl Fn(&mut Placements, &TopicPartition) -> Option<i32>,
+    ) {
+        let taken = partitions.into_iter().filter_map(|key| Some((place(&mut self.placements, &key)?, key)));
+        let taken: Vec<_> = taken.collect();
+        self.remove_from_fetchers(taken);
+    }
+
+    /// Sends [`RemovePartitions`] for the given pairs of broker id and partition.
+    fn remove_from_fetchers(&self, partitions: impl IntoIterator<Item = (i32, TopicPartition)>) {
+        let (sharing, mut by_fetcher) = (self.fetchers.sharing(), BTreeMap::<_, Vec<_>>::new());
+        for (broker, partition) in partitions {
+            by_fetcher.entry(sharing.fetcher_of(broker, &partition)).or_default().push(partition);
+        }
+        for (fetcher, partitions) in by_fetcher {
+            self.fetchers.send(fetcher, RemovePartitions(partitions));
+        }
+    }
+
+    /// The retry time for a failure that happens now.
+    fn retry_at(&self) -> Instant {
+        Instant::now() + self.settings.leader_backoff
+    }
+}
+
+impl Actor for FetcherManager {
+    type Context = Context<Self>;
+}
+
+impl Handler<StartFetching> for FetcherManager {
+    type Result = ();
+
+    fn handle(&mut self, StartFetching(assigned): StartFetching, ctx: &mut Context<Self>) {
+        self.messages += 1;
+        for assigned in assigned {
+            let key = assigned.partition.topic_partition.clone();
+            if let Some(broker) = self.placements.start(assigned, Instant::now()) {
+                self.remove_from_fetchers([(broker, key)]);
+            }
+        }
+        if !std::mem::replace(&mut self.driving, true) {
+            ctx.notify(Drive);
+        }
+    }
+}
+
+impl Handler<Drive> for FetcherManager {
+    type Result = ();
+
+    fn handle(&mut self, _: Drive, ctx: &mut Context<Self>) {
+        self.driving = false;
+        self.drive(ctx);
+    }
+}
+
+impl Handler<StopFetching> for FetcherManager {
+    type Result = ();
+
+    fn handle(&mut self, StopFetching(partitions): StopFetching, ctx: &mut Context<Self>) {
+        self.messages += 1;
+        self.take_from_fetchers(partitions, Placements::stop);
+        self.drive(ctx);
+    }
+}
+
+impl Handler<SetBrokers> for FetcherManager {
+    type Result = ();
+
+    fn handle(&mut self, SetBrokers(brokers): SetBrokers, ctx: &mut Context<Self>) {
+        self.messages += 1;
+        self.registered(brokers, ctx);
+        self.drive(ctx);
+    }
+}
+
+impl Handler<TopicsRemade> for FetcherManager {
+    type Result = ();
+
+    fn handle(&mut self, TopicsRemade(partitions): TopicsRemade, ctx: &mut Context<Self>) {
+        self.messages += 1;
+        self.known = None;
+        let now = Instant::now();
+        self.take_from_fetchers(partitions, |placements, partition| {
+            placements.topic_recreated(partition, now)
+        });
+        self.drive(ctx);
+    }
+}
+
+impl Handler<PartitionsFailed> for FetcherManager {
+    type Result = ();
+
+    fn handle(&mut self, failed: PartitionsFailed, ctx: &mut Context<Self>) {
+        self.messages += 1;
+        let at = Place::Fetching { broker: failed.broker };
+        let retry_at = failed.rest.map_or(self.retry_at(), |rest| Instant::now() + rest);
+        let (mut given_back, mut topic_in_doubt) = (failed.partitions, false);
+        given_back.retain(|(partition, disposition, why)| {
+            let outcome = self.partition_failed(&at, partition, *disposition, why, retry_at);
+            let tells = matches!(disposition, Disposition::FindLeader | Disposition::ResetOffset);
+            topic_in_doubt |= tells && outcome == Reported::New;
+            outcome != Reported::Stale
+        });
+        if topic_in_doubt {
+            self.settings.metadata.do_send(PollNow);
+        }
+        // the sender may have been replaced by a fetcher that still has these partitions
+        let keys = given_back.iter().map(|(partition, ..)| partition.topic_partition.clone());
+        self.remove_from_fetchers(keys.map(|key| (failed.broker, key)));
+        self.drive(ctx);
+    }
+}
+
+impl Handler<ReplicaPreferred> for FetcherManager {
+    type Result = ();
+
+    fn handle(&mut self, preferred: ReplicaPreferred, ctx: &mut Context<Self>) {
+        self.messages += 1;
+        let now = Instant::now();
+        let mut moved = preferred.partitions;
+        moved.retain(|(partition, _)| self.placements.is_fetched_by(preferred.broker, partition));
+        // the sender may have been replaced by a fetcher that still has these partitions
+        let keys = moved.iter().map(|(partition, _)| partition.topic_partition.clone());
+        self.remove_from_fetchers(keys.map(|key| (preferred.broker, key)));
+        for (partition, replica) in moved {
+            let Some(moved) = self.placements.moved(preferred.broker, &partition, replica, now) else {
+                continue;
+            };
+            if moved.is_new {
+                tracing::info!(partition = %partition.topic_partition, replica, why = "client.rack", "fetching from a replica");
+            }
+            self.hand_over(replica, vec![moved.assigned], true, ctx);
+        }
+        self.drive(ctx);
+    }
+}
+
+impl Handler<ChildExited> for FetcherManager {
+    type Result = ();
+
+    fn handle(&mut self, exited: ChildExited, ctx: &mut Context<Self>) {
+        self.messages += 1;
+        if let Some((fetcher, delay)) = self.fetchers.exited(&exited) {
+            self.fetcher_gone(fetcher, "its fetcher exited", Instant::now() + delay);
+        }
+        self.drive(ctx);
+    }
+}
+
+impl Handler<Describe> for FetcherManager {
+    type Result = FetchingStatus;
+
+    fn handle(&mut self, _: Describe, _: &mut Context<Self>) -> FetchingStatus {
+        self.messages += 1;
+        FetchingStatus {
+            messages: self.messages,
+            brokers: self.fetchers.describe(),
+            waiting: describe::waiting(&self.placements),
+        }
+    }
+}
+
+impl Handler<Stop> for FetcherManager {
+    type Result = ();
+
+    fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
+        self.messages += 1;
+        // here and not in `stopped`, which actix calls after a panic as well
+        self.guard.dismiss();
+        ctx.stop();
+    }
+}

@@ -1,0 +1,209 @@
+//! The fetch state of one partition, and the reasons to check its position.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::Assigned;
+use super::placements::Found;
+use super::truncation::is_new_leader;
+use crate::clients::brokers::Led;
+use crate::data::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition};
+
+/// How long every lookup must report a lower leader epoch before it is accepted. Lookups rotate among the brokers, so
+/// one stale broker cannot make the topic look recreated.
+pub(super) const LOWER_EPOCH_GRACE: Duration = Duration::from_secs(5);
+
+/// The fetch state of a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    /// Waiting for a leader lookup.
+    Leaderless { not_before: Instant },
+    /// The position is being validated or reset at this leader.
+    Resolving { broker: i32 },
+    /// Being fetched from this leader.
+    Fetching { broker: i32 },
+    /// Being fetched from this follower, for a limited time.
+    Following { broker: i32, until: Instant },
+    /// The position needs a reset, which the policy `none` forbids. The application must seek.
+    Failed,
+}
+
+/// The manager's state for one partition.
+pub(super) struct Placed {
+    pub(super) assigned: Assigned,
+    pub(super) place: Place,
+    /// Whether a broker reported the offset as out of range.
+    pub(super) out_of_range: bool,
+    /// The broker that reported the offset as out of range. It may have been deposed, so lookups ask it last.
+    pub(super) suspect: Option<i32>,
+    /// The last failure needs an operator, such as a missing ACL.
+    pub(super) needs_repair: bool,
+    /// The fetched offset at the last refresh of leaders.
+    pub(super) refreshed_at: Option<i64>,
+    /// The leader epoch from the last lookup.
+    pub(super) epoch: Option<i32>,
+    /// Since when every lookup has reported a lower leader epoch than the claim's.
+    pub(super) behind: Option<Instant>,
+    /// Until when only the leader is used, after a replica has failed.
+    pub(super) led_until: Option<Instant>,
+    /// The follower that was used last.
+    pub(super) replica: Option<i32>,
+    /// Whether the topic was recreated while the position was being resolved.
+    pub(super) recreated_meanwhile: bool,
+    /// The last error.
+    pub(super) why: Option<String>,
+}
+
+/// Why a position must be validated or reset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Doubt {
+    /// The partition has no position.
+    Missing,
+    /// A broker reported the position as out of range.
+    OutOfRange,
+    /// The position belongs to a deleted topic of the same name.
+    TopicRecreated,
+    /// The leader has changed, and the log may have been truncated below the position.
+    NewLeader,
+}
+
+/// A claim whose position must be validated or reset.
+#[derive(Clone)]
+pub(super) struct InDoubt {
+    pub(super) partition: Arc<OwnedPartition>,
+    pub(super) doubt: Doubt,
+    /// The leader epoch, if metadata reported one.
+    pub(super) epoch: Option<i32>,
+}
+
+impl Placed {
+    pub(super) fn new(assigned: Assigned, now: Instant) -> Self {
+        Self {
+            assigned,
+            place: Place::Leaderless { not_before: now },
+            out_of_range: false,
+            suspect: None,
+            needs_repair: false,
+            refreshed_at: None,
+            epoch: None,
+            behind: None,
+            led_until: None,
+            replica: None,
+            recreated_meanwhile: false,
+            why: None,
+        }
+    }
+
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        matches!(self.place, Place::Leaderless { not_before } if not_before <= now)
+    }
+
+    /// Whether the state is `at`. `Fetching` also matches `Following`, because fetchers do not report the difference.
+    pub(super) fn is_at(&self, at: &Place) -> bool {
+        self.place == *at || matches!(*at, Place::Fetching { broker } if self.fetching_at() == Some(broker))
+    }
+
+    pub(super) fn fetching_at(&self) -> Option<i32> {
+        match self.place {
+            Place::Fetching { broker } | Place::Following { broker, .. } => Some(broker),
+            Place::Leaderless { .. } | Place::Resolving { .. } | Place::Failed => None,
+        }
+    }
+
+    pub(super) fn wait(&mut self, not_before: Instant, why: String) {
+        self.place = Place::Leaderless { not_before };
+        self.assigned.partition.problems.set_fetch_failure(&why);
+        self.why = Some(why);
+        (self.suspect, self.needs_repair, self.behind) = (None, false, None);
+    }
+
+    pub(super) fn recreated(&mut self, not_before: Instant) {
+        self.recreated_meanwhile = false;
+        self.assigned.partition.topic_recreated();
+        // setting a reason also bypasses the cached leaders, which belong to the deleted topic
+        self.wait(not_before, "the topic was deleted and recreated".to_owned());
+    }
+
+    pub(super) fn doubt(&self) -> Option<Doubt> {
+        let partition = &self.assigned.partition;
+        match () {
+            () if partition.commits.incarnation.is_outdated() => Some(Doubt::TopicRecreated),
+            () if partition.positions.fetched() == NO_OFFSET => Some(Doubt::Missing),
+            () if self.out_of_range => Some(Doubt::OutOfRange),
+            () if is_new_leader(partition, self.epoch) => Some(Doubt::NewLeader),
+            () => None,
+        }
+    }
+
+    /// If the partition is fetched from a follower, restricts it to the leader until `until`.
+    pub(super) fn keep_to_leader(&mut self, until: Instant) {
+        if matches!(self.place, Place::Following { .. }) {
+            self.led_until = Some(until);
+        }
+    }
+
+    /// Whether metadata is older than the leader that the partition was last fetched from.
+    pub(super) fn is_stale(&self, led: &Led) -> bool {
+        led.epoch.is_some_and(|epoch| epoch < self.assigned.partition.log.leader_epoch())
+    }
+
+    /// Waits for newer metadata; `false` once that has taken too long. A recreated topic restarts at epoch 0 and would
+    /// reject the old epoch forever (error 75), so that epoch is then forgotten and the position is validated.
+    pub(super) fn waits_for_newer(&mut self, now: Instant, retry_at: Instant, found: &mut Found) -> bool {
+        if self.behind.is_none() {
+            found.newly_behind.push(self.assigned.partition.topic_partition.clone());
+        }
+        let since = self.behind.unwrap_or(now);
+        if now.saturating_duration_since(since) >= LOWER_EPOCH_GRACE {
+            self.assigned.partition.log.set_leader_epoch(NO_EPOCH);
+            return false;
+        }
+        self.wait(retry_at, "the brokers' metadata names a leader of an earlier epoch".to_owned());
+        self.behind = Some(since);
+        true
+    }
+
+    /// Whether refreshed metadata is reason enough to leave the broker that the partition is fetched from. Without
+    /// epochs the metadata may be the stale side, so a registered broker that delivers records is kept.
+    pub(super) fn is_deposed(&mut self, led: Option<&Led>, is_registered: impl Fn(i32) -> bool) -> bool {
+        let partition = &self.assigned.partition;
+        let fetched = partition.positions.fetched();
+        let is_idle = self.refreshed_at.replace(fetched) == Some(fetched);
+        let is_newer = |led: &Led| led.epoch.is_some_and(|epoch| epoch > partition.log.leader_epoch());
+        match (&self.place, led) {
+            (Place::Following { .. }, Some(led)) => is_newer(led),
+            (&Place::Fetching { broker }, None) => is_idle && !is_registered(broker),
+            (&Place::Fetching { broker }, Some(led)) if led.broker != broker && !self.is_stale(led) => {
+                is_newer(led) || (is_registered(led.broker) && (is_idle || !is_registered(broker)))
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn move_to(&mut self, Led { broker, epoch }: Led, found: &mut Found) {
+        self.behind = None;
+        self.epoch = epoch;
+        match self.doubt() {
+            Some(doubt) => {
+                let partition = Arc::clone(&self.assigned.partition);
+                found.resolve.entry(broker).or_default().push(InDoubt { partition, doubt, epoch });
+                self.place = Place::Resolving { broker };
+            }
+            None => {
+                let assigned = self.fetch_at(broker);
+                found.fetch.entry(broker).or_default().push(assigned);
+            }
+        }
+    }
+
+    /// Moves to `Fetching`. The position must be valid under the leader from the last lookup.
+    pub(super) fn fetch_at(&mut self, broker: i32) -> Assigned {
+        // where metadata has no epoch, an earlier one would be fenced for ever after the next election
+        self.assigned.partition.log.set_leader_epoch(self.epoch.unwrap_or(NO_EPOCH));
+        (self.suspect, self.needs_repair, self.refreshed_at) = (None, false, None);
+        self.place = Place::Fetching { broker };
+        self.assigned.clone()
+    }
+}

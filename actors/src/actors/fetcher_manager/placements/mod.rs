@@ -1,0 +1,362 @@
+//! The fetch states of all partitions, and their transitions. No I/O.
+//!
+//! ```text
+//!            leader found,           position reset
+//!            position in doubt       or validated
+//! Leaderless ------------> Resolving -------------> Fetching
+//!     ^  \                     |                        |
+//!     |   `-- has a position --+----------------------->|
+//!     '------- failed, after the backoff <--------------'      Failed: by the policy `none`, until a
+//!                                                              seek or until its topic is recreated
+//! ```
+//!
+//! A leader can redirect a partition to a replica in the client's rack (KIP-392). The partition is then *Following* for
+//! [`FOLLOWS_FOR`], and any failure makes it leaderless again.
+//!
+//! A leader election also puts a position in [`Doubt`] (KIP-320): the new leader may lack records that were already
+//! read, and hold different ones at the same offsets.
+//!
+//! When a topic is recreated, its partitions become leaderless from any state. A resolving partition finishes first and
+//! is then resolved again, because the result may refer to the deleted topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::error_code::Disposition;
+use tokio::time::Instant;
+
+use super::Assigned;
+use super::placed::Placed;
+pub(super) use super::placed::{Doubt, InDoubt, Place};
+use crate::clients::brokers::Led;
+use crate::data::registry::OwnedPartition;
+
+/// How long a follower is used before the leader is asked again for the preferred replica.
+pub(super) const FOLLOWS_FOR: Duration = Duration::from_secs(300);
+
+/// How long a partition stays with its leader after a follower has failed. The leader may keep naming a follower that
+/// it can reach but this client cannot.
+pub(super) const REPLICA_BACKOFF: Duration = Duration::from_secs(30);
+
+/// All partitions that the manager has been asked to fetch.
+#[derive(Default)]
+pub(super) struct Placements(BTreeMap<TopicPartition, Placed>);
+
+/// The work that results from a leader lookup.
+#[derive(Default)]
+pub(super) struct Found {
+    /// Partitions that are ready to fetch, by broker.
+    pub(super) fetch: BTreeMap<i32, Vec<Assigned>>,
+    /// Partitions whose position must be resolved first, by broker.
+    pub(super) resolve: BTreeMap<i32, Vec<InDoubt>>,
+    /// Partitions without a leader, with the reason. Omits those whose reason is unchanged.
+    pub(super) leaderless: Vec<(TopicPartition, String)>,
+    /// Metadata has begun to report a lower epoch for these than is known.
+    pub(super) newly_behind: Vec<TopicPartition>,
+}
+
+/// A claim that was redirected to a follower.
+pub(super) struct Moved {
+    pub(super) assigned: Assigned,
+    /// Whether the follower differs from the one used last.
+    pub(super) is_new: bool,
+}
+
+/// How a reported failure relates to the partition's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reported {
+    /// The claim has since been moved, replaced or removed, so the report is ignored.
+    Stale,
+    /// The failure repeats the previous one.
+    Repeated,
+    /// The failure is new.
+    New,
+}
+
+impl Placements {
+    /// Adds a claim, replacing any earlier one. Returns the broker from which the earlier claim was being fetched.
+    pub(super) fn start(&mut self, assigned: Assigned, now: Instant) -> Option<i32> {
+        let key = assigned.partition.topic_partition.clone();
+        if let Some(placed) = self.current(&assigned.partition)
+            && matches!(placed.place, Place::Resolving { .. })
+        {
+            // do not resolve twice: storing a second position could skip records delivered since the first
+            placed.assigned = assigned;
+            return None;
+        }
+        self.0.insert(key, Placed::new(assigned, now)).and_then(|earlier| earlier.fetching_at())
+    }
+
+    /// Removes a partition. Returns the broker from which it was being fetched.
+    pub(super) fn stop(&mut self, partition: &TopicPartition) -> Option<i32> {
+        self.0.remove(partition).and_then(|placed| placed.fetching_at())
+    }
+
+    /// Marks a partition's topic as recreated. Returns the broker from which it was being fetched.
+    pub(super) fn topic_recreated(&mut self, partition: &TopicPartition, now: Instant) -> Option<i32> {
+        let placed = self.0.get_mut(partition)?;
+        let fetching_at = placed.fetching_at();
+        match placed.place {
+            Place::Resolving { .. } => placed.recreated_meanwhile = true,
+            _ => placed.recreated(now),
+        }
+        fetching_at
+    }
+
+    /// The topics whose leaders are to be looked up now.
+    pub(super) fn due_topics(&self, now: Instant) -> BTreeSet<Arc<str>> {
+        self.0
+            .iter()
+            .filter(|(_, placed)| placed.is_due(now))
+            .map(|(key, _)| Arc::clone(&key.topic))
+            .collect()
+    }
+
+    /// The brokers that reported the offset of a waiting partition as out of range.
+    pub(super) fn suspects(&self) -> BTreeSet<i32> {
+        self.0.values().filter_map(|placed| placed.suspect).collect()
+    }
+
+    /// The topics of the partitions that are fetched from one of these brokers.
+    pub(super) fn fetched_topics(&self, from: impl Fn(i32) -> bool) -> BTreeSet<Arc<str>> {
+        let fetched = self.0.iter().filter(|(_, placed)| placed.fetching_at().is_some_and(&from));
+        fetched.map(|(key, _)| Arc::clone(&key.topic)).collect()
+    }
+
+    /// Moves the partitions whose leader has changed; also returns the brokers that they were fetched from.
+    pub(super) fn refreshed(
+        &mut self,
+        leader_of: impl Fn(&TopicPartition) -> Result<Led, String>,
+        is_registered: impl Fn(i32) -> bool,
+        now: Instant,
+    ) -> (Vec<(i32, TopicPartition)>, Found) {
+        let (mut deposed, mut found) = (Vec::new(), Found::default());
+        for (key, placed) in &mut self.0 {
+            let Some(broker) = placed.fetching_at() else { continue };
+            let led = leader_of(key);
+            if placed.is_deposed(led.as_ref().ok(), &is_registered) {
+                deposed.push((broker, key.clone()));
+                match led {
+                    Ok(led) => placed.move_to(led, &mut found),
+                    Err(_) => placed.wait(now, format!("its leader {broker} has left the cluster")),
+                }
+            }
+        }
+        (deposed, found)
+    }
+
+    /// The earliest time at which a lookup is due or a partition must return to its leader.
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        let due = |placed: &Placed| match placed.place {
+            Place::Leaderless { not_before } => Some(not_before),
+            Place::Following { until, .. } => Some(until),
+            Place::Resolving { .. } | Place::Fetching { .. } | Place::Failed => None,
+        };
+        self.0.values().filter_map(due).min()
+    }
+
+    /// Places the due partitions of the topics that were looked up. Those without a leader wait until `retry_at`.
+    pub(super) fn leaders_found(
+        &mut self,
+        topics: &BTreeSet<Arc<str>>,
+        leader_of: impl Fn(&TopicPartition) -> Result<Led, String>,
+        now: Instant,
+        retry_at: Instant,
+    ) -> Found {
+        let mut found = Found::default();
+        let due = |(key, placed): &(&TopicPartition, &mut Placed)| {
+            topics.contains(&key.topic) && placed.is_due(now)
+        };
+        for (key, placed) in self.0.iter_mut().filter(due) {
+            match leader_of(key) {
+                Ok(led) if placed.is_stale(&led) && placed.waits_for_newer(now, retry_at, &mut found) => {}
+                Ok(led) => placed.move_to(led, &mut found),
+                Err(why) => {
+                    if placed.why.as_ref() != Some(&why) {
+                        found.leaderless.push((key.clone(), why.clone()));
+                    }
+                    placed.wait(retry_at, why);
+                }
+            }
+        }
+        found
+    }
+
+    /// Places the due partitions that have not failed and whose leader is known from an earlier lookup.
+    pub(super) fn leaders_known(
+        &mut self,
+        leader_of: impl Fn(&TopicPartition) -> Option<Led>,
+        now: Instant,
+    ) -> Found {
+        let mut found = Found::default();
+        let due = |(_, placed): &(&TopicPartition, &mut Placed)| placed.is_due(now) && placed.why.is_none();
+        for (key, placed) in self.0.iter_mut().filter(due) {
+            if let Some(led) = leader_of(key).filter(|led| !placed.is_stale(led)) {
+                placed.move_to(led, &mut found);
+            }
+        }
+        found
+    }
+
+    /// Postpones all due partitions until `retry_at`.
+    pub(super) fn lookup_failed(&mut self, now: Instant, retry_at: Instant, why: &str) {
+        for placed in self.0.values_mut().filter(|placed| placed.is_due(now)) {
+            placed.wait(retry_at, why.to_owned());
+        }
+    }
+
+    /// Records that a claim failed in state `at`, and schedules a lookup at `retry_at`.
+    pub(super) fn failed(
+        &mut self,
+        at: &Place,
+        partition: &Arc<OwnedPartition>,
+        disposition: Disposition,
+        why: &str,
+        retry_at: Instant,
+    ) -> Reported {
+        let current = self.current(partition);
+        let Some(placed) = current.filter(|placed| placed.is_at(at)) else { return Reported::Stale };
+        let known = placed.why.as_deref() == Some(why) && partition.problems.fetch_failure().is_some();
+        let suspect = match disposition {
+            Disposition::ResetOffset => placed.fetching_at(),
+            Disposition::Retry => placed.suspect,
+            _ => None,
+        };
+        placed.out_of_range |= disposition == Disposition::ResetOffset;
+        placed.keep_to_leader(retry_at + REPLICA_BACKOFF);
+        if placed.recreated_meanwhile {
+            placed.recreated(retry_at);
+            return Reported::New;
+        }
+        placed.wait(retry_at, why.to_owned());
+        (placed.suspect, placed.needs_repair) = (suspect, disposition == Disposition::Fatal);
+        if known { Reported::Repeated } else { Reported::New }
+    }
+
+    /// Stops a claim for which the policy forbids a new position; `false` if that verdict is outdated. The claim is not
+    /// retried: a truncated log that grows past its offset would look valid.
+    pub(super) fn forbidden(
+        &mut self,
+        broker: i32,
+        partition: &Arc<OwnedPartition>,
+        why: &str,
+        now: Instant,
+    ) -> bool {
+        let current = self.current(partition).filter(|placed| placed.place == Place::Resolving { broker });
+        let Some(placed) = current else { return false };
+        if placed.recreated_meanwhile {
+            placed.recreated(now);
+            return false;
+        }
+        placed.wait(now, why.to_owned());
+        (placed.place, placed.needs_repair) = (Place::Failed, true);
+        true
+    }
+
+    /// Records that a claim's position is resolved, and returns the assignment for the fetcher. Returns `None` if the
+    /// result is stale or the topic was recreated meanwhile.
+    pub(super) fn resolved(
+        &mut self,
+        broker: i32,
+        partition: &Arc<OwnedPartition>,
+        now: Instant,
+    ) -> Option<Assigned> {
+        let placed = self.current(partition).filter(|placed| placed.place == Place::Resolving { broker })?;
+        placed.out_of_range = false;
+        if placed.recreated_meanwhile {
+            placed.recreated(now);
+            return None;
+        }
+        Some(placed.fetch_at(broker))
+    }
+
+    /// Whether a fetcher of this broker has the claim.
+    pub(super) fn is_fetched_by(&mut self, broker: i32, partition: &Arc<OwnedPartition>) -> bool {
+        self.current(partition).is_some_and(|placed| placed.fetching_at() == Some(broker))
+    }
+
+    /// Until when the partition ignores redirects and is fetched from its leader.
+    pub(super) fn led_until(&self, partition: &TopicPartition) -> Option<Instant> {
+        self.0.get(partition)?.led_until
+    }
+
+    /// Applies a redirect to `replica`, and returns the assignment for its fetcher. A redirect from a follower, or soon
+    /// after a follower has failed, triggers a leader lookup instead.
+    pub(super) fn moved(
+        &mut self,
+        leader: i32,
+        partition: &Arc<OwnedPartition>,
+        replica: i32,
+        now: Instant,
+    ) -> Option<Moved> {
+        let placed = self.current(partition).filter(|placed| placed.fetching_at() == Some(leader))?;
+        let follows = matches!(placed.place, Place::Following { .. });
+        if follows || placed.led_until.is_some_and(|until| now < until) {
+            placed.place = Place::Leaderless { not_before: now };
+            return None;
+        }
+        placed.place = Place::Following { broker: replica, until: now + FOLLOWS_FOR };
+        let is_new = placed.replica.replace(replica) != Some(replica);
+        Some(Moved { assigned: placed.assigned.clone(), is_new })
+    }
+
+    /// Makes following partitions leaderless if their time is up or their broker is no longer known. Returns them with
+    /// the brokers from which they were being fetched.
+    pub(super) fn back_to_leaders(
+        &mut self,
+        is_known: impl Fn(i32) -> bool,
+        now: Instant,
+    ) -> Vec<(i32, TopicPartition)> {
+        let mut back = Vec::new();
+        for (key, placed) in &mut self.0 {
+            if let Place::Following { broker, until } = placed.place
+                && (until <= now || !is_known(broker))
+            {
+                if !is_known(broker) {
+                    placed.keep_to_leader(now + REPLICA_BACKOFF);
+                }
+                placed.place = Place::Leaderless { not_before: now };
+                back.push((broker, key.clone()));
+            }
+        }
+        back
+    }
+
+    /// Schedules a lookup at `retry_at` for the partitions that are fetched from `broker` and match `selects`.
+    pub(super) fn fetcher_gone(
+        &mut self,
+        broker: i32,
+        selects: impl Fn(&TopicPartition) -> bool,
+        why: &str,
+        retry_at: Instant,
+    ) {
+        for (key, placed) in &mut self.0 {
+            if placed.fetching_at() != Some(broker) || !selects(key) {
+                continue;
+            }
+            placed.keep_to_leader(retry_at + REPLICA_BACKOFF);
+            placed.wait(retry_at, why.to_owned());
+        }
+    }
+
+    /// Whether any partition that matches `selects` is fetched from `broker`.
+    pub(super) fn is_fetching_at(&self, broker: i32, selects: impl Fn(&TopicPartition) -> bool) -> bool {
+        self.0.iter().any(|(key, placed)| placed.fetching_at() == Some(broker) && selects(key))
+    }
+
+    /// Lists the partitions that are not being fetched, with whether each needs an operator, and its last error.
+    pub(super) fn not_fetching(&self) -> impl Iterator<Item = (&TopicPartition, bool, Option<&str>)> {
+        let waiting = self.0.iter().filter(|(_, placed)| placed.fetching_at().is_none());
+        waiting.map(|(key, placed)| (key, placed.needs_repair, placed.why.as_deref()))
+    }
+
+    fn current(&mut self, partition: &Arc<OwnedPartition>) -> Option<&mut Placed> {
+        let placed = self.0.get_mut(&partition.topic_partition)?;
+        Arc::ptr_eq(&placed.assigned.partition, partition).then_some(placed)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,345 @@
+//! Validates and resets positions. A reset gets its offset from the leader, and the committer stores that offset before
+//! fetching starts.
+
+use std::sync::Arc;
+
+use actix::dev::ToEnvelope;
+use actix::{Actor, Handler};
+use futures_util::future::{BoxFuture, join_all};
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::OffsetReset;
+use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
+use kafka_troupe_proto::kafka::list_offsets::ListedOffset;
+use tokio::time::Instant;
+
+use super::placements::{Doubt, InDoubt};
+use super::reset_rule::{ResetRule, reset_rule};
+use super::truncation::{self, EpochEnds, Verdict, epoch_ends, may_be_truncated};
+use super::{BrokerAddress, FetchSettings};
+use crate::actors::offset_committer::{CommitError, CommitReset};
+use crate::base::clock;
+use crate::base::supervise::Slot;
+use crate::clients::broker_connection::ConnectionError;
+use crate::clients::brokers::log_ends::{Ends, LeaderConnection, Listed};
+use crate::data::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition, Recalled, Resume};
+
+const HELD: &str = "no offset is stored: waiting for the last owner to rejoin and restore it";
+const VANISHED: &str =
+    "the stored offset has vanished: resuming at the last committed offset that this member knows";
+
+/// A handle that sends [`CommitReset`] to the offset committer.
+#[derive(Clone)]
+pub struct ResetStore(Arc<dyn Fn(CommitReset) -> BoxFuture<'static, Result<i64, CommitError>> + Send + Sync>);
+
+impl ResetStore {
+    /// Creates a handle to the current actor in `slot`, which stays valid across restarts.
+    pub fn slot<A>(slot: Slot<A>) -> Self
+    where
+        A: Handler<CommitReset>,
+        A::Context: ToEnvelope<A, CommitReset>,
+    {
+        Self(Arc::new(move |reset| {
+            let answer = slot.send(reset);
+            Box::pin(async move { answer.await.unwrap_or(Err(CommitError::NotRunning)) })
+        }))
+    }
+}
+
+impl<A> From<actix::Addr<A>> for ResetStore
+where
+    A: Actor + Handler<CommitReset>,
+    A::Context: ToEnvelope<A, CommitReset>,
+{
+    fn from(addr: actix::Addr<A>) -> Self {
+        let slot = Slot::default();
+        slot.set(addr);
+        Self::slot(slot)
+    }
+}
+
+/// How to recover from a failed resolution, and the error message.
+type Failure = (Disposition, String);
+
+/// A claim and the result of resolving its position.
+pub(super) struct Resolution {
+    pub(super) partition: Arc<OwnedPartition>,
+    pub(super) outcome: Result<Outcome, Failure>,
+}
+
+pub(super) enum Outcome {
+    /// The position is valid under the new leader.
+    Good,
+    /// The position is reset.
+    Reset(NewPosition),
+    /// A broker reported the position as out of range, but the leader's log contains it.
+    InRange,
+    /// The partition needs a new position, which the policy `none` forbids.
+    Forbidden(String),
+}
+
+/// The result of a reset, which takes effect once it is stored.
+pub(super) struct NewPosition {
+    pub(super) old: i64,
+    pub(super) offset: i64,
+    pub(super) why: String,
+    /// The group was already reading the partition, so this is not its first position.
+    pub(super) was_read: bool,
+    /// How many offsets are skipped, if that is known, including those that retention deleted unread.
+    pub(super) skipped: Option<i64>,
+    /// After a truncation, the number of fetched offsets that the log has lost.
+    pub(super) lost: Option<i64>,
+    /// The leader epoch of the last record before the position, or `NO_EPOCH`.
+    epoch: i32,
+}
+
+/// A claim whose position needs a query to the leader.
+struct Pending {
+    it: InDoubt,
+    rule: ResetRule,
+    /// The claim's `topic_number`, which changes when the topic is recreated.
+    topic: u64,
+    /// The offset that the group had reached, from which skipped offsets are counted.
+    seen: i64,
+    /// The group was already reading the partition.
+    was_read: bool,
+    /// An offset that takes precedence over the policy if the leader's log contains it.
+    candidate: Option<Resume>,
+    /// The ListOffsets timestamp; `None` if the position is only validated, or if the policy forbids a reset.
+    time: Option<i64>,
+}
+
+/// The leader's responses.
+struct Answers {
+    epochs: EpochEnds,
+    ends: Ends,
+    /// Starts and ends of the logs that have a candidate.
+    bounds: [Listed; 2],
+}
+
+/// Validates or resets the positions of partitions that `broker` leads.
+pub(super) async fn resolve(
+    broker: BrokerAddress,
+    settings: Arc<FetchSettings>,
+    store: ResetStore,
+    in_doubt: Vec<InDoubt>,
+) -> Vec<Resolution> {
+    let (open, mut done) = classify(&settings, in_doubt);
+    if open.is_empty() {
+        return done;
+    }
+    match ask(&broker, &settings, &open).await {
+        Ok(answers) => {
+            done.extend(join_all(open.into_iter().map(|open| settle(&store, open, &answers))).await);
+        }
+        Err(error) => done.extend(open.into_iter().map(|open| Resolution {
+            outcome: Err((Disposition::FindLeader, error.to_string())),
+            partition: open.it.partition,
+        })),
+    }
+    done
+}
+
+/// Separates the claims that need a query from those that must wait or may not be reset.
+fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Pending>, Vec<Resolution>) {
+    let (mut open, mut refused) = (Vec::new(), Vec::new());
+    for it in in_doubt {
+        // read before any request, so that a concurrent recreation of the topic is detected
+        let topic = it.partition.commits.incarnation.number();
+        let (partition, keeps) = (Arc::clone(&it.partition), it.doubt == Doubt::NewLeader);
+        let recalled = partition.commits.recalled().filter(|_| it.doubt == Doubt::Missing);
+        let old = partition.positions.fetched();
+        let (seen, candidate) = match (it.doubt, recalled) {
+            (Doubt::TopicRecreated, _) => (NO_OFFSET, None),
+            (_, Some(Recalled::Read { reached, resume, .. })) => (reached, resume),
+            // a reset that may already be stored is completed, even if the log has grown since
+            (Doubt::OutOfRange, _) if partition.commits.unanswered_reset(old).is_none() => {
+                (old, Some(Resume { offset: old, may_be_recreated: false }))
+            }
+            _ => (old, None),
+        };
+        let was_read = old != NO_OFFSET || recalled.is_some();
+        let appeared = partition.log.has_appeared() || recalled == Some(Recalled::Recreated);
+        let rule = reset_rule(settings, appeared, it.doubt);
+        let time = rule.time(clock::since_1970()).filter(|_| !keeps);
+        let is_held =
+            matches!(recalled, Some(Recalled::Read { held_until: Some(end), .. }) if Instant::now() < end);
+        let outcome = match unhandled(&partition) {
+            _ if is_held => Err((Disposition::Retry, HELD.to_owned())),
+            // validation waits only for chunks in transit, which still advance the position
+            Some(why) if !keeps || partition.positions.has_chunk_in_transit() => {
+                Err((Disposition::Retry, why))
+            }
+            _ if time.is_none() && candidate.is_none() && !may_be_truncated(&it) => Ok(forbidden(rule, old)),
+            _ => {
+                open.push(Pending { it, rule, topic, seen, was_read, candidate, time });
+                continue;
+            }
+        };
+        refused.push(Resolution { partition, outcome });
+    }
+    (open, refused)
+}
+
+/// Returns why a reset must wait, if it must. The new position is stored at once, so a crash would skip records that
+/// are fetched but not yet handled.
+fn unhandled(partition: &OwnedPartition) -> Option<String> {
+    // the text must be constant, because each new reason is logged
+    let why = "the offset reset waits until every fetched record is handled";
+    partition.positions.has_unhandled().then(|| why.to_owned())
+}
+
+fn forbidden(rule: ResetRule, old: i64) -> Outcome {
+    Outcome::Forbidden(format!(
+        "{rule} forbids resetting position {old}; seek, or set the property to smallest or largest"
+    ))
+}
+
+async fn ask(
+    broker: &BrokerAddress,
+    settings: &FetchSettings,
+    open: &[Pending],
+) -> Result<Answers, ConnectionError> {
+    let mut leader =
+        LeaderConnection::connect(broker, settings.connect.clone(), settings.read_committed()).await?;
+    let epochs = epoch_ends(&mut leader, open.iter().map(|open| &open.it)).await?;
+    let with_candidate = open.iter().filter(|open| open.candidate.is_some());
+    let keys: Vec<_> = with_candidate.map(|open| open.it.partition.topic_partition.clone()).collect();
+    let bounds = leader.bounds(&keys).await?;
+    let wanted = open.iter().filter_map(|open| Some((open.it.partition.topic_partition.clone(), open.time?)));
+    let ends = leader.list_ends(&wanted.collect::<Vec<_>>()).await?;
+    Ok(Answers { epochs, ends, bounds })
+}
+
+/// Decides the outcome for one claim, and stores its new position, if any.
+async fn settle(store: &ResetStore, open: Pending, answers: &Answers) -> Resolution {
+    let partition = Arc::clone(&open.it.partition);
+    let outcome = match conclude(&open, answers) {
+        Ok(Outcome::Reset(_)) if partition.gate.is_closed() => {
+            Err((Disposition::Retry, "the claim ended during the offset reset".to_owned()))
+        }
+        Ok(Outcome::Reset(position)) => {
+            persist(store, &partition, open.topic, position).await.map(Outcome::Reset)
+        }
+        other => other,
+    };
+    Resolution { partition, outcome }
+}
+
+fn conclude(open: &Pending, answers: &Answers) -> Result<Outcome, Failure> {
+    let Pending { it, rule, seen, was_read, time, .. } = open;
+    let (partition, key) = (&it.partition, &it.partition.topic_partition);
+    let old = partition.positions.fetched();
+    match truncation::judge(partition, answers.epochs.get(key)) {
+        Verdict::Failed(disposition, why) => return Err((disposition, why)),
+        Verdict::Truncated { end, epoch } => return truncated(partition, *rule, end, epoch),
+        Verdict::Good if it.doubt == Doubt::NewLeader => return Ok(Outcome::Good),
+        Verdict::Good => {}
+    }
+    let candidate = valid_candidate(open, answers)?;
+    if candidate.is_some() && it.doubt == Doubt::OutOfRange {
+        return Ok(Outcome::InRange);
+    }
+    let by_policy = time.map(|_| listed_offset(answers.ends.asked.get(key), key, *rule)).transpose()?;
+    // an offset that may belong to another topic must not skip what the policy would read
+    let resume = candidate.filter(|it| !it.may_be_recreated || by_policy.is_some_and(|at| it.offset <= at));
+    let (offset, why) = match (resume, by_policy) {
+        (Some(resume), _) => (resume.offset, VANISHED.to_owned()),
+        (None, Some(offset)) => (offset, rule.to_string()),
+        (None, None) => return Ok(forbidden(*rule, old)),
+    };
+    let begin = answers.ends.begins.get(key).and_then(|listed| listed.offset);
+    let skipped = skipped(*seen, begin, offset);
+    Ok(Outcome::Reset(NewPosition {
+        old,
+        offset,
+        why,
+        was_read: *was_read,
+        skipped,
+        lost: None,
+        epoch: NO_EPOCH,
+    }))
+}
+
+/// The candidate, if the leader's log contains it. Followers and former leaders report valid offsets as out of range.
+fn valid_candidate(open: &Pending, answers: &Answers) -> Result<Option<Resume>, Failure> {
+    let Some(candidate) = open.candidate else { return Ok(None) };
+    let key = &open.it.partition.topic_partition;
+    let [start, end] = answers.bounds.each_ref().map(|listed| listed_offset(listed.get(key), key, open.rule));
+    Ok((start?..=end?).contains(&candidate.offset).then_some(candidate))
+}
+
+/// Resumes at the truncation point under every policy but `none`, so that no record of the new leader is skipped.
+fn truncated(partition: &OwnedPartition, rule: ResetRule, end: i64, epoch: i32) -> Result<Outcome, Failure> {
+    let old = partition.positions.fetched();
+    let why = format!("the log was truncated at {end} by an unclean leader election, below position {old}");
+    if let Some(not_now) = unhandled(partition) {
+        return Err((Disposition::Retry, format!("{why}: {not_now}")));
+    }
+    if rule.reset == OffsetReset::None {
+        return Ok(Outcome::Forbidden(format!(
+            "{why}: auto.offset.reset=none forbids rewinding; seek to {end} to resume"
+        )));
+    }
+    Ok(Outcome::Reset(NewPosition {
+        old,
+        offset: end,
+        why,
+        was_read: true,
+        skipped: None,
+        lost: Some(old - end),
+        epoch,
+    }))
+}
+
+fn listed_offset(
+    listed: Option<&ListedOffset>,
+    key: &TopicPartition,
+    rule: ResetRule,
+) -> Result<i64, Failure> {
+    let listed = listed.ok_or((Disposition::Retry, "ListOffsets omitted the partition".to_owned()))?;
+    let failed = |error: ErrorCode| match error {
+        ErrorCode::UnsupportedForMessageFormat => (error.disposition(), no_times(&key.topic, rule)),
+        error => (error.disposition(), format!("ListOffsets: {error}")),
+    };
+    listed.error.ok().map_err(failed)?;
+    listed.offset.ok_or((Disposition::Retry, "ListOffsets returned no offset".to_owned()))
+}
+
+fn no_times(topic: &str, rule: ResetRule) -> String {
+    format!(
+        "topic {topic} has a message format before 0.10, which lacks the timestamps for this reset ({rule}); set \
+         the property to smallest or largest, or the topic's message.format.version to 0.10.0 or later"
+    )
+}
+
+/// Stores a position through the committer, and returns the position that took effect.
+async fn persist(
+    store: &ResetStore,
+    partition: &Arc<OwnedPartition>,
+    topic: u64,
+    position: NewPosition,
+) -> Result<NewPosition, Failure> {
+    let NewPosition { old, offset, .. } = position;
+    let reset = CommitReset { partition: Arc::clone(partition), instead_of: old, topic, offset };
+    let failed = |error: CommitError| (Disposition::Retry, format!("cannot store position: {error}"));
+    let stored = (store.0)(reset).await.map_err(failed)?;
+    if position.lost.is_some() && stored > offset {
+        // a chunk was in transit or another client committed, so the truncation check must be repeated
+        return Err((Disposition::Retry, format!("{}; the position is now {stored}", position.why)));
+    }
+    if stored == offset && position.epoch != NO_EPOCH {
+        partition.log.set_last_epoch(position.epoch);
+    }
+    // a lower position that was stored meanwhile skips less; a higher one is another owner's commit
+    let skipped = position.skipped.map(|skipped| (skipped - (offset - stored).max(0)).max(0));
+    Ok(NewPosition { offset: stored, skipped, ..position })
+}
+
+/// How many offsets a new position skips: counted from the old position, or from the log's start if there was none.
+fn skipped(old: i64, begin: Option<i64>, new: i64) -> Option<i64> {
+    let from = if old == NO_OFFSET { begin? } else { old };
+    Some((new - from).max(0))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,70 @@
+//! Looks for new leaders of partitions that are being fetched without errors.
+//!
+//! A broker that is cut off from its controller still believes that it leads, and answers fetches with nothing.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::clients::brokers::find_leaders;
+
+/// The shortest interval between refreshes where brokers answer with all topics of the cluster (before 0.11).
+const ALL_TOPICS_INTERVAL: Duration = Duration::from_secs(30);
+
+impl FetcherManager {
+    /// Schedules the next refresh, replacing one that is scheduled or in flight. The delay doubles with each refresh,
+    /// up to `metadata.max.age.ms`: an election follows a broker's departure by an unknown time.
+    pub(super) fn refresh_in(&mut self, delay: Duration, ctx: &mut Context<Self>) {
+        let timer = ctx.run_later(delay, move |act, ctx| {
+            act.refreshing = None;
+            act.refresh(delay.saturating_mul(2), ctx);
+        });
+        if let Some(earlier) = self.refreshing.replace(timer) {
+            ctx.cancel_future(earlier);
+        }
+    }
+
+    /// Runs beside the lookups, so that a silent broker delays no partition that is waiting for a leader.
+    fn refresh(&mut self, next: Duration, ctx: &mut Context<Self>) {
+        let mut interval = self.settings.leader_max_age;
+        let topics = self.placements.fetched_topics(|at| self.brokers.keys().any(|other| *other != at));
+        if topics.is_empty() {
+            return self.refresh_in(next.min(interval), ctx);
+        }
+        let brokers = self.in_turn(self.refresh_first, &BTreeSet::new());
+        let lookup = find_leaders(brokers, self.settings.connect.clone(), topics.clone());
+        self.refreshing = Some(ctx.spawn(lookup.into_actor(self).map(move |found, act, ctx| {
+            act.refreshing = None;
+            match found {
+                Ok((answered, leaders)) => {
+                    act.refresh_first = answered.saturating_add(1);
+                    if leaders.has_other_topics(&topics) {
+                        interval = interval.max(ALL_TOPICS_INTERVAL);
+                    }
+                    act.refreshed(&leaders, ctx);
+                }
+                Err(why) => tracing::debug!(why, "leader refresh failed at every broker"),
+            }
+            act.refresh_in(next.min(interval), ctx);
+        })));
+    }
+
+    fn refreshed(&mut self, leaders: &Leaders, ctx: &mut Context<Self>) {
+        for broker in &leaders.brokers {
+            self.brokers.entry(broker.id).or_insert_with(|| broker.clone());
+        }
+        let leader_of = |key: &TopicPartition| leaders.among(key, &self.brokers);
+        let is_registered = |broker| self.registered.contains_key(&broker);
+        let (deposed, found) = self.placements.refreshed(leader_of, is_registered, Instant::now());
+        if deposed.is_empty() {
+            return;
+        }
+        for (broker, partition) in &deposed {
+            tracing::info!(%partition, broker, "the leader has changed; fetching from this broker stops");
+        }
+        self.known = None;
+        self.settings.metadata.do_send(PollNow);
+        self.remove_from_fetchers(deposed);
+        self.place(found, ctx);
+        self.drive(ctx);
+    }
+}

@@ -1,0 +1,146 @@
+//! Detects that an unclean leader election has truncated a log below the fetch position (KIP-320).
+//!
+//! A truncated log that has grown again looks valid by its offsets, so a new leader is first asked where the epoch of
+//! the last fetched record ends. That needs reliable epochs (Kafka 2.4) and one fetched record, because offsets are
+//! stored without an epoch. Otherwise a truncation is noticed only while the position is beyond the log end.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::error_code::Disposition;
+use kafka_troupe_proto::kafka::offset_for_leader_epoch::{
+    EpochEnd, EpochPartition, EpochTopic, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+};
+
+use super::placements::{Doubt, InDoubt};
+use crate::clients::broker_connection::ConnectionError;
+use crate::clients::brokers::log_ends::{LeaderConnection, by_partition};
+use crate::data::registry::{NO_EPOCH, OwnedPartition};
+
+pub(super) type EpochEnds = BTreeMap<TopicPartition, EpochEnd>;
+
+/// The result of comparing a position with the end offset of its epoch.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// No truncation was detected.
+    Good,
+    /// The leader's log diverges at `end`. `epoch` is the leader epoch of the last record before `end`.
+    Truncated { end: i64, epoch: i32 },
+    /// The check must be retried.
+    Failed(Disposition, String),
+}
+
+/// Requests the end offset of each partition's last fetched epoch. The result is empty if the broker lacks the API.
+pub(super) async fn epoch_ends(
+    leader: &mut LeaderConnection,
+    in_doubt: impl Iterator<Item = &InDoubt>,
+) -> Result<EpochEnds, ConnectionError> {
+    let mut topics: BTreeMap<Arc<str>, Vec<EpochPartition>> = BTreeMap::new();
+    let asked: Vec<_> = in_doubt.filter(|it| may_be_truncated(it)).collect();
+    for InDoubt { partition, epoch, .. } in &asked {
+        let TopicPartition { topic, partition: number } = &partition.topic_partition;
+        topics.entry(Arc::clone(topic)).or_default().push(EpochPartition {
+            partition: *number,
+            current_leader_epoch: epoch.unwrap_or(NO_EPOCH),
+            leader_epoch: partition.log.last_epoch(),
+        });
+    }
+    if topics.is_empty() || leader.connection.version_of::<OffsetForLeaderEpochRequest>().is_err() {
+        return Ok(EpochEnds::new());
+    }
+    let topics = topics.into_iter().map(|(topic, partitions)| EpochTopic { topic, partitions });
+    let request = OffsetForLeaderEpochRequest { topics: topics.collect() };
+    let ends = ends_of(leader.connection.call(&request).await?);
+    for it in asked {
+        note_if_recreated(it, ends.get(&it.partition.topic_partition));
+    }
+    Ok(ends)
+}
+
+/// Marks the topic as recreated if the leader's epoch is below the last fetched one, and the leader does not know the
+/// latter: a new topic restarts at epoch 0. Where topic ids are available, they reveal this earlier.
+fn note_if_recreated(it: &InDoubt, end: Option<&EpochEnd>) {
+    let is_earlier = it.epoch.is_some_and(|epoch| epoch < it.partition.log.last_epoch());
+    let is_unknown = end.is_some_and(|end| end.error.is_ok() && end.end_offset.is_none());
+    if is_earlier && is_unknown {
+        let (partition, epoch) = (&it.partition.topic_partition, it.partition.log.last_epoch());
+        tracing::warn!(%partition, epoch, "the leader does not know the last fetched epoch; the topic was deleted and recreated");
+        it.partition.topic_recreated();
+    }
+}
+
+/// Whether to check for truncation. This includes out-of-range offsets, because the truncation point is more exact than
+/// any policy. Under an already validated leader, out of range means deleted records or a recreated topic instead.
+pub(super) fn may_be_truncated(it: &InDoubt) -> bool {
+    matches!(it.doubt, Doubt::NewLeader | Doubt::OutOfRange) && is_new_leader(&it.partition, it.epoch)
+}
+
+/// Whether records have been fetched and a new leader has been elected since.
+pub(super) fn is_new_leader(partition: &OwnedPartition, epoch: Option<i32>) -> bool {
+    partition.log.last_epoch() != NO_EPOCH && epoch.is_some_and(|epoch| epoch > partition.log.leader_epoch())
+}
+
+fn ends_of(response: OffsetForLeaderEpochResponse) -> EpochEnds {
+    by_partition(response.topics.into_iter().map(|it| (it.topic, it.partitions)), |end| end.partition)
+}
+
+/// Compares a partition's position with the end offset of its last fetched epoch.
+pub(super) fn judge(partition: &OwnedPartition, end: Option<&EpochEnd>) -> Verdict {
+    let Some(end) = end else { return Verdict::Good };
+    if partition.commits.incarnation.is_outdated() {
+        return Verdict::Failed(Disposition::Retry, "the topic was deleted and recreated".to_owned());
+    }
+    if let Err(error) = end.error.ok() {
+        return Verdict::Failed(error.disposition(), format!("OffsetForLeaderEpoch: {error}"));
+    }
+    match (end.end_offset, end.leader_epoch) {
+        (Some(offset), epoch) if offset < partition.positions.fetched() => {
+            Verdict::Truncated { end: offset, epoch: epoch.unwrap_or(NO_EPOCH) }
+        }
+        _ => Verdict::Good,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_troupe_proto::kafka::error_code::ErrorCode;
+    use kafka_troupe_proto::kafka::frame::Response as _;
+
+    use super::*;
+    use crate::actors::broker_fetcher::test_claims::claim;
+    use crate::data::registry::Credit;
+
+    fn answered(error: ErrorCode, end: Option<i64>) -> EpochEnd {
+        let mut body = [0, 0, 0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1].to_vec();
+        body.extend(error.code().to_be_bytes());
+        body.extend([0; 4]);
+        body.extend(NO_EPOCH.to_be_bytes());
+        body.extend(end.unwrap_or(-1).to_be_bytes());
+        let response = OffsetForLeaderEpochResponse::decode(3, body.into()).expect("an answer");
+        ends_of(response).into_values().next().expect("one partition")
+    }
+
+    /// The last record had epoch 5. The leader of `epoch` responds with or without an end offset.
+    #[test]
+    fn an_epoch_unknown_to_a_lower_epoch_leader_means_a_recreated_topic() {
+        for (epoch, end, error, is_recreated) in [
+            (0, None, ErrorCode::None, true),
+            // the whole log was truncated: the policy applies if the offset is out of range
+            (6, None, ErrorCode::None, false),
+            (0, Some(20), ErrorCode::None, false),
+            (0, None, ErrorCode::FencedLeaderEpoch, false),
+        ] {
+            let partition = claim(0, Some(10), &Arc::new(Credit::new(2, 1_000)));
+            partition.log.set_last_epoch(5);
+            let it = InDoubt { partition, doubt: Doubt::NewLeader, epoch: Some(epoch) };
+            let end = answered(error, end);
+            note_if_recreated(&it, Some(&end));
+            assert_eq!(it.partition.commits.incarnation.is_outdated(), is_recreated, "{epoch} {end:?}");
+            assert_eq!(
+                matches!(judge(&it.partition, Some(&end)), Verdict::Good),
+                !is_recreated && error.is_ok()
+            );
+        }
+    }
+}

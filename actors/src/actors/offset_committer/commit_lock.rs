@@ -1,0 +1,82 @@
+//! The commit lock, and the state that survives a restart of the committer.
+
+use std::sync::Mutex;
+
+use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::time::Instant;
+
+use crate::base::sync::lock;
+use crate::clients::brokers::BrokerAddress;
+
+/// The state shared by successive instances of a member's committer: the commit lock, because writes in progress
+/// outlive a panic, and the broker list, because it is only sent during a rebalance.
+#[derive(Debug, Default)]
+pub struct Inherited {
+    pub(super) commit_lock: CommitLock,
+    brokers: Mutex<Vec<BrokerAddress>>,
+}
+
+impl Inherited {
+    pub(super) fn set_brokers(&self, brokers: &[BrokerAddress]) {
+        brokers.clone_into(&mut lock(&self.brokers));
+    }
+
+    pub(super) fn brokers(&self) -> Vec<BrokerAddress> {
+        lock(&self.brokers).clone()
+    }
+}
+
+/// Serializes commits. Resets share the lock: each concerns a different partition, and serializing them would delay a
+/// group's first start by seconds.
+#[derive(Debug, Default)]
+pub(super) struct CommitLock {
+    lock: RwLock<()>,
+    /// The drain deadlines of the revocations in progress.
+    flush_deadlines: Mutex<Vec<Instant>>,
+}
+
+impl CommitLock {
+    /// Acquires the lock exclusively. Returns `None` after a drain deadline, because each queued write would delay the
+    /// release further.
+    pub(super) async fn exclusive(&self) -> Option<RwLockWriteGuard<'_, ()>> {
+        let guard = self.lock.write().await;
+        (!self.is_late()).then_some(guard)
+    }
+
+    /// Acquires the lock in shared mode. Returns `None` after a drain deadline.
+    pub(super) async fn shared(&self) -> Option<RwLockReadGuard<'_, ()>> {
+        let guard = self.lock.read().await;
+        (!self.is_late()).then_some(guard)
+    }
+
+    /// Acquires the lock for a final commit, regardless of deadlines.
+    pub(super) async fn for_flush(&self) -> RwLockWriteGuard<'_, ()> {
+        self.lock.write().await
+    }
+
+    /// Registers a drain deadline until the guard is dropped.
+    pub(super) fn flush_until(&self, until: Instant) -> FlushDeadline<'_> {
+        lock(&self.flush_deadlines).push(until);
+        FlushDeadline { commit_lock: self, until }
+    }
+
+    fn is_late(&self) -> bool {
+        let deadlines = lock(&self.flush_deadlines);
+        deadlines.iter().min().is_some_and(|until| *until <= Instant::now())
+    }
+}
+
+/// See [`CommitLock::flush_until`].
+pub(super) struct FlushDeadline<'a> {
+    commit_lock: &'a CommitLock,
+    until: Instant,
+}
+
+impl Drop for FlushDeadline<'_> {
+    fn drop(&mut self) {
+        let mut deadlines = lock(&self.commit_lock.flush_deadlines);
+        if let Some(at) = deadlines.iter().position(|it| *it == self.until) {
+            deadlines.swap_remove(at);
+        }
+    }
+}

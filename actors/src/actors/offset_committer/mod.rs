@@ -1,0 +1,320 @@
+//! # OffsetCommitter: reads and stores the group's offsets
+//!
+//! Commits acknowledged offsets every `auto.commit.interval.ms`, on request, and a final time for revoked partitions
+//! (INV-3). Positions arrive through the shared [`OwnedPartition`], not by message.
+//!
+//! In ZooKeeper, every write is fenced by the node version that was read after the claim (rule 10). If the version and
+//! the owner have both changed, the partition is lost. In Kafka, only the lease fences a write. Kafka expires each
+//! offset separately, so stored offsets are rewritten every 30 s unless automatic commits run at least once a minute.
+//!
+//! - *Mailbox*: requests [`ReadPosition`], [`CommitNow`], [`FlushGeneration`], [`CommitReset`], [`CommitSeek`],
+//!   [`SetBrokers`], [`Describe`], [`Stop`].
+//! - *State*: the commit lock and the broker list survive a panic ([`Inherited`]). The offsets channel does not, and
+//!   its pending requests fail with [`CommitError::NotRunning`]. Offsets and versions are kept with the claims in the
+//!   [`TopicRegistry`], so a restarted committer continues from them. A request for an obsolete claim has no effect.
+//! - *Supervision*: restarted by the `ConsumerSystem` after a panic.
+//! - *Talks to*: the `ZkSession`; brokers, through the offsets channel that runs in its context; the rebalance
+//!   coordinator ([`PartitionsLost`]).
+//!
+//! Commits run one at a time, and reply once the stores have responded. A commit that is queued behind a seek or a
+//! reset writes the resulting position.
+
+mod commit_lock;
+mod commit_queue;
+mod commit_span;
+mod error;
+mod kafka_store;
+mod offsets_channel;
+mod outcome;
+mod resetting;
+mod seeking;
+mod stores;
+mod zookeeper_store;
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use actix::prelude::*;
+use futures_util::future::LocalBoxFuture;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::zk::paths::GroupPaths;
+use tokio::time::Instant;
+
+pub use commit_lock::Inherited;
+pub use error::CommitError;
+pub use offsets_channel::ChannelSettings;
+pub use outcome::{CommitOutcome, CommittedOffset, ToCommit};
+pub use resetting::CommitReset;
+pub use seeking::CommitSeek;
+
+use crate::actors::zk_session::ZkSession;
+use crate::base::supervise::{ExitGuard, Inbox, Slot};
+use crate::clients::brokers::SetBrokers;
+use crate::data::registry::{OwnedPartition, Position, TopicRegistry};
+use commit_queue::CommitQueue;
+use kafka_store::KafkaStore;
+use offsets_channel::OffsetsChannel;
+use stores::Stores;
+use zookeeper_store::ZookeeperStore;
+
+/// How often offsets in Kafka are rewritten: half of the shortest possible `offsets.retention.minutes`.
+const REFRESH: Duration = Duration::from_secs(30);
+
+/// Reads the group's stored offset for a partition. Must be sent after the partition is claimed (rule 7).
+#[derive(Message)]
+#[rtype(result = "Result<Stored, CommitError>")]
+pub struct ReadPosition {
+    /// The partition to read.
+    pub partition: TopicPartition,
+    /// The nodes that reveal whether the offset predates the recreation of its topic. `None` skips that check.
+    pub topics: Option<TopicNodes>,
+}
+
+/// The znodes that distinguish a recreated topic from its predecessor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TopicNodes {
+    /// Kafka's nodes below `/brokers/topics`, which are created with the topic.
+    Kafka,
+    /// The group's own nodes; see [`topic_ids`](kafka_troupe_proto::zk::topic_ids).
+    Group,
+}
+
+/// The group's stored position in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stored {
+    /// The offset and its version.
+    pub position: Position,
+    /// The ZooKeeper transaction that recorded the current topic, or 0 if it has no node. Offsets stored before it
+    /// belong to a deleted topic of the same name.
+    pub since: Option<i64>,
+}
+
+/// Commits offsets without waiting for the commit interval.
+#[derive(Message)]
+#[rtype(result = "CommitOutcome")]
+pub struct CommitNow {
+    /// The offsets to commit.
+    pub what: ToCommit,
+    /// The reason for the commit, which is logged.
+    pub why: &'static str,
+}
+
+/// Makes the final commit of revoked partitions, if automatic commit is enabled (INV-3). In either case, replies only
+/// when no commit for them is in flight, so that they can be released.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct FlushGeneration {
+    /// The revoked claims.
+    pub partitions: Vec<Arc<OwnedPartition>>,
+    /// The deadline for retries, because other members are waiting for the partitions.
+    pub until: Instant,
+}
+
+/// Stops the offset committer.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Stop;
+
+/// Requests a [`CommitterStatus`].
+#[derive(Message)]
+#[rtype(result = "CommitterStatus")]
+pub struct Describe;
+
+/// Notifies the rebalance coordinator that a commit found a partition no longer owned by this member.
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "()")]
+pub struct PartitionsLost {
+    /// The lost partition.
+    pub partition: TopicPartition,
+    /// A description of the current owner.
+    pub why: String,
+}
+
+/// The offset committer's counters and current failures.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CommitterStatus {
+    /// Offsets written. A dual commit counts once.
+    pub commits: u64,
+    /// Offset nodes written (`ZooKeeperCommitsPerSec` of the old consumer).
+    pub to_zookeeper: u64,
+    /// Offsets written to Kafka (`KafkaCommitsPerSec`).
+    pub to_kafka: u64,
+    /// The `host:port` of the group coordinator, while connected.
+    pub coordinator: Option<String>,
+    /// Failed commits. The next commit retries their offsets.
+    pub failures: u64,
+    /// Messages that this actor has handled.
+    pub messages: u64,
+    /// The last failure.
+    pub last_error: Option<String>,
+    /// The partitions whose last commit failed, including those released since.
+    pub failing: Vec<FailingCommit>,
+}
+
+/// A partition whose last commit failed.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FailingCommit {
+    /// The affected partition.
+    pub partition: TopicPartition,
+    /// The latest error, including the znode or broker.
+    pub why: String,
+    /// The time of the first of the consecutive failures.
+    pub since: SystemTime,
+    /// The number of consecutive failures.
+    pub attempts: u32,
+}
+
+/// The dependencies and settings of an [`OffsetCommitter`].
+pub(crate) struct CommitterSetup {
+    /// The group's znodes.
+    pub(crate) paths: GroupPaths,
+    /// The claims, which hold offsets and node versions.
+    pub(crate) registry: Arc<TopicRegistry>,
+    /// The ZooKeeper session actor.
+    pub(crate) session: Slot<ZkSession>,
+    /// The settings for storing offsets in Kafka; `None` with `offsets.storage=zookeeper`.
+    pub(crate) kafka: Option<ChannelSettings>,
+    /// The recipient of [`PartitionsLost`].
+    pub(crate) lost: Inbox<PartitionsLost>,
+    /// `auto.commit.interval.ms`; `None` disables periodic commits.
+    pub(crate) interval: Option<Duration>,
+    /// Whether offsets are committed automatically, by time or by record count. If so, resets, seeks and revoked
+    /// partitions are committed too.
+    pub(crate) automatic: bool,
+    /// The state that survives restarts of the committer.
+    pub(crate) inherited: Arc<Inherited>,
+    /// Reports a panic to the parent.
+    pub(crate) guard: ExitGuard,
+}
+
+/// The actor that reads and commits offsets. See the [module documentation](self).
+pub struct OffsetCommitter {
+    parts: CommitterSetup,
+    queue: Arc<CommitQueue>,
+    /// The offsets channel's task, until it is spawned.
+    channel: Option<LocalBoxFuture<'static, ()>>,
+    /// Whether a periodic commit is queued or running.
+    is_committing: bool,
+    messages: u64,
+}
+
+impl OffsetCommitter {
+    /// Creates the actor without starting it.
+    pub(crate) fn with(parts: CommitterSetup) -> Self {
+        let zookeeper = ZookeeperStore::new(parts.paths.clone(), parts.session.clone());
+        let (stores, channel) = match parts.kafka.clone() {
+            None => (Stores::zookeeper(zookeeper), None),
+            Some(settings) => {
+                let dual = settings.dual;
+                let (channel, task) = OffsetsChannel::new(settings);
+                let stores = Stores::kafka(zookeeper, KafkaStore::new(channel), dual);
+                (stores, Some(Box::pin(task) as LocalBoxFuture<'static, ()>))
+            }
+        };
+        stores.set_brokers(parts.inherited.brokers());
+        let queue = Arc::new(CommitQueue::new(stores, Arc::clone(&parts.lost), Arc::clone(&parts.inherited)));
+        Self { parts, queue, channel, is_committing: false, messages: 0 }
+    }
+
+    fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
+        let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
+        Box::pin(async move {
+            match what {
+                ToCommit::Acknowledged => queue.run(|| registry.committable(), why).await,
+                ToCommit::Offsets(offsets) => queue.run_explicit(offsets, &registry, why).await,
+            }
+        })
+    }
+}
+
+impl Actor for OffsetCommitter {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        if let Some(channel) = self.channel.take() {
+            // spawned in this context, so that a panic in the channel restarts the committer
+            ctx.spawn(channel.into_actor(self));
+        }
+        if self.parts.kafka.is_some() && self.parts.interval.is_none_or(|interval| interval > REFRESH * 2) {
+            let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
+            ctx.spawn(fut::wrap_future(async move {
+                loop {
+                    tokio::time::sleep(REFRESH).await;
+                    queue.refresh(&registry).await;
+                }
+            }));
+        }
+        if let Some(interval) = self.parts.interval {
+            ctx.run_interval(interval, |this, ctx| {
+                // queue for the lock: skipping when it is busy would let per-record commits starve this one
+                if !std::mem::replace(&mut this.is_committing, true) {
+                    let commit = this.commit(ToCommit::Acknowledged, "auto.commit.interval.ms");
+                    ctx.spawn(commit.into_actor(this).map(|_, this, _| this.is_committing = false));
+                }
+            });
+        }
+    }
+}
+
+impl Handler<ReadPosition> for OffsetCommitter {
+    type Result = ResponseFuture<Result<Stored, CommitError>>;
+
+    fn handle(&mut self, asked: ReadPosition, _: &mut Self::Context) -> Self::Result {
+        self.messages += 1;
+        let queue = Arc::clone(&self.queue);
+        Box::pin(async move { queue.stores.read(&asked.partition, asked.topics).await })
+    }
+}
+
+impl Handler<CommitNow> for OffsetCommitter {
+    type Result = ResponseFuture<CommitOutcome>;
+
+    fn handle(&mut self, CommitNow { what, why }: CommitNow, _: &mut Self::Context) -> Self::Result {
+        self.messages += 1;
+        self.commit(what, why)
+    }
+}
+
+impl Handler<FlushGeneration> for OffsetCommitter {
+    type Result = ResponseFuture<()>;
+
+    fn handle(&mut self, flush: FlushGeneration, _: &mut Self::Context) -> Self::Result {
+        self.messages += 1;
+        let queue = Arc::clone(&self.queue);
+        let automatic = self.parts.automatic;
+        Box::pin(async move {
+            let partitions = if automatic { flush.partitions } else { Vec::new() };
+            queue.flush(partitions, flush.until).await;
+        })
+    }
+}
+
+impl Handler<Describe> for OffsetCommitter {
+    type Result = MessageResult<Describe>;
+
+    fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
+        self.messages += 1;
+        MessageResult(CommitterStatus { messages: self.messages, ..self.queue.describe() })
+    }
+}
+
+impl Handler<SetBrokers> for OffsetCommitter {
+    type Result = ();
+
+    fn handle(&mut self, SetBrokers(brokers): SetBrokers, _: &mut Self::Context) {
+        self.messages += 1;
+        self.parts.inherited.set_brokers(&brokers);
+        self.queue.stores.set_brokers(brokers);
+    }
+}
+
+impl Handler<Stop> for OffsetCommitter {
+    type Result = ();
+
+    fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
+        self.parts.guard.dismiss();
+        ctx.stop();
+    }
+}

@@ -1,0 +1,210 @@
+//! Finds the group coordinator and maintains the connection to it.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kafka_troupe_proto::config::ServerAddress;
+use kafka_troupe_proto::kafka::error_code::Disposition;
+use kafka_troupe_proto::kafka::frame::Request;
+use tokio::time::{Instant, timeout};
+
+use super::ChannelSettings;
+use super::jobs::{Failure, Retry};
+use crate::base::sync::lock;
+use crate::clients::broker_connection::{BrokerConnection, ConnectionError, ConnectionProblem};
+use crate::clients::brokers::{BrokerAddress, find_coordinator, hint};
+
+/// The coordinator lookup timeout per broker, as in the old consumer.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) struct GroupCoordinator {
+    settings: ChannelSettings,
+    brokers: Vec<BrokerAddress>,
+    /// The index of the broker for the next lookup.
+    next: usize,
+    connection: Option<BrokerConnection>,
+    /// Whether the current connection has received a response.
+    has_served: bool,
+    /// The last coordinator that was connected, for messages.
+    last: Option<String>,
+    /// The result of the last lookup, whether or not it was reachable.
+    named: Option<String>,
+    /// No connection is attempted before this time.
+    backoff_until: Instant,
+    /// For the status: the address while there is a connection.
+    address: Arc<Mutex<Option<String>>>,
+    /// The last connection error, so that it is logged only once.
+    failed: Option<String>,
+}
+
+impl GroupCoordinator {
+    pub(super) fn new(mut settings: ChannelSettings, address: Arc<Mutex<Option<String>>>) -> Self {
+        // let the channel's own timeouts fire first, because their errors are more specific
+        settings.connect.socket_timeout *= 2;
+        Self {
+            settings,
+            brokers: Vec::new(),
+            next: 0,
+            connection: None,
+            has_served: false,
+            last: None,
+            named: None,
+            backoff_until: Instant::now(),
+            address,
+            failed: None,
+        }
+    }
+
+    /// Updates the brokers. A changed list ends the backoff while there is no connection.
+    pub(super) fn set_brokers(&mut self, brokers: Vec<BrokerAddress>) {
+        if self.connection.is_none() && brokers != self.brokers {
+            self.backoff_until = Instant::now();
+        }
+        self.brokers = brokers;
+    }
+
+    pub(super) fn backoff_until(&self) -> Instant {
+        self.backoff_until
+    }
+
+    pub(super) fn describe(&self) -> String {
+        match (&self.connection, &self.named, &self.last) {
+            (Some(connection), ..) => format!("coordinator {}", connection.address()),
+            (None, Some(named), _) => format!("coordinator {named}"),
+            (None, None, Some(last)) => format!("last known coordinator {last}"),
+            (None, None, None) => "coordinator not found yet".to_owned(),
+        }
+    }
+
+    /// Finds the group coordinator and connects to it, unless already connected.
+    pub(super) async fn open(&mut self, limit: Duration) -> Result<(), Failure> {
+        if self.connection.is_some() {
+            return Ok(());
+        }
+        let found = timeout(limit, self.find(LOOKUP_TIMEOUT.min(limit / 2))).await;
+        match found.unwrap_or_else(|_| Err(unreached())) {
+            Ok(connection) => {
+                self.found(connection);
+                Ok(())
+            }
+            Err(failure) => {
+                if self.failed.as_ref() != Some(&failure.why) {
+                    tracing::warn!(group = %self.settings.group, why = failure.why, "cannot reach the group coordinator that stores the offsets");
+                    self.failed = Some(failure.why.clone());
+                }
+                self.back_off();
+                Err(failure)
+            }
+        }
+    }
+
+    fn found(&mut self, connection: BrokerConnection) {
+        let address = Some(connection.address().to_owned());
+        if self.last != address {
+            tracing::info!(group = %self.settings.group, coordinator = connection.address(), old = ?self.last, "connected to the group coordinator that stores the offsets");
+        }
+        self.last.clone_from(&address);
+        *lock(&self.address) = address;
+        (self.failed, self.has_served, self.connection) = (None, false, Some(connection));
+    }
+
+    /// Queries the brokers in turn, each for up to `patience`, and connects to the coordinator that one returns.
+    async fn find(&mut self, patience: Duration) -> Result<BrokerConnection, Failure> {
+        self.named = None;
+        let (count, mut refusals) = (self.brokers.len(), Vec::new());
+        for _ in 0..count {
+            let index = self.next % count;
+            let broker = self.brokers[index].clone();
+            // whatever the outcome: a broker that is silent or has stale metadata is asked last the next time
+            self.next = (index + 1) % count;
+            let asking = find_coordinator(&broker, &self.settings.group, self.settings.connect.clone());
+            match timeout(patience, asking).await {
+                Ok(Ok((connection, found))) => {
+                    self.named = Some(ServerAddress::new(&found.host, found.port).to_string());
+                    return self.dial(connection, found).await;
+                }
+                Ok(Err(ConnectionError {
+                    address,
+                    problem: ConnectionProblem::Refused { error, .. },
+                    ..
+                })) => {
+                    let hint = hint(error);
+                    let why = format!("coordinator lookup at broker {address} failed: {error}{hint}");
+                    let is_final = error.disposition() == Disposition::Fatal;
+                    return Err(Failure { why, retry: if is_final { Retry::Never } else { Retry::Later } });
+                }
+                Ok(Err(error)) => refusals.push(error.to_string()),
+                Err(_) => {
+                    let BrokerAddress { id, host, port } = broker;
+                    refusals.push(format!("broker {id} at {host}:{port}: no response"));
+                }
+            }
+        }
+        match count {
+            0 => Err(Failure::later("no broker is known yet".to_owned())),
+            _ => Err(Failure::later(refusals.join("; "))),
+        }
+    }
+
+    /// Connects to the coordinator, reusing the lookup connection if it leads there.
+    async fn dial(
+        &self,
+        asked: BrokerConnection,
+        BrokerAddress { host, port, .. }: BrokerAddress,
+    ) -> Result<BrokerConnection, Failure> {
+        if asked.address() == ServerAddress::new(&host, port).to_string() {
+            return Ok(asked);
+        }
+        let dialled = BrokerConnection::connect(&host, port, self.settings.connect.clone()).await;
+        dialled.map_err(|error| Failure::later(error.to_string()))
+    }
+
+    /// Sends a request. The connection is dropped if the call fails or is cancelled.
+    pub(super) async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
+        let Some(mut connection) = self.connection.take() else {
+            return Err(Failure::later("not connected".to_owned()));
+        };
+        match connection.call(request).await {
+            Ok(answer) => {
+                (self.connection, self.has_served) = (Some(connection), true);
+                Ok(answer)
+            }
+            Err(error) => {
+                let at_once = self.has_served && error.problem.is_hang_up();
+                self.lost(at_once);
+                let retry = if at_once { Retry::AtOnce } else { Retry::Later };
+                Err(Failure { why: error.problem.to_string(), retry })
+            }
+        }
+    }
+
+    /// Disconnects after a timeout. The broker may still execute the request.
+    pub(super) fn timed_out(&mut self, why: String) -> Failure {
+        self.lost(false);
+        Failure::later(why)
+    }
+
+    /// Disconnects from a broker that reports that it is not the coordinator.
+    pub(super) fn leave(&mut self) {
+        self.lost(false);
+    }
+
+    fn lost(&mut self, at_once: bool) {
+        self.connection = None;
+        *lock(&self.address) = None;
+        if !at_once {
+            self.back_off();
+        }
+    }
+
+    /// Backs off for `offsets.channel.backoff.ms`.
+    pub(super) fn back_off(&mut self) {
+        self.backoff_until = Instant::now() + self.settings.backoff;
+    }
+}
+
+/// The connect timeout error. It omits the varying time limit, so that repeats are logged only once.
+fn unreached() -> Failure {
+    let why = "offsets.channel.socket.timeout.ms, or less during a rebalance or near the end of the lease";
+    Failure::later(format!("not reached in time ({why})"))
+}

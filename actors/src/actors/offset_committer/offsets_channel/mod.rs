@@ -1,0 +1,160 @@
+//! # The offsets channel: the connection to the group coordinator, for offsets in Kafka
+//!
+//! Batches per-partition reads and commits, so that starting a thousand partitions takes few requests. One request is
+//! in flight at a time.
+//!
+//! - The group coordinator is looked up through any known broker, and kept until the connection fails or it reports
+//!   that it is no longer the coordinator.
+//! - Failures are retried, except permanent ones: a missing ACL, or active consumers of Kafka's own group protocol with
+//!   the same `group.id`. An error is never treated as "no offset".
+//! - A broker may execute an abandoned commit late. Our next commit corrects that, but after a release it would rewind
+//!   the next owner. So commits are sent and awaited only while the lease is live, and a release waits for them.
+//! - While partitions are being revoked ([`OffsetsChannel::flush_until`]), all commit retries end at the drain
+//!   deadline. A commit in flight is awaited, but a read is cancelled.
+//!
+//! ## Delays when the group coordinator is unavailable
+//! An *attempt* connects and awaits the response, each for up to `offsets.channel.socket.timeout.ms` (10 s), and for a
+//! commit no longer than the lease. *All attempts* are 1 + `offsets.commit.max.retries` (6 in total), separated by
+//! `offsets.channel.backoff.ms` (1 s). The final error names the group, partition, coordinator, reason and remedy.
+//!
+//! | operation | longest wait |
+//! |---|---|
+//! | starting a partition | all attempts of a read; the start is then retried, and eventually reported as `failing` |
+//! | any commit | earlier commits, then all attempts; no attempt if a drain deadline passed while it was queued |
+//! | `auto.offset.reset` | all attempts of a read, without the commit lock; then as a commit |
+//! | seek | as a commit |
+//! | final commit | the drain time, the commit in flight, then one attempt with at least 1 s to connect |
+//! | shutdown | the drain time, two responses and 5 s; then the session is closed regardless |
+//! | status | none: it sends no request |
+//!
+//! The task ends when the last handle is dropped or its actor stops.
+
+mod group_coordinator;
+mod jobs;
+mod requests;
+mod task;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::{ConsumerConfig, OffsetsStorage};
+use tokio::sync::mpsc::{self, UnboundedSender};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::CommitError;
+use crate::base::sync::lock;
+use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::BrokerAddress;
+pub(super) use jobs::Commit;
+use jobs::{CommitJob, Job, ReadJob};
+use task::Task;
+
+/// How offsets are stored in Kafka.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ChannelSettings {
+    /// `group.id`.
+    pub group: Arc<str>,
+    /// `client.id`, and `offsets.channel.socket.timeout.ms` (10 s) for connecting and for each response.
+    pub connect: ConnectOptions,
+    /// `offsets.commit.max.retries` (5).
+    pub max_retries: u32,
+    /// `offsets.channel.backoff.ms` (1 s): the delay before a retry.
+    pub backoff: Duration,
+    /// `dual.commit.enabled` (true): whether offsets are also stored in ZooKeeper.
+    pub dual: bool,
+}
+
+impl ChannelSettings {
+    /// Reads the settings from `config`. Returns `None` with `offsets.storage=zookeeper`.
+    pub fn of(config: &ConsumerConfig) -> Option<Self> {
+        (config.offsets_storage == OffsetsStorage::Kafka).then(|| Self {
+            group: config.group_id.as_str().into(),
+            connect: ConnectOptions::from(config).with_timeout(config.offsets_channel_socket_timeout),
+            max_retries: config.offsets_commit_max_retries,
+            backoff: config.offsets_channel_backoff,
+            dual: config.dual_commit_enabled,
+        })
+    }
+
+    fn timeout(&self) -> Duration {
+        self.connect.socket_timeout
+    }
+}
+
+/// A message to the channel's task.
+enum Command {
+    Brokers(Vec<BrokerAddress>),
+    Read(ReadJob),
+    Commit(CommitJob),
+    /// Adds a deadline for commit retries, because partitions are being revoked.
+    Flushing(Instant),
+    /// Removes that deadline.
+    Flushed(Instant),
+}
+
+/// A handle to the channel's task.
+#[derive(Clone)]
+pub(super) struct OffsetsChannel {
+    commands: UnboundedSender<Command>,
+    coordinator: Arc<Mutex<Option<String>>>,
+}
+
+impl OffsetsChannel {
+    /// Returns a handle and the task, which the caller must spawn.
+    pub(super) fn new(settings: ChannelSettings) -> (Self, impl Future<Output = ()>) {
+        let (commands, inbox) = mpsc::unbounded_channel();
+        let address = Arc::<Mutex<Option<String>>>::default();
+        let task = Task::new(settings, inbox, Arc::clone(&address));
+        (Self { commands, coordinator: address }, task.run())
+    }
+
+    /// Sets the brokers through which the group coordinator is looked up.
+    pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
+        self.send(Command::Brokers(brokers));
+    }
+
+    /// The `host:port` of the group coordinator, while connected.
+    pub(super) fn coordinator(&self) -> Option<String> {
+        lock(&self.coordinator).clone()
+    }
+
+    /// Reads the stored offset. Returns `None` if it is missing or negative, as the old consumer may store it.
+    pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Option<i64>, CommitError> {
+        let (answer, answered) = oneshot::channel();
+        self.send(Command::Read(Job::new(partition.clone(), (), answer)));
+        answered.await.unwrap_or(Err(CommitError::NotRunning))
+    }
+
+    /// Stores an offset.
+    pub(super) async fn commit(&self, commit: Commit) -> Result<(), CommitError> {
+        let (answer, answered) = oneshot::channel();
+        self.send(Command::Commit(Job::new(commit.claim.topic_partition.clone(), commit, answer)));
+        answered.await.unwrap_or(Err(CommitError::NotRunning))
+    }
+
+    /// Limits commit retries to `until` while the guard is held, because other members are waiting for partitions.
+    pub(super) fn flush_until(&self, until: Instant) -> FlushDeadline {
+        self.send(Command::Flushing(until));
+        FlushDeadline { channel: self.clone(), until }
+    }
+
+    fn send(&self, command: Command) {
+        // if the task has ended, the job is dropped and its caller gets `NotRunning`
+        let _ = self.commands.send(command);
+    }
+}
+
+/// See [`OffsetsChannel::flush_until`].
+pub(super) struct FlushDeadline {
+    channel: OffsetsChannel,
+    until: Instant,
+}
+
+impl Drop for FlushDeadline {
+    fn drop(&mut self) {
+        self.channel.send(Command::Flushed(self.until));
+    }
+}

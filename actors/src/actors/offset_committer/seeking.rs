@@ -1,0 +1,65 @@
+//! Stores and applies the target of a seek. A seek creates a new claim, so that chunks, commits and resets of the old
+//! claim have no effect.
+
+use std::sync::Arc;
+
+use actix::prelude::*;
+
+use super::{CommitError, OffsetCommitter};
+use crate::data::registry::{OwnedPartition, Unanswered};
+
+/// Renews a claim at another offset, which may be lower (rule 12), and stores it if automatic commit is enabled.
+///
+/// Returns the renewed claim, or `None` if `claim` is no longer current. If the partition is revoked during the write,
+/// the offset stays stored and the returned claim is closed. After an error the store may hold either offset, until the
+/// next commit of the [renewed](OwnedPartition::renewed) claim. In Kafka, an abandoned earlier commit can also
+/// overwrite the seek until the next commit.
+#[derive(Message)]
+#[rtype(result = "Result<Option<Arc<OwnedPartition>>, CommitError>")]
+pub struct CommitSeek {
+    /// The claim to replace. It must be closed, so that its fetched records are discarded.
+    pub claim: Arc<OwnedPartition>,
+    /// The new position.
+    pub offset: i64,
+}
+
+impl Handler<CommitSeek> for OffsetCommitter {
+    type Result = ResponseFuture<Result<Option<Arc<OwnedPartition>>, CommitError>>;
+
+    fn handle(&mut self, CommitSeek { claim, offset }: CommitSeek, _: &mut Self::Context) -> Self::Result {
+        self.messages += 1;
+        let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
+        let automatic = self.parts.automatic;
+        Box::pin(async move {
+            // the old position must not be committed between storing the new one and replacing the claim
+            let _guard = queue.lock_for_seek(&claim).await?;
+            if !registry.get(&claim.topic_partition).is_some_and(|current| Arc::ptr_eq(&current, &claim)) {
+                return Ok(None);
+            }
+            let sought = Arc::new(claim.sought(offset));
+            if automatic {
+                // recorded first, so that the next commit undoes a write whose response was lost
+                claim
+                    .commits
+                    .set_unanswered(sought.commits.incarnation.number(), Some(Unanswered::Seek(offset)));
+                queue
+                    .stores
+                    .seek(&claim, &sought, offset)
+                    .await
+                    .map_err(|error| queue.failed(&claim.topic_partition, error, "seek"))?;
+                claim.commits.set_unanswered(sought.commits.incarnation.number(), None);
+            }
+            if registry.renew(&claim, Arc::clone(&sought)) {
+                return Ok(Some(sought));
+            }
+            let is_given_up = registry.get(&claim.topic_partition).is_none();
+            if automatic && is_given_up {
+                // the next owner resumes from the stored offset
+                sought.gate.close();
+                claim.commits.supersede();
+                return Ok(Some(sought));
+            }
+            Ok(None)
+        })
+    }
+}

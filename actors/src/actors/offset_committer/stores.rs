@@ -1,0 +1,204 @@
+//! Where offsets are stored: in ZooKeeper, in Kafka, or in both (`offsets.storage`, `dual.commit.enabled`).
+//!
+//! A dual commit writes ZooKeeper first, because it is the fence: a member that has lost the partition then writes
+//! nothing to Kafka. (The old consumer writes Kafka first. Readers use the larger offset, so the order is invisible.)
+//! If one store fails, the error names it and the other is not rolled back. Each store's offset is tracked separately,
+//! so a commit updates a store that is behind even if nothing was consumed.
+//!
+//! A reset or seek to a lower offset takes effect only once both stores hold it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use futures_util::future::join_all;
+use kafka_troupe_proto::TopicPartition;
+use tokio::time::Instant;
+
+use super::kafka_store::KafkaStore;
+use super::offsets_channel::FlushDeadline;
+use super::zookeeper_store::{ZookeeperStore, has_no_position};
+use super::{CommitError, CommitReset, Stored, TopicNodes};
+use crate::clients::brokers::BrokerAddress;
+use crate::data::registry::{NO_OFFSET, OwnedPartition, Position, Unanswered};
+
+/// The reason for a write, which determines how a conflicting stored value is handled.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Writes the larger of the two values.
+    Commit,
+    /// Keeps the stored value if it is our own unconfirmed reset, because choosing again could skip records (rule 8).
+    /// While we have no position, also keeps a late commit of the previous owner. Overwrites anything else.
+    Reset {
+        /// The position that the reset replaces.
+        instead_of: i64,
+    },
+    /// Overwrites any stored value.
+    Seek,
+    /// Renews the retention of the offset that Kafka already holds.
+    Refresh,
+}
+
+/// The stores in use.
+pub(super) struct Stores {
+    zookeeper: ZookeeperStore,
+    /// None with `offsets.storage=zookeeper`.
+    pub(super) kafka: Option<KafkaStore>,
+    /// Whether offsets are stored in ZooKeeper. Topic nodes are read from it in either case.
+    in_zookeeper: bool,
+    pub(super) written: Written,
+}
+
+/// Offsets written, by store (the old consumer's meters `ZooKeeperCommitsPerSec` and `KafkaCommitsPerSec`).
+#[derive(Default)]
+pub(super) struct Written {
+    pub(super) to_zookeeper: AtomicU64,
+    pub(super) to_kafka: AtomicU64,
+}
+
+/// A claim and the result of its commit: whether anything was written.
+type Outcome = (Arc<OwnedPartition>, Result<bool, CommitError>);
+
+impl Stores {
+    pub(super) fn zookeeper(zookeeper: ZookeeperStore) -> Self {
+        Self { zookeeper, kafka: None, in_zookeeper: true, written: Written::default() }
+    }
+
+    /// Stores offsets in Kafka, and with `dual` also in ZooKeeper.
+    pub(super) fn kafka(zookeeper: ZookeeperStore, kafka: KafkaStore, dual: bool) -> Self {
+        Self { zookeeper, kafka: Some(kafka), in_zookeeper: dual, written: Written::default() }
+    }
+
+    /// Sets the brokers through which the group coordinator is looked up.
+    pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
+        if let Some(kafka) = &self.kafka {
+            kafka.set_brokers(brokers);
+        }
+    }
+
+    /// The group coordinator's address, while connected.
+    pub(super) fn coordinator(&self) -> Option<String> {
+        self.kafka.as_ref()?.coordinator()
+    }
+
+    /// Limits commit retries to `until` while the guard is held.
+    pub(super) fn flush_until(&self, until: Instant) -> Option<FlushDeadline> {
+        Some(self.kafka.as_ref()?.flush_until(until))
+    }
+
+    /// Reads the group's position, using the larger offset if there are two stores.
+    pub(super) async fn read(
+        &self,
+        partition: &TopicPartition,
+        topics: Option<TopicNodes>,
+    ) -> Result<Stored, CommitError> {
+        let stored = self.read_zookeeper(partition, topics).await?;
+        // read Kafka second, so that a topic recreated between the reads is detected as newer
+        let in_kafka = match &self.kafka {
+            Some(kafka) => kafka.read(partition).await?,
+            None => None,
+        };
+        Ok(Stored { position: merged(stored.position, in_kafka), ..stored })
+    }
+
+    async fn read_zookeeper(
+        &self,
+        partition: &TopicPartition,
+        topics: Option<TopicNodes>,
+    ) -> Result<Stored, CommitError> {
+        match (self.in_zookeeper, topics) {
+            (true, Some(nodes)) => self.zookeeper.read_with_topic(partition, nodes).await,
+            (true, None) => Ok(Stored { position: self.zookeeper.read(partition).await?, since: None }),
+            (false, Some(nodes)) => {
+                let since = self.zookeeper.since(partition, nodes).await?;
+                Ok(Stored { position: Position::NONE, since: Some(since) })
+            }
+            (false, None) => Ok(Stored { position: Position::NONE, since: None }),
+        }
+    }
+
+    /// Commits `offsets`. ZooKeeper is written only where the offset advanced; Kafka also where it is unchanged.
+    pub(super) async fn commit(&self, offsets: Vec<(i64, Arc<OwnedPartition>)>) -> Vec<Outcome> {
+        let to_zookeeper = offsets.into_iter().map(async |(offset, claim)| {
+            let written = match self.in_zookeeper {
+                true => self.zookeeper.commit(&claim, offset).await,
+                false => Ok(false),
+            };
+            self.written.to_zookeeper.fetch_add(u64::from(written == Ok(true)), Relaxed);
+            (offset, claim, written)
+        });
+        // finish all ZooKeeper writes first, so that the Kafka commits share one request
+        let to_kafka = join_all(to_zookeeper).await.into_iter().map(async |(offset, claim, written)| {
+            let (Ok(before), Some(kafka)) = (&written, &self.kafka) else { return (claim, written) };
+            let written = kafka.commit(&claim, offset).await;
+            self.written.to_kafka.fetch_add(u64::from(written == Ok(true)), Relaxed);
+            (claim, written.map(|written| written | before))
+        });
+        join_all(to_kafka).await
+    }
+
+    /// For a claim without a position, reads any late commit that the previous owner made in Kafka.
+    pub(super) async fn late_commit(&self, claim: &OwnedPartition) -> Result<Option<i64>, CommitError> {
+        match &self.kafka {
+            Some(kafka) if has_no_position(claim) => kafka.read(&claim.topic_partition).await,
+            _ => Ok(None),
+        }
+    }
+
+    /// Stores a position chosen by `auto.offset.reset`, possibly below the stored one. Returns the effective position.
+    ///
+    /// A late commit of the previous owner takes precedence. So does an unconfirmed reset from the same position in the
+    /// same topic: it may still be applied, and choosing again would skip records appended since (rule 8). A lower new
+    /// position overrides that reset, because the log was truncated again.
+    pub(super) async fn reset(
+        &self,
+        asked: &CommitReset,
+        late_commit: Option<i64>,
+    ) -> Result<i64, CommitError> {
+        let CommitReset { partition: claim, instead_of, topic, offset } = asked;
+        let before = claim.commits.unanswered_reset(*instead_of).filter(|before| before < offset);
+        let Some(kafka) = &self.kafka else {
+            return match before {
+                // an intervening commit found that the earlier reset was stored
+                Some(before) if before == claim.commits.in_zookeeper() => Ok(before),
+                _ => self.zookeeper.reset(asked, before.unwrap_or(*offset)).await,
+            };
+        };
+        let mut position = late_commit.unwrap_or(before.unwrap_or(*offset));
+        if self.in_zookeeper {
+            let in_zookeeper = self.zookeeper.reset(asked, position).await?;
+            position = in_zookeeper.max(late_commit.unwrap_or(NO_OFFSET));
+        }
+        let made = Unanswered::Reset { instead_of: *instead_of, made: position };
+        claim.commits.set_unanswered(*topic, Some(made));
+        kafka.reset(asked, position).await?;
+        Ok(position)
+    }
+
+    /// Stores the target of a seek unconditionally. `sought` will replace `claim`.
+    pub(super) async fn seek(
+        &self,
+        claim: &Arc<OwnedPartition>,
+        sought: &OwnedPartition,
+        offset: i64,
+    ) -> Result<(), CommitError> {
+        if self.in_zookeeper {
+            self.zookeeper.seek(claim, sought, offset).await?;
+        }
+        match &self.kafka {
+            Some(kafka) => kafka.seek(claim, sought, offset).await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// Combines both stores. If ZooKeeper's offset belongs to a deleted topic, so does an equal offset in Kafka. A
+/// different one is attributed to the current topic, because brokers from 0.10.2 drop a deleted topic's offsets.
+fn merged(in_zookeeper: Position, in_kafka: Option<i64>) -> Position {
+    match in_zookeeper {
+        Position { earlier_topic: true, offset, .. } if in_kafka.is_none() || in_kafka == offset => {
+            Position { in_kafka, ..in_zookeeper }
+        }
+        Position { earlier_topic: true, version, .. } => Position::of(None, in_kafka, version),
+        Position { offset, version, .. } => Position::of(offset, in_kafka, version),
+    }
+}

@@ -1,0 +1,90 @@
+//! Extracts a handler's result from its actix response, without a channel for the common response types.
+
+use std::any::Any;
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context as Task, Poll};
+
+use actix::dev::MessageResponse;
+use actix::prelude::*;
+use tokio::sync::oneshot;
+use tracing::Span;
+
+use super::handler_span::note;
+use crate::data::record::HandlerResult;
+
+/// A handler's result, ready or pending.
+pub(super) enum Answer<H: Actor> {
+    /// `type Result = HandlerResult`.
+    Now(HandlerResult),
+    /// The handler is still running.
+    Later(Later<H>),
+}
+
+/// A pending result. The driver polls the futures itself, which saves a task and a channel.
+pub(super) enum Later<H: Actor> {
+    Future(ResponseFuture<HandlerResult>),
+    ActorFuture(ResponseActFuture<H, HandlerResult>),
+    /// Any other response, such as `AtomicResponse`.
+    Channel(oneshot::Receiver<HandlerResult>),
+    /// A pending result with its span. The span is entered for each poll, because other records run between polls.
+    InSpan(Box<(Span, Self)>),
+}
+
+impl<H: Actor<Context = Context<H>>> Answer<H> {
+    #[inline]
+    pub(super) fn of<M>(response: H::Result, ctx: &mut Context<H>) -> Self
+    where
+        M: Message<Result = HandlerResult>,
+        H: Handler<M>,
+        H::Result: 'static,
+    {
+        let mut response = Some(response);
+        if let Some(result) = taken::<HandlerResult>(&mut response) {
+            return Self::Now(result);
+        }
+        Self::Later(match taken::<ResponseFuture<HandlerResult>>(&mut response) {
+            Some(future) => Later::Future(future),
+            None => match taken::<ResponseActFuture<H, HandlerResult>>(&mut response) {
+                Some(future) => Later::ActorFuture(future),
+                None => {
+                    let (answer, result) = oneshot::channel();
+                    if let Some(response) = response {
+                        response.handle(ctx, Some(answer));
+                    }
+                    Later::Channel(result)
+                }
+            },
+        })
+    }
+}
+
+/// The response, if it is a `T`.
+fn taken<T: 'static>(response: &mut dyn Any) -> Option<T> {
+    response.downcast_mut::<Option<T>>().and_then(Option::take)
+}
+
+impl<H: Actor<Context = Context<H>>> Later<H> {
+    pub(super) fn poll(
+        &mut self,
+        act: &mut H,
+        ctx: &mut Context<H>,
+        task: &mut Task<'_>,
+    ) -> Poll<HandlerResult> {
+        match self {
+            Self::Future(future) => future.as_mut().poll(task),
+            Self::ActorFuture(future) => future.as_mut().poll(act, ctx, task),
+            Self::InSpan(traced) => {
+                let (span, later) = &mut **traced;
+                let result = span.in_scope(|| later.poll(act, ctx, task));
+                if let Poll::Ready(result) = &result {
+                    note(span, result);
+                }
+                result
+            }
+            Self::Channel(result) => Pin::new(result).poll(task).map(|answer| {
+                answer.unwrap_or_else(|_| Err("the handler dropped its response without a result".into()))
+            }),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Creates handler actors and attaches their drivers.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+
+use actix::prelude::*;
+
+use super::Driver;
+use super::feed::{Feed, InBatches, OneByOne};
+use crate::actors::stream_queue::in_flight::InFlightDriver;
+use crate::actors::stream_queue::{Handling, KnownFailures, StreamParts, StreamQueue, Tally};
+use crate::data::record::batch::RecordBatch;
+use crate::data::record::decoder::Decoder;
+use crate::data::record::{ReadOptions, Record};
+use crate::services::dead_letters::DeadLetters;
+
+/// Creates a handler actor in the current arbiter and starts delivering records to it.
+#[derive(Clone)]
+pub struct HandlerFactory {
+    launch: Arc<dyn Fn(DriverParts) + Send + Sync>,
+    handling: Arc<Handling>,
+}
+
+/// The inputs of the driver for one handler instance.
+pub(in super::super) struct DriverParts {
+    pub(in super::super) queue: Addr<StreamQueue>,
+    pub(in super::super) options: ReadOptions,
+    pub(in super::super) tally: Tally,
+    pub(in super::super) life: u64,
+    /// Failures inherited from earlier instances of the handler.
+    pub(in super::super) known: KnownFailures,
+    /// Set if a subscription names a dead-letter topic.
+    pub(in super::super) letters: Option<DeadLetters>,
+    pub(in super::super) handling: Arc<Handling>,
+    /// The number of records being handled. Only the in-flight driver updates it.
+    pub(in super::super) running: Arc<AtomicU32>,
+}
+
+impl fmt::Debug for HandlerFactory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HandlerFactory").field("handling", &self.handling).finish_non_exhaustive()
+    }
+}
+
+impl HandlerFactory {
+    pub(crate) fn one_by_one<D: Decoder, H>(
+        decoder: D,
+        handling: Handling,
+        make: impl Fn() -> H + Send + Sync + 'static,
+    ) -> Self
+    where
+        H: Actor<Context = Context<H>> + Handler<Record<D::Output>>,
+        <H as Handler<Record<D::Output>>>::Result: 'static,
+    {
+        if handling.in_flight.is_one() {
+            return Self::feeding(OneByOne::new(decoder), handling, make);
+        }
+        let decoder = Arc::new(decoder);
+        Self::driving(handling, make, move |parts| InFlightDriver::new(parts, Arc::clone(&decoder)))
+    }
+
+    pub(crate) fn in_batches<D: Decoder, H>(
+        decoder: D,
+        most: usize,
+        handling: Handling,
+        make: impl Fn() -> H + Send + Sync + 'static,
+    ) -> Self
+    where
+        H: Actor<Context = Context<H>> + Handler<RecordBatch<D::Output>>,
+        <H as Handler<RecordBatch<D::Output>>>::Result: 'static,
+    {
+        Self::feeding(InBatches::new(decoder, most), Handling { batched: true, ..handling }, make)
+    }
+
+    fn feeding<F, H>(feed: F, handling: Handling, make: impl Fn() -> H + Send + Sync + 'static) -> Self
+    where
+        F: Feed + Send + Sync,
+        H: Actor<Context = Context<H>> + Handler<F::Message>,
+        <H as Handler<F::Message>>::Result: 'static,
+    {
+        Self::driving(handling, make, move |parts| Driver::new(parts, feed.clone()))
+    }
+
+    fn driving<H, A>(
+        handling: Handling,
+        make: impl Fn() -> H + Send + Sync + 'static,
+        drive: impl Fn(DriverParts) -> A + Send + Sync + 'static,
+    ) -> Self
+    where
+        H: Actor<Context = Context<H>>,
+        A: ActorFuture<H, Output = ()> + 'static,
+    {
+        let launch = move |parts: DriverParts| {
+            H::create(|ctx| {
+                ctx.spawn(drive(parts));
+                make()
+            });
+        };
+        Self { launch: Arc::new(launch), handling: Arc::new(handling) }
+    }
+
+    pub(crate) fn handling(&self) -> &Handling {
+        &self.handling
+    }
+
+    pub(in super::super) fn launch(
+        &self,
+        queue: Addr<StreamQueue>,
+        parts: &StreamParts,
+        life: u64,
+        known: KnownFailures,
+        running: Arc<AtomicU32>,
+    ) {
+        let (options, letters) = (parts.options, parts.letters.clone());
+        let (tally, handling) = (Tally::new(parts.commit_after.clone()), Arc::clone(&self.handling));
+        (self.launch)(DriverParts { queue, options, tally, life, known, letters, handling, running });
+    }
+}

@@ -1,0 +1,98 @@
+//! Applies the failure policy when a sequential handler fails.
+
+use std::sync::Arc;
+
+use actix::Actor;
+use tokio::time::Instant;
+
+use super::Driver;
+use super::feed::Feed;
+use crate::actors::stream_queue::failing::FailedWith;
+use crate::actors::stream_queue::policy::{Action, HANDLER_ENDED};
+use crate::actors::stream_queue::{Failure, PartitionFailed, StreamFailed};
+use crate::data::record::HandlerError;
+
+impl<H: Actor, F: Feed> Driver<H, F> {
+    #[cold]
+    pub(super) fn failed(&mut self, error: &HandlerError) {
+        let Some(reader) = &mut self.reader else { return };
+        let partition = Arc::clone(reader.partition());
+        let place = error.place().filter(|(topic, number, _)| {
+            let its = &partition.topic_partition;
+            *topic == &*its.topic && *number == its.partition
+        });
+        let place = place.map(|(.., offset)| offset);
+        let (records, first) = (reader.records_in_hand(), reader.first_in_hand());
+        let Some((offset, next)) = F::failed(reader, place) else { return };
+        if let Some(first) = first.filter(|first| *first < offset) {
+            let (handled, _) = reader.records_between(&mut self.decompressor, first, offset);
+            self.tally.add_all(u32::try_from(handled.len()).unwrap_or(u32::MAX));
+        }
+        let failed =
+            FailedWith { partition, offset, next, records, failures: 1, ended_handler: true, last: None };
+        let failed = failed.after(self.failing.as_ref());
+        self.carry_out(Some(error), failed, (format!("{error:#}"), Instant::now()));
+    }
+
+    /// Applies the policy to a record that failed in an earlier handler instance, before it is delivered again.
+    #[cold]
+    pub(super) fn failed_before(&mut self) {
+        let Some(reader) = &mut self.reader else { return };
+        let partition = Arc::clone(reader.partition());
+        let known = self.known.take(&partition);
+        let failures = known.as_ref().map_or(1, |known| known.failures);
+        let records = reader.records_in_hand();
+        let Some((offset, next)) = F::failed(reader, None) else { return };
+        let failed =
+            FailedWith { partition, offset, next, records, failures, ended_handler: true, last: None };
+        let failed = FailedWith { failures, ..failed.after(known.as_ref()) };
+        let last =
+            known.and_then(|known| known.last).unwrap_or_else(|| (HANDLER_ENDED.to_owned(), Instant::now()));
+        self.carry_out(None, failed, last);
+    }
+
+    fn carry_out(&mut self, error: Option<&HandlerError>, failed: FailedWith, (why, at): (String, Instant)) {
+        let FailedWith { ref partition, offset, next, failures, .. } = failed;
+        let failure = Failure { partition: Arc::clone(partition), offset, why, attempts: failures };
+        self.failing = Some(FailedWith { last: Some((failure.why.clone(), at)), ..failed });
+        match self.handling.resolve(&failure, error, self.letters.as_ref()) {
+            Action::RetryAfter(delay) => self.retry_after(delay.saturating_sub(at.elapsed())),
+            Action::Skip => self.skip(failure, next),
+            Action::DeadLetter(letter) => self.dead_letter(letter, next),
+            Action::StopStream => {
+                self.queue.do_send(StreamFailed(failure));
+                self.stop();
+            }
+            Action::StopPartition => {
+                self.queue.do_send(PartitionFailed(failure));
+                self.stop();
+            }
+        }
+    }
+
+    pub(super) fn go_on_at(&mut self, offset: i64) {
+        if let Some(reader) = &mut self.reader {
+            F::go_on_at(reader, offset);
+        }
+    }
+
+    /// Abandons the chunk and resets the failure count. The queue halts the partition before it sees the next request.
+    fn stop(&mut self) {
+        self.failing = None;
+        self.ask();
+    }
+
+    /// The record that is being handled or awaits a retry when the handler ends. An idle handler blames no record.
+    pub(super) fn ends_with(&self) -> Option<FailedWith> {
+        let reader = self.reader.as_ref()?;
+        let partition = Arc::clone(reader.partition());
+        let failing = self.failing.as_ref().filter(|it| Arc::ptr_eq(&it.partition, &partition));
+        let Some((offset, next)) = reader.first_in_hand().zip(reader.next_in_hand()) else {
+            return failing.cloned();
+        };
+        let records = reader.records_in_hand();
+        let failed =
+            FailedWith { partition, offset, next, records, failures: 1, ended_handler: true, last: None };
+        Some(failed.after(failing))
+    }
+}

@@ -1,0 +1,130 @@
+//! The unit of delivery: one record or a batch.
+
+use std::sync::Arc;
+
+use actix::Message;
+use kafka_troupe_proto::kafka::compression::Decompressor;
+
+use crate::actors::stream_queue::Tally;
+use crate::actors::stream_queue::handler_span::Spanned;
+use crate::actors::stream_queue::reader::{ChunkReader, Step};
+use crate::data::record::batch::RecordBatch;
+use crate::data::record::decoder::{DecodeError, Decoder};
+use crate::data::record::{HandlerResult, Record};
+
+/// How a driver feeds its handler from a chunk.
+pub(in super::super) trait Feed: Clone + Unpin + 'static {
+    /// The message that the handler receives.
+    type Message: Message<Result = HandlerResult> + Spanned + 'static;
+
+    /// Delivers the next record or batch.
+    fn step<T>(
+        &self,
+        reader: &mut ChunkReader,
+        decompressor: &mut Decompressor,
+        deliver: impl FnOnce(Self::Message) -> T,
+    ) -> Step<Result<T, DecodeError>>;
+
+    /// Acknowledges the last delivery.
+    fn handled(reader: &mut ChunkReader, tally: &mut Tally);
+
+    /// Returns the half-open offset range that failed. If `place` names a record of the last delivery, the records
+    /// before it are acknowledged.
+    fn failed(reader: &mut ChunkReader, place: Option<i64>) -> Option<(i64, i64)>;
+
+    /// Continues at `offset` after a failure: skips the records before it, and redelivers the rest.
+    fn go_on_at(reader: &mut ChunkReader, offset: i64);
+}
+
+/// Records, one by one.
+pub(super) struct OneByOne<D>(Arc<D>);
+
+impl<D> OneByOne<D> {
+    pub(super) fn new(decoder: D) -> Self {
+        Self(Arc::new(decoder))
+    }
+}
+
+impl<D> Clone for OneByOne<D> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<D: Decoder> Feed for OneByOne<D> {
+    type Message = Record<D::Output>;
+
+    #[inline(always)]
+    fn step<T>(
+        &self,
+        reader: &mut ChunkReader,
+        decompressor: &mut Decompressor,
+        deliver: impl FnOnce(Self::Message) -> T,
+    ) -> Step<Result<T, DecodeError>> {
+        reader.step(decompressor, |record| record.decode_with(&*self.0).map(deliver))
+    }
+
+    #[inline(always)]
+    fn handled(reader: &mut ChunkReader, tally: &mut Tally) {
+        if reader.handled() {
+            tally.add();
+        }
+    }
+
+    fn failed(reader: &mut ChunkReader, _: Option<i64>) -> Option<(i64, i64)> {
+        reader.first_in_hand().map(|offset| (offset, offset + 1))
+    }
+
+    fn go_on_at(reader: &mut ChunkReader, offset: i64) {
+        match reader.first_in_hand() {
+            Some(failed) if failed < offset => reader.skip(),
+            _ => reader.again(),
+        }
+    }
+}
+
+/// Batches of records.
+pub(super) struct InBatches<T> {
+    decoder: Arc<dyn Decoder<Output = T>>,
+    most: u32,
+}
+
+impl<T> InBatches<T> {
+    pub(super) fn new(decoder: impl Decoder<Output = T>, most: usize) -> Self {
+        Self { decoder: Arc::new(decoder), most: u32::try_from(most).unwrap_or(u32::MAX).max(1) }
+    }
+}
+
+impl<T> Clone for InBatches<T> {
+    fn clone(&self) -> Self {
+        Self { decoder: Arc::clone(&self.decoder), most: self.most }
+    }
+}
+
+impl<O: 'static> Feed for InBatches<O> {
+    type Message = RecordBatch<O>;
+
+    fn step<T>(
+        &self,
+        reader: &mut ChunkReader,
+        decompressor: &mut Decompressor,
+        deliver: impl FnOnce(Self::Message) -> T,
+    ) -> Step<Result<T, DecodeError>> {
+        let partition = Arc::clone(reader.partition());
+        reader.step_portion(decompressor, self.most, |portion| {
+            Ok(deliver(RecordBatch::new(partition, portion, Arc::clone(&self.decoder))))
+        })
+    }
+
+    fn handled(reader: &mut ChunkReader, tally: &mut Tally) {
+        tally.add_all(reader.portion_handled());
+    }
+
+    fn failed(reader: &mut ChunkReader, place: Option<i64>) -> Option<(i64, i64)> {
+        reader.portion_failed(place)
+    }
+
+    fn go_on_at(reader: &mut ChunkReader, offset: i64) {
+        reader.go_on_at(offset);
+    }
+}

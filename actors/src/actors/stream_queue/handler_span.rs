@@ -1,0 +1,95 @@
+//! Wraps each handler call in a tracing span that names the record.
+//!
+//! While no subscriber enables the debug level, this costs one load of a static and one comparison.
+
+use actix::prelude::*;
+use tracing::{Span, field};
+
+use super::answer::{Answer, Later};
+use crate::data::record::batch::RecordBatch;
+use crate::data::record::{HandlerResult, Record};
+
+/// The spans' target. Users name it in filters, so it is independent of the module path.
+const TARGET: &str = "kafka_troupe::handler";
+
+/// A record or batch that can be traced.
+pub(crate) trait Spanned {
+    /// Creates a span with the topic, partition and offset.
+    fn span(&self) -> Span;
+}
+
+impl<T> Spanned for Record<T> {
+    fn span(&self) -> Span {
+        let span = tracing::debug_span!(
+            target: TARGET,
+            "handle",
+            topic = self.topic(),
+            partition = self.partition(),
+            offset = self.offset(),
+            error = field::Empty,
+            otel.kind = field::Empty,
+        );
+        #[cfg(feature = "opentelemetry")]
+        super::trace_headers::continue_trace(&span, self);
+        span
+    }
+}
+
+impl<T: 'static> Spanned for RecordBatch<T> {
+    fn span(&self) -> Span {
+        tracing::debug_span!(
+            target: TARGET,
+            "handle_batch",
+            topic = self.topic(),
+            partition = self.partition(),
+            offset = self.first_offset(),
+            records = self.len(),
+            error = field::Empty,
+        )
+    }
+}
+
+/// Whether a subscriber has enabled these spans.
+#[inline(always)]
+pub(super) fn is_wanted() -> bool {
+    tracing::span_enabled!(target: TARGET, tracing::Level::DEBUG)
+}
+
+/// Calls the handler, in a span if spans are enabled.
+#[inline(always)]
+pub(super) fn deliver<H, M>(act: &mut H, given: M, ctx: &mut Context<H>) -> Answer<H>
+where
+    M: Message<Result = HandlerResult> + Spanned,
+    H: Actor<Context = Context<H>> + Handler<M>,
+    <H as Handler<M>>::Result: 'static,
+{
+    if is_wanted() {
+        return in_span(act, given, ctx);
+    }
+    Answer::of(act.handle(given, ctx), ctx)
+}
+
+#[cold]
+#[inline(never)]
+fn in_span<H, M>(act: &mut H, given: M, ctx: &mut Context<H>) -> Answer<H>
+where
+    M: Message<Result = HandlerResult> + Spanned,
+    H: Actor<Context = Context<H>> + Handler<M>,
+    <H as Handler<M>>::Result: 'static,
+{
+    let span = given.span();
+    match span.in_scope(|| Answer::of(act.handle(given, ctx), ctx)) {
+        Answer::Now(result) => {
+            note(&span, &result);
+            Answer::Now(result)
+        }
+        Answer::Later(later) => Answer::Later(Later::InSpan(Box::new((span, later)))),
+    }
+}
+
+/// Records the handler's error in the span.
+pub(super) fn note(span: &Span, result: &HandlerResult) {
+    if let Err(error) = result {
+        span.record("error", field::display(format_args!("{error:#}")));
+    }
+}

@@ -1,0 +1,64 @@
+//! A stream's hold on a partition while it delivers records sequentially.
+
+use std::sync::Arc;
+
+use rustix::time::Timespec;
+
+use crate::data::lease::LeaseCheck;
+use crate::data::registry::{Gate, OwnedPartition, Round};
+
+/// Permission to deliver a partition's records, from the first successful [`open`](Self::open) until
+/// [`release`](Self::release) or drop.
+///
+/// One hold covers many records, because entering and leaving the gate are full memory barriers, which cost more than
+/// parsing a record. The gate is still checked before each record (INV-1). Closing the gate waits for the hold to end
+/// (`drained`, INV-2), so a stream releases it as soon as it finds the gate closed, and before it goes idle.
+pub(super) struct Hold {
+    partition: Arc<OwnedPartition>,
+    /// The round of the chunk being read.
+    round: Round,
+    held: bool,
+    checked: LeaseCheck,
+}
+
+impl Hold {
+    pub(super) fn new(partition: Arc<OwnedPartition>, round: Round) -> Self {
+        Self { partition, round, held: false, checked: LeaseCheck::default() }
+    }
+
+    /// Checks whether the next record may be delivered. The previous record must have finished.
+    #[inline]
+    pub(super) fn open(&mut self) -> Gate {
+        if !self.held {
+            let gate = self.partition.gate.enter(self.round);
+            if gate != Gate::Open {
+                return gate;
+            }
+            self.held = true;
+        }
+        let gate = self.partition.gate.recheck(self.round, &mut self.checked);
+        if gate != Gate::Open {
+            self.release();
+        }
+        gate
+    }
+
+    /// The coarse time at which the gate was last found open. The lease check has read it anyway.
+    #[inline]
+    pub(super) fn opened_at(&self) -> Timespec {
+        self.checked.tick()
+    }
+
+    /// Ends the hold. No record may still be with the handler.
+    pub(super) fn release(&mut self) {
+        if std::mem::take(&mut self.held) {
+            self.partition.gate.leave();
+        }
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.release();
+    }
+}

@@ -1,0 +1,140 @@
+//! Applies the failure policy when one of several records in flight fails.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::Actor;
+
+use super::InFlightDriver;
+use super::taken::{Awaited, Taken};
+use crate::actors::stream_queue::failing::{FailedWith, stopped_with};
+use crate::actors::stream_queue::policy::{Action, HANDLER_ENDED};
+use crate::actors::stream_queue::{DeadLettered, Failure, PartitionFailed, Skipped, StreamFailed};
+use crate::data::record::HandlerError;
+use crate::data::record::decoder::Decoder;
+use crate::data::registry::{Halt, HaltReason};
+use crate::services::dead_letters::{DeadLetterError, Written};
+
+impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
+    /// Applies the policy to a handler error. Returns the record that can start next, if any.
+    #[cold]
+    pub(super) fn failed(&mut self, mut taken: Taken, error: &HandlerError) -> Option<Taken> {
+        taken.failures = taken.failures.saturating_add(1);
+        self.carry_out(Some(error), taken, format!("{error:#}"))
+    }
+
+    /// Applies the policy to a record that ended an earlier handler instance.
+    #[cold]
+    pub(super) fn failed_before(&mut self, mut taken: Taken) -> Option<Taken> {
+        taken.ended_handler = false;
+        self.carry_out(None, taken, HANDLER_ENDED.to_owned())
+    }
+
+    fn carry_out(&mut self, error: Option<&HandlerError>, mut taken: Taken, why: String) -> Option<Taken> {
+        let failure = failure(&taken, why);
+        self.windows.failed(&mut taken);
+        match self.handling.resolve(&failure, error, self.letters.as_ref()) {
+            Action::RetryAfter(delay) => {
+                self.wait_for(delay, taken);
+                return None;
+            }
+            Action::DeadLetter(letter) => {
+                taken.letter_job = Some(Box::new(letter));
+                return Some(taken);
+            }
+            Action::Skip => {
+                // the skip is reported even if the claim has closed and the record may be redelivered
+                if self.finish(&taken) {
+                    self.queue.do_send(Skipped(failure));
+                }
+            }
+            // the record will be redelivered under a new claim, so the stream continues
+            Action::StopStream if failure.partition.gate.is_closed() => {}
+            Action::StopStream => {
+                halt(&failure);
+                self.halt_others(&failure);
+                self.queue.do_send(StreamFailed(failure));
+            }
+            Action::StopPartition => {
+                halt(&failure);
+                self.queue.do_send(PartitionFailed(failure));
+            }
+        }
+        self.retire(taken)
+    }
+
+    /// Halts the other active partitions now, so that no record starts before the queue handles `StreamFailed`.
+    fn halt_others(&self, failure: &Failure) {
+        let others = self.claims.partitions().filter(|it| !Arc::ptr_eq(it, &failure.partition));
+        others.for_each(|it| it.gate.halt(HaltReason::Failed, Halt::now(&stopped_with(failure))));
+    }
+
+    pub(super) fn wait_for(&mut self, delay: Duration, taken: Taken) {
+        let time = Awaited::after(delay, &taken);
+        self.wait(taken, time);
+    }
+
+    /// Starts writing a dead letter. The partition is held until [`letter_answered`](Self::letter_answered).
+    #[cold]
+    pub(super) fn write_letter(&mut self, taken: Taken) {
+        let Some(letter) = taken.letter_job.as_deref() else { return };
+        let letter = letter.write(&taken.record);
+        self.wait(taken, Awaited::Letter(Box::pin(letter)));
+    }
+
+    /// Acknowledges the record if its dead letter was stored, and otherwise schedules another write.
+    #[cold]
+    pub(super) fn letter_answered(
+        &mut self,
+        mut taken: Taken,
+        result: Result<Written, DeadLetterError>,
+    ) -> Option<Taken> {
+        self.claims.answered(taken.origin);
+        let letter_job = taken.letter_job.as_mut()?;
+        if let Err(error) = result {
+            let delay = letter_job.failed(&error, &self.handling.on_failure);
+            self.wait_for(delay, taken);
+            return None;
+        }
+        let failure = letter_job.failure.clone();
+        if self.finish(&taken) {
+            self.queue.do_send(DeadLettered(failure));
+        }
+        self.retire(taken)
+    }
+
+    /// The failures to pass to the next handler instance. The handler's end is blamed on the record being called or
+    /// polled, or on the only one in flight. Records that await a retry are included, or a handler that returns an
+    /// error and then stops would never exhaust its retries.
+    pub(super) fn failures(&self) -> Vec<FailedWith> {
+        let polled = || self.pending.get(self.polled?).map(|pending| &pending.taken);
+        let only = || {
+            let mut all = self.pending.iter();
+            let first = all.next().filter(|it| matches!(it.what, Awaited::Answer(_)))?;
+            all.next().is_none().then_some(&first.taken)
+        };
+        let ended = self.called.as_ref().or_else(polled).or_else(only);
+        let is_other = |taken: &&Taken| !ended.is_some_and(|it| std::ptr::eq(it, *taken));
+        let others = self.pending.iter().map(|it| &it.taken).chain(self.windows.ready()).filter(is_other);
+        let failed = others.filter(|taken| taken.failures > 0).map(|taken| failed_with(taken, false));
+        failed.chain(ended.map(|taken| failed_with(taken, true))).collect()
+    }
+}
+
+fn failed_with(taken: &Taken, ended_handler: bool) -> FailedWith {
+    let (partition, offset) = (Arc::clone(&taken.claim), taken.record.offset());
+    let failures = taken.failures.saturating_add(ended_handler.into());
+    FailedWith { partition, offset, next: offset + 1, records: 1, failures, ended_handler, last: None }
+}
+
+fn failure(taken: &Taken, why: String) -> Failure {
+    let partition = Arc::clone(&taken.claim);
+    Failure { partition, offset: taken.record.offset(), why, attempts: taken.failures }
+}
+
+/// Halts the partition before the queue is notified, because the next chunk may already have been requested.
+fn halt(failure: &Failure) {
+    let Failure { partition, offset, why, attempts } = failure;
+    let halt = Halt { offset: Some(*offset), attempts: *attempts, ..Halt::now(why) };
+    partition.gate.halt(HaltReason::Failed, halt);
+}

@@ -1,0 +1,392 @@
+//! Drives a handler that has several records in flight ([`InFlight`]), from inside its own context. `driver.rs` is the
+//! simpler driver for one record at a time.
+//!
+//! - `windows.rs` decides which record starts next. `claims.rs` tracks each partition's acknowledgements and hold.
+//! - The partition's gate is checked before every delivery, including retries (INV-1).
+//! - A chunk keeps its credit until its last record finishes. A failed record and the later records of its key are
+//!   copied out of their chunks.
+//! - A result has no effect if its partition was released, lost or rewound meanwhile. Until the result arrives, the
+//!   record still occupies its window and lane.
+
+mod claims;
+mod failed;
+mod slots;
+mod taken;
+mod walk;
+mod windows;
+
+use std::future::Future;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context as Task, Poll, Waker, ready};
+use std::time::Duration;
+
+use actix::dev::Request;
+use actix::fut::ActorFuture;
+use actix::prelude::*;
+use kafka_troupe_proto::kafka::compression::Decompressor;
+use tokio::time::{Sleep, sleep};
+
+use super::answer::Answer;
+use super::driver::DriverParts;
+use super::policy::Handling;
+use super::scheduling::TurnEnded;
+use super::turn::{TURN, Wait};
+use super::{
+    ChunkFailed, FetchedChunk, HandlerGone, KnownFailures, NextChunk, ReadOptions, StreamQueue, Tally,
+    handler_span,
+};
+use crate::base::clock;
+use crate::data::record::decoder::Decoder;
+use crate::data::record::{HandlerResult, Record};
+use crate::data::registry::Gate;
+use crate::services::dead_letters::DeadLetters;
+use claims::{Claims, Origin};
+use slots::Slots;
+use taken::{Awaited, Outcome, Pending, Taken};
+use walk::{Walk, Walked};
+use windows::Windows;
+
+/// How many steps run before the handler's mailbox is served.
+const STEPS_PER_POLL: u32 = 256;
+/// How often a fenced stream checks whether the lease has been renewed.
+const FENCED_RETRY: Duration = Duration::from_millis(20);
+
+/// Where the next record comes from.
+enum Source {
+    /// Waiting for the next chunk.
+    Asking(Pin<Box<Request<StreamQueue, NextChunk>>>),
+    Reading(Box<Walk>),
+}
+
+impl Source {
+    fn ask(queue: &Addr<StreamQueue>) -> Self {
+        Self::Asking(Box::pin(queue.send(NextChunk)))
+    }
+
+    fn origin(&self) -> Option<Origin> {
+        match self {
+            Self::Asking(_) => None,
+            Self::Reading(walk) => Some(walk.origin),
+        }
+    }
+}
+
+pub(super) struct InFlightDriver<H: Actor, D: Decoder> {
+    decoder: Arc<D>,
+    queue: Addr<StreamQueue>,
+    life: u64,
+    handling: Arc<Handling>,
+    options: ReadOptions,
+    tally: Tally,
+    /// Reuses its buffers for every batch.
+    decompressor: Decompressor,
+    source: Source,
+    /// Delays the next record while the lease is expired.
+    fenced: Option<Pin<Box<Sleep>>>,
+    windows: Windows,
+    pending: Slots<Pending<H>>,
+    claims: Claims,
+    /// Failures inherited from earlier instances of the handler.
+    known: KnownFailures,
+    letters: Option<DeadLetters>,
+    /// The record with which the handler is being called.
+    called: Option<Taken>,
+    /// The slot whose future is being polled.
+    polled: Option<usize>,
+    /// The stream ended normally. Otherwise, dropping the driver sends `HandlerGone`.
+    ended: bool,
+}
+
+impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
+    pub(super) fn new(parts: DriverParts, decoder: Arc<D>) -> Self {
+        let DriverParts { queue, options, tally, life, known, letters, handling, running } = parts;
+        Self {
+            decoder,
+            source: Source::ask(&queue),
+            queue,
+            life,
+            windows: Windows::new(handling.in_flight),
+            handling,
+            options,
+            tally,
+            decompressor: options.decompressor(),
+            fenced: None,
+            pending: Slots::default(),
+            claims: Claims::new(running),
+            known,
+            letters,
+            called: None,
+            polled: None,
+            ended: false,
+        }
+    }
+
+    fn ask(&mut self) {
+        self.source = Source::ask(&self.queue);
+    }
+
+    /// Ends the turn if its time is over or the partition's window stays full. Pending while an answer may make room.
+    fn check_turn(&mut self, task: &mut Task<'_>) -> Poll<()> {
+        let Source::Reading(walk) = &mut self.source else { return Poll::Ready(()) };
+        let (partition, is_over) = (&walk.chunk.partition, walk.turn.is_over_at(clock::tick()));
+        if !self.windows.has_room(&partition.topic_partition) {
+            if !is_over && self.windows.expects_answer(&partition.topic_partition) {
+                ready!(walk.window_timeout.get_or_insert_with(|| Box::pin(sleep(TURN))).as_mut().poll(task));
+            }
+            self.windows.wait_for_room(&partition.topic_partition, Wait::begin(partition, &self.queue));
+        } else if !is_over {
+            return Poll::Ready(());
+        }
+        self.queue.do_send(TurnEnded(walk.chunk.for_next_turn()));
+        self.ask();
+        Poll::Ready(())
+    }
+
+    fn read(&mut self, chunk: FetchedChunk) {
+        match self.claims.register(&chunk) {
+            Some(origin) => self.source = Source::Reading(Box::new(Walk::new(chunk, origin, &self.options))),
+            None => self.ask(),
+        }
+    }
+
+    /// Reads the next record of the chunk, and returns it if it can start now.
+    fn take(&mut self) -> Option<Taken> {
+        let Source::Reading(walk) = &mut self.source else { return None };
+        let origin = walk.origin;
+        match walk.next(&mut self.decompressor) {
+            Walked::Record(record, size) if self.claims.take(origin, record.offset()) => {
+                let chunk = Rc::clone(&walk.chunk);
+                let lane = self.handling.in_flight.lane(&chunk.partition.topic_partition, record.key());
+                let known = self.known.take_at(&chunk.partition, record.offset());
+                let failures = known.as_ref().map_or(0, |it| it.failures);
+                let ended_handler = known.is_some_and(|it| it.ended_handler);
+                let (claim, chunk) = (Arc::clone(&chunk.partition), Some(chunk));
+                let taken = Taken {
+                    origin,
+                    record,
+                    size,
+                    lane,
+                    failures,
+                    ended_handler,
+                    letter_job: None,
+                    claim,
+                    chunk,
+                };
+                return self.windows.take(taken);
+            }
+            Walked::Record(..) => {}
+            Walked::Passed(next) => self.claims.pass(origin, next),
+            Walked::End(next) => {
+                self.claims.pass(origin, next);
+                self.ask();
+            }
+            Walked::Failed(error) => {
+                let unreadable = self.claims.unreadable(origin, error);
+                self.report_unreadable(unreadable);
+                self.ask();
+            }
+        }
+        None
+    }
+
+    fn report_unreadable(&self, unreadable: Option<ChunkFailed>) {
+        if let Some(unreadable) = unreadable {
+            self.queue.do_send(unreadable);
+        }
+    }
+
+    /// Processes the handler's result. Returns the record that can start next, if any.
+    fn answered(&mut self, taken: Taken, result: HandlerResult) -> Option<Taken> {
+        self.claims.answered(taken.origin);
+        match result {
+            Ok(()) => {
+                self.finish(&taken);
+                self.retire(taken)
+            }
+            Err(error) => self.failed(taken, &error),
+        }
+    }
+
+    /// Marks a record as finished; returns `false` if the result is stale.
+    fn finish(&mut self, taken: &Taken) -> bool {
+        let acknowledged = self.claims.finish(taken.origin, taken.record.offset(), taken.size);
+        if taken.failures > 0 {
+            // clear the retry explicitly: earlier records in flight may hold back the acknowledged position
+            taken.claim.problems.clear_retry(taken.record.offset());
+        }
+        self.tally.add_all(acknowledged.unwrap_or(0));
+        acknowledged.is_some()
+    }
+
+    /// Removes a record from its window. Returns the next record of its key.
+    fn retire(&mut self, taken: Taken) -> Option<Taken> {
+        let unreadable = self.claims.retire(taken.origin);
+        self.report_unreadable(unreadable);
+        self.windows.finish(&taken)
+    }
+
+    fn wait(&mut self, taken: Taken, what: Awaited<H>) {
+        self.pending.insert(Pending { taken, what });
+    }
+
+    /// Ends this poll and releases the holds on idle partitions.
+    fn rest(&mut self) -> Poll<()> {
+        self.claims.rest(self.source.origin());
+        Poll::Pending
+    }
+}
+
+enum Flow {
+    GoOn,
+    End,
+}
+
+impl<H, D: Decoder> InFlightDriver<H, D>
+where
+    H: Actor<Context = Context<H>> + Handler<Record<D::Output>>,
+    <H as Handler<Record<D::Output>>>::Result: 'static,
+{
+    /// Delivers a record. If it finishes at once, the next record of its key becomes ready.
+    fn begin(&mut self, taken: Taken, act: &mut H, ctx: &mut Context<H>) {
+        let next = self.deliver(taken, act, ctx);
+        self.windows.make_ready(next);
+    }
+
+    fn deliver(&mut self, taken: Taken, act: &mut H, ctx: &mut Context<H>) -> Option<Taken> {
+        match self.claims.open(taken.origin) {
+            Gate::Open => {}
+            Gate::Fenced => {
+                self.wait_for(FENCED_RETRY, taken);
+                return None;
+            }
+            Gate::Halted | Gate::Closed => return self.retire(taken),
+        }
+        if taken.ended_handler {
+            self.claims.answered(taken.origin);
+            return self.failed_before(taken);
+        }
+        if taken.letter_job.is_some() {
+            self.write_letter(taken);
+            return None;
+        }
+        let record = taken.record.clone();
+        // set before decoding, so that a decoder panic is blamed on this record and not on another in flight
+        self.called = Some(taken);
+        let record = record.decode_with(&*self.decoder);
+        let answer = record.map(|record| handler_span::deliver(act, record, ctx));
+        let taken = self.called.take()?;
+        match answer {
+            Err(error) => self.answered(taken, Err(error.into())),
+            Ok(Answer::Now(result)) => self.answered(taken, result),
+            Ok(Answer::Later(later)) => {
+                self.windows.handed_over(&taken);
+                self.wait(taken, Awaited::Answer(later));
+                None
+            }
+        }
+    }
+
+    /// Polls a pending record that was woken.
+    fn poll_slot(&mut self, slot: usize, waker: &Waker, act: &mut H, ctx: &mut Context<H>) {
+        let mut task = Task::from_waker(waker);
+        self.polled = Some(slot);
+        let outcome = match self.pending.get_mut(slot) {
+            Some(pending) => pending.what.poll(act, ctx, &mut task),
+            None => Poll::Pending,
+        };
+        self.polled = None;
+        let Poll::Ready(outcome) = outcome else { return };
+        let Some(Pending { taken, .. }) = self.pending.take(slot) else { return };
+        let next = match outcome {
+            Outcome::Answer(result) => {
+                self.windows.answered(&taken);
+                self.answered(taken, result)
+            }
+            Outcome::Time => Some(taken),
+            Outcome::Letter(result) => self.letter_answered(taken, result),
+        };
+        self.windows.make_ready(next);
+    }
+
+    /// Starts the stream's next record, after waiting for the lease, the window or a chunk as needed.
+    fn go_on(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
+        if let Some(fenced) = &mut self.fenced {
+            ready!(fenced.as_mut().poll(task));
+            self.fenced = None;
+        }
+        ready!(self.check_turn(task));
+        match &mut self.source {
+            Source::Asking(request) => match ready!(request.as_mut().poll(task)) {
+                Ok(Some(chunk)) => self.read(chunk),
+                _ => return Poll::Ready(Flow::End),
+            },
+            Source::Reading(walk) => match self.claims.gate(walk.origin) {
+                Gate::Open => {
+                    if let Some(taken) = self.take() {
+                        self.begin(taken, act, ctx);
+                    }
+                }
+                Gate::Closed | Gate::Halted => self.ask(),
+                Gate::Fenced => self.fenced = Some(Box::pin(sleep(FENCED_RETRY))),
+            },
+        }
+        Poll::Ready(Flow::GoOn)
+    }
+
+    /// One step; pending when there is something to wait for.
+    fn advance(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
+        if let Some(taken) = self.windows.next_ready() {
+            self.begin(taken, act, ctx);
+            return Poll::Ready(Flow::GoOn);
+        }
+        if let Some((slot, waker)) = self.pending.next_woken() {
+            self.poll_slot(slot, &waker, act, ctx);
+            return Poll::Ready(Flow::GoOn);
+        }
+        if self.windows.is_handler_full() { Poll::Pending } else { self.go_on(act, ctx, task) }
+    }
+}
+
+impl<H, D: Decoder> ActorFuture<H> for InFlightDriver<H, D>
+where
+    H: Actor<Context = Context<H>> + Handler<Record<D::Output>>,
+    <H as Handler<Record<D::Output>>>::Result: 'static,
+{
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
+        let this = &mut *self;
+        this.pending.register(task.waker());
+        for _ in 0..STEPS_PER_POLL {
+            match this.advance(act, ctx, task) {
+                Poll::Ready(Flow::GoOn) => {}
+                Poll::Ready(Flow::End) => {
+                    this.ended = true;
+                    ctx.stop();
+                    return Poll::Ready(());
+                }
+                Poll::Pending => return this.rest(),
+            }
+            // deliver nothing while the handler is in `ctx.wait` or is stopping
+            if ctx.waiting() {
+                break;
+            }
+        }
+        task.waker().wake_by_ref();
+        this.rest()
+    }
+}
+
+impl<H: Actor, D: Decoder> Drop for InFlightDriver<H, D> {
+    fn drop(&mut self) {
+        let failed = self.failures();
+        // cancel the handler's futures before releasing the holds: the next instance redelivers those records
+        self.pending = Slots::default();
+        self.claims.clear();
+        if !self.ended {
+            self.queue.do_send(HandlerGone { life: self.life, failed });
+        }
+    }
+}

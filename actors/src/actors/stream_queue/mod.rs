@@ -1,0 +1,343 @@
+//! # StreamQueue: the chunks of one stream (= consumer thread), in a queue per partition
+//!
+//! Several partitions may share one stream. Fetchers send chunks while the stream has [`Credit`], and the queue passes
+//! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler actor, which is driven
+//! sequentially (`driver.rs`) or with several records in flight (`in_flight.rs`).
+//!
+//! - *Mailbox*: requests [`NextChunk`], [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
+//!   [`HandlerGone`], [`HaltsChanged`], `TurnEnded`, `WaitEnded`; decisions of the failure policy ([`PartitionFailed`],
+//!   [`StreamFailed`], [`Skipped`], [`DeadLettered`]).
+//! - *State*: the queues, the consumer's pending request, the partitions with their gaps and read errors, the handler
+//!   factory, failures that survive handler restarts, and the failure that stopped the stream. The status is shared
+//!   (`report.rs`), because this actor runs on the handler's thread and cannot reply while the handler blocks.
+//! - *Supervision*: reports its own panic through an [`ExitGuard`]. Restarts its handler with a backoff, then resumes
+//!   at the acknowledged position.
+//! - *Talks to*: the `FetcherManager`, to refetch a partition, and the registry, to list its partitions. The drivers
+//!   talk to the `DeadLetterWriter`.
+//!
+//! # Scheduling
+//! The same rules apply to every way to consume.
+//!
+//! - **Turns.** Partitions take turns, round-robin. A turn ends with its chunk, or before the first record or batch that
+//!   would begin after 100 ms. The consumer returns an unfinished chunk, and the next turn resumes at the partition's
+//!   position. Between turns the thread runs its other tasks.
+//! - **Waits.** A partition that waits for a retry or a dead letter gets no turn and is not fetched.
+//! - **Memory.** Each partition queues up to `queued.max.message.chunks`, and all share `troupe.queued.max.bytes`. When
+//!   slow or waiting partitions hold all those bytes while another has nothing, the stream lowers the fetch size to a
+//!   share per partition and evicts the largest queue, which is fetched again. Eviction averages at most 1 MiB a
+//!   second. The fetch size grows back whenever the consumer runs out of records.
+
+mod answer;
+mod blocking;
+mod commit_after;
+mod driver;
+mod ending;
+mod failing;
+mod handler_span;
+mod hold;
+mod in_flight;
+mod policy;
+mod pull;
+mod queues;
+mod reader;
+mod report;
+mod scheduling;
+mod streams;
+#[cfg(feature = "opentelemetry")]
+mod trace_headers;
+mod turn;
+mod unreadable;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+pub use crate::data::record::ReadOptions;
+pub use crate::data::registry::{Credit, CreditGranted, FetchedChunk};
+pub use blocking::{BlockingStream, PullError};
+pub use commit_after::CommitAfter;
+pub(crate) use commit_after::{CommitDue, Tally};
+pub use driver::HandlerFactory;
+pub use ending::HandlerEnding;
+pub use failing::{DeadLettered, Failure, HaltsChanged, PartitionFailed, PassedOver, Skipped, StreamFailed};
+use failing::{FailedWith, KnownFailures};
+pub(crate) use policy::Handling;
+pub use pull::KafkaStream;
+use queues::Queues;
+pub use report::StreamStatus;
+use report::{Reported, StreamReport};
+pub use streams::{StreamHandle, Streams};
+pub use unreadable::Unreadable;
+
+use crate::actors::broker_fetcher::Assigned;
+use crate::actors::fetcher_manager::{FetcherManager, StartFetching};
+use crate::base::supervise::{ExitGuard, RestartBudget, Slot};
+use crate::data::record::ConsumeError;
+use crate::data::registry::{Halt, HaltReason, Joint, OwnedPartition, TopicRegistry};
+use crate::services::dead_letters::DeadLetters;
+
+/// Requests the next chunk. The reply waits until a chunk is ready, and is `None` at the end of the stream.
+#[derive(Message)]
+#[rtype(result = "Option<FetchedChunk>")]
+pub struct NextChunk;
+
+/// Drops the queued chunks of partitions whose claims were closed.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Clear(pub Vec<TopicPartition>);
+
+/// Requests the stream's [`StreamStatus`].
+#[derive(Message)]
+#[rtype(result = "StreamStatus")]
+pub struct Describe;
+
+/// Ends the stream and notifies its consumer.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Stop;
+
+/// The rest of a chunk is unreadable. The partition is refetched after a backoff, and no later record is delivered.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct ChunkFailed {
+    /// The claim under which the chunk was fetched.
+    pub partition: Arc<OwnedPartition>,
+    /// The offset and cause of the failure.
+    pub error: ConsumeError,
+}
+
+/// The handler has ended: it panicked or stopped itself.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct HandlerGone {
+    life: u64,
+    /// The record or batch that ended the handler, and any other unresolved failures.
+    failed: Vec<FailedWith>,
+}
+
+/// The settings and dependencies of a [`StreamQueue`].
+pub struct StreamParts {
+    /// The stream's name in logs and metrics.
+    pub name: String,
+    /// The queue limits, shared with the stream's partitions and their fetchers.
+    pub credit: Arc<Credit>,
+    /// How chunks are turned into records.
+    pub options: ReadOptions,
+    /// The handler factory; `None` for a pulled stream.
+    pub handler: Option<HandlerFactory>,
+    /// The counter of acknowledged records, if `commit_after` is enabled.
+    pub commit_after: Option<Arc<CommitAfter>>,
+    /// The handle to the dead-letter writer, if a subscription names a dead-letter topic.
+    pub letters: Option<DeadLetters>,
+    /// The partitions that the member owns.
+    pub registry: Arc<TopicRegistry>,
+    /// The fetcher manager, for refetching partitions.
+    pub fetchers: Slot<FetcherManager>,
+    /// Reports a panic to the parent.
+    pub guard: ExitGuard,
+}
+
+/// The actor that queues one stream's chunks and supervises its handler. See the [module documentation](self).
+pub struct StreamQueue {
+    parts: StreamParts,
+    queues: Queues,
+    /// When the stream last yielded to its runtime between two turns.
+    yielded: Instant,
+    /// No queue is evicted before this time.
+    next_eviction: Instant,
+    /// A timer will call `make_room`.
+    will_make_room: bool,
+    /// The consumer's request, while no chunk is ready.
+    waiting: Option<oneshot::Sender<Option<FetchedChunk>>>,
+    /// The partitions to refetch after a handler restart.
+    partitions: BTreeMap<TopicPartition, Arc<OwnedPartition>>,
+    /// Partitions that are being refetched because a chunk was missing.
+    gaps: BTreeSet<TopicPartition>,
+    /// Failures that survive handler restarts.
+    known: KnownFailures,
+    /// The failure that stopped the stream.
+    failed: Option<Failure>,
+    /// The number of the current handler instance.
+    life: u64,
+    budget: RestartBudget,
+    stopped: bool,
+    report: StreamReport,
+}
+
+impl StreamQueue {
+    /// Creates the actor without starting it.
+    pub fn new(parts: StreamParts) -> Self {
+        Self::reporting_to(parts, StreamReport::default())
+    }
+
+    /// Creates an actor that publishes its status in `report`.
+    pub(crate) fn reporting_to(parts: StreamParts, report: StreamReport) -> Self {
+        *report.lock() = Reported::default();
+        Self {
+            parts,
+            queues: Queues::default(),
+            yielded: Instant::now(),
+            next_eviction: Instant::now(),
+            will_make_room: false,
+            waiting: None,
+            partitions: BTreeMap::new(),
+            gaps: BTreeSet::new(),
+            known: KnownFailures::default(),
+            failed: None,
+            life: 0,
+            budget: RestartBudget::default(),
+            stopped: false,
+            report,
+        }
+    }
+
+    fn launch_handler(&mut self, ctx: &mut Context<Self>) {
+        if let Some(factory) = &self.parts.handler
+            && !self.stopped
+        {
+            self.known.clean();
+            let handed_over = self.handed_over();
+            let running = Arc::default();
+            self.report.lock().running = Arc::clone(&running);
+            let (queue, parts, known) = (ctx.address(), &self.parts, self.known.clone());
+            let panic = ending::panic_of(|| factory.launch(queue, parts, self.life, known, running));
+            self.report.lock().endings.made(handed_over, panic);
+        }
+    }
+
+    /// The number of records handled from the stream's current partitions.
+    fn handed_over(&self) -> u64 {
+        self.assigned_partitions().iter().map(|partition| self.parts.registry.counted_of(partition).0).sum()
+    }
+
+    /// Requests the missing records once. Chunks past the gap are dropped until they arrive.
+    fn fill_gap(&mut self, partition: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
+        if self.gaps.insert(partition.topic_partition.clone()) {
+            let assigned = Assigned { partition: Arc::clone(partition), stream: ctx.address().recipient() };
+            self.parts.fetchers.do_send(StartFetching(vec![assigned]));
+        }
+    }
+
+    /// Drops the queued chunks, and refetches every partition that is not halted from its acknowledged position.
+    fn refetch(&mut self, ctx: &mut Context<Self>) {
+        self.partitions.retain(|_, partition| !partition.gate.is_closed());
+        let again: Vec<_> = self.partitions.values().filter(|it| it.restart_delivery()).cloned().collect();
+        self.drop_stale();
+        self.fetch_anew(again, ctx);
+    }
+
+    fn fetch_anew(
+        &mut self,
+        partitions: impl IntoIterator<Item = Arc<OwnedPartition>>,
+        ctx: &mut Context<Self>,
+    ) {
+        let stream = ctx.address().recipient();
+        let assigned = partitions.into_iter().map(|partition| {
+            self.gaps.remove(&partition.topic_partition);
+            Assigned { partition, stream: stream.clone() }
+        });
+        let assigned = assigned.collect();
+        self.parts.fetchers.do_send(StartFetching(assigned));
+    }
+}
+
+impl Actor for StreamQueue {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        self.launch_handler(ctx);
+    }
+}
+
+impl Handler<FetchedChunk> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, mut chunk: FetchedChunk, ctx: &mut Self::Context) {
+        self.report.count_message();
+        let partition = Arc::clone(&chunk.partition);
+        // a halted partition refetches these records when it resumes
+        if partition.gate.is_closed() || partition.gate.is_halted() || self.is_stopped_with_stream(&partition)
+        {
+            return;
+        }
+        self.partitions.insert(partition.topic_partition.clone(), Arc::clone(&partition));
+        match chunk.take_in() {
+            Joint::Next => self.gaps.remove(&partition.topic_partition),
+            Joint::Repeated => return,
+            Joint::Gap => return self.fill_gap(&partition, ctx),
+        };
+        self.report.lock().status.chunks += 1;
+        self.queues.push(chunk);
+        self.offer();
+        self.make_room(ctx);
+    }
+}
+
+impl Handler<Clear> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, Clear(partitions): Clear, _: &mut Self::Context) {
+        self.report.count_message();
+        self.drop_stale();
+        for tp in partitions {
+            if self.partitions.get(&tp).is_some_and(|partition| partition.gate.is_closed()) {
+                self.partitions.remove(&tp);
+                self.gaps.remove(&tp);
+            }
+        }
+    }
+}
+
+impl Handler<ChunkFailed> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, ChunkFailed { partition, error }: ChunkFailed, ctx: &mut Self::Context) {
+        self.report.count_message();
+        if partition.gate.is_closed() {
+            return;
+        }
+        self.report.lock().status.last_error = Some(error.to_string());
+        let known = self.report.lock().unreadable.failed(&partition, error, &self.parts.name);
+        let Unreadable { error, since, attempts } = known;
+        let halt = Halt { offset: Some(error.offset), since, why: error.to_string(), attempts };
+        partition.gate.halt(HaltReason::Unreadable, halt);
+        // the queued chunks lie past the error
+        self.drop_stale();
+        ctx.run_later(unreadable::pause_after(attempts), move |this, ctx| {
+            partition.gate.retry_unreadable();
+            this.go_on(&partition, ctx);
+        });
+    }
+}
+
+impl Handler<Describe> for StreamQueue {
+    type Result = MessageResult<Describe>;
+
+    fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
+        self.report.count_message();
+        let StreamParts { name, credit, registry, .. } = &self.parts;
+        MessageResult(self.report.describe(name, credit, registry, &registry.all()))
+    }
+}
+
+impl Handler<Stop> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
+        self.parts.guard.dismiss();
+        self.stopped = true;
+        self.queues = Queues::default();
+        if let Some(waiting) = self.waiting.take() {
+            // the consumer may already be gone
+            let _ = waiting.send(None);
+        }
+        ctx.stop();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,318 @@
+//! Parses a chunk on the consumer's thread, and delivers its records singly or in batches.
+
+mod portion;
+
+use std::sync::Arc;
+
+use kafka_troupe_proto::kafka::compression::Decompressor;
+use kafka_troupe_proto::kafka::records::{
+    RawRecord, RecordBatch, RecordBatches, RecordCursor, RecordsError, TransactionFilter,
+};
+
+use super::hold::Hold;
+use super::turn::Turn;
+use super::{FetchedChunk, ReadOptions};
+use crate::data::record::{ConsumeError, Record, SharedBatch, why_unreadable};
+use crate::data::registry::{Gate, NO_OFFSET, OwnedPartition};
+use portion::PortionInHand;
+
+/// A cursor over one chunk, for one turn.
+pub(super) struct ChunkReader {
+    chunk: FetchedChunk,
+    options: ReadOptions,
+    hold: Hold,
+    turn: Turn,
+    batches: RecordBatches,
+    /// Set under `read_committed`.
+    filter: Option<TransactionFilter>,
+    /// The first offset to deliver.
+    from: i64,
+    current: Option<(Arc<SharedBatch>, RecordCursor)>,
+    in_hand: Option<InHand>,
+    portion_in_hand: Option<PortionInHand>,
+    /// A read error after the last delivered portion, which the next step reports.
+    unread: Option<RecordsError>,
+    /// The offset of a record whose earlier failures the policy must see before it is delivered.
+    known: i64,
+    /// The offset and length of a failed batch. A retry must not grow, or the policy could skip untried records.
+    pub(super) known_batch: (i64, u32),
+}
+
+/// A record that is delivered but not yet acknowledged.
+#[derive(Clone, Copy)]
+struct InHand {
+    offset: i64,
+    size: u64,
+}
+
+/// The result of one step through a chunk.
+pub(super) enum Step<T> {
+    /// A record or batch was delivered, with this result. The caller must acknowledge, retry or skip it.
+    Delivered(T),
+    /// The next record or batch has [failed before](ChunkReader::stop_before). The reader's state is as if it had just
+    /// been delivered and failed again.
+    FailedBefore,
+    /// The lease has expired and may be renewed.
+    Fenced,
+    /// The claim is closed or halted. The rest is refetched by the next owner, or after the halt.
+    Closed,
+    /// The rest cannot be read.
+    Failed(ConsumeError),
+    /// The turn is over: the chunk goes back to its queue.
+    TurnOver,
+    /// The whole chunk is acknowledged.
+    End,
+}
+
+impl ChunkReader {
+    pub(super) fn new(chunk: FetchedChunk, options: &ReadOptions) -> Self {
+        // not the delivered position: a record that failed in an earlier turn comes again
+        let from = chunk.fetch_offset.max(chunk.partition.positions.acked());
+        let filter = filter(&chunk, options);
+        // includes control batches before `from`: if the filter missed an abort marker, it would drop records that the
+        // same producer committed later
+        let batches = RecordBatches::new(chunk.records.clone(), from, options.decode);
+        let hold = Hold::new(Arc::clone(&chunk.partition), chunk.round());
+        Self {
+            chunk,
+            options: *options,
+            hold,
+            turn: Turn::new(),
+            batches,
+            filter,
+            from,
+            current: None,
+            in_hand: None,
+            portion_in_hand: None,
+            unread: None,
+            known: NO_OFFSET,
+            known_batch: (NO_OFFSET, 0),
+        }
+    }
+
+    pub(super) fn partition(&self) -> &Arc<OwnedPartition> {
+        &self.chunk.partition
+    }
+
+    pub(super) fn chunk(&self) -> &FetchedChunk {
+        &self.chunk
+    }
+
+    /// The partition and offset of the current or next record, for debug output.
+    pub(super) fn place(&self) -> String {
+        let partition = &self.chunk.partition;
+        let offset = self.first_in_hand().unwrap_or_else(|| partition.positions.delivered());
+        format!("{}@{offset}", partition.topic_partition)
+    }
+
+    /// Makes the reader return [`Step::FailedBefore`] once, before the record or batch at `offset`.
+    pub(super) fn stop_before(&mut self, offset: i64, records: u32) {
+        (self.known, self.known_batch) = (offset, (offset, records));
+    }
+
+    /// The number of records in the unacknowledged delivery.
+    pub(super) fn records_in_hand(&self) -> u32 {
+        self.portion_in_hand.as_ref().map_or(1, |portion| portion.records)
+    }
+
+    /// The offset after the unacknowledged delivery.
+    pub(super) fn next_in_hand(&self) -> Option<i64> {
+        let record = self.in_hand.map(|record| record.offset + 1);
+        record.or_else(|| self.portion_in_hand.as_ref().map(|portion| portion.next))
+    }
+
+    /// The first offset of the unacknowledged delivery.
+    pub(super) fn first_in_hand(&self) -> Option<i64> {
+        let record = self.in_hand.map(|record| record.offset);
+        record.or_else(|| self.portion_in_hand.as_ref().map(|portion| portion.first))
+    }
+
+    /// Passes the next record to `deliver`. The closure lets the record be built where the handler reads it.
+    /// Returning it would copy freshly written memory, which stalls the CPU for as long as parsing takes.
+    #[inline(always)]
+    pub(super) fn step<T>(
+        &mut self,
+        decompressor: &mut Decompressor,
+        deliver: impl FnOnce(Record) -> T,
+    ) -> Step<T> {
+        if self.current.is_none()
+            && let Some(end) = self.first_batch(decompressor)
+        {
+            return end;
+        }
+        loop {
+            match self.hold.open() {
+                Gate::Open if self.turn.is_over_at(self.hold.opened_at()) => return Step::TurnOver,
+                Gate::Open => {}
+                Gate::Fenced => return Step::Fenced,
+                Gate::Closed | Gate::Halted => return Step::Closed,
+            }
+            if let Some((batch, cursor)) = &mut self.current {
+                let raw = match cursor.next_usual() {
+                    Some(raw) => Some(raw),
+                    None => match next_unusual(cursor) {
+                        Ok(raw) => raw,
+                        Err(error) => return self.failed(&error),
+                    },
+                };
+                if let Some(raw) = raw {
+                    self.in_hand = Some(InHand { offset: raw.offset, size: raw.size() });
+                    self.chunk.partition.positions.advance_delivered(raw.offset + 1);
+                    if raw.offset == self.known {
+                        self.known = NO_OFFSET;
+                        return Step::FailedBefore;
+                    }
+                    return Step::Delivered(deliver(Record::new(Arc::clone(batch), raw)));
+                }
+            }
+            if let Some(end) = self.next_batch(decompressor) {
+                return end;
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn first_batch<T>(&mut self, decompressor: &mut Decompressor) -> Option<Step<T>> {
+        // take the hold first, because `next_batch` acknowledges the batches that it filters out
+        match self.hold.open() {
+            Gate::Open => {}
+            Gate::Fenced => return Some(Step::Fenced),
+            Gate::Closed | Gate::Halted => return Some(Step::Closed),
+        }
+        // an earlier portion ended at this error
+        if let Some(error) = self.unread.take() {
+            return Some(self.failed(&error));
+        }
+        self.next_batch(decompressor)
+    }
+
+    /// Acknowledges the current batch and moves to the next. Returns the final step if there is none.
+    #[inline(never)]
+    fn next_batch<T>(&mut self, decompressor: &mut Decompressor) -> Option<Step<T>> {
+        if let Some((batch, _)) = self.current.take() {
+            self.pass(batch.batch.next_offset);
+        }
+        loop {
+            match self.batches.next_batch(decompressor) {
+                Some(Ok(batch)) if self.is_wanted(&batch) => {
+                    // the cursor yields no records for a control batch
+                    let cursor = batch.records();
+                    let partition = Arc::clone(&self.chunk.partition);
+                    self.current = Some((Arc::new(SharedBatch { batch, from: partition.into() }), cursor));
+                    self.turn.start();
+                    return None;
+                }
+                Some(Ok(batch)) => self.pass(batch.next_offset),
+                Some(Err(error)) => return Some(self.failed(&error)),
+                None => {
+                    self.pass(self.chunk.next_offset);
+                    return Some(Step::End);
+                }
+            }
+        }
+    }
+
+    fn is_wanted(&mut self, batch: &RecordBatch) -> bool {
+        self.filter.as_mut().is_none_or(|filter| filter.admits(batch)) && batch.next_offset > self.from
+    }
+
+    /// Acknowledges everything before `next`, including control records, aborted records and compacted gaps.
+    pub(super) fn pass(&self, next: i64) {
+        self.chunk.partition.positions.advance_delivered(next);
+        self.chunk.partition.positions.ack(next);
+    }
+
+    /// Acknowledges the delivered record; returns whether there was one.
+    #[inline]
+    pub(super) fn handled(&mut self) -> bool {
+        let Some(record) = self.in_hand.take() else { return false };
+        self.chunk.partition.positions.ack(record.offset + 1);
+        self.chunk.partition.positions.count(record.size);
+        true
+    }
+
+    /// Rewinds so that the delivered record is delivered again.
+    pub(super) fn again(&mut self) {
+        if let (Some(record), Some((batch, cursor))) = (self.in_hand.take(), &mut self.current) {
+            *cursor = batch.batch.records().from(record.offset);
+        }
+    }
+
+    /// Acknowledges the delivered record without counting it as handled.
+    pub(super) fn skip(&mut self) {
+        if let Some(record) = self.in_hand.take() {
+            self.pass(record.offset + 1);
+        }
+    }
+
+    /// Rereads the records in `offset..next`. Also returns the offset to continue at, which is before `next` if the
+    /// chunk ends or becomes unreadable earlier.
+    #[cold]
+    pub(super) fn records_between(
+        &self,
+        decompressor: &mut Decompressor,
+        offset: i64,
+        next: i64,
+    ) -> (Vec<Record>, i64) {
+        // a chunk that was fetched again may end earlier than the one that failed
+        let next = next.min(self.chunk.next_offset);
+        let mut batches = RecordBatches::new(self.chunk.records.clone(), offset, self.options.decode);
+        let (mut filter, mut records) = (filter(&self.chunk, &self.options), Vec::new());
+        while let Some(batch) = batches.next_batch(decompressor) {
+            let batch = match batch {
+                Ok(batch) if batch.base_offset < next => batch,
+                Ok(_) => break,
+                Err(error) => return (records, next.min(error.offset)),
+            };
+            if filter.as_mut().is_some_and(|filter| !filter.admits(&batch)) || batch.next_offset <= offset {
+                continue;
+            }
+            // the cursor yields no records for a control batch
+            let (mut cursor, partition) = (batch.records(), Arc::clone(&self.chunk.partition));
+            let batch = Arc::new(SharedBatch { batch, from: partition.into() });
+            loop {
+                match next_unusual(&mut cursor) {
+                    Ok(Some(raw)) if raw.offset < next => records.push(Record::new(Arc::clone(&batch), raw)),
+                    Ok(_) => break,
+                    Err(error) => return (records, next.min(error.offset)),
+                }
+            }
+        }
+        (records, next)
+    }
+
+    /// Repositions the reader at `offset`.
+    fn restart_at(&mut self, offset: i64) {
+        let restarted = RecordBatches::new(self.chunk.records.clone(), offset, self.options.decode);
+        (self.batches, self.from, self.current, self.unread) = (restarted, offset, None, None);
+        self.filter = filter(&self.chunk, &self.options);
+    }
+
+    /// Releases the hold on the partition until the next step.
+    pub(super) fn release(&mut self) {
+        self.hold.release();
+    }
+
+    #[cold]
+    fn failed<T>(&self, error: &RecordsError) -> Step<T> {
+        let partition = &self.chunk.partition;
+        if !self.chunk.is_current() {
+            return Step::Closed;
+        }
+        let why = why_unreadable(&error.problem);
+        Step::Failed(ConsumeError::new(&partition.topic_partition, error.offset, error.resume_at, why))
+    }
+}
+
+fn filter(chunk: &FetchedChunk, options: &ReadOptions) -> Option<TransactionFilter> {
+    options.read_committed.then(|| TransactionFilter::new(chunk.aborted.clone()))
+}
+
+/// The slow path, for legacy formats, records before the start offset, and malformed records.
+#[inline(never)]
+fn next_unusual(cursor: &mut RecordCursor) -> Result<Option<RawRecord>, RecordsError> {
+    cursor.next().transpose()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,93 @@
+//! The status of a stream, shared so that nobody has to wait for the handler's thread to read it.
+
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use super::ending::Endings;
+use super::unreadable::UnreadablePartitions;
+use super::{Credit, HandlerEnding, PassedOver, Unreadable};
+use crate::base::sync::lock;
+use crate::data::registry::{OwnedPartition, TopicRegistry};
+
+/// The status of one stream.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct StreamStatus {
+    /// `topic-index`, or the index alone for a topic filter's stream.
+    pub name: String,
+    /// Chunks queued or being handled.
+    pub queued_chunks: usize,
+    /// The size of the chunks queued or being handled.
+    pub queued_bytes: usize,
+    /// Records being handled now. Batch handlers and pulled streams count one per partition being handled.
+    pub in_flight: usize,
+    /// The total number of chunks received.
+    pub chunks: u64,
+    /// The number of handler restarts.
+    pub handler_restarts: u64,
+    /// Messages that this actor has handled.
+    pub messages: u64,
+    /// The error of the last unreadable chunk.
+    pub last_error: Option<String>,
+    /// Partitions that are blocked by an unreadable record.
+    pub unreadable: Vec<Unreadable>,
+    /// Records that the failure policy skipped.
+    pub skipped: u64,
+    /// The last skipped record.
+    pub last_skipped: Option<PassedOver>,
+    /// Records that were written to a dead-letter topic.
+    pub dead_letters: u64,
+    /// The last dead-lettered record.
+    pub last_dead_letter: Option<PassedOver>,
+    /// Why a failure policy has stopped the stream.
+    pub stopped: Option<String>,
+    /// Set while the handler keeps ending right after it is created.
+    pub handler_ending: Option<HandlerEnding>,
+}
+
+/// Written by a stream and read by any thread. The lock is never held while application code runs.
+#[derive(Clone, Default)]
+pub(crate) struct StreamReport(Arc<Mutex<Reported>>);
+
+#[derive(Default)]
+pub(super) struct Reported {
+    pub(super) status: StreamStatus,
+    pub(super) unreadable: UnreadablePartitions,
+    pub(super) endings: Endings,
+    /// Records that the handler has now, where several are in flight.
+    pub(super) running: Arc<AtomicU32>,
+}
+
+impl StreamReport {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Reported> {
+        lock(&self.0)
+    }
+
+    pub(super) fn count_message(&self) {
+        self.lock().status.messages += 1;
+    }
+
+    /// The current status of the stream that has this name and credit. `owned` lists the member's partitions.
+    pub(super) fn describe(
+        &self,
+        name: &str,
+        credit: &Arc<Credit>,
+        registry: &TopicRegistry,
+        owned: &[Arc<OwnedPartition>],
+    ) -> StreamStatus {
+        let partitions = || owned.iter().filter(|partition| Arc::ptr_eq(&partition.credit, credit));
+        let in_hand = partitions().filter(|partition| partition.gate.is_held()).count();
+        let handed_over = partitions().map(|partition| registry.counted_of(partition).0).sum();
+        let (queued_chunks, queued_bytes) = credit.used();
+        let mut reported = self.lock();
+        StreamStatus {
+            name: name.to_owned(),
+            queued_chunks,
+            queued_bytes,
+            in_flight: in_hand.max(reported.running.load(Relaxed) as usize),
+            unreadable: reported.unreadable.now(),
+            handler_ending: reported.endings.now(handed_over),
+            ..reported.status.clone()
+        }
+    }
+}

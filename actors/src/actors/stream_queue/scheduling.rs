@@ -1,0 +1,142 @@
+//! The stream's side of scheduling: granting turns, and sharing `troupe.queued.max.bytes` among partitions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::turn::TURN;
+use super::{FetchedChunk, NextChunk, StreamQueue};
+use crate::data::registry::{NO_OFFSET, OwnedPartition};
+
+/// Evicted chunks are fetched twice; this rate limits that extra traffic for each stream.
+const EVICTED_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
+/// How often a busy stream lets its runtime run timers, I/O and the main future.
+const YIELD_EVERY: Duration = Duration::from_millis(10);
+
+/// The consumer returns a chunk that it has not finished.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct TurnEnded(pub(super) FetchedChunk);
+
+/// A partition that was waiting can have turns again.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct WaitEnded;
+
+impl StreamQueue {
+    /// Grants the next turn, if the consumer has asked for one.
+    pub(super) fn offer(&mut self) {
+        let Some(waiting) = self.waiting.take() else { return };
+        match self.queues.next() {
+            Some(chunk) => {
+                if let Err(Some(chunk)) = waiting.send(Some(chunk)) {
+                    self.queues.put_back(chunk);
+                }
+            }
+            None => self.waiting = Some(waiting),
+        }
+    }
+
+    /// While the stream's bytes are used up, evicts slow partitions in favour of those that have nothing queued.
+    pub(super) fn make_room(&mut self, ctx: &mut Context<Self>) {
+        if self.parts.credit.free_bytes() > 0 {
+            return;
+        }
+        if Instant::now() >= self.next_eviction {
+            self.evict(ctx);
+        }
+        if !std::mem::replace(&mut self.will_make_room, true) {
+            ctx.run_later(TURN, |this, ctx| {
+                this.will_make_room = false;
+                this.make_room(ctx);
+            });
+        }
+    }
+
+    fn evict(&mut self, ctx: &mut Context<Self>) {
+        let is_sequential = self.parts.handler.as_ref().is_none_or(|it| it.handling().in_flight.is_one());
+        // a returned chunk at the head also proves that the consumer is not reading that partition
+        let slow = self.queues.heads().filter(|chunk| chunk.is_returned() && chunk.is_current());
+        let slow = slow.map(|chunk| &chunk.partition).filter(|it| !(is_sequential && it.gate.is_held()));
+        let Some(largest) = slow.max_by_key(|it| it.queue.bytes()).cloned() else { return };
+        let partitions = self.assigned_partitions();
+        let mut empty = partitions.iter().filter(|it| it.queue.is_idle() && !it.gate.is_halted()).peekable();
+        if empty.peek().is_none() {
+            return;
+        }
+        // A partition that is not fetched may have lag that nobody has seen yet. Smaller fetches make lasting room for
+        // it; once they are in force, only known lag is worth another eviction.
+        if !self.parts.credit.share_among(partitions.len()) && !empty.any(|it| may_have_lag(it)) {
+            return;
+        }
+        let bytes = largest.queue.bytes();
+        tracing::debug!(partition = %largest.topic_partition, bytes, why = "troupe.queued.max.bytes", "evicting queued records to make room for other partitions");
+        self.next_eviction =
+            Instant::now() + Duration::from_secs_f64(bytes as f64 / EVICTED_BYTES_PER_SECOND);
+        if is_sequential {
+            largest.positions.rewind();
+        } else {
+            largest.positions.forget_undelivered();
+        }
+        self.fetch_anew([Arc::clone(&largest)], ctx);
+        self.queues.retain(|chunk| !Arc::ptr_eq(&chunk.partition, &largest));
+    }
+}
+
+fn may_have_lag(partition: &OwnedPartition) -> bool {
+    let end = partition.log.high_watermark();
+    partition.problems.fetch_failure().is_none() && (end == NO_OFFSET || end > partition.positions.fetched())
+}
+
+impl Handler<NextChunk> for StreamQueue {
+    type Result = ResponseFuture<Option<FetchedChunk>>;
+
+    fn handle(&mut self, _: NextChunk, _: &mut Self::Context) -> Self::Result {
+        self.report.count_message();
+        if self.stopped {
+            return Box::pin(async { None });
+        }
+        let (answer, chunk) = oneshot::channel();
+        self.waiting = Some(answer);
+        self.offer();
+        let has_backlog = self.waiting.is_none();
+        if !has_backlog {
+            self.parts.credit.widen_share();
+        }
+        // tasks that wake each other run dozens of times in a row before tokio looks at anything else
+        let yields = has_backlog && self.yielded.elapsed() >= YIELD_EVERY;
+        if yields {
+            self.yielded = Instant::now();
+        }
+        Box::pin(async move {
+            if yields {
+                tokio::task::yield_now().await;
+            }
+            chunk.await.ok().flatten()
+        })
+    }
+}
+
+impl Handler<TurnEnded> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, TurnEnded(chunk): TurnEnded, ctx: &mut Self::Context) {
+        self.report.count_message();
+        if chunk.is_current() && chunk.partition.positions.acked() < chunk.next_offset {
+            self.queues.put_back(chunk);
+            self.make_room(ctx);
+        }
+    }
+}
+
+impl Handler<WaitEnded> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, _: WaitEnded, _: &mut Self::Context) {
+        self.report.count_message();
+        self.offer();
+    }
+}

@@ -1,0 +1,67 @@
+//! The consumer's side of scheduling: how long a turn lasts, and how a partition sits out turns.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::Addr;
+use rustix::time::Timespec;
+
+use super::StreamQueue;
+use super::scheduling::WaitEnded;
+use crate::base::clock;
+use crate::data::registry::OwnedPartition;
+
+/// How long the records of one partition are delivered in a row.
+pub(super) const TURN: Duration = Duration::from_millis(100);
+/// The limit for a turn that is extended because its first batch was slow to decompress.
+const LONGEST_TURN: Duration = Duration::from_secs(1);
+const NEVER: Timespec = Timespec { tv_sec: i64::MAX, tv_nsec: 0 };
+
+/// The deadline of one turn, on the coarse clock.
+pub(super) struct Turn {
+    granted: Timespec,
+    ends: Timespec,
+}
+
+impl Turn {
+    pub(super) fn new() -> Self {
+        Self { granted: clock::tick(), ends: NEVER }
+    }
+
+    /// Sets the deadline when the first batch of the turn is decoded; later calls do nothing. Each turn decodes its
+    /// first batch again, so a turn lasts at least ten times as long as that took.
+    pub(super) fn start(&mut self) {
+        if self.ends == NEVER {
+            let now = clock::tick();
+            let decoding = Duration::try_from(now - self.granted).unwrap_or_default();
+            let length = decoding.saturating_mul(10).clamp(TURN, LONGEST_TURN);
+            self.ends = now + Timespec::try_from(length).unwrap_or_default();
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_over_at(&self, now: Timespec) -> bool {
+        now >= self.ends
+    }
+}
+
+/// While this guard lives, its partition gets no turn and is not fetched.
+pub(super) struct Wait {
+    partition: Arc<OwnedPartition>,
+    queue: Addr<StreamQueue>,
+}
+
+impl Wait {
+    pub(super) fn begin(partition: &Arc<OwnedPartition>, queue: &Addr<StreamQueue>) -> Self {
+        partition.queue.begin_wait();
+        Self { partition: Arc::clone(partition), queue: queue.clone() }
+    }
+}
+
+impl Drop for Wait {
+    fn drop(&mut self) {
+        self.partition.queue.end_wait();
+        self.partition.credit.wake_fetchers();
+        self.queue.do_send(WaitEnded);
+    }
+}

@@ -1,0 +1,272 @@
+//! Keeps the current session's client outside the actor, so that a restarted actor can take it over. A new session
+//! would conflict with the old session's ephemeral nodes.
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use actix::WeakRecipient;
+use tokio::sync::Notify;
+
+use super::News;
+use super::SessionNews;
+use super::heartbeat;
+use super::watches::Watches;
+use crate::base::sync::lock;
+use crate::clients::zookeeper::port::{EventSink, NodeChange, ZkClient, ZkEvent};
+use crate::data::lease::{BootInstant, Lease, SessionEpoch};
+
+/// Holds the current session's client, the requested watches and the lease. Create one per consumer and pass it to each
+/// instance of its [`ZkSession`](super::ZkSession). Dropping the last handle ends the client.
+pub struct ClientHolder {
+    pub(super) lease: Arc<Lease>,
+    pub(super) watches: Watches,
+    pub(super) reconnects: AtomicU64,
+    /// Whether a session was ever established. Until then, a failed connect is not retried.
+    pub(super) ever_connected: AtomicBool,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    last_session: SessionEpoch,
+    live: Option<Arc<Live>>,
+    /// The running actor. The reference is weak because the actor owns this holder.
+    actor: Option<WeakRecipient<SessionNews>>,
+    /// Ids of our earlier sessions: their nodes are not ours any more.
+    past_ids: BTreeSet<i64>,
+}
+
+impl ClientHolder {
+    /// Creates an empty holder that extends and closes `lease`.
+    pub fn new(lease: Arc<Lease>) -> Arc<Self> {
+        Arc::new(Self {
+            lease,
+            watches: Watches::default(),
+            reconnects: AtomicU64::new(0),
+            ever_connected: AtomicBool::new(false),
+            inner: Mutex::default(),
+        })
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        lock(&self.inner)
+    }
+
+    pub(super) fn attach(&self, actor: WeakRecipient<SessionNews>) {
+        self.inner().actor = Some(actor);
+    }
+
+    pub(super) fn live(&self) -> Option<Arc<Live>> {
+        self.inner().live.clone()
+    }
+
+    /// Whether the session has ended and no actor has replaced it yet.
+    pub fn is_over(&self) -> bool {
+        self.live().is_some_and(|live| live.over.load(Ordering::Acquire))
+    }
+
+    pub(super) fn next_session(&self) -> SessionEpoch {
+        let mut inner = self.inner();
+        inner.last_session.0 += 1;
+        inner.last_session
+    }
+
+    /// Returns the event sink for the client of `session`. The sink does not keep the holder alive.
+    pub(super) fn sink(self: &Arc<Self>, session: SessionEpoch) -> EventSink {
+        let holder = Arc::downgrade(self);
+        Arc::new(move |event| {
+            if let Some(holder) = holder.upgrade() {
+                holder.client_event(session, event);
+            }
+        })
+    }
+
+    /// Makes `client`, which began to connect at `opened`, the current one and starts its heartbeat.
+    pub(super) fn install(
+        self: &Arc<Self>,
+        session: SessionEpoch,
+        opened: BootInstant,
+        client: Arc<dyn ZkClient>,
+    ) {
+        let live = Arc::new(Live::new(session, client, self.inner().past_ids.clone()));
+        self.inner().live = Some(live.clone());
+        let beat = heartbeat::beat(live.clone(), opened, Arc::downgrade(self));
+        live.client.spawn(Box::pin(beat));
+    }
+
+    /// Closes the lease of `session` permanently and removes its client.
+    pub(super) fn retire(&self, session: SessionEpoch) -> Option<Arc<Live>> {
+        self.lease.close(session);
+        let mut inner = self.inner();
+        let live = inner.live.take_if(|live| live.session == session)?;
+        inner.past_ids.extend(live.id());
+        Some(live)
+    }
+
+    /// Notifies the actor. If the session has ended, closes the lease first, because no actor may be running.
+    pub(super) fn notify(&self, session: SessionEpoch, news: News) {
+        if news.ends_the_session() {
+            self.lease.close(session);
+            if let Some(live) = self.live().filter(|live| live.session == session) {
+                live.over.store(true, Ordering::Release);
+            }
+        }
+        // release the lock before sending, so that a busy arbiter cannot prolong it
+        let actor = self.inner().actor.as_ref().and_then(WeakRecipient::upgrade);
+        if let Some(actor) = actor {
+            actor.do_send(SessionNews { session, news });
+        }
+    }
+
+    /// Applies the part of an event that must not wait for a mailbox, then forwards the event to the actor.
+    fn client_event(&self, session: SessionEpoch, event: ZkEvent) {
+        if let Some(live) = self.live().filter(|live| live.session == session)
+            && live.note(&event)
+        {
+            self.notify(session, News::RegistrationMissing);
+        }
+        self.notify(session, News::Client(event));
+    }
+}
+
+impl Drop for ClientHolder {
+    fn drop(&mut self) {
+        if let Some(live) = self.inner().live.take() {
+            self.lease.close(live.session);
+            live.client.end();
+        }
+    }
+}
+
+/// The client and state of one session.
+pub(super) struct Live {
+    pub(super) session: SessionEpoch,
+    pub(super) client: Arc<dyn ZkClient>,
+    /// Whether a heartbeat has been answered on the current connection.
+    verified: AtomicBool,
+    /// Set when the session ends, so that a restarted actor notices.
+    pub(super) over: AtomicBool,
+    /// Requests an immediate heartbeat.
+    pub(super) wake: Notify,
+    /// Wakes a registration that waits for another session's node to be deleted.
+    pub(super) retry_registration: Notify,
+    /// Owner nodes that are being claimed or released.
+    claims: AtomicUsize,
+    facts: Mutex<Facts>,
+}
+
+#[derive(Default)]
+struct Facts {
+    /// The session's id, once it has been read from one of our ephemeral nodes.
+    id: Option<i64>,
+    /// Our ids node, once registered.
+    registered: Option<String>,
+    /// The paths of creates with an unknown outcome.
+    in_doubt: BTreeSet<String>,
+    past_ids: BTreeSet<i64>,
+}
+
+impl Live {
+    fn new(session: SessionEpoch, client: Arc<dyn ZkClient>, past_ids: BTreeSet<i64>) -> Self {
+        Self {
+            session,
+            client,
+            verified: AtomicBool::new(false),
+            over: AtomicBool::new(false),
+            wake: Notify::new(),
+            retry_registration: Notify::new(),
+            claims: AtomicUsize::new(0),
+            facts: Mutex::new(Facts { past_ids, ..Facts::default() }),
+        }
+    }
+
+    fn facts(&self) -> MutexGuard<'_, Facts> {
+        lock(&self.facts)
+    }
+
+    /// Counts a claim or release as in flight until the guard is dropped.
+    pub(super) fn claiming(self: &Arc<Self>) -> Claiming {
+        self.claims.fetch_add(1, Ordering::AcqRel);
+        Claiming(self.clone())
+    }
+
+    /// The number of claims and releases in flight.
+    pub(super) fn claims(&self) -> usize {
+        self.claims.load(Ordering::Acquire)
+    }
+
+    /// Applies an event. Returns whether it deleted our registration.
+    fn note(&self, event: &ZkEvent) -> bool {
+        match event {
+            ZkEvent::Connected => {
+                self.verified.store(false, Ordering::Release);
+                self.wake.notify_one();
+                self.retry_registration.notify_one();
+            }
+            ZkEvent::Suspended | ZkEvent::Expired | ZkEvent::Broken { .. } => {
+                self.verified.store(false, Ordering::Release);
+            }
+            ZkEvent::Fired { change: NodeChange::Deleted, path } => {
+                self.retry_registration.notify_one();
+                return self.forget_registered(path);
+            }
+            ZkEvent::Fired { .. } => {}
+        }
+        false
+    }
+
+    /// Marks the connection as verified. Returns whether it was unverified before.
+    pub(super) fn verify(&self) -> bool {
+        !self.verified.swap(true, Ordering::AcqRel)
+    }
+
+    pub(super) fn is_verified(&self) -> bool {
+        self.verified.load(Ordering::Acquire)
+    }
+
+    pub(super) fn id(&self) -> Option<i64> {
+        self.facts().id
+    }
+
+    pub(super) fn learn_id(&self, id: i64) {
+        self.facts().id = Some(id);
+    }
+
+    pub(super) fn registered(&self) -> Option<String> {
+        self.facts().registered.clone()
+    }
+
+    pub(super) fn set_registered(&self, path: &str) {
+        self.facts().registered = Some(path.to_owned());
+    }
+
+    /// Forgets the registration if it is at `path`, and returns whether it was.
+    pub(super) fn forget_registered(&self, path: &str) -> bool {
+        self.facts().registered.take_if(|registered| registered == path).is_some()
+    }
+
+    /// Records that a create at `path` has an unknown outcome, so a node there may be ours.
+    pub(super) fn doubt(&self, path: &str) {
+        self.facts().in_doubt.insert(path.to_owned());
+    }
+
+    pub(super) fn settle(&self, path: &str) {
+        self.facts().in_doubt.remove(path);
+    }
+
+    /// Whether a node with our data and this `owner` may stem from an unanswered create of ours. Used only while the
+    /// session's id is unknown.
+    pub(super) fn may_be_ours(&self, path: &str, owner: i64) -> bool {
+        let facts = self.facts();
+        facts.in_doubt.contains(path) && owner != 0 && !facts.past_ids.contains(&owner)
+    }
+}
+
+/// The guard of a claim or release in flight.
+pub(super) struct Claiming(Arc<Live>);
+
+impl Drop for Claiming {
+    fn drop(&mut self) {
+        self.0.claims.fetch_sub(1, Ordering::AcqRel);
+    }
+}

@@ -1,0 +1,367 @@
+//! # ZkSession: the group's ZooKeeper reads, writes and watches, and the heartbeat that extends the lease
+//!
+//! Each client serves one session ([`port`]), so an operation planned in one session never runs in the next. When a
+//! session ends, the client is replaced. Subscribers receive `Expired`, then `Connected` with a higher
+//! [`SessionEpoch`].
+//!
+//! - *Mailbox*: requests [`ReadChildren`], [`ReadData`], [`CreateEphemeral`], [`CreatePersistent`], [`SetData`],
+//!   [`Delete`], [`Register`], [`Unwatch`], [`Subscribe`], [`WaitConnected`], [`Describe`], [`Shutdown`]. Internal:
+//!   `Opened`, `SessionNews`, `Closed`.
+//! - *State*: subscribers, callers waiting for a session, and the reported state. The client, the requested watches and
+//!   the session counter are in a [`ClientHolder`], which outlives the actor.
+//! - *Supervision*: a restarted actor takes over the client, so the session, its ephemeral nodes and the lease survive.
+//!   Subscribers subscribe again, and receive `Connected` and then a change event for every watch.
+//! - *Talks to*: the ensemble, through a [`ZkConnector`]; subscribers ([`SessionEvent`]); the [`Lease`], which the
+//!   heartbeat extends from the client's runtime, so that no mailbox delays it.
+//!
+//! ## Connection handling
+//! * A failure of the first connect is final (`Failed`), to expose a wrong address or chroot. Later connects are
+//!   retried indefinitely.
+//! * `Connected` is sent only after a heartbeat reply, because a follower that is isolated from its leader still
+//!   accepts connections and serves reads. Our reads queue behind the unanswered heartbeat, since ZooKeeper orders a
+//!   session's requests (3.4 blocks the reads of all sessions).
+//! * If a heartbeat is unanswered for a third of the timeout, the session moves to another server, with at least a
+//!   sixth of the timeout left on the lease. With a single address, it reconnects after two thirds.
+//! * Any reconnect can shorten the session timeout, even one whose reply is lost; see `negotiation`.
+//! * After a lost reply, another request through the leader determines the outcome; see `operations`.
+//! * At most 32 operations and 8 heartbeats are submitted to the library, including those that timed out but have not
+//!   completed. A full request channel would block the library's ping.
+mod heartbeat;
+mod holder;
+mod messages;
+mod operations;
+mod reading;
+mod requests;
+mod watches;
+
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use actix::prelude::*;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+pub use self::holder::ClientHolder;
+use self::holder::Live;
+pub use self::messages::*;
+use self::port::{ConnectSpec, NodeChange, ZkClient, ZkConnector, ZkEvent};
+use self::watches::{WatchKey, WatchKind};
+use crate::base::supervise::ExitGuard;
+pub use crate::clients::zookeeper::{
+    CLIENT_THREAD, SessionConfig, ZOOKEEPER_LOG_FILTER, ZkCall, ZkError, ZooKeeperAsync, port,
+};
+use crate::data::lease::BootInstant;
+pub use crate::data::lease::{Lease, SessionEpoch};
+
+/// The delay before a failed connect is retried.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+/// The time limit for each step of closing a session.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+// ---- internal messages
+
+/// The result of opening a session.
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Opened {
+    session: SessionEpoch,
+    /// When the attempt began.
+    at: BootInstant,
+    result: Result<Arc<dyn ZkClient>, ZkError>,
+}
+
+/// An event from a session's client or heartbeat. Ignored unless that session is current.
+#[derive(Message)]
+#[rtype(result = "()")]
+struct SessionNews {
+    session: SessionEpoch,
+    news: News,
+}
+
+enum News {
+    Client(ZkEvent),
+    /// The first heartbeat on a new connection was answered.
+    Verified,
+    RegistrationMissing,
+    /// A problem to log, from the client's thread, which has no subscriber.
+    Warning(String),
+    /// The client is unusable.
+    Lost {
+        why: String,
+    },
+    /// Rereading a watched node revealed a change.
+    Changed(WatchKey),
+}
+
+impl News {
+    fn ends_the_session(&self) -> bool {
+        matches!(self, Self::Lost { .. } | Self::Client(ZkEvent::Expired | ZkEvent::Broken { .. }))
+    }
+}
+
+/// The session is closed: the actor may stop.
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Closed;
+
+// ---- state
+
+/// The actor that owns the ZooKeeper session. See the [module documentation](self).
+pub struct ZkSession {
+    config: SessionConfig,
+    connector: Arc<dyn ZkConnector>,
+    /// The state that survives a restart of this actor.
+    holder: Arc<ClientHolder>,
+    /// Reports a panic to the parent, if there is one.
+    guard: Option<ExitGuard>,
+    subscribers: Vec<Recipient<SessionEvent>>,
+    /// Pending [`WaitConnected`] requests.
+    waiting: Vec<oneshot::Sender<Result<SessionEpoch, ZkError>>>,
+    /// The reported state. Once it is `Closed`, an `Opened` is discarded.
+    state: SessionState,
+    /// The error of a failed first connect.
+    failure: Option<ZkError>,
+    /// Messages handled, for the metrics.
+    messages: u64,
+}
+
+impl ZkSession {
+    /// Starts the actor on `arbiter` and opens a session, or takes over the one that `holder` keeps.
+    pub fn start(
+        arbiter: &ArbiterHandle,
+        config: SessionConfig,
+        connector: Arc<dyn ZkConnector>,
+        holder: Arc<ClientHolder>,
+        guard: Option<ExitGuard>,
+    ) -> Addr<Self> {
+        Self::start_in_arbiter(arbiter, move |_| Self {
+            config,
+            connector,
+            holder,
+            guard,
+            subscribers: Vec::new(),
+            waiting: Vec::new(),
+            state: SessionState::Connecting,
+            failure: None,
+            messages: 0,
+        })
+    }
+
+    fn open(&mut self, ctx: &mut Context<Self>) {
+        let (session, at) = (self.holder.next_session(), BootInstant::now());
+        let spec =
+            ConnectSpec { lease: Some(self.holder.lease.clone()), ..ConnectSpec::new(session, &self.config) };
+        let opening = self.connector.connect(spec, self.holder.sink(session));
+        let actor = ctx.address();
+        // if the actor has stopped, the message is dropped, which ends the client
+        actix::spawn(async move { actor.do_send(Opened { session, at, result: opening.await }) });
+    }
+
+    /// Abandons `session` and opens a new one.
+    fn renew(&mut self, session: SessionEpoch, why: &str, ctx: &mut Context<Self>) {
+        let Some(live) = self.holder.retire(session) else { return };
+        tracing::warn!(session = session.0, why, "zookeeper session ended; opening a new one");
+        close_in_background(live);
+        self.state = SessionState::Connecting;
+        self.publish(&SessionEvent::Expired { session });
+        self.open(ctx);
+    }
+
+    fn verified(&mut self, session: SessionEpoch, live: Arc<Live>) {
+        if self.holder.ever_connected.swap(true, Ordering::Relaxed) {
+            self.holder.reconnects.fetch_add(1, Ordering::Relaxed);
+        }
+        self.state = SessionState::Connected;
+        let timeout = live.client.session_timeout();
+        tracing::info!(session = session.0, servers = %self.config.servers, ?timeout, "zookeeper connected");
+        for waiting in self.waiting.drain(..) {
+            let _ = waiting.send(Ok(session));
+        }
+        self.publish(&SessionEvent::Connected { session });
+        live.client.clone().spawn(Box::pin(watches::reread(live, self.holder.clone())));
+    }
+
+    fn failed(&mut self, why: ZkError, ctx: &mut Context<Self>) {
+        let again = self.holder.ever_connected.load(Ordering::Relaxed);
+        // a waiting caller receives the first failure and reports it with more context
+        if again || self.waiting.is_empty() {
+            tracing::error!(error = %why, again, "failed to open a zookeeper session");
+        }
+        self.publish(&SessionEvent::Failed { why: why.clone() });
+        if again {
+            ctx.run_later(RECONNECT_PAUSE, Self::open);
+            return;
+        }
+        self.state = SessionState::Failed;
+        for waiting in self.waiting.drain(..) {
+            let _ = waiting.send(Err(why.clone()));
+        }
+        self.failure = Some(why);
+    }
+
+    fn publish(&mut self, event: &SessionEvent) {
+        self.subscribers.retain(Recipient::connected);
+        for subscriber in &self.subscribers {
+            subscriber.do_send(event.clone());
+        }
+    }
+
+    fn publish_change(&mut self, key: WatchKey) {
+        let path = key.path;
+        self.publish(&match key.kind {
+            WatchKind::Children => SessionEvent::ChildrenChanged { path },
+            WatchKind::Data => SessionEvent::DataChanged { path },
+        });
+    }
+
+    fn client_event(&mut self, session: SessionEpoch, event: ZkEvent, ctx: &mut Context<Self>) {
+        match event {
+            ZkEvent::Connected => {} // published once a heartbeat is answered
+            ZkEvent::Suspended => {
+                tracing::warn!(session = session.0, "zookeeper connection lost");
+                self.state = SessionState::Suspended;
+                self.publish(&SessionEvent::Suspended);
+            }
+            ZkEvent::Expired => self.renew(session, "expired by the ensemble", ctx),
+            ZkEvent::Broken { why } => self.renew(session, &why, ctx),
+            ZkEvent::Fired { path, change } => {
+                for key in self.holder.watches.concerned(&path, change) {
+                    match (change, key.kind) {
+                        (NodeChange::Deleted, WatchKind::Data) => {
+                            self.publish(&SessionEvent::Deleted { path: key.path });
+                        }
+                        _ => self.publish_change(key),
+                    }
+                }
+            }
+        }
+    }
+
+    /// The error for a request that arrives while there is no session.
+    fn no_session(&self, call: ZkCall) -> ZkError {
+        self.failure.clone().unwrap_or(ZkError::ConnectionLoss(call))
+    }
+
+    /// Runs `work` on the current client's runtime, for up to three operation timeouts plus `patience`.
+    fn run<T, W>(
+        &self,
+        call: ZkCall,
+        patience: Duration,
+        work: impl FnOnce(Arc<Live>) -> W,
+    ) -> ResponseFuture<Result<T, ZkError>>
+    where
+        T: Send + 'static,
+        W: Future<Output = Result<T, ZkError>> + Send + 'static,
+    {
+        let Some(live) = self.holder.live() else {
+            let error = self.no_session(call);
+            return Box::pin(async move { Err(error) });
+        };
+        let (reply, answer) = oneshot::channel();
+        let work = operations::within(
+            self.config.operation_timeout * 3 + patience,
+            call.clone(),
+            work(live.clone()),
+        );
+        live.client.spawn(Box::pin(async move {
+            let _ = reply.send(work.await);
+        }));
+        // the task is dropped only when the client, and thus the session, ends
+        Box::pin(async move { answer.await.unwrap_or(Err(ZkError::SessionExpired(call))) })
+    }
+
+    /// [Runs](Self::run) `work` only if `planned` is the current session (rule 3).
+    fn run_in<T, W>(
+        &self,
+        planned: SessionEpoch,
+        call: ZkCall,
+        work: impl FnOnce(Arc<Live>) -> W,
+    ) -> ResponseFuture<Result<T, ZkError>>
+    where
+        T: Send + 'static,
+        W: Future<Output = Result<T, ZkError>> + Send + 'static,
+    {
+        let current = self.holder.live().map_or_else(SessionEpoch::default, |live| live.session);
+        // after a failed first connect, `run` returns that error instead
+        if self.failure.is_none() && current != planned {
+            return Box::pin(async move { Err(ZkError::SessionMoved { call, planned, current }) });
+        }
+        self.run(call, Duration::ZERO, work)
+    }
+}
+
+/// Tries briefly to close an abandoned session, which may still hold our nodes on the server.
+fn close_in_background(live: Arc<Live>) {
+    let client = live.client.clone();
+    live.client.spawn(Box::pin(async move {
+        let _ = timeout(CLOSE_TIMEOUT, client.close()).await;
+        client.end();
+    }));
+}
+
+// ---- lifecycle
+
+impl Actor for ZkSession {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        self.holder.attach(ctx.address().downgrade().recipient());
+        if let Some(live) = self.holder.live() {
+            self.state = if live.is_verified() { SessionState::Connected } else { SessionState::Suspended };
+            if live.over.load(Ordering::Acquire) {
+                self.renew(live.session, "it ended while no actor ran", ctx);
+            }
+        } else if let Err(error) = self.config.check() {
+            self.failed(error, ctx);
+        } else {
+            self.open(ctx);
+        }
+    }
+}
+
+// ---- internal handlers; request handlers are in `requests`
+
+impl Handler<Closed> for ZkSession {
+    type Result = ();
+
+    fn handle(&mut self, _: Closed, ctx: &mut Self::Context) {
+        self.messages += 1;
+        if let Some(guard) = &mut self.guard {
+            guard.dismiss();
+        }
+        ctx.stop();
+    }
+}
+
+impl Handler<Opened> for ZkSession {
+    type Result = ();
+
+    fn handle(&mut self, Opened { session, at, result }: Opened, ctx: &mut Self::Context) {
+        self.messages += 1;
+        match result {
+            Ok(client) if self.state == SessionState::Closed => client.end(),
+            Ok(client) => self.holder.install(session, at, client),
+            Err(_) if self.state == SessionState::Closed => {}
+            Err(why) => self.failed(why, ctx),
+        }
+    }
+}
+
+impl Handler<SessionNews> for ZkSession {
+    type Result = ();
+
+    fn handle(&mut self, SessionNews { session, news }: SessionNews, ctx: &mut Self::Context) {
+        self.messages += 1;
+        let Some(live) = self.holder.live().filter(|live| live.session == session) else { return };
+        match news {
+            News::Client(event) => self.client_event(session, event, ctx),
+            News::Verified => self.verified(session, live),
+            News::RegistrationMissing => self.publish(&SessionEvent::RegistrationMissing),
+            News::Warning(what) => tracing::warn!(session = session.0, "{what}"),
+            News::Lost { why } => self.renew(session, &why, ctx),
+            News::Changed(key) => self.publish_change(key),
+        }
+    }
+}

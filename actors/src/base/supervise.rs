@@ -1,0 +1,168 @@
+//! Actor supervision. A panic ends an actix actor silently, and actix's `Supervisor` restarts immediately, with the
+//! same state and without limit. So each of our actors holds an [`ExitGuard`], and its parent uses a [`RestartBudget`]
+//! to decide whether and when to restart it.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::future::Future;
+use std::panic::RefUnwindSafe;
+use std::sync::{Arc, RwLock};
+use std::time::Duration;
+
+use actix::dev::ToEnvelope;
+use actix::{Actor, Addr, Context, Handler, MailboxError, Message, Recipient};
+use tokio::time::Instant;
+
+/// A child actor exited unexpectedly: it panicked, or its arbiter stopped.
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "()")]
+pub struct ChildExited {
+    /// The name that the parent gave the child.
+    pub child: String,
+    /// The child's instance number, so that a late notice is not attributed to its replacement.
+    pub life: u64,
+}
+
+/// Sends [`ChildExited`] to the parent when dropped, unless it was dismissed. `thread::panicking()` cannot detect an
+/// actor's panic, because the actor's context is dropped after the unwind.
+pub struct ExitGuard {
+    parent: Recipient<ChildExited>,
+    notice: Option<ChildExited>,
+}
+
+impl ExitGuard {
+    /// Creates a guard for instance number `life` of a child.
+    pub fn new(child: impl Into<String>, life: u64, parent: Recipient<ChildExited>) -> Self {
+        Self { parent, notice: Some(ChildExited { child: child.into(), life }) }
+    }
+
+    /// Marks the exit as intended. Do not call this in `Actor::stopped`, which actix also calls after a panic.
+    pub fn dismiss(&mut self) {
+        self.notice = None;
+    }
+}
+
+impl Drop for ExitGuard {
+    fn drop(&mut self) {
+        if let Some(notice) = self.notice.take() {
+            self.parent.do_send(notice);
+        }
+    }
+}
+
+/// Limits a child to 10 restarts in 60 s. The delay starts at 100 ms and doubles up to 5 s.
+#[derive(Default)]
+pub struct RestartBudget {
+    recent: VecDeque<Instant>,
+    /// The total number of restarts.
+    pub restarts: u64,
+}
+
+impl RestartBudget {
+    const WINDOW: Duration = Duration::from_secs(60);
+    const MOST: usize = 10;
+
+    /// Counts a restart and returns its delay, or `None` if the budget is exhausted.
+    pub fn next_delay(&mut self) -> Option<Duration> {
+        let now = Instant::now();
+        while self.recent.front().is_some_and(|at| now - *at > Self::WINDOW) {
+            self.recent.pop_front();
+        }
+        let so_far = self.recent.len();
+        if so_far >= Self::MOST {
+            return None;
+        }
+        self.recent.push_back(now);
+        self.restarts += 1;
+        Some(Duration::from_millis(100 << so_far).min(Duration::from_secs(5)))
+    }
+}
+
+/// A stable address for a restartable actor: peers keep the slot, and the parent stores each new instance in it. A
+/// failed request may only mean that the actor is restarting. Only an empty slot means that it will not return.
+pub struct Slot<A: Actor>(Arc<RwLock<Option<Addr<A>>>>);
+
+impl<A: Actor> Clone for Slot<A> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<A: Actor> fmt::Debug for Slot<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Slot").field(&self.get().is_some()).finish()
+    }
+}
+
+impl<A: Actor> Default for Slot<A> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<A: Actor> Slot<A> {
+    /// Stores the address of a new instance.
+    pub fn set(&self, addr: Addr<A>) {
+        *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(addr);
+    }
+
+    /// Empties the slot, because the actor will not be restarted.
+    pub fn clear(&self) {
+        *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = None;
+    }
+
+    /// Returns the address of the current instance.
+    pub fn get(&self) -> Option<Addr<A>> {
+        self.0.read().unwrap_or_else(std::sync::PoisonError::into_inner).clone()
+    }
+
+    /// Sends without waiting. The message is dropped if the actor is not running; a restart rebuilds its state.
+    pub fn do_send<M>(&self, message: M)
+    where
+        M: Message + Send + 'static,
+        M::Result: Send,
+        A: Handler<M>,
+        A::Context: ToEnvelope<A, M>,
+    {
+        if let Some(addr) = self.get() {
+            addr.do_send(message);
+        }
+    }
+
+    /// Sends a message and waits for the reply.
+    ///
+    /// # Errors
+    /// [`MailboxError::Closed`] if the actor is not running or exits before it replies.
+    pub fn send<M>(
+        &self,
+        message: M,
+    ) -> impl Future<Output = Result<M::Result, MailboxError>> + Send + use<A, M>
+    where
+        M: Message + Send + Unpin + 'static,
+        M::Result: Send,
+        A: Handler<M>,
+        A::Context: ToEnvelope<A, M>,
+    {
+        let addr = self.get();
+        async move {
+            match addr {
+                Some(addr) => addr.send(message).await,
+                None => Err(MailboxError::Closed),
+            }
+        }
+    }
+}
+
+/// Where an actor sends an event, without knowing which actor receives it.
+pub(crate) type Inbox<M> = Arc<dyn Fn(M) + Send + Sync + RefUnwindSafe>;
+
+impl<A: Actor<Context = Context<A>>> Slot<A> {
+    /// The inbox of this slot's actor for one event. It stays valid across restarts.
+    pub(crate) fn inbox<M: Message<Result = ()> + Send + 'static>(&self) -> Inbox<M>
+    where
+        A: Handler<M>,
+    {
+        let slot = self.clone();
+        Arc::new(move |event| slot.do_send(event))
+    }
+}

@@ -1,0 +1,314 @@
+//! A TCP connection to a broker, with one request in flight at a time.
+//!
+//! API versions are negotiated per connection, so reconnecting detects an upgraded broker. `versions.rs` also
+//! recognises Kafka 0.8 and 0.9, which lack ApiVersions. Requests use only versions that the broker supports.
+//!
+//! Every socket operation times out after `socket.timeout.ms`. After any error, requests and responses may be out of
+//! step, and the connection must be dropped. Retrying is the caller's job.
+//!
+//! From Kafka 2.0, a broker that throttles a client responds at once and then mutes the connection. The next request
+//! therefore waits for the reported throttle time, at most one minute. Older brokers delay the response itself.
+
+mod cluster;
+mod error;
+mod fetch;
+#[cfg(feature = "testkit")]
+pub(crate) mod memory;
+mod record_buffers;
+mod transport;
+mod versions;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_troupe_proto::config::{ConsumerConfig, ServerAddress};
+use kafka_troupe_proto::kafka::api_versions::ApiVersions;
+use kafka_troupe_proto::kafka::frame::{self, ApiKey, Request, Response};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::Instant;
+
+pub(crate) use cluster::ExpectedCluster;
+pub use error::{ConnectionError, ConnectionProblem};
+pub use fetch::FetchAnswer;
+use record_buffers::RecordBuffers;
+use transport::Socket;
+pub use transport::Transport;
+use versions::{Dialling, OldBrokers};
+
+use crate::base::sync::lock;
+
+/// The largest response that is read, in bytes; a fetch response may be larger by the size that was requested. The
+/// reply of a port that speaks TLS or HTTP looks like a larger response.
+pub const MAX_RESPONSE_BYTES: usize = 128 << 20;
+
+/// The initial capacity of a new response buffer. The buffer grows as data arrives, because the announced size may be
+/// wrong.
+const FIRST_RESERVE: usize = 64 << 10;
+
+/// Brokers that support this Fetch version respond first and then mute a throttled connection (KIP-219, Kafka 2.0).
+const MUTES_FROM_FETCH: i16 = 8;
+
+/// The longest wait of a throttled connection. Quota windows last seconds, so a longer throttle time is implausible.
+/// Sending early is harmless: the broker delays the request itself.
+const MAX_THROTTLE: Duration = Duration::from_secs(60);
+
+/// Options for connecting to brokers. Clones share a cache of detected 0.8 and 0.9 brokers, so only the first
+/// connection pays for the detection.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ConnectOptions {
+    /// `client.id`: identifies this client in the broker's logs, quotas and metrics.
+    pub client_id: String,
+    /// `socket.timeout.ms` (30 s): longest wait for the connection, and for the next bytes of a response.
+    pub socket_timeout: Duration,
+    /// How brokers are reached; TCP by default.
+    pub transport: Transport,
+    /// Brokers that are known not to support ApiVersions.
+    old_brokers: OldBrokers,
+    /// Addresses that have answered more than ApiVersions, and so require neither TLS nor SASL.
+    served_by: Arc<Mutex<BTreeSet<String>>>,
+    /// Connections to brokers of any other cluster are refused.
+    pub(crate) cluster: ExpectedCluster,
+}
+
+/// Every broker connection of a consumer takes its settings from this conversion.
+impl From<&ConsumerConfig> for ConnectOptions {
+    fn from(config: &ConsumerConfig) -> Self {
+        Self::new(&config.client_id, config.socket_timeout)
+    }
+}
+
+impl ConnectOptions {
+    /// Creates options for TCP connections with the given `client.id` and `socket.timeout.ms`.
+    pub fn new(client_id: impl Into<String>, socket_timeout: Duration) -> Self {
+        Self {
+            client_id: client_id.into(),
+            socket_timeout,
+            transport: Transport::default(),
+            old_brokers: OldBrokers::default(),
+            served_by: Arc::default(),
+            cluster: ExpectedCluster::default(),
+        }
+    }
+
+    pub(crate) fn with_timeout(self, socket_timeout: Duration) -> Self {
+        Self { socket_timeout, ..self }
+    }
+
+    fn served_by(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        lock(&self.served_by)
+    }
+}
+
+/// An open connection to a broker whose supported API versions are known.
+#[derive(Debug)]
+pub struct BrokerConnection {
+    address: String,
+    options: ConnectOptions,
+    stream: Socket,
+    versions: ApiVersions,
+    next_correlation_id: i32,
+    /// The end of the throttle time, before which the broker reads no request.
+    muted_until: Option<Instant>,
+    /// Whether any byte has arrived since the last request was sent.
+    has_received: bool,
+    /// This connection has added its address to those that have served requests.
+    has_served: bool,
+    /// The buffer of the last request, kept for reuse.
+    request: BytesMut,
+    record_buffers: RecordBuffers,
+}
+
+impl BrokerConnection {
+    /// Connects to `host:port` and negotiates API versions.
+    ///
+    /// # Errors
+    /// Fails if the connection is refused or times out, or if the server is not a broker of the expected Kafka cluster.
+    pub async fn connect(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
+        Dialling { host, port, options }.connect().await?.verify_cluster().await
+    }
+
+    /// Opens a connection without negotiating versions.
+    async fn dial(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
+        let address = ServerAddress::new(host, port).to_string();
+        let dialling = options.transport.dial(host, port);
+        let dialled = within(options.socket_timeout, "to connect", dialling).await;
+        Ok(Self {
+            stream: dialled.map_err(|problem| ConnectionError::new(&address, problem))?,
+            address,
+            options,
+            versions: ApiVersions::default(),
+            next_correlation_id: 0,
+            muted_until: None,
+            has_received: false,
+            has_served: false,
+            request: BytesMut::new(),
+            record_buffers: RecordBuffers::default(),
+        })
+    }
+
+    /// Returns the broker's address as `host:port`.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Returns the highest version of request `R` that both the broker and this client support.
+    ///
+    /// # Errors
+    /// [`ConnectionProblem::NoCommonVersion`]: the broker is too old or too new.
+    pub fn version_of<R: Request>(&self) -> Result<i16, ConnectionError> {
+        let ours = R::VERSIONS;
+        self.versions.choose_for::<R>().ok_or_else(|| {
+            let theirs = self.versions.range(R::API);
+            self.error(ConnectionProblem::NoCommonVersion { request: R::NAME, ours, theirs })
+        })
+    }
+
+    /// Sends a request in the highest common version and waits for its response.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, a timeout, an unsupported request or an invalid response. Drop the connection then.
+    pub async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, ConnectionError> {
+        let version = self.version_of::<R>()?;
+        let answered = self.exchange(request, version).await;
+        answered.map_err(|problem| self.error(problem))
+    }
+
+    async fn exchange<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, ConnectionProblem> {
+        let id = self.send(request, version).await?;
+        let size = self.read_head(id, MAX_RESPONSE_BYTES).await?;
+        let response = R::Response::decode(version, self.read_body(size).await?)?;
+        self.throttled(response.throttle_ms());
+        Ok(response)
+    }
+
+    /// Returns the remaining throttle time, during which the broker reads no request from this connection.
+    pub fn deaf_for(&self) -> Duration {
+        self.muted_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
+    }
+
+    async fn read_body(&mut self, size: usize) -> Result<Bytes, ConnectionProblem> {
+        let mut body = BytesMut::with_capacity(size.min(FIRST_RESERVE));
+        self.fill(&mut body, size).await?;
+        Ok(body.freeze())
+    }
+
+    /// Records the throttle time of a response.
+    fn throttled(&mut self, ms: i32) {
+        let time = Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(MAX_THROTTLE);
+        let mutes = self.versions.range(ApiKey::Fetch).is_some_and(|range| range.max >= MUTES_FROM_FETCH);
+        self.muted_until = (mutes && !time.is_zero()).then(|| Instant::now() + time);
+    }
+
+    /// Sends a request and returns its correlation id.
+    async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32, ConnectionProblem> {
+        if let Some(until) = self.muted_until.take() {
+            tokio::time::sleep_until(until).await;
+        }
+        let id = self.next_correlation_id;
+        self.next_correlation_id = id.wrapping_add(1);
+        self.has_received = false;
+        let mut out = std::mem::take(&mut self.request);
+        out.clear();
+        let out = frame::encode_request_into(out, request, version, id, &self.options.client_id)?;
+        within(self.options.socket_timeout, "to send a request", self.stream.write_all(&out)).await?;
+        self.request = out;
+        Ok(id)
+    }
+
+    /// Reads a response header, checks that its correlation id is `asked`, and returns the size of the body.
+    async fn read_head(&mut self, asked: i32, limit: usize) -> Result<usize, ConnectionProblem> {
+        let mut head = Self::head_buffer();
+        self.fill_head(&mut head, limit).await?;
+        let (answered, size) = split_head(head);
+        check_correlation(asked, answered)?;
+        if !std::mem::replace(&mut self.has_served, true) {
+            self.options.served_by().insert(self.address.clone());
+        }
+        Ok(size)
+    }
+
+    fn head_buffer() -> BytesMut {
+        BytesMut::with_capacity(frame::SIZE_PREFIX + 4)
+    }
+
+    /// Reads the size and the correlation id. Cancel safe: another call with the same `head` resumes the read.
+    async fn fill_head(&mut self, head: &mut BytesMut, limit: usize) -> Result<(), ConnectionProblem> {
+        self.fill(head, frame::SIZE_PREFIX).await?;
+        // check the size first: a reply in another protocol may end here
+        frame::response_size(size_prefix(head), limit)?;
+        self.fill(head, frame::SIZE_PREFIX + 4).await
+    }
+
+    /// Reads until the buffer holds `size` bytes. The buffer grows as data arrives, so a false size allocates at most
+    /// twice the bytes received.
+    async fn fill(&mut self, buffer: &mut BytesMut, size: usize) -> Result<(), ConnectionProblem> {
+        while buffer.len() < size {
+            if buffer.len() == buffer.capacity() {
+                buffer.reserve((size - buffer.len()).min(buffer.len().max(FIRST_RESERVE)));
+            }
+            let room = buffer.capacity().min(size) - buffer.len();
+            self.read_some(buffer, room).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads up to `most` bytes into the buffer's spare capacity, without zeroing it first.
+    async fn read_some(&mut self, buffer: &mut BytesMut, most: usize) -> Result<(), ConnectionProblem> {
+        let mut room = buffer.limit(most);
+        let read = self.stream.read_buf(&mut room);
+        match within(self.options.socket_timeout, "for a response", read).await? {
+            0 => Err(ConnectionProblem::Closed),
+            _ => {
+                self.has_received = true;
+                Ok(())
+            }
+        }
+    }
+
+    fn error(&self, problem: ConnectionProblem) -> ConnectionError {
+        self.options.old_brokers.expire(&self.address);
+        let unanswered = !self.has_received && problem.is_hang_up();
+        let hint = match problem {
+            ConnectionProblem::Closed if !self.options.served_by().contains(&self.address) => {
+                "; it has served no request yet, so it may be stopping, not support the request, or require TLS or SASL"
+            }
+            _ => "",
+        };
+        ConnectionError { unanswered, hint, ..ConnectionError::new(&self.address, problem) }
+    }
+}
+
+fn size_prefix(head: &[u8]) -> [u8; frame::SIZE_PREFIX] {
+    head.first_chunk().copied().unwrap_or_default()
+}
+
+/// Correlation id and size of the body, from a head that `fill_head` has checked.
+fn split_head(mut head: BytesMut) -> (i32, usize) {
+    let size = head.get_u32() as usize;
+    (head.get_i32(), size - 4)
+}
+
+fn check_correlation(asked: i32, answered: i32) -> Result<(), ConnectionProblem> {
+    if answered == asked { Ok(()) } else { Err(ConnectionProblem::CorrelationId { asked, answered }) }
+}
+
+async fn within<T>(
+    limit: Duration,
+    what: &'static str,
+    io: impl Future<Output = std::io::Result<T>>,
+) -> Result<T, ConnectionProblem> {
+    match tokio::time::timeout(limit, io).await {
+        Ok(done) => Ok(done?),
+        Err(_) => Err(ConnectionProblem::TimedOut { what, limit }),
+    }
+}
+
+#[cfg(test)]
+mod tests;

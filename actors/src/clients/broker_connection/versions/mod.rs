@@ -1,0 +1,244 @@
+//! Negotiates API versions, and detects brokers that predate the ApiVersions request.
+//!
+//! | Broker | Reaction to ApiVersions |
+//! |---|---|
+//! | 0.10 and later | responds |
+//! | 0.9 | ignores the request; the connection remains usable |
+//! | 0.8 | closes the connection |
+//!
+//! A slow or stopping broker looks the same at first. Mistaking it for an old one does silent harm: old request
+//! versions make it drop record headers and auto-create topics. A broker therefore counts as old only after it has
+//! responded to the [`probe`], which every old broker supports:
+//!
+//! * **0.9**: [`PROBE_DELAY`] after ApiVersions, the probe is sent on the same connection. Responses are ordered, so if the
+//!   probe's comes first, ApiVersions was ignored. A slow broker responds to both, a silent port to neither.
+//! * **0.8**: after the broker has closed the connection, a second connection sends the probe first. The broker is old
+//!   if it responds and then closes on ApiVersions again. The caller gets a third connection.
+//!
+//! The result is cached by address and shared between clones of the options. It is trusted for [`FRESH`], or until a
+//! connection to the address fails, which may indicate an upgrade. After that, the next connection repeats the matching
+//! check without the initial wait.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kafka_troupe_proto::config::ServerAddress;
+use kafka_troupe_proto::kafka::api_versions::{ApiVersions, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_troupe_proto::kafka::frame::{ApiKey, Response};
+use kafka_troupe_proto::kafka::list_offsets::ListOffsetsRequest;
+use tokio::time::{Instant, timeout};
+
+use super::{
+    BrokerConnection, ConnectOptions, ConnectionError, ConnectionProblem, MAX_RESPONSE_BYTES,
+    check_correlation, split_head,
+};
+use crate::base::sync::lock;
+
+/// How long to wait for the ApiVersions response before sending the probe.
+const PROBE_DELAY: Duration = Duration::from_secs(1);
+/// How long a detection is trusted: enough for the connections of one startup, too short for a broker upgrade.
+const FRESH: Duration = Duration::from_secs(10);
+/// The version of all requests that are sent during negotiation.
+const FIRST: i16 = 0;
+
+/// An empty ListOffsets request. Kafka 0.8 and 0.9 respond at once; it needs no permission and has no side effect.
+fn probe() -> ListOffsetsRequest {
+    ListOffsetsRequest::default()
+}
+
+/// How an old broker reacts to ApiVersions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reaction {
+    Closes,
+    Swallows,
+}
+
+impl Reaction {
+    fn versions(self) -> ApiVersions {
+        match self {
+            Self::Closes => ApiVersions::for_0_8(),
+            Self::Swallows => ApiVersions::for_0_9(),
+        }
+    }
+}
+
+/// A detected 0.8 or 0.9 broker.
+#[derive(Clone, Copy, Debug)]
+struct Old {
+    manner: Reaction,
+    /// When the broker was detected; `None` after a connection to it has failed.
+    proven: Option<Instant>,
+}
+
+/// Old brokers by address. Clones share the map.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OldBrokers(Arc<Mutex<BTreeMap<String, Old>>>);
+
+impl OldBrokers {
+    fn with<T>(&self, what: impl FnOnce(&mut BTreeMap<String, Old>) -> T) -> T {
+        what(&mut lock(&self.0))
+    }
+
+    fn recall(&self, address: &str) -> Option<Old> {
+        self.with(|known| known.get(address).copied())
+    }
+
+    fn note(&self, address: &str, manner: Reaction) {
+        let old = Old { manner, proven: Some(Instant::now()) };
+        if self.with(|known| known.insert(address.to_owned(), old)).is_none_or(|was| was.manner != manner) {
+            tracing::info!(
+                address,
+                ?manner,
+                "detected a Kafka 0.8 or 0.9 broker, which does not support ApiVersions"
+            );
+        }
+    }
+
+    fn forget(&self, address: &str) {
+        self.with(|known| known.remove(address));
+    }
+
+    /// Expires the entry after a connection failure, because the broker may restart with another version.
+    pub(super) fn expire(&self, address: &str) {
+        self.with(|known| {
+            if let Some(old) = known.get_mut(address) {
+                old.proven = None;
+            }
+        });
+    }
+}
+
+impl Old {
+    fn is_fresh(&self) -> bool {
+        self.proven.is_some_and(|at| at.elapsed() < FRESH)
+    }
+}
+
+/// The outcome of an ApiVersions request.
+enum Negotiated {
+    Versions(ApiVersions),
+    /// The versions arrived after the probe was sent. The probe's response is still pending on the connection.
+    Late(ApiVersions),
+    /// The broker responded only to the probe.
+    Swallowed,
+    /// The connection was closed.
+    Closed,
+}
+
+/// A connection attempt.
+pub(super) struct Dialling<'a> {
+    pub(super) host: &'a str,
+    pub(super) port: u16,
+    pub(super) options: ConnectOptions,
+}
+
+impl Dialling<'_> {
+    /// Opens a connection whose versions are known.
+    pub(super) async fn connect(self) -> Result<BrokerConnection, ConnectionError> {
+        let address = ServerAddress::new(self.host, self.port).to_string();
+        let connected = match self.options.old_brokers.recall(&address) {
+            Some(old) if old.is_fresh() => self.dial_old(old.manner).await,
+            Some(Old { manner: Reaction::Closes, .. }) => self.detect_0_8().await,
+            Some(Old { manner: Reaction::Swallows, .. }) => self.ask(Duration::ZERO).await,
+            None => self.ask(PROBE_DELAY).await,
+        };
+        if connected.is_err() {
+            // the next attempt detects from scratch, because the broker may have been replaced
+            self.options.old_brokers.forget(&address);
+        }
+        connected
+    }
+
+    async fn dial(&self) -> Result<BrokerConnection, ConnectionError> {
+        BrokerConnection::dial(self.host, self.port, self.options.clone()).await
+    }
+
+    async fn dial_old(&self, manner: Reaction) -> Result<BrokerConnection, ConnectionError> {
+        Ok(self.dial().await?.with(manner.versions()))
+    }
+
+    async fn ask(&self, patience: Duration) -> Result<BrokerConnection, ConnectionError> {
+        let mut connection = self.dial().await?;
+        match connection.negotiate(patience).await? {
+            Negotiated::Closed => self.detect_0_8().await,
+            outcome => self.finish(connection, outcome).await,
+        }
+    }
+
+    /// Checks for Kafka 0.8, which responds to the probe but closes the connection on ApiVersions.
+    async fn detect_0_8(&self) -> Result<BrokerConnection, ConnectionError> {
+        let mut connection = self.dial().await?;
+        let probed = connection.exchange(&probe(), FIRST).await;
+        probed.map_err(|problem| connection.error(problem))?;
+        let outcome = connection.negotiate(PROBE_DELAY).await?;
+        self.finish(connection, outcome).await
+    }
+
+    async fn finish(
+        &self,
+        connection: BrokerConnection,
+        outcome: Negotiated,
+    ) -> Result<BrokerConnection, ConnectionError> {
+        let (address, old_brokers) = (connection.address(), &self.options.old_brokers);
+        match outcome {
+            Negotiated::Versions(versions) => {
+                old_brokers.forget(address);
+                Ok(connection.with(versions))
+            }
+            Negotiated::Late(versions) => {
+                old_brokers.forget(address);
+                Ok(self.dial().await?.with(versions))
+            }
+            Negotiated::Swallowed => {
+                old_brokers.note(address, Reaction::Swallows);
+                Ok(connection.with(Reaction::Swallows.versions()))
+            }
+            Negotiated::Closed => {
+                old_brokers.note(address, Reaction::Closes);
+                self.dial_old(Reaction::Closes).await
+            }
+        }
+    }
+}
+
+impl BrokerConnection {
+    fn with(self, versions: ApiVersions) -> Self {
+        Self { versions, ..self }
+    }
+
+    async fn negotiate(&mut self, patience: Duration) -> Result<Negotiated, ConnectionError> {
+        match self.ask_versions(patience.min(self.options.socket_timeout / 2)).await {
+            Err(problem) if problem.is_hang_up() => Ok(Negotiated::Closed),
+            outcome => outcome.map_err(|problem| self.error(problem)),
+        }
+    }
+
+    async fn ask_versions(&mut self, patience: Duration) -> Result<Negotiated, ConnectionProblem> {
+        let asked = self.send(&ApiVersionsRequest, FIRST).await?;
+        let mut head = Self::head_buffer();
+        let mut probed = None;
+        match timeout(patience, self.fill_head(&mut head, MAX_RESPONSE_BYTES)).await {
+            Ok(filled) => filled?,
+            Err(_) => {
+                probed = Some(self.send(&probe(), FIRST).await?);
+                self.fill_head(&mut head, MAX_RESPONSE_BYTES).await?;
+            }
+        }
+        let (answered, size) = split_head(head);
+        let body = self.read_body(size).await?;
+        if Some(answered) == probed {
+            return Ok(Negotiated::Swallowed);
+        }
+        check_correlation(asked, answered)?;
+        let response = ApiVersionsResponse::decode(FIRST, body)?;
+        match (response.error.ok(), probed) {
+            (Ok(()), None) => Ok(Negotiated::Versions(response.versions)),
+            (Ok(()), Some(_)) => Ok(Negotiated::Late(response.versions)),
+            (Err(error), _) => Err(ConnectionProblem::Refused { api: ApiKey::ApiVersions, error }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

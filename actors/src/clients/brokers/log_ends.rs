@@ -1,0 +1,132 @@
+//! Asks a leader for the start or end offsets of its logs, or for offsets by timestamp.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::list_offsets::{
+    EARLIEST, LATEST, ListOffsetsRequest, ListOffsetsTopic, ListedOffset,
+};
+use tokio::time::timeout;
+
+use super::BrokerAddress;
+use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError};
+
+/// The timeout for log start offsets that are needed only for reporting.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The ListOffsets version that searches by segment modification time instead of record timestamp.
+const SEGMENT_TIMES: i16 = 0;
+
+pub(crate) type Listed = BTreeMap<TopicPartition, ListedOffset>;
+
+/// The result of [`LeaderConnection::list_ends`].
+pub(crate) struct Ends {
+    /// The requested offsets.
+    pub(crate) asked: Listed,
+    /// The log start offsets of partitions for which another offset was requested; used to count skipped offsets.
+    pub(crate) begins: Listed,
+}
+
+/// A connection to a leader for offset queries.
+pub(crate) struct LeaderConnection {
+    pub(crate) connection: BrokerConnection,
+    read_committed: bool,
+}
+
+impl LeaderConnection {
+    /// Connects to `broker`. With `read_committed`, the end of a log is its last stable offset.
+    pub(crate) async fn connect(
+        broker: &BrokerAddress,
+        options: ConnectOptions,
+        read_committed: bool,
+    ) -> Result<Self, ConnectionError> {
+        let connection = BrokerConnection::connect(&broker.host, broker.port, options).await?;
+        Ok(Self { connection, read_committed })
+    }
+
+    /// Looks up one offset per partition: `EARLIEST`, `LATEST`, or a timestamp in milliseconds since the Unix epoch.
+    ///
+    /// A timestamp yields the first record at or after that time, or the log end if there is none. Brokers before
+    /// 0.10.1 yield the start of the newest segment that was not modified after that time, which is at or before that
+    /// record. They find nothing if all segments are newer, so the result is then the log start.
+    pub(crate) async fn list_ends(
+        &mut self,
+        wanted: &[(TopicPartition, i64)],
+    ) -> Result<Ends, ConnectionError> {
+        // read the log end before searching, or records appended between the two requests would be skipped
+        let mut in_place_of_none = self.list(at(wanted, |time| time >= 0, LATEST)).await?;
+        let mut asked = self.list(wanted.to_vec()).await?;
+        let mut none = wanted.to_vec();
+        none.retain(|(key, time)| *time >= 0 && asked.get(key).is_some_and(is_none));
+        if self.connection.version_of::<ListOffsetsRequest>()? == SEGMENT_TIMES {
+            in_place_of_none = self.list(at(&none, |_| true, EARLIEST)).await?;
+        }
+        asked.extend(none.iter().filter_map(|(key, _)| in_place_of_none.remove_entry(key)));
+        // needed only for reporting, so a failure is ignored
+        let begins = self.list(at(wanted, |time| time != EARLIEST, EARLIEST));
+        let begins = timeout(PATIENCE, begins).await.ok().and_then(Result::ok).unwrap_or_default();
+        Ok(Ends { asked, begins })
+    }
+
+    /// Asks for the start and the high watermark of each log. An offset inside an open transaction is valid, so the
+    /// isolation level is ignored.
+    pub(crate) async fn bounds(&mut self, keys: &[TopicPartition]) -> Result<[Listed; 2], ConnectionError> {
+        let at = |time| keys.iter().map(|key| (key.clone(), time)).collect();
+        Ok([self.list_as(at(EARLIEST), false).await?, self.list_as(at(LATEST), false).await?])
+    }
+
+    /// Sends one ListOffsets request for the given partitions and timestamps.
+    pub(crate) async fn list(
+        &mut self,
+        wanted: Vec<(TopicPartition, i64)>,
+    ) -> Result<Listed, ConnectionError> {
+        self.list_as(wanted, self.read_committed).await
+    }
+
+    async fn list_as(
+        &mut self,
+        wanted: Vec<(TopicPartition, i64)>,
+        read_committed: bool,
+    ) -> Result<Listed, ConnectionError> {
+        if wanted.is_empty() {
+            return Ok(Listed::new());
+        }
+        let mut topics: BTreeMap<Arc<str>, Vec<(i32, i64)>> = BTreeMap::new();
+        for (key, time) in wanted {
+            topics.entry(key.topic).or_default().push((key.partition, time));
+        }
+        let topics = topics.into_iter().map(|(topic, partitions)| ListOffsetsTopic { topic, partitions });
+        let request = ListOffsetsRequest { read_committed, topics: topics.collect() };
+        let topics = self.connection.call(&request).await?.topics.into_iter();
+        Ok(by_partition(topics.map(|it| (it.topic, it.partitions)), |listed| listed.partition))
+    }
+}
+
+/// Selects the partitions whose timestamp satisfies `which`, and pairs them with the timestamp `other`.
+fn at(
+    wanted: &[(TopicPartition, i64)],
+    which: impl Fn(i64) -> bool,
+    other: i64,
+) -> Vec<(TopicPartition, i64)> {
+    wanted.iter().filter(|(_, time)| which(*time)).map(|(key, _)| (key.clone(), other)).collect()
+}
+
+/// Whether the search succeeded but found no offset.
+fn is_none(listed: &ListedOffset) -> bool {
+    listed.error.is_ok() && listed.offset.is_none()
+}
+
+/// Flattens a response's per-topic lists into a map. `number` returns an entry's partition number.
+pub(crate) fn by_partition<T>(
+    topics: impl Iterator<Item = (Arc<str>, Vec<T>)>,
+    number: impl Fn(&T) -> i32,
+) -> BTreeMap<TopicPartition, T> {
+    let mut all = BTreeMap::new();
+    for (topic, partitions) in topics {
+        let keyed = |it: T| (TopicPartition::new(Arc::clone(&topic), number(&it)), it);
+        all.extend(partitions.into_iter().map(keyed));
+    }
+    all
+}

@@ -1,0 +1,29 @@
+//! The brokers of a cluster, and the lookups that several actors need: leaders, log offsets and the group coordinator.
+
+mod group_coordinator;
+mod known;
+pub(crate) mod leaders;
+pub(crate) mod log_ends;
+
+use actix::Message;
+
+pub(crate) use group_coordinator::{find_coordinator, hint};
+pub use known::KnownBrokers;
+pub(crate) use leaders::{Leaders, Led, PATIENCE, ask_metadata, find_leaders, in_turn};
+pub(crate) use log_ends::{LeaderConnection, Listed};
+
+/// A broker's address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrokerAddress {
+    /// The broker's `broker.id`.
+    pub id: i32,
+    /// Host name or address, without brackets.
+    pub host: String,
+    /// The TCP port.
+    pub port: u16,
+}
+
+/// Replaces the list of registered brokers. Fetchers reconnect if their broker's address has changed.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct SetBrokers(pub Vec<BrokerAddress>);

@@ -1,0 +1,17 @@
+//! The ZooKeeper client: the traits in [`port`], and their implementation on `zookeeper-async`.
+
+mod client;
+mod client_thread;
+mod config;
+mod error;
+mod establish;
+pub(crate) mod negotiation;
+pub mod port;
+mod probe;
+mod relay;
+mod servers;
+
+pub use client::{ZOOKEEPER_LOG_FILTER, ZooKeeperAsync};
+pub use client_thread::CLIENT_THREAD;
+pub use config::SessionConfig;
+pub use error::{ZkCall, ZkError};

@@ -1,0 +1,71 @@
+//! The session timeout, which is negotiated again on every connection.
+//!
+//! A server applies its own bounds when it receives the connect request, and the session expires by the result whether
+//! or not the reply arrives. Three steps keep the lease shorter than the session:
+//!
+//! 1. The relay first opens a throw-away session, and lowers the timeout to the value that the server grants. This also
+//!    covers a request that a stalled server processes much later.
+//! 2. One address may stand for several servers. So before the request is sent, the lease is cut back to what the
+//!    shortest supported timeout allows. Only a heartbeat sent after that extends it again.
+//! 3. The timeout in the reply is applied before the library sees the reply.
+//!
+//! The timeout of a session never rises: a new leader restores the value with which the session was created.
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use super::port::ConnectSpec;
+use crate::base::sync::lock;
+use crate::data::lease::{Lease, SessionEpoch};
+
+/// The shortest session timeout that the client library supports: below it, its read timeout becomes 0.
+pub(crate) const MIN_SESSION_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The timeout of one session, and the lease that depends on it.
+pub(super) struct Negotiation {
+    session: SessionEpoch,
+    lease: Option<Arc<Lease>>,
+    timeout: Mutex<Duration>,
+}
+
+impl Negotiation {
+    pub(super) fn new(spec: &ConnectSpec) -> Self {
+        Self { session: spec.session, lease: spec.lease.clone(), timeout: Mutex::new(spec.session_timeout) }
+    }
+
+    /// The shortest timeout that was requested or granted so far.
+    pub(super) fn timeout(&self) -> Duration {
+        *lock(&self.timeout)
+    }
+
+    /// Prepares for a connect request to a server that granted `probed` to a throw-away session.
+    pub(super) fn begin(&self, probed: Duration) {
+        self.granted(probed);
+        self.shorten_lease(MIN_SESSION_TIMEOUT);
+    }
+
+    /// Applies a timeout that a server granted.
+    pub(super) fn granted(&self, granted: Duration) {
+        let mut timeout = lock(&self.timeout);
+        *timeout = granted.min(*timeout);
+        if granted < MIN_SESSION_TIMEOUT {
+            self.shorten_lease(Duration::ZERO);
+        }
+    }
+
+    fn shorten_lease(&self, timeout: Duration) {
+        if let Some(lease) = &self.lease {
+            lease.shorten(self.session, timeout * 2 / 3);
+        }
+    }
+}
+
+/// Fails if the client cannot work with the session timeout that a server granted.
+pub(crate) fn check_granted(granted: Duration) -> Result<(), String> {
+    if granted >= MIN_SESSION_TIMEOUT {
+        return Ok(());
+    }
+    Err(format!(
+        "the ensemble grants a session timeout of {granted:?} only; {MIN_SESSION_TIMEOUT:?} are needed: \
+         raise zookeeper.session.timeout.ms or the server's maxSessionTimeout"
+    ))
+}

@@ -1,0 +1,189 @@
+//! Finds a server of the ensemble that grants sessions.
+//!
+//! Names are resolved again for every search, because servers can return with new addresses. All names are resolved
+//! concurrently; one that fails or hangs keeps its last addresses and does not hold up the others.
+use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use kafka_troupe_proto::config::ServerAddress;
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::probe;
+
+/// Longest wait for one server's answer.
+pub(super) const LONGEST_PROBE: Duration = Duration::from_secs(2);
+/// How long the other names or servers may take once one is usable.
+const GRACE: Duration = Duration::from_millis(200);
+/// Least time between two resolutions, so that an outage does not flood the name service.
+const RESOLVE_PAUSE: Duration = Duration::from_millis(500);
+
+type Resolved = io::Result<Vec<SocketAddr>>;
+type Resolver = Box<dyn Fn(ServerAddress) -> BoxFuture<'static, Resolved> + Send>;
+
+/// A server that has just granted a throw-away session.
+#[derive(Clone, Copy)]
+pub(super) struct Probed {
+    pub(super) address: SocketAddr,
+    pub(super) granted: Duration,
+}
+
+/// One entry of `zookeeper.connect`.
+struct Name {
+    host: ServerAddress,
+    /// The result of the last successful resolution.
+    addresses: Vec<SocketAddr>,
+    is_resolving: bool,
+}
+
+/// The servers of `zookeeper.connect`.
+pub(super) struct Servers {
+    names: Vec<Name>,
+    resolver: Resolver,
+    /// Resolutions in progress, with the index of their name.
+    resolving: FuturesUnordered<BoxFuture<'static, (usize, Resolved)>>,
+    resolved_at: Instant,
+    /// All addresses, the next to try first.
+    queue: VecDeque<SocketAddr>,
+}
+
+impl Servers {
+    pub(super) fn new(hosts: &[ServerAddress]) -> Self {
+        async fn resolve(name: ServerAddress) -> Resolved {
+            Ok(lookup_host((name.host, name.port)).await?.collect())
+        }
+        Self::with_resolver(hosts, Box::new(|name| resolve(name).boxed()))
+    }
+
+    fn with_resolver(hosts: &[ServerAddress], resolver: Resolver) -> Self {
+        let name = |host| Name { host, addresses: Vec::new(), is_resolving: false };
+        Self {
+            names: hosts.iter().cloned().map(name).collect(),
+            resolver,
+            resolving: FuturesUnordered::new(),
+            resolved_at: Instant::now(),
+            queue: VecDeque::new(),
+        }
+    }
+
+    /// The number of known addresses.
+    pub(super) fn count(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// Whether there is, or may come to be, more than one address.
+    pub(super) fn are_several(&self) -> bool {
+        self.count() > 1 || self.names.iter().any(|name| name.addresses.is_empty())
+    }
+
+    /// Resolves all names, waiting up to `patience` for the first. Returns a message for each name that failed.
+    pub(super) async fn resolve(&mut self, patience: Duration) -> Vec<String> {
+        for (index, name) in self.names.iter_mut().enumerate().filter(|(_, name)| !name.is_resolving) {
+            name.is_resolving = true;
+            self.resolving.push((self.resolver)(name.host.clone()).map(move |found| (index, found)).boxed());
+        }
+        let (mut until, mut failed) = (Instant::now() + patience, Vec::new());
+        while let Ok(Some((index, resolved))) = timeout_at(until, self.resolving.next()).await {
+            let name = &mut self.names[index];
+            name.is_resolving = false;
+            match resolved {
+                Ok(addresses) => (name.addresses, until) = (addresses, until.min(Instant::now() + GRACE)),
+                Err(error) => failed.push(format!("{}: {error}", name.host)),
+            }
+        }
+        let slow = self.names.iter().filter(|name| name.is_resolving);
+        failed.extend(slow.map(|name| format!("{}: no name service answered in time", name.host)));
+        // new addresses come first, in random order, so that members spread over the servers
+        let mut all: Vec<_> = self.names.iter().flat_map(|name| &name.addresses).copied().collect();
+        let random = RandomState::new();
+        all.sort_by_cached_key(|it| (self.queue.iter().position(|known| known == it), random.hash_one(it)));
+        all.dedup();
+        (self.queue, self.resolved_at) = (all.into(), Instant::now());
+        failed
+    }
+
+    /// Puts the servers first that accept a connection now, because probing one that is switched off takes time.
+    pub(super) async fn prefer_reachable(&mut self, patience: Duration) {
+        if self.count() < 2 {
+            return;
+        }
+        let dial = async |address| TcpStream::connect(address).await.map(|_| address);
+        let mut dials: FuturesUnordered<_> = self.queue.iter().copied().map(dial).collect();
+        let (mut until, mut reachable) = (Instant::now() + patience, Vec::new());
+        while let Ok(Some(dialled)) = timeout_at(until, dials.next()).await {
+            if let Ok(address) = dialled {
+                reachable.push(address);
+                until = until.min(Instant::now() + GRACE);
+            }
+        }
+        let rank = |address: &SocketAddr| reachable.iter().position(|it| it == address).unwrap_or(usize::MAX);
+        self.queue.make_contiguous().sort_by_key(rank);
+    }
+
+    /// Probes each server in turn for up to `patience`, until one grants a session. The error is that of the last.
+    pub(super) async fn find(&mut self, wanted: Duration, patience: Duration) -> Result<Probed, String> {
+        if self.resolved_at.elapsed() >= RESOLVE_PAUSE {
+            self.resolve(GRACE).await;
+        }
+        let mut last = String::new();
+        for _ in 0..self.count() {
+            let address = self.queue[0];
+            self.queue.rotate_left(1);
+            match timeout(patience, probe::granted_timeout(address, wanted)).await {
+                Ok(Ok(granted)) => return Ok(Probed { address, granted }),
+                Ok(Err(error)) => last = format!("{address}: {error}"),
+                Err(_) => last = format!("{address}: no answer"),
+            }
+        }
+        Err(last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::sync::{Arc, Mutex};
+
+    use troupe_cluster::{Cluster, Proxy};
+
+    use super::super::SessionConfig;
+    use super::super::establish::establish;
+    use super::super::port::{ConnectSpec, NodeMode};
+    use super::*;
+    use crate::data::lease::SessionEpoch;
+
+    #[tokio::test]
+    async fn a_session_follows_names_to_new_addresses_while_another_name_hangs() {
+        let server = Cluster::builder().brokers(0).start().unwrap();
+        let proxy = || Proxy::start(server.zookeeper_connect()).unwrap();
+        let mut config = SessionConfig::new("hangs:1,first:1,late:1".parse().unwrap());
+        let patience = Duration::from_secs(20);
+        (config.session_timeout, config.connection_timeout) = (patience, patience);
+        // the only name that resolves, and where it leads
+        let record = Arc::new(Mutex::new(("first", proxy())));
+        let dns = Arc::clone(&record);
+        let resolver: Resolver = Box::new(move |name| match &*dns.lock().unwrap() {
+            _ if name.host == "hangs" => pending().boxed(),
+            (host, proxy) if name.host == *host => ready(Ok(vec![proxy.address().parse().unwrap()])).boxed(),
+            _ => ready(Err(io::ErrorKind::NotFound.into())).boxed(),
+        });
+        let servers = Servers::with_resolver(config.servers.hosts(), resolver);
+        let spec = ConnectSpec::new(SessionEpoch(1), &config);
+        let client = establish(spec, servers, Arc::new(|_| {})).await.unwrap();
+        client.create("/member", Vec::new(), NodeMode::Ephemeral).await.unwrap();
+        for host in ["first", "late"] {
+            let (_, old) = std::mem::replace(&mut *record.lock().unwrap(), (host, proxy()));
+            old.cut();
+            let until = Instant::now() + patience;
+            while !matches!(client.exists("/member", false).await, Ok(Some(_))) {
+                assert!(Instant::now() < until, "the session did not reach the new address of {host}");
+            }
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! The lease: the deadline until which this process may act as a member of its group.
+//!
+//! The server can expire a membership without the member noticing: the network is partitioned, or the process is
+//! stopped (SIGSTOP, suspend, a paused virtual machine). The right to deliver or commit is therefore a *deadline* that
+//! is checked each time. A message would not do, because a resumed process would drain its mailbox first.
+//!
+//! * Only a heartbeat that the server confirms extends the lease, counted from when it was *sent*. After a pause longer
+//!   than the lease, only a heartbeat sent after the pause can resume delivery.
+//! * Whoever renews the lease must make it end before the membership can expire. With ZooKeeper it lasts at most 2/3 of
+//!   the session timeout (`zk_session::heartbeat`), and each reconnect shortens it (`zk_session::negotiation`).
+//! * A lease covers one *session*, an uninterrupted period of membership. Claims of an earlier session are not covered,
+//!   even if the rebalance coordinator has not handled the expiry yet.
+//! * Time is measured with `CLOCK_BOOTTIME`, which advances while the machine is suspended.
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use rustix::time::Timespec;
+
+use crate::base::clock;
+use crate::base::sync::lock;
+
+/// The local sequence number of a session, an uninterrupted period of group membership. 0 means no session.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SessionEpoch(pub u64);
+
+/// A point in time since boot, suspended time included (`CLOCK_BOOTTIME`), in nanoseconds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct BootInstant(u64);
+
+impl BootInstant {
+    /// Returns the current time.
+    pub fn now() -> Self {
+        let time = clock::boot_time();
+        let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
+        let nanos = u64::try_from(time.tv_nsec).unwrap_or(0);
+        Self(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
+    }
+
+    /// Returns the time since `earlier`, or zero if `earlier` is later.
+    pub fn since(self, earlier: Self) -> Duration {
+        Duration::from_nanos(self.0.saturating_sub(earlier.0))
+    }
+}
+
+impl std::ops::Add<Duration> for BootInstant {
+    type Output = Self;
+
+    fn add(self, span: Duration) -> Self {
+        Self(self.0.saturating_add(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)))
+    }
+}
+
+/// The cached result of the last [`Lease::is_still_live_in`] call, which makes per-record checks cheap.
+#[derive(Debug, Clone, Copy)]
+pub struct LeaseCheck {
+    /// The deadline at the last check, or 0 if that check failed.
+    deadline: u64,
+    /// The coarse time of that check.
+    tick: Timespec,
+}
+
+impl LeaseCheck {
+    /// The coarse time of the last check that found the lease live.
+    #[inline]
+    pub(crate) fn tick(&self) -> Timespec {
+        self.tick
+    }
+}
+
+impl Default for LeaseCheck {
+    fn default() -> Self {
+        Self { deadline: 0, tick: Timespec { tv_sec: 0, tv_nsec: 0 } }
+    }
+}
+
+/// The shared deadline before which a group member may deliver records and commit offsets (INV-1). Starts closed.
+///
+/// A check costs one atomic load and one clock read. Writers take a lock, so that a late heartbeat response cannot
+/// reopen a closed session.
+#[derive(Debug, Default)]
+pub struct Lease {
+    /// Nanoseconds of `CLOCK_BOOTTIME`; 0 is closed.
+    deadline: AtomicU64,
+    /// The session to which the deadline applies.
+    holder: AtomicU64,
+    writer: Mutex<Writer>,
+}
+
+#[derive(Debug, Default)]
+struct Writer {
+    /// Sessions up to and including this one are closed permanently.
+    closed: SessionEpoch,
+    /// When the deadline was last cut back, and for which session.
+    shortened: Option<(SessionEpoch, BootInstant)>,
+}
+
+impl Lease {
+    /// Creates a closed lease.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Whether a record may be delivered or a commit sent now.
+    pub fn is_live(&self) -> bool {
+        let deadline = self.deadline.load(Ordering::Acquire);
+        deadline != 0 && BootInstant::now().0 < deadline
+    }
+
+    /// Whether `session` holds the lease now. A claim of an earlier session is not covered by the next one's lease.
+    pub fn is_live_in(&self, session: SessionEpoch) -> bool {
+        // Load the deadline first. The writer stores a new holder before its deadline, so if the holder is still
+        // `session` afterwards, the deadline did not belong to a later session.
+        self.is_live() && self.holder.load(Ordering::Acquire) == session.0
+    }
+
+    /// A cheaper [`is_live_in`](Self::is_live_in) for per-record checks: reads the precise clock only once per tick of
+    /// the coarse clock.
+    ///
+    /// Pauses are still detected. The coarse clock advances while the process is stopped, and the kernel updates it
+    /// before a suspend, so the first check after a pause sees a new tick. The lease can be overrun by less than one
+    /// tick, which is negligible compared with its safety margin (a third of the session timeout with ZooKeeper).
+    #[inline]
+    pub fn is_still_live_in(&self, session: SessionEpoch, last: &mut LeaseCheck) -> bool {
+        let deadline = self.deadline.load(Ordering::Acquire);
+        let tick = clock::tick();
+        if deadline == 0 || deadline != last.deadline || tick != last.tick {
+            // the tick was read first, so the next check detects a pause between the two clock reads
+            if !self.is_live_in(session) {
+                *last = LeaseCheck::default();
+                return false;
+            }
+            *last = LeaseCheck { deadline, tick };
+        }
+        self.holder.load(Ordering::Acquire) == session.0
+    }
+
+    /// Returns the time left, or zero if the lease is closed or expired.
+    pub fn remaining(&self) -> Duration {
+        let deadline = self.deadline.load(Ordering::Acquire);
+        BootInstant(deadline).since(BootInstant::now())
+    }
+
+    /// Extends the deadline of `session` to `until`, if that is later. Returns `false` and changes nothing if the
+    /// session is closed or older than the current holder.
+    pub fn extend_to(&self, session: SessionEpoch, until: BootInstant) -> bool {
+        let writer = lock(&self.writer);
+        let holder = self.holder.load(Ordering::Acquire);
+        if session <= writer.closed || session.0 < holder {
+            return false;
+        }
+        if session.0 > holder {
+            // the old deadline must not be read together with the new holder
+            self.deadline.store(0, Ordering::Release);
+            self.holder.store(session.0, Ordering::Release);
+            self.deadline.store(until.0, Ordering::Release);
+        } else {
+            self.deadline.fetch_max(until.0, Ordering::AcqRel);
+        }
+        true
+    }
+
+    /// Limits the lease of `session` to `left` from now, until the next extension.
+    pub(crate) fn shorten(&self, session: SessionEpoch, left: Duration) {
+        let mut writer = lock(&self.writer);
+        let now = BootInstant::now();
+        writer.shortened = writer.shortened.max(Some((session, now)));
+        if self.holder.load(Ordering::Acquire) == session.0 {
+            self.deadline.fetch_min((now + left).0, Ordering::AcqRel);
+        }
+    }
+
+    /// When [`shorten`](Self::shorten) was last called for `session`.
+    pub(crate) fn shortened_at(&self, session: SessionEpoch) -> Option<BootInstant> {
+        let writer = lock(&self.writer);
+        writer.shortened.filter(|(of, _)| *of == session).map(|(_, at)| at)
+    }
+
+    /// Permanently closes `session` and all earlier ones: delivery stops at the next check. A newer session is not
+    /// affected.
+    pub fn close(&self, session: SessionEpoch) {
+        let mut writer = lock(&self.writer);
+        writer.closed = writer.closed.max(session);
+        if self.holder.load(Ordering::Acquire) <= session.0 {
+            self.deadline.store(0, Ordering::Release);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn starts_closed_and_lives_until_its_deadline() {
+        let lease = Lease::new();
+        assert!(!lease.is_live());
+        assert_eq!(lease.remaining(), Duration::ZERO);
+        assert!(lease.extend_to(SessionEpoch(1), BootInstant::now() + HOUR));
+        assert!(lease.is_live());
+        assert!(lease.remaining() > HOUR / 2);
+    }
+
+    #[test]
+    fn a_heartbeat_sent_before_a_long_pause_opens_nothing() {
+        let lease = Lease::new();
+        let sent_long_ago = BootInstant(1);
+        assert!(lease.extend_to(SessionEpoch(1), sent_long_ago + Duration::from_nanos(1)));
+        assert!(!lease.is_live());
+    }
+
+    #[test]
+    fn a_late_heartbeat_does_not_open_a_closed_session() {
+        let lease = Lease::new();
+        lease.extend_to(SessionEpoch(1), BootInstant::now() + HOUR);
+        lease.close(SessionEpoch(1));
+        assert!(!lease.is_live());
+        assert!(!lease.extend_to(SessionEpoch(1), BootInstant::now() + HOUR));
+        assert!(!lease.is_live());
+        assert!(lease.extend_to(SessionEpoch(2), BootInstant::now() + HOUR));
+        assert!(lease.is_live());
+    }
+
+    #[test]
+    fn an_old_session_neither_closes_nor_extends_a_newer_one() {
+        let lease = Lease::new();
+        lease.extend_to(SessionEpoch(2), BootInstant::now() + HOUR);
+        lease.close(SessionEpoch(1));
+        assert!(lease.is_live());
+        assert!(!lease.extend_to(SessionEpoch(1), BootInstant::now() + HOUR * 2));
+        assert!(lease.remaining() <= HOUR);
+    }
+
+    #[test]
+    fn a_shorter_extension_does_not_shorten_the_lease() {
+        let lease = Lease::new();
+        lease.extend_to(SessionEpoch(1), BootInstant::now() + HOUR);
+        lease.extend_to(SessionEpoch(1), BootInstant::now());
+        assert!(lease.is_live());
+    }
+
+    #[test]
+    fn a_repeated_check_sees_the_end_and_a_change_of_session_at_once() {
+        let (lease, mut last) = (Lease::new(), LeaseCheck::default());
+        let mut is_live = |lease: &Lease, session| lease.is_still_live_in(SessionEpoch(session), &mut last);
+        assert!(!is_live(&lease, 1));
+        lease.extend_to(SessionEpoch(1), BootInstant::now() + HOUR);
+        assert!(is_live(&lease, 1) && is_live(&lease, 1));
+        lease.close(SessionEpoch(1));
+        assert!(!is_live(&lease, 1));
+        lease.extend_to(SessionEpoch(2), BootInstant::now() + HOUR);
+        assert!(is_live(&lease, 2) && !is_live(&lease, 1));
+        // a heartbeat that was sent before a long pause
+        lease.extend_to(SessionEpoch(3), BootInstant(1));
+        assert!(!is_live(&lease, 3) && !is_live(&lease, 2));
+    }
+}

@@ -1,0 +1,5 @@
+//! What actors share or pass to each other: the lease, owned partitions and records. This layer does no I/O.
+
+pub mod lease;
+pub(crate) mod record;
+pub mod registry;

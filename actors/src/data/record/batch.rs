@@ -1,0 +1,262 @@
+//! Records of one partition, delivered together and parsed lazily.
+
+use std::fmt;
+use std::iter::Cloned;
+use std::slice;
+use std::sync::{Arc, OnceLock};
+use std::vec;
+
+use kafka_troupe_proto::kafka::records::{RawRecord, RecordCursor, RecordsError};
+
+use crate::data::record::decoder::{DecodeError, Decoder};
+use crate::data::record::{HandlerResult, Record, SharedBatch};
+use crate::data::registry::OwnedPartition;
+
+/// Consecutive records of one partition, up to the subscription's limit. A batch holds records that are already
+/// fetched, without waiting for more, and may span several producer batches. Records are parsed and decoded only as you
+/// iterate.
+///
+/// Returning `Ok` acknowledges the whole batch, even records that were not visited. To fail at one record and
+/// acknowledge those before it, use [`HandlerError::at`](crate::HandlerError::at) or
+/// [`try_for_each`](Self::try_for_each). An error that names no record applies the failure policy to the whole batch.
+///
+/// ```
+/// use actix::prelude::*;
+/// use kafka_troupe_actors::{HandlerResult, RecordBatch};
+///
+/// #[derive(Default)]
+/// struct Sums {
+///     bytes: usize,
+/// }
+///
+/// impl Actor for Sums {
+///     type Context = Context<Self>;
+/// }
+///
+/// impl Handler<RecordBatch<String>> for Sums {
+///     type Result = HandlerResult;
+///
+///     fn handle(&mut self, batch: RecordBatch<String>, _: &mut Context<Self>) -> HandlerResult {
+///         for record in &batch {
+///             self.bytes += record?.decoded().len(); // a decode error acknowledges the earlier records
+///         }
+///         println!("{}-{} up to {}", batch.topic(), batch.partition(), batch.next_offset());
+///         Ok(())
+///     }
+/// }
+/// ```
+pub struct RecordBatch<T = ()> {
+    partition: Arc<OwnedPartition>,
+    portion: Portion,
+    decoder: Arc<dyn Decoder<Output = T>>,
+}
+
+/// The contents of a [`RecordBatch`], without the decoder.
+pub(crate) struct Portion {
+    pub(crate) segments: Vec<Segment>,
+    pub(crate) first: i64,
+    pub(crate) next: i64,
+    pub(crate) records: u32,
+    /// The error of the first unreadable record, set when an iterator reaches it.
+    pub(crate) fault: Arc<OnceLock<RecordsError>>,
+}
+
+/// Consecutive records of one producer batch.
+#[derive(Clone)]
+pub(crate) struct Segment {
+    pub(crate) batch: Arc<SharedBatch>,
+    pub(crate) cursor: RecordCursor,
+    pub(crate) records: u32,
+}
+
+impl<T: 'static> RecordBatch<T> {
+    pub(crate) fn new(
+        partition: Arc<OwnedPartition>,
+        portion: Portion,
+        decoder: Arc<dyn Decoder<Output = T>>,
+    ) -> Self {
+        Self { partition, portion, decoder }
+    }
+
+    /// The topic's name.
+    pub fn topic(&self) -> &str {
+        &self.partition.topic_partition.topic
+    }
+
+    /// The partition's number.
+    pub fn partition(&self) -> i32 {
+        self.partition.topic_partition.partition
+    }
+
+    /// The number of records in the batch, which is never 0.
+    #[expect(clippy::len_without_is_empty, reason = "a batch is never empty")]
+    pub fn len(&self) -> usize {
+        self.portion.records as usize
+    }
+
+    /// The offset at which the batch starts. The first record's offset is higher if the log has a gap there.
+    pub fn first_offset(&self) -> i64 {
+        self.portion.first
+    }
+
+    /// The offset after the batch, which becomes the position to commit once the batch is acknowledged.
+    pub fn next_offset(&self) -> i64 {
+        self.portion.next
+    }
+
+    /// Whether another member may be handling these records; see [`Record::is_fenced`].
+    pub fn is_fenced(&self) -> bool {
+        self.partition.gate.is_fenced()
+    }
+
+    /// Iterates over the records in order and decodes each. An undecodable record yields an error. Every call decodes
+    /// the records again.
+    pub fn iter(&self) -> Iter<'_, T> {
+        let walk = Walk::new(self.portion.segments.iter().cloned(), &self.portion.fault);
+        Iter { walk, decoder: &*self.decoder }
+    }
+
+    /// Calls `each` for every record in order, and stops at the first error from `each` or the decoder. The error names
+    /// its record, so returning it from the handler acknowledges the earlier records. This is the fastest way to
+    /// iterate, because records are passed by reference.
+    ///
+    /// ```
+    /// # use kafka_troupe_actors::{HandlerResult, RecordBatch};
+    /// # fn parse(_: &str) -> Result<u64, std::num::ParseIntError> { Ok(0) }
+    /// fn sum(batch: RecordBatch<String>, sum: &mut u64) -> HandlerResult {
+    ///     batch.try_for_each(|record| {
+    ///         *sum += record.decoded().parse::<u64>()?;
+    ///         Ok(())
+    ///     })
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the first error from `each` or the decoder, with the location of its record.
+    pub fn try_for_each(&self, mut each: impl FnMut(&Record<T>) -> HandlerResult) -> HandlerResult {
+        for record in self {
+            let record = record?;
+            each(&record).map_err(|error| error.at_record(&record))?;
+        }
+        Ok(())
+    }
+}
+
+impl RecordBatch {
+    /// Iterates over the records of a batch that has no decoder, so the items need no `Result`.
+    pub fn records(&self) -> impl Iterator<Item = Record> + use<'_> {
+        Walk::new(self.portion.segments.iter().cloned(), &self.portion.fault)
+    }
+}
+
+impl<T: 'static> actix::Message for RecordBatch<T> {
+    type Result = HandlerResult;
+}
+
+impl<T: 'static> fmt::Debug for RecordBatch<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Portion { first, next, .. } = self.portion;
+        write!(f, "RecordBatch({}-{}@{first}..{next})", self.topic(), self.partition())
+    }
+}
+
+impl<T: 'static> IntoIterator for RecordBatch<T> {
+    type Item = Result<Record<T>, DecodeError>;
+    type IntoIter = IntoIter<T>;
+
+    fn into_iter(self) -> IntoIter<T> {
+        let Self { portion: Portion { segments, fault, .. }, decoder, .. } = self;
+        IntoIter { walk: Walk::new(segments.into_iter(), &fault), decoder }
+    }
+}
+
+impl<'a, T: 'static> IntoIterator for &'a RecordBatch<T> {
+    type Item = Result<Record<T>, DecodeError>;
+    type IntoIter = Iter<'a, T>;
+
+    fn into_iter(self) -> Iter<'a, T> {
+        self.iter()
+    }
+}
+
+/// A borrowing iterator over decoded records. Created by [`RecordBatch::iter`].
+pub struct Iter<'a, T> {
+    walk: Walk<Cloned<slice::Iter<'a, Segment>>>,
+    decoder: &'a dyn Decoder<Output = T>,
+}
+
+impl<T: 'static> Iterator for Iter<'_, T> {
+    type Item = Result<Record<T>, DecodeError>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        self.walk.next().map(|record| record.decode_with(self.decoder))
+    }
+}
+
+/// An owning iterator over decoded records. Created by [`RecordBatch::into_iter`].
+pub struct IntoIter<T> {
+    walk: Walk<vec::IntoIter<Segment>>,
+    decoder: Arc<dyn Decoder<Output = T>>,
+}
+
+impl<T: 'static> Iterator for IntoIter<T> {
+    type Item = Result<Record<T>, DecodeError>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        self.walk.next().map(|record| record.decode_with(&*self.decoder))
+    }
+}
+
+/// Iterates over segments. Stops at an unreadable record, and reports it to the stream through `fault`.
+struct Walk<I> {
+    segments: I,
+    current: Option<Segment>,
+    fault: Arc<OnceLock<RecordsError>>,
+}
+
+impl<I: Iterator<Item = Segment>> Walk<I> {
+    fn new(mut segments: I, fault: &Arc<OnceLock<RecordsError>>) -> Self {
+        let current = segments.next();
+        Self { segments, current, fault: Arc::clone(fault) }
+    }
+
+    /// The next record of the current segment.
+    #[inline]
+    fn raw(&mut self) -> Option<RawRecord> {
+        let segment = self.current.as_mut()?;
+        segment.records = segment.records.checked_sub(1)?;
+        segment.cursor.next_usual().or_else(|| self.unusual())
+    }
+
+    /// The slow path, for legacy formats and malformed records.
+    #[inline(never)]
+    fn unusual(&mut self) -> Option<RawRecord> {
+        match self.current.as_mut()?.cursor.next()? {
+            Ok(raw) => Some(raw),
+            Err(error) => {
+                // nothing after the unreadable record may be delivered
+                self.segments.by_ref().for_each(drop);
+                let _ = self.fault.set(error);
+                None
+            }
+        }
+    }
+}
+
+impl<I: Iterator<Item = Segment>> Iterator for Walk<I> {
+    type Item = Record;
+
+    #[inline]
+    fn next(&mut self) -> Option<Record> {
+        loop {
+            if let Some(raw) = self.raw()
+                && let Some(segment) = &self.current
+            {
+                return Some(Record::new(Arc::clone(&segment.batch), raw));
+            }
+            self.current = Some(self.segments.next()?);
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Decoders turn a record's bytes into a typed value for the handler. Each subscription has one [`Decoder`].
+//!
+//! | decoder | output |
+//! |---|---|
+//! | none | nothing: the handler reads the bytes of a [`Record`] |
+//! | [`Utf8`] | a `String` |
+//! | [`Json<T>`](Json) (feature `json`) | a `T: serde::Deserialize` |
+//! | [`Protobuf<M>`](Protobuf) | an `M: prost::Message` |
+//! | either of those two with [`.framed()`](Framed) | a [`WithSchema`], from the wire format of a schema registry |
+//! | a closure, or a type of your own | any type |
+//! | [`decoder.as_value()`](Decoder::as_value) | a `Result`, so that the handler sees each [`DecodeError`] |
+//!
+//! ```
+//! use kafka_troupe_actors::{Decoder, Record};
+//!
+//! /// Parses a temperature in the unit that the first header names.
+//! struct Celsius;
+//!
+//! impl Decoder for Celsius {
+//!     type Output = f64;
+//!
+//!     fn decode(&self, record: &Record) -> Result<f64, Box<dyn std::error::Error + Send + Sync>> {
+//!         let degrees: f64 = std::str::from_utf8(record.value().ok_or("no temperature")?)?.parse()?;
+//!         let fahrenheit = record.headers().next().is_some_and(|header| header.key == b"fahrenheit");
+//!         Ok(if fahrenheit { (degrees - 32.0) / 1.8 } else { degrees })
+//!     }
+//! }
+//!
+//! // a closure is a decoder too
+//! let kelvin = |record: &Record| record.text().parse::<f64>().map(|degrees| degrees - 273.15);
+//! # fn takes(_: impl Decoder<Output = f64>) {}
+//! # takes(Celsius);
+//! # takes(kelvin);
+//! ```
+
+mod framed;
+#[cfg(feature = "json")]
+mod json;
+mod protobuf;
+mod utf8;
+
+use std::error::Error;
+
+pub use framed::{Framed, WithSchema};
+#[cfg(feature = "json")]
+pub use json::Json;
+pub use protobuf::Protobuf;
+pub use utf8::Utf8;
+
+use crate::data::record::Record;
+
+/// Decodes records on their stream's thread. Implemented for closures from `&Record` to a `Result`.
+pub trait Decoder: Send + Sync + 'static {
+    /// The decoded type.
+    type Output: 'static;
+
+    /// Decodes one record. Most decoders read the value, but the key, headers and topic are also available.
+    ///
+    /// # Errors
+    /// Return an error if the record is invalid. It becomes a [`DecodeError`], the handler does not receive the record,
+    /// and the failure policy's [`undecodable`](kafka_troupe_proto::group::FailurePolicy::undecodable) action applies.
+    fn decode(&self, record: &Record) -> Result<Self::Output, Box<dyn Error + Send + Sync>>;
+
+    /// Wraps this decoder so that the handler receives a `Result` for every record and handles errors itself.
+    #[expect(clippy::wrong_self_convention, reason = "the name reads well in a subscription chain")]
+    fn as_value(self) -> AsValue<Self>
+    where
+        Self: Sized,
+    {
+        AsValue(self)
+    }
+}
+
+impl<F, T, E> Decoder for F
+where
+    F: Fn(&Record) -> Result<T, E> + Send + Sync + 'static,
+    T: 'static,
+    E: Into<Box<dyn Error + Send + Sync>>,
+{
+    type Output = T;
+
+    fn decode(&self, record: &Record) -> Result<T, Box<dyn Error + Send + Sync>> {
+        self(record).map_err(Into::into)
+    }
+}
+
+/// The default decoder, which leaves records as bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Undecoded;
+
+impl Decoder for Undecoded {
+    type Output = ();
+
+    #[inline(always)]
+    fn decode(&self, _: &Record) -> Result<(), Box<dyn Error + Send + Sync>> {
+        Ok(())
+    }
+}
+
+/// A decoder that passes its errors to the handler. Created by [`Decoder::as_value`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AsValue<D>(D);
+
+impl<D: Decoder> Decoder for AsValue<D> {
+    type Output = Result<D::Output, DecodeError>;
+
+    fn decode(&self, record: &Record) -> Result<Self::Output, Box<dyn Error + Send + Sync>> {
+        Ok(self.0.decode(record).map_err(|error| DecodeError::new(record, &*error)))
+    }
+}
+
+/// The error for a record that could not be decoded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot decode the value of {topic}-{partition} at offset {offset}: {why}")]
+#[non_exhaustive]
+pub struct DecodeError {
+    /// The record's topic.
+    pub topic: String,
+    /// The record's partition.
+    pub partition: i32,
+    /// The record's offset.
+    pub offset: i64,
+    /// The decoder's error, with its causes.
+    pub why: String,
+}
+
+impl DecodeError {
+    #[cold]
+    pub(crate) fn new<T>(record: &Record<T>, why: &dyn Error) -> Self {
+        let (topic, partition, offset) = (record.topic().to_owned(), record.partition(), record.offset());
+        Self { topic, partition, offset, why: with_causes(why) }
+    }
+}
+
+/// Formats an error as `error: cause: cause`. A cause that the error before it already quotes is not repeated.
+pub(crate) fn with_causes(error: &dyn Error) -> String {
+    /// An error may name itself as its source.
+    const MOST_CAUSES: usize = 32;
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |&cause| cause.source()).take(MOST_CAUSES) {
+        let cause = cause.to_string();
+        if !text.ends_with(&cause) && !text.contains(&format!("{cause}: ")) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
+}
+
+/// Returns the record's value, or an error for a tombstone.
+fn value(record: &Record) -> Result<&[u8], &'static str> {
+    record.value().ok_or("the value is null")
+}

@@ -1,0 +1,123 @@
+//! The result and error types of handlers.
+
+use std::error::Error;
+use std::fmt;
+
+use crate::data::record::Record;
+use crate::data::record::decoder::{DecodeError, with_causes};
+
+/// The result of a handler. `Ok` acknowledges the record or batch, and `Err` applies the subscription's [failure
+/// policy](kafka_troupe_proto::group::FailurePolicy).
+pub type HandlerResult = Result<(), HandlerError>;
+
+/// An error that a handler returns. The `?` operator converts any boxable error to it.
+///
+/// A batch handler can name the failed record with [`at`](Self::at), which acknowledges the records before it.
+///
+/// `{}` prints the error, and `{:#}` adds its chain of causes. Logs, health, status and dead letters show the chain.
+pub struct HandlerError(Box<dyn Error + Send + Sync>);
+
+impl HandlerError {
+    /// Attributes an error to one record of a batch. Earlier records are acknowledged, the failure policy applies to
+    /// this record, and later records are redelivered in the next batch.
+    ///
+    /// ```
+    /// # use kafka_troupe_actors::{HandlerError, HandlerResult, RecordBatch};
+    /// # fn insert(_: Option<&[u8]>) -> std::io::Result<()> { Ok(()) }
+    /// fn insert_all(batch: RecordBatch) -> HandlerResult {
+    ///     for record in batch.records() {
+    ///         insert(record.value()).map_err(|error| HandlerError::at(&record, error))?;
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    pub fn at<T>(record: &Record<T>, error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        let (topic, partition) = (record.topic().to_owned(), record.partition());
+        Self(Box::new(At { topic, partition, offset: record.offset(), error: error.into() }))
+    }
+
+    /// Attributes the error to `record`, unless it already names a record.
+    pub(crate) fn at_record<T>(self, record: &Record<T>) -> Self {
+        if self.place().is_some() { self } else { Self::at(record, self.0) }
+    }
+
+    /// Returns the topic, partition and offset of the failed record, if the error names one.
+    pub fn place(&self) -> Option<(&str, i32, i64)> {
+        if let Some(At { topic, partition, offset, .. }) = self.0.downcast_ref() {
+            return Some((topic, *partition, *offset));
+        }
+        let DecodeError { topic, partition, offset, .. } = self.decode_error()?;
+        Some((topic, *partition, *offset))
+    }
+
+    /// Returns the underlying [`DecodeError`], if decoding caused this error.
+    pub fn decode_error(&self) -> Option<&DecodeError> {
+        self.source_of().downcast_ref()
+    }
+
+    /// Returns the boxed error, to convert it to another error type.
+    ///
+    /// ```
+    /// # use kafka_troupe_actors::HandlerError;
+    /// let error = anyhow::Error::from_boxed(HandlerError::from("disk is full").into_inner());
+    /// assert_eq!(error.to_string(), "disk is full");
+    /// ```
+    pub fn into_inner(self) -> Box<dyn Error + Send + Sync> {
+        self.0
+    }
+
+    /// Whether the underlying error is an `E`.
+    pub(crate) fn is<E: Error + 'static>(&self) -> bool {
+        self.source_of().is::<E>()
+    }
+
+    /// The underlying error, without the record's location.
+    fn source_of(&self) -> &(dyn Error + Send + Sync + 'static) {
+        self.0.downcast_ref::<At>().map_or(&*self.0, |at| &*at.error)
+    }
+}
+
+/// An error, and the record at which it happened.
+#[derive(Debug)]
+struct At {
+    topic: String,
+    partition: i32,
+    offset: i64,
+    error: Box<dyn Error + Send + Sync>,
+}
+
+impl fmt::Display for At {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { topic, partition, offset, error } = self;
+        write!(f, "{topic}-{partition} at offset {offset}: {error}")
+    }
+}
+
+impl Error for At {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        Some(&*self.error)
+    }
+}
+
+impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for HandlerError {
+    fn from(error: E) -> Self {
+        Self(error.into())
+    }
+}
+
+impl fmt::Debug for HandlerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.0, f)
+    }
+}
+
+impl fmt::Display for HandlerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if f.alternate() { f.write_str(&with_causes(&*self.0)) } else { fmt::Display::fmt(&self.0, f) }
+    }
+}
+
+/// The recipient has stopped permanently. No record is at fault, so the failure policy does not apply.
+#[derive(Debug, thiserror::Error)]
+#[error("the actor that handles the records has ended, and its mailbox is closed")]
+pub(crate) struct Detached;

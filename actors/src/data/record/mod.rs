@@ -1,0 +1,240 @@
+//! [`Record`], a zero-copy view into a fetch response, and the error for unreadable records.
+
+pub mod batch;
+pub mod decoder;
+mod handler_result;
+mod read_options;
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kafka_troupe_proto::TopicPartition;
+pub use kafka_troupe_proto::kafka::records::{Header, TimestampType};
+use kafka_troupe_proto::kafka::records::{RawRecord, RecordBatch};
+
+use crate::data::record::decoder::{DecodeError, Decoder, Protobuf};
+use crate::data::registry::OwnedPartition;
+pub(crate) use handler_result::Detached;
+pub use handler_result::{HandlerError, HandlerResult};
+pub use read_options::ReadOptions;
+pub(crate) use read_options::why_unreadable;
+
+/// A Kafka record. It shares memory with the other records of its batch, so cloning copies no record bytes, but every
+/// clone can keep the whole fetch response in memory.
+///
+/// `T` is the output of the subscription's [`Decoder`](crate::Decoder); see [`decoded`](Self::decoded). The raw bytes
+/// remain available.
+#[derive(Clone)]
+pub struct Record<T = ()> {
+    batch: Arc<SharedBatch>,
+    raw: RawRecord,
+    decoded: T,
+}
+
+/// What the records of one batch share.
+pub(crate) struct SharedBatch {
+    pub(crate) batch: RecordBatch,
+    pub(crate) from: ReadFrom,
+}
+
+/// Where records come from.
+pub(crate) enum ReadFrom {
+    /// A partition that the group's member owned.
+    Claim(Arc<OwnedPartition>),
+    /// A partition that is read without a group.
+    Partition(Arc<TopicPartition>),
+}
+
+impl From<Arc<OwnedPartition>> for ReadFrom {
+    fn from(claim: Arc<OwnedPartition>) -> Self {
+        Self::Claim(claim)
+    }
+}
+
+impl ReadFrom {
+    fn topic_partition(&self) -> &TopicPartition {
+        match self {
+            Self::Claim(claim) => &claim.topic_partition,
+            Self::Partition(partition) => partition,
+        }
+    }
+
+    fn claim(&self) -> Option<&Arc<OwnedPartition>> {
+        match self {
+            Self::Claim(claim) => Some(claim),
+            Self::Partition(_) => None,
+        }
+    }
+}
+
+impl Record {
+    #[inline]
+    pub(crate) fn new(batch: Arc<SharedBatch>, raw: RawRecord) -> Self {
+        Self { batch, raw, decoded: () }
+    }
+
+    /// A copy that has memory of its own instead of keeping its fetch response alive.
+    pub(crate) fn copied(&self, claim: &Arc<OwnedPartition>) -> Self {
+        let mut batch = self.batch.batch.clone();
+        let (raw, bytes) = self.raw.cut_from(&batch.payload);
+        batch.payload = Bytes::copy_from_slice(bytes);
+        Self::new(Arc::new(SharedBatch { batch, from: Arc::clone(claim).into() }), raw)
+    }
+
+    /// Decodes the record with `decoder`. Use this for pulled records, which a subscription does not decode.
+    ///
+    /// # Errors
+    /// Returns a [`DecodeError`] that names the record if the decoder fails.
+    ///
+    /// ```
+    /// # use kafka_troupe_actors::{DecodeError, Record, decoder::Utf8};
+    /// fn print(record: Record) -> Result<(), DecodeError> {
+    ///     let record = record.decode_with(&Utf8)?;
+    ///     println!("{}: {}", record.offset(), record.decoded());
+    ///     Ok(())
+    /// }
+    /// ```
+    #[inline]
+    pub fn decode_with<D: Decoder + ?Sized>(self, decoder: &D) -> Result<Record<D::Output>, DecodeError> {
+        match decoder.decode(&self) {
+            Ok(decoded) => Ok(Record { batch: self.batch, raw: self.raw, decoded }),
+            Err(error) => Err(DecodeError::new(&self, &*error)),
+        }
+    }
+}
+
+impl<T> Record<T> {
+    /// Returns the value that the decoder produced.
+    #[inline]
+    pub fn decoded(&self) -> &T {
+        &self.decoded
+    }
+
+    /// Consumes the record and returns its decoded value.
+    #[inline]
+    pub fn into_decoded(self) -> T {
+        self.decoded
+    }
+
+    /// Returns a clone of the record without its decoded value.
+    pub fn undecoded(&self) -> Record {
+        Record::new(Arc::clone(&self.batch), self.raw)
+    }
+
+    /// The claim under which the record was read; `None` without a group.
+    pub(crate) fn claim(&self) -> Option<&Arc<OwnedPartition>> {
+        self.batch.from.claim()
+    }
+
+    /// The topic's name.
+    pub fn topic(&self) -> &str {
+        &self.batch.from.topic_partition().topic
+    }
+
+    /// The partition's number.
+    pub fn partition(&self) -> i32 {
+        self.batch.from.topic_partition().partition
+    }
+
+    /// The record's offset.
+    #[inline]
+    pub fn offset(&self) -> i64 {
+        self.raw.offset
+    }
+
+    /// The timestamp in milliseconds since the Unix epoch; see also [`timestamp_type`](Self::timestamp_type). Returns
+    /// `None` in message format 0, or if the producer set no timestamp.
+    #[inline]
+    pub fn timestamp(&self) -> Option<i64> {
+        (self.raw.timestamp >= 0).then_some(self.raw.timestamp)
+    }
+
+    /// Whether the producer or the broker set the [`timestamp`](Self::timestamp). This reflects the topic's
+    /// `message.timestamp.type` when the record was written.
+    pub fn timestamp_type(&self) -> TimestampType {
+        self.batch.batch.timestamp_type
+    }
+
+    /// The key, or `None` if it is null. An empty key is `Some`.
+    #[inline]
+    pub fn key(&self) -> Option<&[u8]> {
+        self.raw.key(&self.batch.batch.payload)
+    }
+
+    /// The value, or `None` for a tombstone. An empty value is `Some`.
+    #[inline]
+    pub fn value(&self) -> Option<&[u8]> {
+        self.raw.value(&self.batch.batch.payload)
+    }
+
+    /// The value as [`Bytes`] that can outlive the record, without copying.
+    pub fn value_bytes(&self) -> Option<Bytes> {
+        self.value().map(|value| self.batch.batch.payload.slice_ref(value))
+    }
+
+    /// The value as text, with invalid UTF-8 replaced by U+FFFD. A tombstone gives the empty string.
+    pub fn text(&self) -> std::borrow::Cow<'_, str> {
+        String::from_utf8_lossy(self.value().unwrap_or_default())
+    }
+
+    /// Decodes the value as a Protobuf message.
+    ///
+    /// # Errors
+    /// Returns a [`DecodeError`] that names the record if the value is null or not a valid `M`.
+    pub fn decode<M: prost::Message + Default + 'static>(&self) -> Result<M, DecodeError> {
+        self.undecoded().decode_with(&Protobuf::<M>::new()).map(Record::into_decoded)
+    }
+
+    /// The headers in the order they were written. Keys may repeat, and values may be null.
+    pub fn headers(&self) -> impl Iterator<Item = Header<'_>> {
+        self.raw.headers(&self.batch.batch.payload)
+    }
+
+    /// Whether another member may be handling this record, because the claim on its partition has ended or the lease
+    /// has expired. Check this before a side effect that must not happen twice. Always `false` for a record read
+    /// without a group.
+    pub fn is_fenced(&self) -> bool {
+        self.claim().is_some_and(|claim| claim.gate.is_fenced())
+    }
+}
+
+impl<T> fmt::Debug for Record<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Record({}-{}@{})", self.topic(), self.partition(), self.offset())
+    }
+}
+
+impl<T: 'static> actix::Message for Record<T> {
+    type Result = HandlerResult;
+}
+
+/// A record or batch is unreadable: it is corrupt, has an unknown format, or uses a codec that is not compiled in.
+/// Earlier records have been delivered. The partition skips nothing: it refetches the data, with a backoff of up to 30
+/// s, until the data is readable or the position changes.
+///
+/// To skip the data, [`seek`](crate::ConsumerHandle::seek) to [`resume_at`](Self::resume_at).
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "cannot read {topic}-{partition} at offset {offset}: {why}; to skip it, seek({topic:?}, {partition}, {resume_at})"
+)]
+#[non_exhaustive]
+pub struct ConsumeError {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The first offset that cannot be read.
+    pub offset: i64,
+    /// The offset after the unreadable record or batch, as far as its header can be trusted.
+    pub resume_at: i64,
+    /// Why the data is unreadable.
+    pub why: String,
+}
+
+impl ConsumeError {
+    pub(crate) fn new(partition: &TopicPartition, offset: i64, resume_at: i64, why: String) -> Self {
+        let TopicPartition { topic, partition, .. } = partition;
+        Self { topic: topic.to_string(), partition: *partition, offset, resume_at, why }
+    }
+}

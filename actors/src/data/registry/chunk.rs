@@ -1,0 +1,123 @@
+//! The message from a fetcher to a stream: one per partition and response, never one per record.
+
+use std::sync::Arc;
+
+use actix::Message;
+use bytes::Bytes;
+use kafka_troupe_proto::kafka::fetch::AbortedTransaction;
+
+use super::{Joint, OwnedPartition, Round};
+
+/// The records that one fetch returned for one partition, as they came from the broker: a slice of the
+/// response, decoded where the user's code runs. Holds its stream's [`Credit`](super::Credit) until dropped.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct FetchedChunk {
+    /// The claim under which the chunk was fetched.
+    pub partition: Arc<OwnedPartition>,
+    /// The requested offset. Earlier records in the first batch are not delivered.
+    pub fetch_offset: i64,
+    /// The offset of the next fetch, after the last complete batch.
+    pub next_offset: i64,
+    /// Complete record batches or message sets.
+    pub records: Bytes,
+    /// The aborted transactions to filter out under `read_committed`.
+    pub aborted: Vec<AbortedTransaction>,
+    round: Round,
+    /// The chunk has not reached its stream yet.
+    on_the_way: bool,
+    /// The chunk has had a turn that did not finish it.
+    returned: bool,
+    charge: Arc<Charge>,
+}
+
+/// The credit that a chunk holds until its last copy is dropped.
+struct Charge {
+    partition: Arc<OwnedPartition>,
+    bytes: usize,
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        // update the queue first: the fetchers that `give_back` wakes read it
+        self.partition.queue.remove(self.bytes);
+        self.partition.credit.give_back(self.bytes);
+    }
+}
+
+impl FetchedChunk {
+    /// Creates a chunk and charges it to its stream's credit.
+    pub fn new(
+        partition: Arc<OwnedPartition>,
+        fetch_offset: i64,
+        next_offset: i64,
+        records: Bytes,
+        aborted: Vec<AbortedTransaction>,
+    ) -> Self {
+        partition.credit.take(records.len());
+        partition.queue.add(records.len());
+        let charge = Arc::new(Charge { partition: Arc::clone(&partition), bytes: records.len() });
+        partition.positions.chunk_sent();
+        let round = partition.gate.round();
+        Self {
+            partition,
+            fetch_offset,
+            next_offset,
+            records,
+            aborted,
+            round,
+            on_the_way: true,
+            returned: false,
+            charge,
+        }
+    }
+
+    /// A copy for the partition's next turn, which shares this chunk's memory and credit.
+    pub(crate) fn for_next_turn(&self) -> Self {
+        Self {
+            partition: Arc::clone(&self.partition),
+            records: self.records.clone(),
+            aborted: self.aborted.clone(),
+            on_the_way: false,
+            returned: true,
+            charge: Arc::clone(&self.charge),
+            ..*self
+        }
+    }
+
+    pub(crate) fn is_returned(&self) -> bool {
+        self.returned
+    }
+
+    /// Marks the chunk as received and compares it with the fetched position, which advances if the chunk is next.
+    pub fn take_in(&mut self) -> Joint {
+        self.round = self.partition.gate.round();
+        let joint = self.partition.positions.advance_fetched(self.fetch_offset, self.next_offset);
+        self.arrive();
+        joint
+    }
+
+    /// The partition's round when the chunk was received. The chunk is delivered only in that round.
+    pub(crate) fn round(&self) -> Round {
+        self.round
+    }
+
+    /// Whether the claim has been neither closed nor halted since the chunk was received.
+    pub(crate) fn is_current(&self) -> bool {
+        self.partition.gate.is_current(self.round)
+    }
+
+    /// Marks the chunk as no longer in transit. Must be called after the position is updated.
+    fn arrive(&mut self) {
+        if std::mem::take(&mut self.on_the_way) {
+            self.partition.positions.chunk_arrived();
+        }
+    }
+}
+
+impl Drop for FetchedChunk {
+    fn drop(&mut self) {
+        // Resets wait for chunks in transit, so one that is dropped on its way must not stay counted.
+        self.arrive();
+    }
+}

@@ -1,0 +1,209 @@
+//! Backpressure: a slow handler limits the fetches for its own stream only.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering::*};
+
+use actix::{Message, Recipient};
+
+use crate::base::sync::lock;
+
+/// A stream that was full has room again; sent to the fetchers that found it full.
+#[derive(Message, Clone, Copy, Debug)]
+#[rtype(result = "()")]
+pub struct CreditGranted;
+
+/// Room in the queues of one stream: a number of chunks for each partition, and bytes for all of them together.
+///
+/// A fetcher asks for a partition only while it has room, so a slow partition or stream never stops another. One
+/// response may exceed the room, because a broker returns at least one whole batch.
+pub struct Credit {
+    max_chunks: usize,
+    max_bytes: usize,
+    chunks: AtomicUsize,
+    bytes: AtomicUsize,
+    /// The bytes that one partition may queue; unlimited until partitions compete for `max_bytes`.
+    share: AtomicUsize,
+    /// How often the queued bytes have fallen below `max_bytes`.
+    openings: AtomicUsize,
+    /// Fetchers that found no room.
+    waiting: Mutex<Vec<Recipient<CreditGranted>>>,
+}
+
+impl Credit {
+    /// Creates a credit with the limits `queued.max.message.chunks` and `troupe.queued.max.bytes`.
+    pub fn new(max_chunks: usize, max_bytes: usize) -> Self {
+        Self {
+            max_chunks,
+            max_bytes,
+            chunks: AtomicUsize::new(0),
+            bytes: AtomicUsize::new(0),
+            share: AtomicUsize::new(usize::MAX),
+            openings: AtomicUsize::new(0),
+            waiting: Mutex::default(),
+        }
+    }
+
+    /// Whether this partition's queue is below its own limits. The stream's bytes may still be used up.
+    pub(crate) fn admits(&self, queue: &QueueLoad) -> bool {
+        queue.chunks.load(SeqCst) < self.max_chunks && queue.bytes() < self.share() && !queue.is_waiting()
+    }
+
+    /// The most bytes to request for one partition.
+    pub(crate) fn share(&self) -> usize {
+        self.share.load(SeqCst)
+    }
+
+    /// Lowers the share so that all partitions fit; returns whether it was higher. A partition may hold almost two
+    /// shares, and half of the bytes stay free for batches that exceed a share.
+    pub(crate) fn share_among(&self, partitions: usize) -> bool {
+        let share = (self.max_bytes / 4 / partitions.max(1)).max(1);
+        self.share.fetch_min(share, SeqCst) > share
+    }
+
+    /// Doubles the share because the consumer ran out of records, unless waiting partitions hold many of the bytes.
+    pub(crate) fn widen_share(&self) {
+        let share = self.share();
+        if share < usize::MAX && self.free_bytes() > self.max_bytes / 2 {
+            self.share.store(share.saturating_mul(2), SeqCst);
+            self.wake_fetchers();
+        }
+    }
+
+    /// A number that changes whenever a stream without free bytes gets some.
+    pub(crate) fn openings(&self) -> usize {
+        self.openings.load(SeqCst)
+    }
+
+    /// Whether the stream as a whole is below both limits. A single partition may have room when this is `false`.
+    pub fn has_room(&self) -> bool {
+        self.chunks.load(SeqCst) < self.max_chunks && self.bytes.load(SeqCst) < self.max_bytes
+    }
+
+    /// How many more bytes the stream can queue.
+    pub fn free_bytes(&self) -> usize {
+        self.max_bytes.saturating_sub(self.bytes.load(SeqCst))
+    }
+
+    /// Chunks and bytes that are queued or being handled.
+    pub fn used(&self) -> (usize, usize) {
+        (self.chunks.load(SeqCst), self.bytes.load(SeqCst))
+    }
+
+    /// Sends [`CreditGranted`] once there is room; returns `false` instead if there is room now.
+    pub fn notify_when_room(&self, fetcher: Recipient<CreditGranted>) -> bool {
+        self.notify_unless(fetcher, || self.has_room())
+    }
+
+    /// Sends [`CreditGranted`] when a partition may have gained room; returns `false` instead if `has_room` holds now.
+    pub(crate) fn notify_unless(
+        &self,
+        fetcher: Recipient<CreditGranted>,
+        has_room: impl FnOnce() -> bool,
+    ) -> bool {
+        let mut waiting = lock(&self.waiting);
+        if has_room() {
+            return false;
+        }
+        // remove stopped fetchers, and an earlier registration of this one
+        waiting.retain(|other| other.connected() && *other != fetcher);
+        waiting.push(fetcher);
+        true
+    }
+
+    /// Charges a chunk that is being sent to the stream.
+    pub fn take(&self, bytes: usize) {
+        self.chunks.fetch_add(1, SeqCst);
+        self.bytes.fetch_add(bytes, SeqCst);
+    }
+
+    /// Returns the credit of a chunk that was handled or dropped.
+    pub fn give_back(&self, bytes: usize) {
+        self.chunks.fetch_sub(1, SeqCst);
+        let before = self.bytes.fetch_sub(bytes, SeqCst);
+        if before.saturating_sub(bytes) < self.max_bytes {
+            self.openings.fetch_add(usize::from(before >= self.max_bytes), SeqCst);
+            self.wake_fetchers();
+        }
+    }
+
+    pub(crate) fn wake_fetchers(&self) {
+        let waiting = std::mem::take(&mut *lock(&self.waiting));
+        for fetcher in waiting {
+            fetcher.do_send(CreditGranted);
+        }
+    }
+}
+
+/// What one partition holds of its stream's [`Credit`], and whether it sits out its turns.
+#[derive(Default)]
+pub(crate) struct QueueLoad {
+    chunks: AtomicUsize,
+    bytes: AtomicUsize,
+    waits: AtomicUsize,
+}
+
+impl QueueLoad {
+    pub(crate) fn add(&self, bytes: usize) {
+        self.chunks.fetch_add(1, SeqCst);
+        self.bytes.fetch_add(bytes, SeqCst);
+    }
+
+    pub(crate) fn remove(&self, bytes: usize) {
+        self.chunks.fetch_sub(1, SeqCst);
+        self.bytes.fetch_sub(bytes, SeqCst);
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.load(SeqCst)
+    }
+
+    pub(crate) fn begin_wait(&self) {
+        self.waits.fetch_add(1, SeqCst);
+    }
+
+    pub(crate) fn end_wait(&self) {
+        self.waits.fetch_sub(1, SeqCst);
+    }
+
+    /// Whether the partition waits for a retry, a dead letter or room in its window.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.waits.load(SeqCst) > 0
+    }
+
+    /// Whether the partition holds no chunk and waits for nothing but a fetch.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.chunks.load(SeqCst) == 0 && !self.is_waiting()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use actix::{Actor, Context, Handler};
+
+    use super::*;
+
+    struct Fetcher;
+
+    impl Actor for Fetcher {
+        type Context = Context<Self>;
+    }
+
+    impl Handler<CreditGranted> for Fetcher {
+        type Result = ();
+
+        fn handle(&mut self, _: CreditGranted, _: &mut Context<Self>) {}
+    }
+
+    #[actix::test]
+    async fn a_fetcher_that_asks_again_waits_once_and_only_for_a_full_stream() {
+        let (credit, fetcher) = (Credit::new(2, 100), Fetcher.start());
+        assert!(!credit.notify_when_room(fetcher.clone().recipient()));
+        credit.take(100);
+        for _ in 0..3 {
+            assert!(credit.notify_when_room(fetcher.clone().recipient()));
+        }
+        assert_eq!(credit.waiting.lock().expect("the lock is not poisoned").len(), 1);
+        credit.give_back(100);
+        assert!(credit.waiting.lock().expect("the lock is not poisoned").is_empty());
+    }
+}

@@ -1,0 +1,190 @@
+//! The partitions that this member owns, shared by all its actors.
+//!
+//! The rebalance coordinator inserts a partition once its committed offset is read, and removes it when it is revoked
+//! or lost. An [`OwnedPartition`] belongs to one claim. A partition that returns gets a new one, so a late chunk or
+//! acknowledgement of the old claim has no effect.
+
+mod chunk;
+mod claim;
+mod credit;
+mod history;
+mod partition;
+mod pausing;
+
+use std::sync::{Arc, Weak};
+
+use dashmap::DashMap;
+use kafka_troupe_proto::TopicPartition;
+
+pub use chunk::FetchedChunk;
+pub use claim::{Claim, Position};
+pub(crate) use credit::QueueLoad;
+pub use credit::{Credit, CreditGranted};
+use history::History;
+pub(crate) use history::{Recalled, Resume, TopicIdentity};
+use partition::SkippedByReset;
+pub use partition::{
+    Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
+};
+pub(crate) use partition::{LetterInFlight, Unanswered};
+use pausing::Pauses;
+
+/// The partitions that one member owns.
+#[derive(Default)]
+pub struct TopicRegistry {
+    partitions: DashMap<TopicPartition, Arc<OwnedPartition>>,
+    /// Revoked claims whose final commit has not started.
+    retired: DashMap<TopicPartition, Arc<OwnedPartition>>,
+    /// Revoked claims whose final commit has started.
+    flushed: DashMap<TopicPartition, Weak<OwnedPartition>>,
+    paused: Pauses,
+    pub(crate) skipped: Arc<SkippedByReset>,
+    /// Offsets of claims that have ended, in case the stored ones vanish.
+    pub(crate) history: History,
+    /// Records and bytes delivered under claims that have ended, so that counters never restart.
+    past: DashMap<TopicPartition, (u64, u64)>,
+}
+
+impl TopicRegistry {
+    /// Adds a partition, replacing any earlier claim. The partition starts paused if its topic is paused.
+    pub fn insert(&self, partition: Arc<OwnedPartition>) {
+        if let Some(recalled) = self.history.recall(&partition) {
+            partition.commits.set_recalled(recalled);
+        }
+        partition.problems.skipped.get_or_init(|| Arc::clone(&self.skipped));
+        let mut paused = self.paused.lock();
+        paused.apply(&partition);
+        if let Some(earlier) = self.partitions.insert(partition.topic_partition.clone(), partition) {
+            self.remember(&earlier);
+        }
+    }
+
+    /// Replaces `claim` with its [renewed](OwnedPartition::renewed) copy, or returns `false` if it is not current.
+    pub fn renew(&self, claim: &Arc<OwnedPartition>, renewed: Arc<OwnedPartition>) -> bool {
+        let _pausing = self.paused.lock();
+        let Some(mut current) = self.partitions.get_mut(&claim.topic_partition) else { return false };
+        let is_current = Arc::ptr_eq(&current, claim);
+        if is_current {
+            self.remember(claim);
+            renewed.succeed(claim);
+            *current = renewed;
+        }
+        is_current
+    }
+
+    /// The current claim of a partition.
+    pub fn get(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
+        self.partitions.get(topic_partition).map(|entry| Arc::clone(&entry))
+    }
+
+    /// Removes a revoked partition, which stays committable until [`settle`](Self::settle) or [`forget`](Self::forget).
+    pub fn retire(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
+        let (_, partition) = self.partitions.remove(topic_partition)?;
+        self.paused.keep(&partition);
+        self.history.remember(&partition);
+        self.remember(&partition);
+        self.retired.insert(topic_partition.clone(), Arc::clone(&partition));
+        Some(partition)
+    }
+
+    /// Begins the final commit of revoked claims, and returns those that were not lost meanwhile.
+    pub fn settle(&self, retired: Vec<Arc<OwnedPartition>>) -> Vec<Arc<OwnedPartition>> {
+        let is_still = |claim: &Arc<OwnedPartition>| {
+            self.flushed.insert(claim.topic_partition.clone(), Arc::downgrade(claim));
+            self.retired.remove_if(&claim.topic_partition, |_, retired| Arc::ptr_eq(retired, claim)).is_some()
+        };
+        retired.into_iter().filter(is_still).collect()
+    }
+
+    /// Ends all commits of a lost partition, including retries.
+    pub fn forget(&self, topic_partition: &TopicPartition) {
+        self.released(topic_partition);
+        let retired = self.retired.remove(topic_partition).map(|(_, partition)| partition);
+        let flushed = self.flushed.remove(topic_partition).and_then(|(_, partition)| partition.upgrade());
+        retired.iter().chain(&flushed).for_each(|partition| partition.commits.supersede());
+    }
+
+    /// Clears the pause of a partition that was released to other members.
+    pub fn released(&self, topic_partition: &TopicPartition) {
+        self.paused.forget(topic_partition);
+    }
+
+    /// Suspends the commits of an owned or revoked partition of a recreated topic until its offset is reset.
+    pub fn topic_remade(&self, topic_partition: &TopicPartition) {
+        for partitions in [&self.partitions, &self.retired] {
+            if let Some(partition) = partitions.get(topic_partition) {
+                partition.topic_recreated();
+            }
+        }
+        if let Some(partition) = self.being_flushed(topic_partition) {
+            partition.topic_recreated();
+        }
+    }
+
+    /// The claim whose final commit is queued or being retried.
+    fn being_flushed(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
+        self.flushed.get(topic_partition).and_then(|partition| partition.upgrade())
+    }
+
+    /// Whether the partition is owned, or revoked with its final commit outstanding.
+    pub fn may_be_written(&self, topic_partition: &TopicPartition) -> bool {
+        let flushed = || self.being_flushed(topic_partition).is_some();
+        self.partitions.contains_key(topic_partition)
+            || self.retired.contains_key(topic_partition)
+            || flushed()
+    }
+
+    /// The claim of a partition that is owned, or revoked and not yet settled.
+    pub fn committable_one(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
+        let retired = || self.retired.get(topic_partition).map(|entry| Arc::clone(&entry));
+        self.get(topic_partition).or_else(retired)
+    }
+
+    /// The revoked claims whose final commit is outstanding.
+    pub fn unflushed(&self) -> Vec<Arc<OwnedPartition>> {
+        let mut unflushed = in_order(&[&self.retired]);
+        unflushed.extend(self.flushed.iter().filter_map(|partition| partition.upgrade()));
+        unflushed
+    }
+
+    fn remember(&self, partition: &OwnedPartition) {
+        let mut past = self.past.entry(partition.topic_partition.clone()).or_default();
+        *past = added(*past, partition.positions.counted());
+    }
+
+    /// The records and bytes delivered since the member started.
+    pub fn counted(&self) -> (u64, u64) {
+        let past = self.past.iter().map(|entry| *entry).fold((0, 0), added);
+        self.partitions.iter().map(|entry| entry.positions.counted()).fold(past, added)
+    }
+
+    /// The records and bytes delivered from one partition, under all its claims.
+    pub fn counted_of(&self, partition: &OwnedPartition) -> (u64, u64) {
+        let past = self.past.get(&partition.topic_partition).map_or((0, 0), |past| *past);
+        added(past, partition.positions.counted())
+    }
+
+    /// All partitions owned now, in order.
+    pub fn all(&self) -> Vec<Arc<OwnedPartition>> {
+        in_order(&[&self.partitions])
+    }
+
+    /// The owned partitions and the revoked ones that are not yet settled, in order.
+    pub fn committable(&self) -> Vec<Arc<OwnedPartition>> {
+        in_order(&[&self.partitions, &self.retired])
+    }
+}
+
+fn added((records, bytes): (u64, u64), (more_records, more_bytes): (u64, u64)) -> (u64, u64) {
+    (records + more_records, bytes + more_bytes)
+}
+
+fn in_order(maps: &[&DashMap<TopicPartition, Arc<OwnedPartition>>]) -> Vec<Arc<OwnedPartition>> {
+    let entries = maps.iter().flat_map(|map| map.iter());
+    let mut all: Vec<_> = entries.map(|entry| Arc::clone(&entry)).collect();
+    all.sort_by(|a, b| a.topic_partition.cmp(&b.topic_partition));
+    all
+}
+
+#[cfg(test)]
+mod tests;

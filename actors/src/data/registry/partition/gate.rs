@@ -1,0 +1,278 @@
+//! Decides before each record whether it may be delivered, from one atomic word and the lease.
+//!
+//! ```text
+//! open (round n) ── halt(reason) ──▶ halted ── lift(last reason) ──▶ the handler finishes
+//!       ▲                                                                   │
+//!       └──── reopen: round n + 1, refetched from the acknowledged position ◀┘
+//! ```
+//!
+//! An offset reset also starts a round. A chunk of an earlier round is never delivered, wherever it is queued. A
+//! partition that is halted and resumed while its handler is busy therefore neither skips the chunks that its stream
+//! dropped nor repeats those that it kept.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::{Halt, HaltReason};
+use crate::base::sync::lock;
+use crate::data::lease::{Lease, LeaseCheck, SessionEpoch};
+
+const CLOSED: u64 = 1;
+/// The partition was halted, and chunks from before may still be queued.
+const STALE: u64 = 1 << 1;
+/// The flags that shut the gate: the two above and one per [`HaltReason`]. The higher bits count the round.
+const SHUT: u64 = 0xff;
+const ONE_ROUND: u64 = SHUT + 1;
+
+fn flags(reasons: &[HaltReason]) -> u64 {
+    reasons.iter().fold(0, |flags, reason| flags | 1 << (2 + *reason as u64))
+}
+
+/// Whether a record may be delivered now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Gate {
+    /// The record may be delivered.
+    Open,
+    /// The lease has ended. Delivery continues if it is renewed.
+    Fenced,
+    /// The partition was halted after the chunk arrived, and is refetched from the acknowledged position.
+    Halted,
+    /// The claim has ended.
+    Closed,
+}
+
+/// The period between two halts or offset resets. A chunk is delivered only in the round in which it was queued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Round(u64);
+
+/// Enforces INV-1 and INV-2: records are delivered only between [`enter`](Self::enter) and [`leave`](Self::leave).
+pub(crate) struct DeliveryGate {
+    lease: Arc<Lease>,
+    membership: SessionEpoch,
+    word: AtomicU64,
+    halts: Mutex<BTreeMap<HaltReason, Halt>>,
+    held: AtomicBool,
+    /// Notified when the gate shuts, and when the stream leaves a shut gate.
+    changed: Notify,
+}
+
+impl DeliveryGate {
+    pub(super) fn new(lease: Arc<Lease>, membership: SessionEpoch) -> Self {
+        let (word, halts, held, changed) = Default::default();
+        Self { lease, membership, word, halts, held, changed }
+    }
+
+    /// A copy that is not closed but keeps the halts. An unreadable record is retried, since its timer is gone.
+    pub(super) fn renewed(&self) -> Self {
+        let mut halts = lock(&self.halts).clone();
+        halts.remove(&HaltReason::Unreadable);
+        let kept = self.word() & flags(&[HaltReason::Paused, HaltReason::TopicPaused, HaltReason::Failed]);
+        let word = if kept == 0 { 0 } else { kept | STALE };
+        Self { word: word.into(), halts: halts.into(), ..Self::new(Arc::clone(&self.lease), self.membership) }
+    }
+
+    #[inline]
+    fn word(&self) -> u64 {
+        self.word.load(SeqCst)
+    }
+
+    /// Begins delivering a chunk of `round`. After [`Gate::Open`] the caller must [`leave`](Self::leave).
+    pub(crate) fn enter(&self, round: Round) -> Gate {
+        self.held.store(true, SeqCst);
+        let gate = self.check(round);
+        if gate != Gate::Open {
+            self.leave();
+        }
+        gate
+    }
+
+    /// Whether a record of `round` could be delivered now.
+    pub(crate) fn check(&self, round: Round) -> Gate {
+        self.check_with(round, || self.is_leased())
+    }
+
+    /// A cheaper [`check`](Self::check) for each further record before the stream leaves.
+    #[inline]
+    pub(crate) fn recheck(&self, round: Round, checked: &mut LeaseCheck) -> Gate {
+        self.check_with(round, || self.lease.is_still_live_in(self.membership, checked))
+    }
+
+    #[inline]
+    fn check_with(&self, round: Round, is_leased: impl FnOnce() -> bool) -> Gate {
+        let word = self.word();
+        if word != round.0 {
+            return if word & CLOSED == 0 { Gate::Halted } else { Gate::Closed };
+        }
+        if is_leased() { Gate::Open } else { Gate::Fenced }
+    }
+
+    /// Records that the handler has finished the delivered records.
+    pub(crate) fn leave(&self) {
+        self.held.store(false, SeqCst);
+        if self.word() & SHUT != 0 {
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// Whether a handler holds a record.
+    pub(crate) fn is_held(&self) -> bool {
+        self.held.load(SeqCst)
+    }
+
+    /// Whether the lease of the claiming membership is live. Delivery and commits both need it.
+    pub(crate) fn is_leased(&self) -> bool {
+        self.lease.is_live_in(self.membership)
+    }
+
+    /// The remaining time of the lease.
+    pub(crate) fn lease_left(&self) -> Duration {
+        let left = self.lease.remaining();
+        // Checked second, so that `left` cannot belong to a later membership.
+        if self.is_leased() { left } else { Duration::ZERO }
+    }
+
+    /// Whether another member may be handling the partition: the claim or the lease has ended.
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.is_closed() || !self.is_leased()
+    }
+
+    /// Ends delivery permanently.
+    pub(crate) fn close(&self) {
+        self.word.fetch_or(CLOSED, SeqCst);
+        self.changed.notify_waiters();
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.word() & CLOSED != 0
+    }
+
+    /// Waits until no handler holds a record. Returns `false` after `limit`; the next owner then repeats the record.
+    pub(crate) async fn drained(&self, limit: Duration) -> bool {
+        tokio::time::timeout(limit, self.idle()).await.is_ok()
+    }
+
+    /// Like [`drained`](Self::drained), without a limit. May never return unless the gate is halted or closed.
+    pub(crate) async fn idle(&self) {
+        self.until(|| !self.is_held()).await;
+    }
+
+    /// Waits until chunks of `round` are no longer delivered.
+    pub(crate) async fn round_ended(&self, round: Round) {
+        self.until(|| !self.is_current(round)).await;
+    }
+
+    async fn until(&self, holds: impl Fn() -> bool) {
+        loop {
+            let mut notified = std::pin::pin!(self.changed.notified());
+            notified.as_mut().enable();
+            if holds() {
+                return;
+            }
+            notified.await;
+        }
+    }
+
+    /// The round of chunks that are queued now.
+    pub(crate) fn round(&self) -> Round {
+        Round(self.word() & !SHUT)
+    }
+
+    /// Whether chunks of `round` may still be delivered.
+    pub(crate) fn is_current(&self, round: Round) -> bool {
+        self.word() == round.0
+    }
+
+    /// Discards queued chunks before an offset reset. Returns `false` while the stream may still move the positions.
+    /// This is needed even if every record is acknowledged: an idle reader has yet to acknowledge the end of its chunk.
+    pub(crate) fn end_round(&self) -> bool {
+        // In this order: a stream that enters after the check finds the new round.
+        self.next_round();
+        !self.is_held()
+    }
+
+    /// Starts the next round. A shut gate starts its next round when it reopens.
+    pub(super) fn next_round(&self) {
+        let _ = self.word.fetch_update(SeqCst, SeqCst, |word| (word & SHUT == 0).then_some(word + ONE_ROUND));
+    }
+
+    /// Calls `rewind` and then opens the next round, or returns `false` if the gate must stay shut.
+    pub(super) fn reopen(&self, rewind: impl Fn()) -> bool {
+        let next = |word: u64| {
+            (word & (SHUT & !STALE) == 0).then(|| {
+                rewind();
+                (word & !SHUT) + ONE_ROUND
+            })
+        };
+        self.word.fetch_update(SeqCst, SeqCst, next).is_ok()
+    }
+
+    /// Whether the gate is not closed and has no reason to halt.
+    pub(crate) fn may_open(&self) -> bool {
+        self.word() & (SHUT & !STALE) == 0
+    }
+
+    /// Whether fetching and delivery are suspended.
+    pub(crate) fn is_halted(&self) -> bool {
+        self.word() & (SHUT & !CLOSED) != 0
+    }
+
+    pub(crate) fn is_halted_as(&self, reason: HaltReason) -> bool {
+        self.word() & flags(&[reason]) != 0
+    }
+
+    /// Suspends delivery. A record that a handler holds is still acknowledged.
+    pub(crate) fn halt(&self, reason: HaltReason, halt: Halt) {
+        let mut halts = lock(&self.halts);
+        self.word.fetch_or(flags(&[reason]) | STALE, SeqCst);
+        halts.insert(reason, halt);
+        self.changed.notify_waiters();
+    }
+
+    /// Removes reasons to halt. The gate stays shut until the stream reopens it.
+    pub(crate) fn lift(&self, reasons: &[HaltReason]) {
+        let mut halts = lock(&self.halts);
+        self.word.fetch_and(!flags(reasons), SeqCst);
+        halts.retain(|reason, _| !reasons.contains(reason));
+    }
+
+    /// Allows another attempt at an unreadable record, which stays in the status until it is read.
+    pub(crate) fn retry_unreadable(&self) {
+        self.word.fetch_and(!flags(&[HaltReason::Unreadable]), SeqCst);
+    }
+
+    /// Removes an unreadable record from the status, unless it still halts the partition.
+    pub(super) fn forget_unreadable(&self) {
+        let mut halts = lock(&self.halts);
+        if !self.is_halted_as(HaltReason::Unreadable) {
+            halts.remove(&HaltReason::Unreadable);
+        }
+    }
+
+    pub(crate) fn halted_for(&self, reason: HaltReason) -> Option<Halt> {
+        lock(&self.halts).get(&reason).cloned()
+    }
+
+    /// The current halts, including an unreadable record that `delivered` has not passed.
+    pub(super) fn halts(&self, delivered: i64) -> Vec<(HaltReason, Halt)> {
+        let mut halts = lock(&self.halts);
+        let is_read = |halt: &Halt| halt.offset.is_some_and(|offset| offset < delivered);
+        halts.retain(|reason, halt| {
+            self.is_halted_as(*reason) || (*reason == HaltReason::Unreadable && !is_read(halt))
+        });
+        halts.iter().map(|(reason, halt)| (*reason, halt.clone())).collect()
+    }
+
+    /// Replaces this gate's pauses with those of `other`.
+    pub(super) fn copy_pauses(&self, other: &Self) {
+        for reason in [HaltReason::Paused, HaltReason::TopicPaused] {
+            match other.halted_for(reason) {
+                Some(halt) => self.halt(reason, halt),
+                None => self.lift(&[reason]),
+            }
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Why delivery of an owned partition is suspended.
+
+use std::time::SystemTime;
+
+use crate::base::clock;
+
+/// Why an owned partition is not delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum HaltReason {
+    /// The application paused the partition.
+    Paused,
+    /// The application paused the topic.
+    TopicPaused,
+    /// The failure policy stopped the partition at a record that failed.
+    Failed,
+    /// A record cannot be read.
+    Unreadable,
+}
+
+impl HaltReason {
+    /// The name of the reason in the status and in metric labels.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Paused => "paused",
+            Self::TopicPaused => "topic_paused",
+            Self::Failed => "failed",
+            Self::Unreadable => "unreadable",
+        }
+    }
+}
+
+/// The details of a [`HaltReason`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Halt {
+    /// The offset of the failed or unreadable record; `None` for a pause.
+    pub offset: Option<i64>,
+    /// When the partition was halted.
+    pub since: SystemTime,
+    /// The cause, as text.
+    pub why: String,
+    /// The number of attempts at the record; 0 for a pause.
+    pub attempts: u32,
+}
+
+impl Halt {
+    /// A halt that begins now and names no record.
+    pub(crate) fn now(why: &str) -> Self {
+        Self { offset: None, since: clock::now(), why: why.to_owned(), attempts: 0 }
+    }
+}

@@ -1,0 +1,115 @@
+//! What brokers have reported about a partition's log.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering::*};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{NO_EPOCH, NO_OFFSET};
+use crate::base::sync::lock;
+
+pub(crate) struct LogState {
+    end: Mutex<LogEnd>,
+    leader_epoch: AtomicI32,
+    last_epoch: AtomicI32,
+    appeared: AtomicBool,
+}
+
+struct LogEnd {
+    offset: i64,
+    /// When `offset` was current; the time of the claim until a broker reports one.
+    as_of: Instant,
+    last_fetch: Option<Instant>,
+}
+
+impl LogEnd {
+    fn fetched(offset: i64) -> Self {
+        let now = Instant::now();
+        Self { offset, as_of: now, last_fetch: Some(now) }
+    }
+}
+
+impl LogState {
+    pub(super) fn new(appeared: bool) -> Self {
+        Self {
+            end: Mutex::new(LogEnd { offset: NO_OFFSET, as_of: Instant::now(), last_fetch: None }),
+            leader_epoch: NO_EPOCH.into(),
+            last_epoch: NO_EPOCH.into(),
+            appeared: appeared.into(),
+        }
+    }
+
+    /// A copy without the end offset.
+    pub(super) fn renewed(&self) -> Self {
+        let new = Self::new(self.has_appeared());
+        Self { leader_epoch: self.leader_epoch().into(), last_epoch: self.last_epoch().into(), ..new }
+    }
+
+    /// Forgets the epochs, which a recreated topic counts from 0.
+    pub(super) fn recreated(&self) {
+        self.appeared.store(true, Release);
+        self.set_leader_epoch(NO_EPOCH);
+        self.set_last_epoch(NO_EPOCH);
+    }
+
+    /// Whether the partition was created while the group ran, so that `troupe.new.partitions.reset` applies.
+    pub(crate) fn has_appeared(&self) -> bool {
+        self.appeared.load(Acquire)
+    }
+
+    /// The leader epoch in the latest metadata (KIP-320), or [`NO_EPOCH`].
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.leader_epoch.load(Acquire)
+    }
+
+    pub(crate) fn set_leader_epoch(&self, epoch: i32) {
+        self.leader_epoch.store(epoch, Release);
+    }
+
+    /// The leader epoch of the last fetched batch, which detects truncation, or [`NO_EPOCH`].
+    pub(crate) fn last_epoch(&self) -> i32 {
+        self.last_epoch.load(Acquire)
+    }
+
+    pub(crate) fn set_last_epoch(&self, epoch: i32) {
+        self.last_epoch.store(epoch, Release);
+    }
+
+    /// The end offset that a broker last reported, or [`NO_OFFSET`]. Under `read_committed` this is the last stable
+    /// offset.
+    pub(crate) fn high_watermark(&self) -> i64 {
+        lock(&self.end).offset
+    }
+
+    /// Records the end offset from a fetch response.
+    pub(crate) fn set_high_watermark(&self, offset: i64) {
+        *lock(&self.end) = LogEnd::fetched(offset);
+    }
+
+    /// Records that the end offset is unchanged: an incremental fetch response omitted the partition.
+    pub(crate) fn confirm_high_watermark(&self) {
+        let mut end = lock(&self.end);
+        if end.offset != NO_OFFSET {
+            *end = LogEnd::fetched(end.offset);
+        }
+    }
+
+    /// Records the end offset from a ListOffsets request sent at `sent`, unless a newer one is known.
+    pub(crate) fn refresh_high_watermark(&self, offset: i64, sent: Instant) {
+        let mut end = lock(&self.end);
+        if end.as_of < sent {
+            (end.offset, end.as_of) = (offset, sent);
+        }
+    }
+
+    /// The age of the end offset, or of the claim while no broker has reported one.
+    pub(crate) fn high_watermark_age(&self) -> Duration {
+        lock(&self.end).as_of.elapsed()
+    }
+
+    /// When a fetch of the partition last succeeded, with or without records.
+    pub(crate) fn last_fetch(&self) -> Option<Instant> {
+        lock(&self.end).last_fetch
+    }
+}

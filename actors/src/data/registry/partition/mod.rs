@@ -1,0 +1,183 @@
+//! One partition under one claim: the state that a member's actors share without messages.
+//!
+//! | Part | Holds | Updated by |
+//! |---|---|---|
+//! | the public fields | the claim: partition, generation, membership, thread | nobody |
+//! | [`DeliveryGate`] | whether records may be delivered | rebalance coordinator, stream, pauses |
+//! | [`Positions`] | the fetched, delivered and acknowledged offsets | stream |
+//! | [`LogState`] | the log's end offset and leader epochs | fetchers |
+//! | [`Commits`] | the committed offsets, and commits with an unknown outcome | offset committer |
+//! | [`Problems`] | failed fetches, retried records, unwritten dead letters | whoever meets one |
+//!
+//! No part refers to another. The methods in this file are the operations that span several parts.
+
+mod commits;
+mod gate;
+mod halt;
+mod log_state;
+mod positions;
+mod problems;
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::{Generation, SessionNumber};
+use kafka_troupe_proto::zk::ConsumerThreadId;
+
+pub(crate) use commits::{Commits, Unanswered};
+pub(crate) use gate::DeliveryGate;
+pub use gate::{Gate, Round};
+pub use halt::{Halt, HaltReason};
+pub(crate) use log_state::LogState;
+pub use positions::Joint;
+pub(crate) use positions::Positions;
+pub use problems::UnwrittenLetter;
+pub(crate) use problems::{LetterInFlight, Problems, Retried, SkippedByReset};
+
+use super::{Claim, Credit, QueueLoad};
+use crate::base::clock;
+use crate::data::lease::{Lease, SessionEpoch};
+
+/// The version of an offset node that does not exist.
+pub const NO_VERSION: i32 = -1;
+/// An unknown offset.
+pub const NO_OFFSET: i64 = -1;
+/// An unknown leader epoch.
+pub const NO_EPOCH: i32 = -1;
+
+/// One partition under one claim, with its delivery gate, positions and problems.
+pub struct OwnedPartition {
+    /// The topic and partition.
+    pub topic_partition: TopicPartition,
+    /// The rebalance that started the partition.
+    pub generation: Generation,
+    /// The unbroken membership in which the partition was claimed, as the rebalance machine numbers it.
+    pub session: SessionNumber,
+    /// The membership of the claim, as the lease numbers it.
+    pub epoch: SessionEpoch,
+    /// The consumer thread that the partition is assigned to.
+    pub thread: ConsumerThreadId,
+    /// When the partition was claimed.
+    pub owned_since: SystemTime,
+    /// The free capacity of the partition's stream.
+    pub credit: Arc<Credit>,
+    /// What this partition holds of `credit`.
+    pub(crate) queue: QueueLoad,
+    pub(crate) gate: DeliveryGate,
+    pub(crate) positions: Positions,
+    pub(crate) log: LogState,
+    pub(crate) commits: Commits,
+    pub(crate) problems: Problems,
+}
+
+impl OwnedPartition {
+    /// Creates a newly claimed partition at its committed offset.
+    pub fn new(claim: Claim, credit: Arc<Credit>, lease: Arc<Lease>) -> Self {
+        Self {
+            topic_partition: claim.topic_partition,
+            generation: claim.generation,
+            session: claim.session,
+            epoch: claim.epoch,
+            thread: claim.thread,
+            owned_since: clock::now(),
+            credit,
+            queue: QueueLoad::default(),
+            gate: DeliveryGate::new(lease, claim.epoch),
+            positions: Positions::at(claim.position.offset.unwrap_or(NO_OFFSET)),
+            log: LogState::new(claim.appeared),
+            commits: Commits::new(&claim.position),
+            problems: Problems::default(),
+        }
+    }
+
+    /// Copies the claim at its acknowledged position, for a restarted stream. Close the original first.
+    pub fn renewed(&self) -> Self {
+        // Before the positions: a concurrent reset may then look outdated, but an outdated offset never looks current.
+        let commits = self.commits.renewed();
+        Self {
+            topic_partition: self.topic_partition.clone(),
+            thread: self.thread.clone(),
+            credit: Arc::clone(&self.credit),
+            queue: QueueLoad::default(),
+            positions: Positions::at(self.positions.acked().max(NO_OFFSET)),
+            log: self.log.renewed(),
+            gate: self.gate.renewed(),
+            commits,
+            problems: self.problems.renewed(),
+            ..*self
+        }
+    }
+
+    /// Copies the claim at the target of a seek.
+    pub(crate) fn sought(&self, offset: i64) -> Self {
+        let mut sought = self.renewed();
+        sought.commits.detach();
+        sought.gate.lift(&[HaltReason::Failed, HaltReason::Unreadable]);
+        sought.reset(offset);
+        sought
+    }
+
+    /// Takes over what happened to `original` since this copy was [renewed](Self::renewed) from it.
+    pub(super) fn succeed(&self, original: &Self) {
+        if self.commits.incarnation.number() != original.commits.incarnation.number() {
+            self.topic_recreated();
+        }
+        if let Some(write) = original.commits.unanswered() {
+            self.commits.set_unanswered(self.commits.incarnation.number(), Some(write));
+        }
+        self.gate.copy_pauses(&original.gate);
+    }
+
+    /// Moves all positions, for `auto.offset.reset`, a truncated log or a seek. Nothing else lowers a committed offset.
+    pub fn reset(&self, offset: i64) {
+        self.reset_in(self.commits.incarnation.number(), offset);
+    }
+
+    /// Resets to an offset in the given incarnation of the topic. A later incarnation still needs its own reset.
+    pub(crate) fn reset_in(&self, incarnation: u64, offset: i64) {
+        self.commits.forget_above(offset);
+        self.gate.next_round();
+        self.positions.set(offset);
+        self.gate.forget_unreadable();
+        self.problems.clear_retries();
+        self.log.set_last_epoch(NO_EPOCH);
+        self.commits.incarnation.confirm(incarnation);
+    }
+
+    /// Records that the topic was deleted or recreated. Nothing is committed until the next reset.
+    pub(crate) fn topic_recreated(&self) {
+        self.log.recreated();
+        self.commits.incarnation.advance();
+    }
+
+    /// Restarts delivery at the acknowledged position, or returns `false` if a reason to halt remains. No handler may
+    /// hold a record of the partition.
+    pub(crate) fn restart_delivery(&self) -> bool {
+        self.gate.reopen(|| {
+            self.positions.rewind();
+        })
+    }
+
+    /// The offsets between the acknowledged position and the end of the log; `None` until both are known.
+    pub fn lag(&self) -> Option<i64> {
+        let (end, acked) = (self.log.high_watermark(), self.positions.acked());
+        (end != NO_OFFSET && acked != NO_OFFSET).then(|| (end - acked).max(0))
+    }
+
+    /// Why the partition is halted, and since when.
+    pub fn halts(&self) -> Vec<(HaltReason, Halt)> {
+        self.gate.halts(self.positions.delivered())
+    }
+
+    /// The first record that is being retried, unless the partition is halted.
+    pub fn retried(&self) -> Option<Retried> {
+        self.problems.first_retry(self.positions.acked()).filter(|_| !self.gate.is_halted())
+    }
+
+    /// The dead letters that the partition waits for, by record offset.
+    pub fn unwritten_letters(&self) -> Vec<(i64, UnwrittenLetter)> {
+        let letters = self.problems.letters(|round| self.gate.is_current(round));
+        letters.iter().map(|(offset, letter)| (*offset, letter.clone())).collect()
+    }
+}

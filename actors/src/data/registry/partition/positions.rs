@@ -1,0 +1,155 @@
+//! How far a partition has been fetched, delivered and acknowledged.
+//!
+//! ```text
+//! ── handled ──┤── in handlers ──┤── queued ──┤── in transit or on the broker ──▶
+//!            acked           delivered     fetched
+//! ```
+//!
+//! Only the stream advances the positions, and a reset waits until nothing is unhandled. The per-record updates
+//! therefore need only a load and a store.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::*};
+
+use super::NO_OFFSET;
+use crate::base::sync::lock;
+
+/// How a chunk relates to the chunks queued before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Joint {
+    /// The chunk continues or overlaps the previous one. The reader skips the overlap.
+    Next,
+    /// The chunk contains no new offset.
+    Repeated,
+    /// Offsets are missing before the chunk.
+    Gap,
+}
+
+/// Three offsets, each of them [`NO_OFFSET`] until the partition has a position.
+#[derive(Default)]
+pub(crate) struct Positions {
+    fetched: AtomicI64,
+    delivered: AtomicI64,
+    acked: AtomicI64,
+    /// Held by every update other than an advance.
+    setting: Mutex<()>,
+    /// Chunks in the stream's mailbox, which `fetched` does not include.
+    in_transit: AtomicUsize,
+    records: AtomicU64,
+    bytes: AtomicU64,
+}
+
+impl Positions {
+    pub(super) fn at(offset: i64) -> Self {
+        Self { fetched: offset.into(), delivered: offset.into(), acked: offset.into(), ..Self::default() }
+    }
+
+    pub(super) fn set(&self, offset: i64) {
+        let _setting = lock(&self.setting);
+        for position in [&self.fetched, &self.delivered, &self.acked] {
+            position.store(offset, Release);
+        }
+    }
+
+    /// The next offset to fetch.
+    pub(crate) fn fetched(&self) -> i64 {
+        self.fetched.load(Acquire)
+    }
+
+    /// The next offset to deliver.
+    pub(crate) fn delivered(&self) -> i64 {
+        self.delivered.load(Acquire)
+    }
+
+    /// The first offset that is not handled, which is what a commit stores.
+    pub(crate) fn acked(&self) -> i64 {
+        self.acked.load(Acquire)
+    }
+
+    /// Advances the fetched position over the chunk `from..to` if the chunk continues it. Chunks can overlap or leave
+    /// a gap, because one may be in transit while a fetcher restarts or the stream rewinds.
+    pub(crate) fn advance_fetched(&self, from: i64, to: i64) -> Joint {
+        let at = self.fetched();
+        if from > at {
+            return Joint::Gap;
+        }
+        // A concurrent reset wins.
+        if to <= at || self.fetched.compare_exchange(at, to, AcqRel, Acquire).is_err() {
+            return Joint::Repeated;
+        }
+        Joint::Next
+    }
+
+    /// Records that the record before `next` is being delivered.
+    #[inline]
+    pub(crate) fn advance_delivered(&self, next: i64) {
+        raise(&self.delivered, next);
+    }
+
+    /// Records that everything before `next` is handled.
+    #[inline]
+    pub(crate) fn ack(&self, next: i64) {
+        debug_assert!(next <= self.delivered(), "INV-4: offset {next} acked past delivered");
+        raise(&self.acked, next);
+    }
+
+    /// Moves the other positions back to the acknowledged one, and returns it.
+    pub(crate) fn rewind(&self) -> i64 {
+        let _setting = lock(&self.setting);
+        let acked = self.acked();
+        self.fetched.store(acked, Release);
+        self.delivered.store(acked, Release);
+        acked
+    }
+
+    /// Moves the fetched position back to the delivered one. Records in flight are not affected.
+    pub(crate) fn forget_undelivered(&self) {
+        let _setting = lock(&self.setting);
+        self.fetched.store(self.delivered(), Release);
+    }
+
+    pub(crate) fn chunk_sent(&self) {
+        self.in_transit.fetch_add(1, AcqRel);
+    }
+
+    /// Records that a chunk reached its stream or was dropped.
+    pub(crate) fn chunk_arrived(&self) {
+        self.in_transit.fetch_sub(1, AcqRel);
+    }
+
+    pub(crate) fn has_chunk_in_transit(&self) -> bool {
+        self.in_transit.load(Acquire) > 0
+    }
+
+    /// Whether any fetched record is not acknowledged yet.
+    pub(crate) fn has_unhandled(&self) -> bool {
+        let in_transit = self.has_chunk_in_transit();
+        let acked = self.acked();
+        in_transit || (acked != NO_OFFSET && acked < self.fetched())
+    }
+
+    /// Counts one delivered record.
+    #[inline]
+    pub(crate) fn count(&self, bytes: u64) {
+        self.count_all(1, bytes);
+    }
+
+    /// Counts delivered records.
+    #[inline]
+    pub(crate) fn count_all(&self, records: u64, bytes: u64) {
+        self.records.store(self.records.load(Relaxed) + records, Relaxed);
+        self.bytes.store(self.bytes.load(Relaxed) + bytes, Relaxed);
+    }
+
+    /// The records and bytes delivered under this claim.
+    pub(crate) fn counted(&self) -> (u64, u64) {
+        (self.records.load(Relaxed), self.bytes.load(Relaxed))
+    }
+}
+
+#[inline]
+fn raise(position: &AtomicI64, next: i64) {
+    if position.load(Relaxed) < next {
+        position.store(next, Release);
+    }
+}

@@ -1,0 +1,182 @@
+//! What keeps a partition from advancing, for status, metrics and health.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::SystemTime;
+
+use tokio::time::Instant;
+
+use super::{OwnedPartition, Round};
+use crate::base::clock;
+use crate::base::sync::lock;
+
+#[derive(Default)]
+pub(crate) struct Problems {
+    /// Spares successful fetches the lock of `fetch_failure`.
+    has_fetch_failure: AtomicBool,
+    /// Kept here because a failing partition moves between fetcher and manager, so neither sees it fail for long.
+    fetch_failure: Mutex<Option<(SystemTime, String)>>,
+    retries: Mutex<BTreeMap<i64, Retried>>,
+    letters: Mutex<BTreeMap<i64, UnwrittenLetter>>,
+    /// The member's counters, set when the claim enters the registry.
+    pub(in crate::data::registry) skipped: OnceLock<Arc<SkippedByReset>>,
+}
+
+/// A failed record that will be retried.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Retried {
+    /// The record's offset.
+    pub offset: i64,
+    /// The number of failed attempts.
+    pub attempts: u32,
+    /// The wall-clock time of the first failure.
+    pub since: SystemTime,
+    /// The monotonic time of the first failure.
+    pub began: Instant,
+    /// The handler's last error.
+    pub why: String,
+}
+
+/// A dead letter that is not written yet.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct UnwrittenLetter {
+    /// The dead-letter topic.
+    pub topic: Arc<str>,
+    /// When the first attempt began.
+    pub since: SystemTime,
+    /// The error of the last attempt, if one has failed.
+    pub why: Option<String>,
+    /// Whether the error persists until an operator intervenes.
+    pub is_lasting: bool,
+    round: Round,
+    is_in_flight: bool,
+}
+
+/// A member's count of offset resets that skipped records. All claims share it, so it outlives rebalances.
+#[derive(Default)]
+pub(crate) struct SkippedByReset {
+    resets: AtomicU64,
+    records: AtomicU64,
+}
+
+impl SkippedByReset {
+    /// The resets and the skipped records since the member started.
+    pub(crate) fn totals(&self) -> (u64, u64) {
+        (self.resets.load(Relaxed), self.records.load(Relaxed))
+    }
+}
+
+impl Problems {
+    pub(super) fn renewed(&self) -> Self {
+        Self { skipped: self.skipped.clone(), ..Self::default() }
+    }
+
+    /// Counts an offset reset, if it skipped records.
+    pub(crate) fn note_skipped_by_reset(&self, records: u64) {
+        if let Some(skipped) = self.skipped.get().filter(|_| records > 0) {
+            skipped.resets.fetch_add(1, Relaxed);
+            skipped.records.fetch_add(records, Relaxed);
+        }
+    }
+
+    /// Since when fetches have failed or found no leader, and the last error.
+    pub(crate) fn fetch_failure(&self) -> Option<(SystemTime, String)> {
+        lock(&self.fetch_failure).clone()
+    }
+
+    pub(crate) fn set_fetch_failure(&self, why: &str) {
+        let mut failure = lock(&self.fetch_failure);
+        let since = failure.as_ref().map_or_else(clock::now, |(since, _)| *since);
+        *failure = Some((since, why.to_owned()));
+        self.has_fetch_failure.store(true, Relaxed);
+    }
+
+    /// Records that a fetch succeeded, or that none is needed because the stream is full.
+    pub(crate) fn clear_fetch_failure(&self) {
+        if self.has_fetch_failure.load(Relaxed) {
+            let mut failure = lock(&self.fetch_failure);
+            *failure = None;
+            self.has_fetch_failure.store(false, Relaxed);
+        }
+    }
+
+    pub(crate) fn set_retry(&self, offset: i64, attempts: u32, why: &str) {
+        let mut retries = lock(&self.retries);
+        let (began, since) =
+            retries.get(&offset).map_or_else(|| (Instant::now(), clock::now()), |it| (it.began, it.since));
+        retries.insert(offset, Retried { offset, attempts, since, began, why: why.to_owned() });
+    }
+
+    pub(crate) fn clear_retry(&self, offset: i64) {
+        lock(&self.retries).remove(&offset);
+    }
+
+    pub(super) fn clear_retries(&self) {
+        lock(&self.retries).clear();
+    }
+
+    /// The first retry at or after `acked`. Earlier ones are removed here, so that a success costs no lock.
+    pub(super) fn first_retry(&self, acked: i64) -> Option<Retried> {
+        let mut retries = lock(&self.retries);
+        retries.retain(|offset, _| *offset >= acked);
+        retries.values().next().cloned()
+    }
+
+    /// The unwritten dead letters, without those whose round ended between two attempts.
+    pub(super) fn letters(
+        &self,
+        is_current: impl Fn(Round) -> bool,
+    ) -> MutexGuard<'_, BTreeMap<i64, UnwrittenLetter>> {
+        let mut letters = lock(&self.letters);
+        letters.retain(|_, letter| letter.is_in_flight || is_current(letter.round));
+        letters
+    }
+
+    /// Whether a dead letter is being written, in which case a held gate does not imply a busy handler.
+    pub(crate) fn has_letter_in_flight(&self) -> bool {
+        lock(&self.letters).values().any(|letter| letter.is_in_flight)
+    }
+}
+
+/// One attempt to write a dead letter. Dropping it removes the letter from the status, unless it has failed.
+pub(crate) struct LetterInFlight {
+    partition: Arc<OwnedPartition>,
+    offset: i64,
+    has_failed: bool,
+}
+
+impl LetterInFlight {
+    pub(crate) fn begin(partition: &Arc<OwnedPartition>, offset: i64, topic: &Arc<str>) -> Self {
+        let round = partition.gate.round();
+        let mut letters = partition.problems.letters(|round| partition.gate.is_current(round));
+        let letter = letters.entry(offset).or_insert_with(|| UnwrittenLetter {
+            topic: Arc::clone(topic),
+            since: clock::now(),
+            why: None,
+            is_lasting: false,
+            round,
+            is_in_flight: true,
+        });
+        (letter.round, letter.is_in_flight) = (round, true);
+        Self { partition: Arc::clone(partition), offset, has_failed: false }
+    }
+
+    /// Keeps the letter in the status until its next attempt or the end of its round.
+    pub(crate) fn failed(mut self, why: String, is_lasting: bool) {
+        self.has_failed = true;
+        if let Some(letter) = lock(&self.partition.problems.letters).get_mut(&self.offset) {
+            (letter.why, letter.is_lasting, letter.is_in_flight) = (Some(why), is_lasting, false);
+        }
+    }
+}
+
+impl Drop for LetterInFlight {
+    fn drop(&mut self) {
+        if !self.has_failed {
+            lock(&self.partition.problems.letters).remove(&self.offset);
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! The gate and the positions of one claim.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::{Generation, SessionNumber};
+use kafka_troupe_proto::zk::ConsumerThreadId;
+
+use super::{Claim, Gate, Joint, OwnedPartition, Position, TopicRegistry};
+use crate::data::lease::{BootInstant, Lease, SessionEpoch};
+use crate::data::registry::{Credit, NO_EPOCH};
+
+const SESSION: SessionEpoch = SessionEpoch(1);
+
+fn claim(offset: Option<i64>) -> (Arc<OwnedPartition>, Arc<Lease>) {
+    let lease = Arc::new(Lease::new());
+    lease.extend_to(SESSION, BootInstant::now() + Duration::from_secs(60));
+    let claim = Claim {
+        topic_partition: TopicPartition::new("t", 0),
+        generation: Generation(1),
+        session: SessionNumber(7),
+        epoch: SESSION,
+        thread: ConsumerThreadId::new("g_a", 0),
+        appeared: false,
+        position: Position { offset, in_zookeeper: offset, ..Position::NONE },
+    };
+    let credit = Arc::new(Credit::new(2, 1 << 20));
+    (Arc::new(OwnedPartition::new(claim, credit, Arc::clone(&lease))), lease)
+}
+
+#[test]
+fn a_record_is_delivered_only_under_the_lease_of_its_own_session() {
+    let (partition, lease) = claim(Some(0));
+    assert_eq!(partition.gate.enter(partition.gate.round()), Gate::Open);
+    partition.gate.leave();
+    lease.close(SESSION);
+    assert_eq!(partition.gate.enter(partition.gate.round()), Gate::Fenced);
+    // the next session's lease does not cover a claim of the last one
+    lease.extend_to(SessionEpoch(2), BootInstant::now() + Duration::from_secs(60));
+    assert_eq!(partition.gate.enter(partition.gate.round()), Gate::Fenced);
+    partition.gate.close();
+    assert_eq!(partition.gate.enter(partition.gate.round()), Gate::Closed);
+}
+
+#[actix::test]
+async fn draining_waits_for_the_handler_and_is_bounded() {
+    let (partition, _lease) = claim(Some(0));
+    assert!(partition.gate.drained(Duration::ZERO).await, "nothing is in hand");
+    assert_eq!(partition.gate.enter(partition.gate.round()), Gate::Open);
+    partition.gate.close();
+    assert!(!partition.gate.drained(Duration::from_millis(5)).await, "the handler is not done");
+    let waiting = {
+        let partition = Arc::clone(&partition);
+        actix::spawn(async move { partition.gate.drained(Duration::from_secs(60)).await })
+    };
+    tokio::task::yield_now().await;
+    partition.gate.leave();
+    assert!(waiting.await.unwrap());
+}
+
+#[test]
+fn chunks_overlap_repeat_and_leave_gaps() {
+    let (partition, _lease) = claim(Some(10));
+    assert_eq!(partition.positions.advance_fetched(10, 20), Joint::Next);
+    // a fetcher that restarted at 10, before the chunk above was queued
+    assert_eq!(partition.positions.advance_fetched(10, 15), Joint::Repeated);
+    assert_eq!(partition.positions.advance_fetched(15, 25), Joint::Next);
+    assert_eq!(partition.positions.fetched(), 25);
+    // rewound while a chunk of the old position was on its way
+    partition.positions.advance_delivered(12);
+    partition.positions.ack(12);
+    assert_eq!(partition.positions.rewind(), 12);
+    assert_eq!(partition.positions.advance_fetched(25, 30), Joint::Gap);
+    assert_eq!(partition.positions.fetched(), 12);
+    assert_eq!(partition.positions.advance_fetched(12, 30), Joint::Next);
+}
+
+#[test]
+fn positions_never_go_back_but_for_a_reset() {
+    let (partition, _lease) = claim(Some(10));
+    partition.positions.advance_delivered(20);
+    partition.positions.ack(20);
+    partition.positions.ack(15);
+    partition.positions.advance_delivered(5);
+    assert_eq!((partition.positions.delivered(), partition.positions.acked()), (20, 20));
+    partition.reset(3);
+    assert_eq!(
+        (partition.positions.fetched(), partition.positions.delivered(), partition.positions.acked()),
+        (3, 3, 3)
+    );
+}
+
+#[test]
+fn a_reset_discards_queued_chunks() {
+    let (partition, _lease) = claim(Some(10));
+    let before = partition.gate.round();
+    partition.reset(3);
+    assert_eq!(
+        (partition.gate.enter(before), partition.gate.enter(partition.gate.round())),
+        (Gate::Halted, Gate::Open)
+    );
+    assert!(!partition.gate.is_halted() && !partition.gate.end_round(), "it is in hand");
+    partition.gate.leave();
+    assert!(partition.gate.end_round());
+    partition.gate.close();
+    partition.reset(0);
+    assert_eq!(partition.gate.enter(partition.gate.round()), Gate::Closed);
+}
+
+#[test]
+fn lag_is_known_after_the_first_fetch_and_never_negative() {
+    let (partition, _lease) = claim(None);
+    assert_eq!(partition.lag(), None);
+    partition.log.set_high_watermark(5);
+    assert_eq!(partition.lag(), None, "no position yet");
+    partition.reset(9);
+    assert_eq!(partition.lag(), Some(0));
+    partition.log.set_high_watermark(12);
+    assert_eq!(partition.lag(), Some(3));
+}
+
+#[test]
+fn a_renewed_claim_begins_at_the_acknowledged_position() {
+    let (partition, _lease) = claim(Some(10));
+    partition.commits.set_in_zookeeper(10, 4);
+    partition.positions.advance_fetched(10, 40);
+    partition.positions.advance_delivered(15);
+    partition.positions.ack(14);
+    partition.gate.close();
+    let renewed = partition.renewed();
+    assert_eq!(
+        (
+            renewed.positions.fetched(),
+            renewed.positions.acked(),
+            renewed.commits.committed(),
+            renewed.commits.offset_version()
+        ),
+        (14, 14, 10, 4)
+    );
+    assert_eq!(
+        (partition.gate.enter(partition.gate.round()), renewed.gate.enter(renewed.gate.round())),
+        (Gate::Closed, Gate::Open)
+    );
+}
+
+#[test]
+fn a_retired_claim_can_be_committed_until_its_last_flush_and_a_lost_one_not_at_all() {
+    let (registry, tp) = (TopicRegistry::default(), TopicPartition::new("t", 0));
+    let is_committable = |registry: &TopicRegistry| !registry.committable().is_empty();
+    for lost in [false, true] {
+        registry.insert(claim(Some(0)).0);
+        let retired = registry.retire(&tp).unwrap();
+        assert!(registry.all().is_empty() && is_committable(&registry));
+        if lost {
+            registry.forget(&tp);
+        }
+        assert_eq!(is_committable(&registry), !lost);
+        assert_eq!(registry.settle(vec![retired]).len(), usize::from(!lost));
+        assert!(!is_committable(&registry));
+    }
+    // the stop of an earlier claim does not touch the next one
+    registry.insert(claim(Some(0)).0);
+    let earlier = registry.retire(&tp).unwrap();
+    registry.forget(&tp);
+    registry.insert(claim(Some(0)).0);
+    registry.retire(&tp);
+    assert!(registry.settle(vec![earlier]).is_empty() && is_committable(&registry));
+}
+
+#[test]
+fn a_claim_that_is_being_flushed_learns_that_its_topic_was_recreated() {
+    let (registry, tp) = (TopicRegistry::default(), TopicPartition::new("t", 0));
+    registry.insert(claim(Some(0)).0);
+    let flushed = registry.settle(vec![registry.retire(&tp).unwrap()]);
+    assert!(registry.may_be_written(&tp) && flushed[0].commits.may_commit());
+    assert_eq!(registry.unflushed().len(), 1);
+    registry.topic_remade(&tp);
+    assert!(!flushed[0].commits.may_commit());
+    drop(flushed);
+    assert!(!registry.may_be_written(&tp) && registry.unflushed().is_empty());
+}
+
+/// A stream's restart renews its claims, at whatever moment.
+#[test]
+fn a_renewed_claim_needs_a_new_position_exactly_if_the_one_before_did() {
+    let (partition, _lease) = claim(Some(10));
+    partition.log.set_last_epoch(4);
+    assert!(!partition.renewed().commits.incarnation.is_outdated());
+    partition.topic_recreated();
+    let renewed = partition.renewed();
+    assert!(renewed.commits.incarnation.is_outdated() && renewed.log.has_appeared());
+    assert_eq!(
+        (renewed.positions.acked(), renewed.log.last_epoch()),
+        (10, NO_EPOCH),
+        "the new topic counts from 0"
+    );
+    renewed.reset(0);
+    assert_eq!((renewed.commits.incarnation.is_outdated(), renewed.log.has_appeared()), (false, true));
+    assert!(!renewed.renewed().commits.incarnation.is_outdated());
+}
+
+#[test]
+fn counters_continue_across_claims() {
+    let registry = TopicRegistry::default();
+    let (first, _) = claim(Some(0));
+    registry.insert(Arc::clone(&first));
+    first.positions.count(10);
+    first.positions.count(20);
+    registry.retire(&first.topic_partition);
+    let (second, _) = claim(Some(2));
+    registry.insert(Arc::clone(&second));
+    assert_eq!(registry.counted_of(&second), (2, 30));
+    second.positions.count(5);
+    let renewed = Arc::new(second.renewed());
+    assert!(registry.renew(&second, Arc::clone(&renewed)));
+    assert_eq!((registry.counted_of(&renewed), registry.counted()), ((3, 35), (3, 35)));
+}
+
+#[test]
+fn a_partition_knows_since_when_it_cannot_be_fetched_until_it_can() {
+    let (partition, _) = claim(Some(0));
+    assert_eq!(partition.problems.fetch_failure(), None);
+    partition.problems.set_fetch_failure("refused");
+    let (since, _) = partition.problems.fetch_failure().unwrap();
+    partition.problems.set_fetch_failure("no answer");
+    assert_eq!(partition.problems.fetch_failure(), Some((since, "no answer".to_owned())));
+    partition.problems.clear_fetch_failure();
+    assert_eq!(partition.problems.fetch_failure(), None);
+}

@@ -1,0 +1,76 @@
+//! Checks the direction of imports and the seams, by reading the source.
+
+use std::fs;
+use std::path::Path;
+
+/// All modules, from the bottom. A module may import only those before it.
+const ORDER: &str = "
+    base::sync base::clock base::deadline base::supervise
+    data::lease data::registry data::record
+    clients::broker_connection clients::brokers clients::zookeeper
+    services::topic_metadata services::dead_letters services::rebalance_listener services::admin
+    actors::zk_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
+    actors::stream_queue actors::coordinator
+    system::subscription system::group_view system::consumer_system
+    compat chaos testkit";
+
+/// The production code of a file or folder, without comments.
+fn code(path: &Path) -> String {
+    if let Ok(entries) = fs::read_dir(path) {
+        let paths = entries.map(|entry| entry.unwrap().path());
+        return paths
+            .filter(|it| !it.file_name().unwrap().to_string_lossy().contains("test"))
+            .map(|it| code(&it))
+            .collect();
+    }
+    let text = fs::read_to_string(path.with_extension("rs")).unwrap();
+    let lines = text.lines().map(str::trim).take_while(|line| *line != "mod tests {");
+    lines.filter(|line| !line.starts_with("//")).collect()
+}
+
+fn modules() -> impl Iterator<Item = (&'static str, String)> {
+    ORDER.split_whitespace().map(|module| (module, code(&Path::new("src").join(module.replace("::", "/")))))
+}
+
+/// The modules below `compat` whose code contains `text`.
+fn users_of(text: &str) -> String {
+    let users = modules().filter(|(_, code)| code.contains(text));
+    users.filter_map(|(module, _)| module.split("::").nth(1)).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn modules_import_only_downwards() {
+    for (rank, (module, code)) in modules().enumerate() {
+        for import in code.split("crate::").skip(1) {
+            let is_below = ORDER.split_whitespace().take(rank + 1).any(|below| import.starts_with(below));
+            assert!(is_below, "{module} must not import crate::{import:.40}");
+        }
+    }
+}
+
+#[test]
+fn one_module_configures_and_opens_broker_connections() {
+    assert_eq!(users_of("TcpStream"), "broker_connection zookeeper");
+    assert_eq!(users_of("ConnectOptions::new"), "");
+}
+
+#[test]
+fn fetchers_streams_and_the_registry_do_not_import_zookeeper() {
+    let users = users_of("clients::zookeeper") + &users_of("actors::zk_session");
+    for module in ["lease", "registry", "broker_fetcher", "fetcher_manager", "stream_queue"] {
+        assert!(!users.contains(module), "{module} imports ZooKeeper");
+    }
+}
+
+#[test]
+fn each_part_of_a_partition_is_used_only_by_the_actors_that_need_it() {
+    assert_eq!(users_of(".commits."), "registry offset_committer fetcher_manager consumer_system");
+    for part in [".log.", ".problems."] {
+        assert_eq!(users_of(part), "registry broker_fetcher fetcher_manager stream_queue consumer_system");
+    }
+    // Every actor reads the gate and the positions, but only the stream delivers.
+    for update in [".gate.enter(", ".positions.advance_delivered(", ".positions.ack("] {
+        assert_eq!(users_of(update), "stream_queue");
+    }
+    assert_eq!(users_of(".commits.set_in_"), "offset_committer");
+}

@@ -1,0 +1,74 @@
+//! The parts of a view that come from brokers: log end offsets and offsets committed to Kafka.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::{ConsumerConfig, IsolationLevel};
+use kafka_troupe_proto::kafka::list_offsets::LATEST;
+
+use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::KnownBrokers;
+use crate::services::admin::{KafkaAdmin, LogOffsets};
+
+/// The timeout for broker requests. Later results are omitted from the view.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+pub(crate) struct Brokers {
+    group: String,
+    read_committed: bool,
+    connect: ConnectOptions,
+    known: Arc<KnownBrokers>,
+}
+
+impl Brokers {
+    pub(crate) fn new(config: &ConsumerConfig, connect: ConnectOptions, known: Arc<KnownBrokers>) -> Self {
+        let read_committed = config.isolation_level == IsolationLevel::ReadCommitted;
+        Self { group: config.group_id.clone(), read_committed, connect, known }
+    }
+
+    /// A client without retries: the next view asks again.
+    fn admin(&self) -> KafkaAdmin {
+        let admin = KafkaAdmin::from_brokers(self.known.get(), self.connect.clone());
+        admin.with_timeout(PATIENCE).asking_once().with_read_committed(self.read_committed)
+    }
+
+    /// Returns the log end offsets, and the errors for those that are missing.
+    pub(crate) async fn log_ends(
+        &self,
+        keys: &[TopicPartition],
+    ) -> (BTreeMap<TopicPartition, i64>, Vec<String>) {
+        told(self.admin().log_offsets(keys, LATEST).await)
+    }
+
+    /// Returns the offsets that the group has committed to Kafka.
+    pub(crate) async fn committed(
+        &self,
+        keys: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, i64>, String> {
+        let committed = self.admin().of_groups_in_kafka().committed(&self.group, Some(keys)).await;
+        let committed = committed.map_err(|error| error.to_string())?;
+        Ok(committed.into_iter().map(|(key, committed)| (key, committed.offset)).collect())
+    }
+}
+
+/// Separates offsets from errors, with one message for all partitions that share an error.
+pub(crate) fn told(offsets: LogOffsets) -> (BTreeMap<TopicPartition, i64>, Vec<String>) {
+    let mut told = BTreeMap::new();
+    let mut missing = BTreeMap::<String, BTreeSet<TopicPartition>>::new();
+    for (key, offset) in offsets {
+        match offset {
+            Ok(offset) => told.extend(offset.map(|offset| (key, offset))),
+            Err(why) => drop(missing.entry(why).or_default().insert(key)),
+        }
+    }
+    let reasons = missing.iter().map(|(why, keys)| {
+        let first = keys.first().map(ToString::to_string).unwrap_or_default();
+        match keys.len() {
+            1 => format!("log end of {first}: {why}"),
+            more => format!("log ends of {first} and {} more: {why}", more - 1),
+        }
+    });
+    (told, reasons.collect())
+}

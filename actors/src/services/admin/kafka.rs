@@ -1,0 +1,330 @@
+//! [`KafkaAdmin`]: the choice of a broker, coordinator lookup and retries.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use kafka_troupe_proto::config::ServerAddress;
+use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
+use kafka_troupe_proto::kafka::offsets_topic::OFFSETS_TOPIC;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::AdminError;
+use crate::clients::broker_connection::{
+    BrokerConnection, ConnectOptions, ConnectionError, ConnectionProblem,
+};
+use crate::clients::brokers::{
+    BrokerAddress, KnownBrokers, PATIENCE, ask_metadata, find_coordinator, in_turn,
+};
+use crate::services::topic_metadata::{KnownTopic, Picture};
+
+/// The pause between attempts: the default of Kafka's `retry.backoff.ms`.
+pub(super) const BACKOFF: Duration = Duration::from_millis(100);
+
+/// A client for topics, log offsets, groups and committed offsets on Kafka brokers.
+///
+/// Each call opens its own connections and retries transient errors (a leader or coordinator that moves, loads or
+/// restarts) until the [timeout](Self::with_timeout). No call creates a topic, except that [`commit`](Self::commit) and
+/// [`coordinator_of`](Self::coordinator_of) make the brokers create `__consumer_offsets`.
+#[derive(Clone, Debug)]
+pub struct KafkaAdmin {
+    /// The bootstrap brokers.
+    seeds: Vec<BrokerAddress>,
+    /// The brokers in the latest metadata.
+    known: Arc<KnownBrokers>,
+    /// The index in `brokers()` of the broker to ask first.
+    first: Arc<AtomicUsize>,
+    pub(super) options: ConnectOptions,
+    pub(super) limit: Duration,
+    /// Disables retries.
+    pub(super) once: bool,
+    pub(super) read_committed: bool,
+    /// The offsets topic is assumed to exist.
+    is_used: bool,
+}
+
+/// How long metadata must stay without topics before the cluster counts as empty.
+const SETTLED: Duration = Duration::from_secs(3);
+
+/// Why an attempt failed.
+pub(super) enum AttemptError {
+    Retriable(String),
+    Permanent(String),
+    /// The broker does not support the request.
+    Unsupported(String),
+    /// The group has members.
+    Active,
+    NoSuchGroup,
+}
+
+impl From<ConnectionError> for AttemptError {
+    fn from(error: ConnectionError) -> Self {
+        let why = error.to_string();
+        match error.problem {
+            ConnectionProblem::NoCommonVersion { .. } => Self::Unsupported(why),
+            ConnectionProblem::Refused { error, .. } => Self::refused(error, why),
+            _ => Self::Retriable(why),
+        }
+    }
+}
+
+impl From<ErrorCode> for AttemptError {
+    fn from(error: ErrorCode) -> Self {
+        Self::refused(error, error)
+    }
+}
+
+impl AttemptError {
+    pub(super) fn refused(error: ErrorCode, why: impl Display) -> Self {
+        match (error, error.disposition()) {
+            (ErrorCode::NonEmptyGroup | ErrorCode::GroupSubscribedToTopic, _) => Self::Active,
+            (ErrorCode::GroupIdNotFound, _) => Self::NoSuchGroup,
+            (_, Disposition::Fatal | Disposition::ResetOffset | Disposition::Rebalance) => {
+                Self::Permanent(why.to_string())
+            }
+            _ => Self::Retriable(why.to_string()),
+        }
+    }
+}
+
+impl KafkaAdmin {
+    /// Discovers the cluster from `servers` (`bootstrap.servers`), trying each server once.
+    ///
+    /// # Errors
+    /// [`AdminError::Unreachable`] if no server responds.
+    pub async fn connect(servers: Vec<ServerAddress>, options: ConnectOptions) -> Result<Self, AdminError> {
+        // negative ids, as in the Java client, cannot collide with broker ids
+        let seeds = (1..).zip(servers);
+        let seeds = seeds.map(|(number, it)| BrokerAddress { id: -number, host: it.host, port: it.port });
+        let admin = Self::from_brokers(seeds.collect(), options);
+        let (source, response) = ask_metadata(admin.brokers(), admin.options.clone(), None)
+            .await
+            .map_err(|why| AdminError::Unreachable { why })?;
+        if let Ok(picture) = Picture::next(None, response) {
+            admin.learn(source, &picture.brokers);
+        }
+        Ok(admin)
+    }
+
+    /// Creates a client for known brokers, such as those registered in ZooKeeper, without connecting.
+    pub fn from_brokers(brokers: Vec<BrokerAddress>, options: ConnectOptions) -> Self {
+        let limit = options.socket_timeout;
+        let (known, first) = (Arc::default(), Arc::default());
+        Self {
+            seeds: brokers,
+            known,
+            first,
+            options,
+            limit,
+            once: false,
+            read_committed: false,
+            is_used: false,
+        }
+    }
+
+    /// Sets the timeout of each call, including retries. The default is the options' `socket.timeout.ms` (30 s).
+    pub fn with_timeout(self, limit: Duration) -> Self {
+        Self { limit, ..self }
+    }
+
+    /// Disables retries, for callers that poll.
+    pub(crate) fn asking_once(self) -> Self {
+        Self { once: true, ..self }
+    }
+
+    /// Skips the check that the offsets topic exists, for groups that are known to commit to Kafka.
+    pub(crate) fn of_groups_in_kafka(self) -> Self {
+        Self { is_used: true, ..self }
+    }
+
+    /// Sets whether a log ends at the last stable offset, where the first open transaction begins
+    /// (`isolation.level=read_committed`). By default it ends at the high watermark.
+    pub fn with_read_committed(self, read_committed: bool) -> Self {
+        Self { read_committed, ..self }
+    }
+
+    /// The brokers in the latest metadata, followed by the remaining bootstrap brokers.
+    pub fn brokers(&self) -> Vec<BrokerAddress> {
+        let mut all = self.known.get();
+        let is_new = |seed: &&BrokerAddress| !all.iter().any(|it| is_same(it, seed));
+        let seeds: Vec<_> = self.seeds.iter().filter(is_new).cloned().collect();
+        all.extend(seeds);
+        all
+    }
+
+    /// The brokers in the order in which to ask them.
+    pub(super) fn candidates(&self) -> Vec<BrokerAddress> {
+        let mut all = self.brokers();
+        let first = self.first().checked_rem(all.len()).unwrap_or(0);
+        all.rotate_left(first);
+        all
+    }
+
+    pub(super) fn first(&self) -> usize {
+        self.first.load(Relaxed)
+    }
+
+    /// Pauses after a failed attempt that began at index `first`. The retry begins with the next broker, because the
+    /// metadata of that one may be stale.
+    pub(super) async fn back_off(&self, first: usize) {
+        sleep(BACKOFF).await;
+        self.first.store(first.wrapping_add(1), Relaxed);
+    }
+
+    /// Stores the brokers that `source` reported, and asks `source` first from now on: the others may be unreachable.
+    fn learn(&self, source: i32, brokers: &[BrokerAddress]) {
+        let source = self.brokers().into_iter().find(|it| it.id == source);
+        self.known.set(brokers);
+        let is_source = |it: &BrokerAddress| source.as_ref().is_some_and(|source| is_same(it, source));
+        self.first.store(self.brokers().iter().position(is_source).unwrap_or(0), Relaxed);
+    }
+
+    /// Lists all topics, including internal ones.
+    ///
+    /// # Errors
+    /// [`AdminError::TimedOut`] if no broker responds or none has the cluster's metadata yet.
+    pub async fn topics(&self) -> Result<BTreeMap<Arc<str>, KnownTopic>, AdminError> {
+        let asked = async || self.picture().await.map(|picture| picture.topics);
+        self.retry("topics", asked).await
+    }
+
+    /// Fetches metadata for all topics and updates the known brokers.
+    pub(super) async fn picture(&self) -> Result<Picture, AttemptError> {
+        let asked = ask_metadata(self.candidates(), self.options.clone(), None).await;
+        let (source, response) = asked.map_err(AttemptError::Retriable)?;
+        let picture = Picture::next(None, response).map_err(AttemptError::Retriable)?;
+        self.learn(source, &picture.brokers);
+        Ok(picture)
+    }
+
+    pub(super) async fn dial(&self, broker: &BrokerAddress) -> Result<BrokerConnection, ConnectionError> {
+        BrokerConnection::connect(&broker.host, broker.port, self.options.clone()).await
+    }
+
+    /// Connects to the group's coordinator, or returns `None` if the group cannot have stored anything in Kafka. That
+    /// check comes first because a coordinator lookup makes the brokers create the offsets topic.
+    pub(super) async fn coordinator_if_any(
+        &self,
+        group: &str,
+    ) -> Result<Option<BrokerConnection>, AttemptError> {
+        match self.is_used || self.may_have(group).await? {
+            true => self.coordinator(group).await.map(Some),
+            false => Ok(None),
+        }
+    }
+
+    /// Fetches metadata, retrying for a while if it lists no topics. A broker that has just started reports none, so a
+    /// group would seem to have no offsets, and a copy could overwrite them.
+    async fn settled_picture(&self) -> Result<Picture, AttemptError> {
+        let until = Instant::now() + SETTLED.min(self.limit / 3);
+        loop {
+            let picture = self.picture().await?;
+            if !picture.topics.is_empty() || Instant::now() >= until {
+                return Ok(picture);
+            }
+            sleep(BACKOFF).await;
+        }
+    }
+
+    async fn may_have(&self, group: &str) -> Result<bool, AttemptError> {
+        let picture = self.settled_picture().await?;
+        if picture.topics.contains_key(OFFSETS_TOPIC) {
+            return Ok(true);
+        }
+        // ACLs may hide the offsets topic but not the group, and requesting it by name makes some brokers create it
+        for broker in &picture.brokers {
+            match self.groups_at(broker).await {
+                Ok(groups) if groups.iter().any(|it| it.name == group) => return Ok(true),
+                // 0.8 brokers cannot list groups, but have no ACLs either
+                Ok(_) | Err(AttemptError::Unsupported(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(false)
+    }
+
+    /// Looks up the group's coordinator and connects to it.
+    pub(super) async fn coordinator(&self, group: &str) -> Result<BrokerConnection, AttemptError> {
+        let (asked, found) = self.locate(group).await?;
+        match asked.address() == ServerAddress::new(&found.host, found.port).to_string() {
+            true => Ok(asked),
+            false => Ok(self.dial(&found).await?),
+        }
+    }
+
+    /// The broker that coordinates a group. The request makes brokers create `__consumer_offsets` if it is missing.
+    ///
+    /// # Errors
+    /// [`AdminError::TimedOut`] without a coordinator; [`AdminError::Refused`] if access to the group is denied.
+    pub async fn coordinator_of(&self, group: &str) -> Result<BrokerAddress, AdminError> {
+        let what = format!("coordinator of group {group:?}");
+        self.retry_for_group(what, group, async || Ok(self.locate(group).await?.1)).await
+    }
+
+    /// The connection to the broker that answered, and the coordinator that it named.
+    async fn locate(&self, group: &str) -> Result<(BrokerConnection, BrokerAddress), AttemptError> {
+        let group = Arc::from(group);
+        // one unresponsive broker must not use up the whole timeout
+        let patience = PATIENCE.min(self.limit / 3);
+        let brokers = self.candidates();
+        let asked = in_turn(&brokers, patience, async |broker| {
+            match find_coordinator(broker, &group, self.options.clone()).await {
+                Err(error) if !matches!(error.problem, ConnectionProblem::Refused { .. }) => Err(error),
+                answer => Ok(answer),
+            }
+        });
+        let unanswered = |errors: Vec<ConnectionError>| {
+            let refusals: Vec<_> = errors.iter().map(ToString::to_string).collect();
+            AttemptError::Retriable(format!("no coordinator: {}", refusals.join("; ")))
+        };
+        Ok(asked.await.map_err(unanswered)??)
+    }
+
+    /// Retries `ask` until it succeeds, fails permanently or times out.
+    pub(super) async fn retry<T>(
+        &self,
+        what: impl Display,
+        ask: impl AsyncFn() -> Result<T, AttemptError>,
+    ) -> Result<T, AdminError> {
+        self.retry_for_group(what, "", ask).await
+    }
+
+    /// Like [`Self::retry`], with the `group` to name in errors.
+    pub(super) async fn retry_for_group<T>(
+        &self,
+        what: impl Display,
+        group: &str,
+        ask: impl AsyncFn() -> Result<T, AttemptError>,
+    ) -> Result<T, AdminError> {
+        let (limit, group) = (self.limit, group.to_owned());
+        let deadline = Instant::now() + limit;
+        let mut last = "the brokers are not responding".to_owned();
+        loop {
+            let first = self.first();
+            let error = match timeout_at(deadline, ask()).await {
+                Ok(Ok(done)) => return Ok(done),
+                Ok(Err(error)) => error,
+                Err(_) => return Err(AdminError::TimedOut { what: what.to_string(), limit, why: last }),
+            };
+            let what = what.to_string();
+            match error {
+                AttemptError::Retriable(why) if self.once => return Err(AdminError::Refused { what, why }),
+                AttemptError::Retriable(why) => last = why,
+                AttemptError::Permanent(why) => return Err(AdminError::Refused { what, why }),
+                AttemptError::Unsupported(why) => return Err(AdminError::Unsupported { what, why }),
+                AttemptError::Active => return Err(AdminError::Active { group, members: Vec::new() }),
+                AttemptError::NoSuchGroup => return Err(AdminError::NoSuchGroup { group }),
+            }
+            if Instant::now() + BACKOFF >= deadline {
+                return Err(AdminError::TimedOut { what, limit, why: last });
+            }
+            self.back_off(first).await;
+        }
+    }
+}
+
+fn is_same(one: &BrokerAddress, other: &BrokerAddress) -> bool {
+    one.host == other.host && one.port == other.port || one.id == other.id
+}

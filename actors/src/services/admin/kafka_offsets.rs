@@ -1,0 +1,230 @@
+//! Offsets that groups store in Kafka.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
+use kafka_troupe_proto::kafka::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRequest};
+use kafka_troupe_proto::kafka::offset_delete::OffsetDeleteRequest;
+use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
+
+use super::kafka::AttemptError;
+use super::{AdminError, KafkaAdmin};
+use crate::clients::brokers::hint;
+
+/// The first OffsetFetch version that can return all of a group's offsets.
+const TELLS_ALL: i16 = 2;
+
+/// An offset committed to Kafka.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Committed {
+    /// The next offset to consume.
+    pub offset: i64,
+    /// The metadata string of the commit, usually empty.
+    pub metadata: String,
+}
+
+impl KafkaAdmin {
+    /// Fetches a group's committed offsets for `keys`, or for all partitions if `keys` is `None`. Partitions without an
+    /// offset are omitted, so the result is empty if the group does not exist.
+    ///
+    /// Brokers before 0.10.2 need a list of partitions, so there `None` covers only the topics that exist.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] if access is denied; [`AdminError::TimedOut`] if no coordinator is available.
+    pub async fn committed(
+        &self,
+        group: &str,
+        keys: Option<&[TopicPartition]>,
+    ) -> Result<BTreeMap<TopicPartition, Committed>, AdminError> {
+        let what = format!("offsets of group {group:?} in kafka");
+        self.retry_for_group(what, group, async || self.fetch_committed(group, keys).await).await
+    }
+
+    async fn fetch_committed(
+        &self,
+        group: &str,
+        keys: Option<&[TopicPartition]>,
+    ) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
+        let Some(mut connection) = self.coordinator_if_any(group).await? else { return Ok(BTreeMap::new()) };
+        let tells_all = connection.version_of::<OffsetFetchRequest>()? >= TELLS_ALL;
+        let topics = match keys {
+            Some(keys) => Some(by_topic(keys.iter().map(|key| (key, key.partition)))),
+            None if tells_all => None,
+            None => Some(
+                self.picture().await?.topics.into_iter().map(|(name, it)| (name, it.partitions)).collect(),
+            ),
+        };
+        if topics.as_ref().is_some_and(Vec::is_empty) {
+            return Ok(BTreeMap::new());
+        }
+        found(connection.call(&OffsetFetchRequest { group: group.into(), topics }).await?)
+    }
+
+    /// Commits offsets from outside the group (generation -1), as Kafka's tools do, and returns each partition's
+    /// result.
+    ///
+    /// Brokers accept the commit only if the group has no broker-coordinated members. It is not fenced: a
+    /// ZooKeeper-coordinated member that commits to Kafka overwrites it. Each retry first reads the stored offsets, so
+    /// that it does not undo a commit that a member has made since the first attempt.
+    ///
+    /// # Errors
+    /// [`AdminError::TimedOut`] if no coordinator is available; the offsets may or may not be stored.
+    /// [`AdminError::Refused`] if a response was lost and another client has committed since.
+    pub async fn commit(
+        &self,
+        group: &str,
+        offsets: &[(TopicPartition, i64)],
+    ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, AdminError> {
+        if offsets.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let topics = by_topic(offsets.iter().map(|(key, offset)| {
+            let metadata = Arc::from("");
+            (key, CommitPartition { partition: key.partition, offset: *offset, metadata })
+        }));
+        let topics =
+            topics.into_iter().map(|(topic, partitions)| CommitTopic { topic, partitions }).collect();
+        let request = OffsetCommitRequest { group: group.into(), generation: -1, member: "".into(), topics };
+        let what = format!("commit of offsets of group {group:?} to kafka");
+        let before = self.committed(group, Some(&keys(offsets))).await?;
+        let was_sent = Cell::new(false);
+        let commit = async || {
+            if was_sent.replace(true) {
+                self.check_unchanged(group, offsets, &before).await?;
+            }
+            self.send_commit(&request).await
+        };
+        let mut told = self.retry_for_group(what, group, commit).await?;
+        for (key, _) in offsets {
+            told.entry(key.clone())
+                .or_insert_with(|| Err("the group coordinator did not confirm the commit".to_owned()));
+        }
+        Ok(told)
+    }
+
+    /// Fails unless each stored offset is either ours or the one from before the first attempt.
+    async fn check_unchanged(
+        &self,
+        group: &str,
+        ours: &[(TopicPartition, i64)],
+        before: &BTreeMap<TopicPartition, Committed>,
+    ) -> Result<(), AttemptError> {
+        let now = self.fetch_committed(group, Some(&keys(ours))).await?;
+        let offset = |of: &BTreeMap<TopicPartition, Committed>, key| of.get(key).map(|it| it.offset);
+        for (key, ours) in ours {
+            let stored = offset(&now, key);
+            if stored != Some(*ours) && stored != offset(before, key) {
+                let why = format!(
+                    "another client has committed {stored:?} for {key} meanwhile; check the offsets before you retry"
+                );
+                return Err(AttemptError::Permanent(why));
+            }
+        }
+        Ok(())
+    }
+
+    /// A commit is idempotent, so a retriable error on any partition retries the whole request.
+    async fn send_commit(
+        &self,
+        request: &OffsetCommitRequest,
+    ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, AttemptError> {
+        let answer = self.coordinator(&request.group).await?.call(request).await?;
+        let mut outcomes = BTreeMap::new();
+        for topic in answer.topics {
+            for (partition, error) in topic.partitions {
+                if let Err(failure @ AttemptError::Retriable(_)) = error.ok().map_err(AttemptError::from)
+                    && error != ErrorCode::UnknownTopicOrPartition
+                {
+                    return Err(failure);
+                }
+                let outcome = error.ok().map_err(|error| format!("{error}{}", hint(error)));
+                outcomes.insert(TopicPartition::new(Arc::clone(&topic.topic), partition), outcome);
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Deletes a group's committed offsets for one topic. The group remains.
+    ///
+    /// # Errors
+    /// [`AdminError::NoSuchGroup`], [`AdminError::NothingOfTopic`], [`AdminError::OfAnotherType`];
+    /// [`AdminError::Active`] while a member subscribes to the topic; [`AdminError::Unsupported`] before Kafka 2.4.
+    pub async fn delete_group_topic(&self, group: &str, topic: &str) -> Result<(), AdminError> {
+        self.check_type(group).await?;
+        let what = format!("deletion of offsets of topic {topic} of group {group:?} in kafka");
+        let was_sent = Cell::new(false);
+        let deleted = async || self.delete_offsets(group, topic, &was_sent).await;
+        match self.retry_for_group(what, group, deleted).await {
+            Ok(()) if !was_sent.get() => {
+                Err(AdminError::NothingOfTopic { group: group.to_owned(), topic: topic.to_owned() })
+            }
+            Err(AdminError::Active { group, .. }) => Err(self.active(group).await),
+            deleted => deleted,
+        }
+    }
+
+    /// One idempotent attempt. Sends no deletion if the topic has no offsets.
+    async fn delete_offsets(
+        &self,
+        group: &str,
+        topic: &str,
+        was_sent: &Cell<bool>,
+    ) -> Result<(), AttemptError> {
+        let committed = self.fetch_committed(group, None).await?;
+        let partitions: Vec<_> =
+            committed.keys().filter(|key| &*key.topic == topic).map(|key| key.partition).collect();
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        let topics = vec![(topic.into(), partitions)];
+        let mut coordinator = self.coordinator(group).await?;
+        was_sent.set(true);
+        let answer = coordinator.call(&OffsetDeleteRequest { group: group.into(), topics }).await?;
+        answer.error.ok()?;
+        for (_, error) in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
+            match error {
+                ErrorCode::UnknownTopicOrPartition => {
+                    let why =
+                        "the topic does not exist; delete the whole group, or wait for the offsets to expire";
+                    return Err(AttemptError::Permanent(why.to_owned()));
+                }
+                error => error.ok()?,
+            }
+        }
+        Ok(())
+    }
+}
+
+fn found(answer: OffsetFetchResponse) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
+    answer.error.ok()?;
+    let mut committed = BTreeMap::new();
+    for topic in answer.topics {
+        for fetched in topic.partitions {
+            match fetched.error {
+                // 0.8 brokers return this error for a partition without an offset
+                ErrorCode::None | ErrorCode::UnknownTopicOrPartition => {}
+                error => return Err(error.into()),
+            }
+            let key = TopicPartition::new(Arc::clone(&topic.topic), fetched.partition);
+            let metadata = fetched.metadata.map(|text| text.to_string()).unwrap_or_default();
+            committed.extend(fetched.offset.map(|offset| (key, Committed { offset, metadata })));
+        }
+    }
+    Ok(committed)
+}
+
+fn keys(offsets: &[(TopicPartition, i64)]) -> Vec<TopicPartition> {
+    offsets.iter().map(|(key, _)| key.clone()).collect()
+}
+
+fn by_topic<'a, T>(all: impl Iterator<Item = (&'a TopicPartition, T)>) -> Vec<(Arc<str>, Vec<T>)> {
+    let mut topics: BTreeMap<Arc<str>, Vec<T>> = BTreeMap::new();
+    for (key, one) in all {
+        topics.entry(Arc::clone(&key.topic)).or_default().push(one);
+    }
+    topics.into_iter().collect()
+}

@@ -1,0 +1,28 @@
+//! # Administration of groups, offsets and partitions
+//!
+//! Clients for tools and for applications that manage groups. They are plain async structs, not actors. None of them
+//! joins a group or holds an ephemeral node, and reading topics or offsets never creates a topic.
+//!
+//! - [`ZooKeeperAdmin`]: ZooKeeper-coordinated groups, their offsets, and the brokers and topics registered there.
+//! - [`KafkaAdmin`]: topics, log offsets, groups and committed offsets, as the brokers report them.
+//! - [`PartitionReader`]: the records of chosen partitions.
+
+mod error;
+pub(crate) mod group;
+mod kafka;
+mod kafka_describe;
+mod kafka_groups;
+mod kafka_logs;
+mod kafka_offsets;
+mod partition_reader;
+mod zookeeper;
+
+pub use error::AdminError;
+pub use kafka::KafkaAdmin;
+pub use kafka_groups::{KafkaGroup, KafkaGroupListing, KafkaMember};
+pub use kafka_logs::LogOffsets;
+pub use kafka_offsets::Committed;
+pub use partition_reader::{
+    PartitionReadError, PartitionReadOptions, PartitionReader, ReadProgress, ReadUntil, StartAt,
+};
+pub use zookeeper::{ClusterChange, OffsetNode, ZooKeeperAdmin};

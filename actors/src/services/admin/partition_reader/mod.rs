@@ -1,0 +1,229 @@
+//! Reads partitions without a group.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `state` | the state of one partition (no I/O) |
+//! | `retry` | when a failing partition is retried and reported |
+//! | `requests` | ListOffsets and Fetch requests |
+//! | `polling` | schedules requests, one at a time per broker, and applies the responses |
+//! | `walk` | decodes fetched records with the same code as streams |
+
+mod error;
+mod options;
+mod polling;
+mod requests;
+mod retry;
+mod state;
+mod walk;
+
+#[cfg(test)]
+mod recovery_tests;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::compression::Decompressor;
+use tokio::time::Instant;
+
+use super::KafkaAdmin;
+use crate::clients::broker_connection::{BrokerConnection, ConnectOptions};
+use crate::clients::brokers::BrokerAddress;
+use crate::data::record::{ConsumeError, Record, why_unreadable};
+pub use error::PartitionReadError;
+pub use options::{PartitionReadOptions, ReadUntil, StartAt};
+use requests::Event;
+use state::PartitionState;
+pub use state::ReadProgress;
+use walk::{Chunk, Walk};
+
+/// Reads partitions without a group, like Kafka's old `SimpleConsumer`: it neither claims partitions nor commits. The
+/// records of each partition arrive in order; different partitions are interleaved.
+///
+/// ```no_run
+/// # use kafka_troupe_actors::admin::{PartitionReadOptions, PartitionReader, ReadUntil, StartAt};
+/// # use kafka_troupe_actors::broker_connection::ConnectOptions;
+/// # use kafka_troupe_actors::fetcher_manager::BrokerAddress;
+/// # use kafka_troupe_proto::TopicPartition;
+/// # use std::time::Duration;
+/// # async fn read() -> Result<(), Box<dyn std::error::Error>> {
+/// let broker = BrokerAddress { id: -1, host: "localhost".to_owned(), port: 9092 };
+/// let connect = ConnectOptions::new("reader", Duration::from_secs(30));
+/// let mut options = PartitionReadOptions::default();
+/// options.until = ReadUntil::LogEnd;
+/// let partitions = [(TopicPartition::new("orders", 0), StartAt::Earliest)];
+/// let mut reader = PartitionReader::start(vec![broker], connect, partitions, options).await;
+/// while let Some(record) = reader.next().await {
+///     println!("{:?}", record?.value());
+/// }
+/// # Ok(())
+/// # }
+/// ```
+pub struct PartitionReader {
+    options: PartitionReadOptions,
+    connect: ConnectOptions,
+    /// The bootstrap and discovered brokers, in the order of the next leader lookup.
+    brokers: Vec<BrokerAddress>,
+    readings: BTreeMap<TopicPartition, PartitionState>,
+    /// Idle connections by broker id.
+    connections: BTreeMap<i32, BrokerConnection>,
+    /// Brokers with a request in flight, and the time left until each counts as silent.
+    asked: BTreeMap<i32, Duration>,
+    /// A leader lookup is in flight.
+    is_finding: bool,
+    /// When the last leader lookup ended.
+    found_at: Instant,
+    under_way: FuturesUnordered<BoxFuture<'static, Event>>,
+    chunks: VecDeque<Chunk>,
+    walk: Option<Walk>,
+    decompressor: Decompressor,
+    errors: VecDeque<PartitionReadError>,
+    /// The number of fetches sent to each broker, which rotates the order of its partitions.
+    fetches: BTreeMap<i32, usize>,
+}
+
+impl KafkaAdmin {
+    /// Calls [`PartitionReader::start`] with this client's brokers and connection options.
+    pub async fn read_partitions(
+        &self,
+        partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
+        options: PartitionReadOptions,
+    ) -> PartitionReader {
+        PartitionReader::start(self.candidates(), self.options.clone(), partitions, options).await
+    }
+}
+
+impl PartitionReader {
+    /// Starts a reader. Looks up the partitions' leaders and log offsets, waiting for at most
+    /// [`patience`](PartitionReadOptions::patience). `brokers` are tried in turn; their ids are ignored. With
+    /// [`retry_in_background`](PartitionReadOptions::retry_in_background), it does not wait for unavailable partitions.
+    ///
+    /// Errors are reported later, by [`next`](Self::next).
+    pub async fn start(
+        brokers: Vec<BrokerAddress>,
+        connect: ConnectOptions,
+        partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
+        options: PartitionReadOptions,
+    ) -> Self {
+        let reading = |(key, start): (TopicPartition, StartAt)| {
+            (key.clone(), PartitionState::new(key, start, options.fetch_bytes))
+        };
+        // negative ids are distinct from each other and from those that metadata reports
+        let brokers = (1..).zip(brokers).map(|(number, it)| BrokerAddress { id: -number, ..it }).collect();
+        let in_background = options.retry_in_background;
+        let mut reader = Self {
+            readings: partitions.into_iter().map(reading).collect(),
+            decompressor: options.read.decompressor(),
+            options,
+            connect,
+            brokers,
+            connections: BTreeMap::new(),
+            asked: BTreeMap::new(),
+            found_at: Instant::now(),
+            is_finding: false,
+            under_way: FuturesUnordered::new(),
+            chunks: VecDeque::new(),
+            walk: None,
+            errors: VecDeque::new(),
+            fetches: BTreeMap::new(),
+        };
+        while !reader.readings.values().all(|it| it.is_begun() || in_background && it.retry.cause.is_some()) {
+            reader.poll_once(false).await;
+        }
+        reader
+    }
+
+    /// Returns the next record or partition error, or `None` once every partition has reached its end or is stopped.
+    /// This method is cancel safe.
+    pub async fn next(&mut self) -> Option<Result<Record, PartitionReadError>> {
+        loop {
+            if let Some(error) = self.errors.pop_front() {
+                return Some(Err(error));
+            }
+            if let Some(read) = self.step() {
+                return Some(read);
+            }
+            if self.readings.values().all(|reading| reading.is_over(self.options.until)) {
+                return None;
+            }
+            self.poll_once(true).await;
+        }
+    }
+
+    /// Moves a partition to `offset`, discards its buffered records, and restarts it if an error had stopped it.
+    pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) {
+        let key = TopicPartition::new(topic, partition);
+        self.drop_chunks(&key);
+        if let Some(reading) = self.readings.get_mut(&key) {
+            reading.seek(offset);
+        }
+    }
+
+    /// Stops reading a partition, for example so that an unavailable one does not keep the reader from finishing.
+    pub fn leave(&mut self, partition: &TopicPartition) {
+        self.drop_chunks(partition);
+        if let Some(reading) = self.readings.get_mut(partition) {
+            reading.stop();
+        }
+    }
+
+    /// The progress of each partition whose log offsets are known.
+    pub fn progress(&self) -> impl Iterator<Item = (&TopicPartition, ReadProgress)> {
+        self.readings.iter().filter_map(|(key, reading)| Some((key, reading.progress()?)))
+    }
+
+    /// The partitions that cannot be read at present and are being retried, each with the cause.
+    pub fn unavailable(&self) -> impl Iterator<Item = (&TopicPartition, &str)> {
+        let open = self.readings.iter().filter(|(_, reading)| !reading.is_over(self.options.until));
+        open.filter_map(|(key, reading)| Some((key, reading.retry.cause.as_deref()?)))
+    }
+
+    /// Decodes the next buffered record.
+    fn step(&mut self) -> Option<Result<Record, PartitionReadError>> {
+        loop {
+            let Some(walk) = &mut self.walk else {
+                let chunk = self.chunks.pop_front()?;
+                let until = self.readings.get(&*chunk.partition)?.until(self.options.until);
+                self.walk = Some(Walk::new(chunk, until, &self.options.read));
+                continue;
+            };
+            let reading = self.readings.get_mut(&*walk.partition)?;
+            match walk.next(&mut self.decompressor) {
+                Some(Ok(record)) => {
+                    reading.advance(record.offset() + 1);
+                    return Some(Ok(record));
+                }
+                Some(Err(error)) => {
+                    reading.stop();
+                    let why = why_unreadable(&error.problem);
+                    let error = ConsumeError::new(&walk.partition, error.offset, error.resume_at, why);
+                    self.end_walk();
+                    return Some(Err(error.into()));
+                }
+                None => {
+                    reading.advance(walk.next);
+                    self.end_walk();
+                }
+            }
+        }
+    }
+
+    fn end_walk(&mut self) {
+        if let Some(walk) = self.walk.take()
+            && let Some(reading) = self.readings.get_mut(&*walk.partition)
+        {
+            reading.is_queued = false;
+        }
+    }
+
+    fn drop_chunks(&mut self, key: &TopicPartition) {
+        self.chunks.retain(|chunk| *chunk.partition != *key);
+        if self.walk.as_ref().is_some_and(|walk| *walk.partition == *key) {
+            self.walk = None;
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The Kafka cluster that a group belongs to.
+
+use std::sync::Arc;
+
+use super::{AdminError, ZooKeeperAdmin};
+use crate::clients::zookeeper::ZkError;
+use crate::services::admin::KafkaAdmin;
+use crate::services::admin::group::cluster::GroupCluster;
+use crate::services::topic_metadata::Picture;
+
+/// The ids of the Kafka clusters between which a group is moved.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterChange {
+    /// The id that was recorded with the group, if any.
+    pub from: Option<Arc<str>>,
+    /// The id that the brokers report; brokers before 0.10.1 have none.
+    pub to: Option<Arc<str>>,
+}
+
+impl ZooKeeperAdmin {
+    /// Checks that `kafka` reaches the cluster that the group's offsets refer to. Call it before you write offsets that
+    /// are derived from those brokers.
+    ///
+    /// # Errors
+    /// [`AdminError::OtherCluster`]; ZooKeeper or the brokers do not respond; the group name is invalid.
+    pub async fn check_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<(), AdminError> {
+        self.group(group)?;
+        let (nodes, picture) = (self.nodes(group), picture(kafka).await?);
+        let topics: Vec<_> = picture.topics.keys().cloned().collect();
+        let refusal = GroupCluster::read(&nodes).await?.refusal(&picture, &topics, kafka).await?;
+        refusal.map_or(Ok(()), |why| Err(AdminError::OtherCluster { why }))
+    }
+
+    /// Returns what [`set_cluster`](Self::set_cluster) would change, without writing anything.
+    ///
+    /// # Errors
+    /// [`AdminError::NoSuchGroup`]; [`AdminError::Active`]; ZooKeeper or the brokers do not respond.
+    pub async fn plan_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<ClusterChange, AdminError> {
+        self.check_stopped(group).await?;
+        let from = GroupCluster::read(&self.nodes(group)).await?.recorded;
+        Ok(ClusterChange { from, to: picture(kafka).await?.cluster_id })
+    }
+
+    /// Assigns a stopped group to the cluster that `kafka` reaches. Its offsets in ZooKeeper stay unchanged and from now
+    /// on refer to that cluster's topics, so reset them unless the logs have the same offsets.
+    ///
+    /// # Errors
+    /// As [`plan_cluster`](Self::plan_cluster). After any error it is safe to call this again.
+    pub async fn set_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<ClusterChange, AdminError> {
+        let (nodes, picture) = (self.nodes(group), picture(kafka).await?);
+        self.check_stopped(group).await?;
+        let stored = GroupCluster::read(&nodes).await?;
+        let change = ClusterChange { from: stored.recorded.clone(), to: picture.cluster_id.clone() };
+        if change.to.is_some() && change.from == change.to {
+            return Ok(change);
+        }
+        // members would take the new cluster's topics for recreated ones and discard the offsets, even after a reset
+        for topic in stored.topics(&picture).await?.iter().filter(|topic| !topic.matches) {
+            self.client.delete(&nodes.paths.topic(&topic.name), Some(topic.stat.version)).await?;
+        }
+        let path = nodes.paths.cluster();
+        match &change.to {
+            None => self.client.delete(&path, None).await?,
+            Some(id) => match self.client.create(&path, id.as_bytes()).await {
+                Err(ZkError::NodeExists(_)) => self.client.set(&path, id.as_bytes(), None).await.map(drop)?,
+                created => created?,
+            },
+        }
+        // a member that joined meanwhile may still read the former cluster
+        self.check_stopped(group).await.map(|()| change)
+    }
+
+    async fn check_stopped(&self, group: &str) -> Result<(), AdminError> {
+        match self.group_exists(group).await? {
+            true => self.check_idle(group).await,
+            false => Err(AdminError::NoSuchGroup { group: group.to_owned() }),
+        }
+    }
+}
+
+async fn picture(kafka: &KafkaAdmin) -> Result<Picture, AdminError> {
+    kafka.retry("the cluster id", async || kafka.picture().await).await
+}

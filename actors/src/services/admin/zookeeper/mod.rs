@@ -1,0 +1,167 @@
+//! [`ZooKeeperAdmin`]: connecting, and listing groups, members, brokers and partitions.
+
+mod cluster;
+mod deleting;
+mod offsets;
+mod retrying;
+mod viewing;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::zk::broker::{BrokerRegistration, SecurityProtocol};
+use kafka_troupe_proto::zk::connect_string::ConnectString;
+use kafka_troupe_proto::zk::paths::{self, GroupPaths};
+use kafka_troupe_proto::zk::topic;
+
+use super::AdminError;
+use crate::clients::brokers::BrokerAddress;
+use crate::clients::zookeeper::port::{ConnectSpec, ZkConnector};
+use crate::clients::zookeeper::{SessionConfig, ZooKeeperAsync};
+use crate::data::lease::SessionEpoch;
+use crate::services::admin::group::nodes::Nodes;
+pub use cluster::ClusterChange;
+pub use offsets::OffsetNode;
+use retrying::RetryingClient;
+
+/// A client that manages ZooKeeper-coordinated groups without joining them. It holds no ephemeral node.
+///
+/// Requests are retried after a connection loss until the timeout. Call [`close`](Self::close) when you are done; a
+/// dropped client leaves an empty session behind until it expires.
+///
+/// Concurrent calls are pipelined over one connection, with up to 32 requests in flight.
+pub struct ZooKeeperAdmin {
+    client: RetryingClient,
+}
+
+impl ZooKeeperAdmin {
+    /// Connects to the ensemble. `timeout` limits the wait for the connection and for each response
+    /// (`zookeeper.connection.timeout.ms`; the old tools waited 30 s).
+    ///
+    /// # Errors
+    /// No server accepts the session in time, or the chroot does not exist (it is never created).
+    pub async fn connect(servers: ConnectString, timeout: Duration) -> Result<Self, AdminError> {
+        Self::over(&ZooKeeperAsync, servers, timeout).await
+    }
+
+    /// Connects through a custom connector, such as the in-memory ZooKeeper of the `testkit` feature.
+    ///
+    /// # Errors
+    /// As [`connect`](Self::connect).
+    pub async fn over(
+        connector: &dyn ZkConnector,
+        servers: ConnectString,
+        timeout: Duration,
+    ) -> Result<Self, AdminError> {
+        let mut config = SessionConfig::new(servers);
+        (config.connection_timeout, config.operation_timeout) = (timeout, timeout);
+        let spec = ConnectSpec::new(SessionEpoch(1), &config);
+        let client = connector.connect(spec, Arc::new(|_| {})).await?;
+        Ok(Self { client: RetryingClient::new(client, timeout) })
+    }
+
+    /// Lists the groups under `/consumers`, sorted. The list is empty if that node does not exist.
+    ///
+    /// # Errors
+    /// ZooKeeper does not respond.
+    pub async fn groups(&self) -> Result<Vec<String>, AdminError> {
+        let mut groups = self.nodes("").children(paths::CONSUMERS).await?;
+        groups.sort_unstable();
+        Ok(groups)
+    }
+
+    /// Whether the group has a node.
+    ///
+    /// # Errors
+    /// ZooKeeper does not respond, or the name is invalid.
+    pub async fn group_exists(&self, group: &str) -> Result<bool, AdminError> {
+        Ok(self.client.stat(self.group(group)?.root()).await?.is_some())
+    }
+
+    /// Lists the ids of the group's registered members, sorted.
+    ///
+    /// # Errors
+    /// ZooKeeper does not respond, or the name is invalid.
+    pub async fn members(&self, group: &str) -> Result<Vec<String>, AdminError> {
+        let mut members = self.nodes(group).children(&self.group(group)?.ids()).await?;
+        members.sort_unstable();
+        Ok(members)
+    }
+
+    /// Whether any broker has ever registered in this ZooKeeper, even if none is running now.
+    ///
+    /// # Errors
+    /// ZooKeeper does not respond.
+    pub async fn knows_brokers(&self) -> Result<bool, AdminError> {
+        Ok(self.client.stat(paths::BROKER_IDS).await?.is_some())
+    }
+
+    /// Lists the registered brokers that have a listener for `protocol`, sorted by id, and a warning for each other
+    /// one.
+    ///
+    /// # Errors
+    /// ZooKeeper does not respond; [`AdminError::NoListener`] if no broker is usable.
+    pub async fn brokers(
+        &self,
+        protocol: SecurityProtocol,
+    ) -> Result<(Vec<BrokerAddress>, Vec<String>), AdminError> {
+        let nodes = self.nodes("");
+        let ids = nodes.children(paths::BROKER_IDS).await?;
+        let mut ids: Vec<i32> = ids.iter().filter_map(|id| id.parse().ok()).collect();
+        ids.sort_unstable();
+        let read = nodes.each(ids, async |id| (id, nodes.data(&paths::broker(id)).await)).await;
+        let (mut brokers, mut warnings) = (Vec::new(), Vec::new());
+        for (id, read) in read {
+            // the broker may have deregistered since the listing
+            let Some((data, _)) = read? else { continue };
+            match address(id, &data, protocol) {
+                Ok(address) => brokers.push(address),
+                Err(why) => warnings.push(why),
+            }
+        }
+        if brokers.is_empty() {
+            let why = match warnings.is_empty() {
+                true => format!("none is registered in {}", paths::BROKER_IDS),
+                false => warnings.join("; "),
+            };
+            return Err(AdminError::NoListener { protocol: protocol.to_string(), why });
+        }
+        Ok((brokers, warnings))
+    }
+
+    /// Lists a topic's partition numbers in ascending order, or returns `None` if the topic does not exist.
+    ///
+    /// # Errors
+    /// ZooKeeper does not respond, or the topic's node cannot be read.
+    pub async fn partitions(&self, topic: &str) -> Result<Option<Vec<i32>>, AdminError> {
+        let path = paths::topic(named("topic", topic)?);
+        let Some((data, _)) = self.nodes("").data(&path).await? else { return Ok(None) };
+        let numbers = topic::partition_ids(topic, &data);
+        numbers.map(Some).map_err(|error| AdminError::Unreadable { why: error.to_string() })
+    }
+
+    /// Ends the session.
+    pub async fn close(self) {
+        self.client.close().await;
+    }
+
+    fn nodes(&self, group: &str) -> Nodes {
+        Nodes::new(group, Arc::new(self.client.clone()))
+    }
+
+    fn group(&self, group: &str) -> Result<GroupPaths, AdminError> {
+        named("group", group).map(GroupPaths::new)
+    }
+}
+
+fn address(id: i32, data: &[u8], protocol: SecurityProtocol) -> Result<BrokerAddress, String> {
+    let broker = BrokerRegistration::parse(id, data).map_err(|error| error.to_string())?;
+    let (host, port) = broker.address(protocol).map_err(|error| error.to_string())?;
+    Ok(BrokerAddress { id, host: host.to_owned(), port })
+}
+
+/// Rejects only names that are not a single path segment, because other clients allow almost any group name.
+fn named<'a>(what: &'static str, name: &'a str) -> Result<&'a str, AdminError> {
+    let is_one = !matches!(name, "" | "." | "..") && !name.contains(|c: char| c == '/' || c.is_control());
+    is_one.then_some(name).ok_or_else(|| AdminError::Name { what, name: name.to_owned() })
+}

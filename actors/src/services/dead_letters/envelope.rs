@@ -1,0 +1,100 @@
+//! Wraps a failed record in a dead letter and sends it to the writer.
+
+use std::fmt::Display;
+use std::future::Future;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::schemas::dead_letter::v1::{DeadLetter, Header};
+
+use super::{DeadLetterError, DeadLetterProblem, DeadLetterWriter, Write, Written};
+use crate::base::clock;
+use crate::base::supervise::Slot;
+use crate::data::record::{Record, TimestampType};
+use crate::data::registry::LetterInFlight;
+
+/// The handle through which a member's streams reach its [`DeadLetterWriter`]. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct DeadLetters {
+    writer: Slot<DeadLetterWriter>,
+    group: Arc<str>,
+    consumer_id: Arc<str>,
+}
+
+impl DeadLetters {
+    /// Creates a handle whose dead letters carry the given group and consumer id.
+    pub fn new(writer: Slot<DeadLetterWriter>, group: &str, consumer_id: &str) -> Self {
+        Self { writer, group: group.into(), consumer_id: consumer_id.into() }
+    }
+
+    /// Writes `record` to the dead-letter `topic`, with the `reason` for its failure and the number of `attempts`.
+    /// Acknowledge the record only after this has succeeded.
+    ///
+    /// # Errors
+    /// Fails if the write was not confirmed, although it may have happened. Retry after a backoff.
+    pub fn write(
+        &self,
+        topic: &Arc<str>,
+        record: &Record,
+        reason: &dyn Display,
+        attempts: u32,
+    ) -> impl Future<Output = Result<Written, DeadLetterError>> + 'static + use<> {
+        let letter = self.letter(record, reason, attempts);
+        let lost = DeadLetterError {
+            topic: Arc::clone(topic),
+            partition: TopicPartition::new(letter.topic.as_str(), letter.partition),
+            offset: letter.offset,
+            problem: DeadLetterProblem::NotRunning,
+        };
+        let claim = record.claim();
+        let under_way = claim.map(|claim| LetterInFlight::begin(claim, record.offset(), topic));
+        let sent = self.writer.send(Write { topic: Arc::clone(topic), letter });
+        async move {
+            let result = sent.await.unwrap_or(Err(lost));
+            if let (Err(error), Some(under_way)) = (&result, under_way) {
+                under_way.failed(error.to_string(), !error.problem.is_transient());
+            }
+            result
+        }
+    }
+
+    fn letter(&self, record: &Record, reason: &dyn Display, attempts: u32) -> DeadLetter {
+        DeadLetter {
+            topic: record.topic().to_owned(),
+            partition: record.partition(),
+            offset: record.offset(),
+            timestamp: record.timestamp(),
+            log_append_time: record.timestamp_type() == TimestampType::LogAppend,
+            key: record.key().map(Bytes::copy_from_slice),
+            value: record.value_bytes(),
+            headers: record.headers().map(header).collect(),
+            reason: shortened(reason.to_string()),
+            attempts,
+            group: self.group.to_string(),
+            consumer_id: self.consumer_id.to_string(),
+            given_up_ms: clock::millis(clock::now()),
+        }
+    }
+}
+
+/// The length in bytes at which a reason is truncated, because an error message may quote the whole record.
+const REASON: usize = 8 << 10;
+
+fn shortened(mut reason: String) -> String {
+    if reason.len() > REASON {
+        let end = (0..=REASON).rev().find(|at| reason.is_char_boundary(*at));
+        reason.truncate(end.unwrap_or_default());
+        reason.push('…');
+    }
+    reason
+}
+
+fn header(header: crate::data::record::Header<'_>) -> Header {
+    let raw = str::from_utf8(header.key).is_err().then(|| Bytes::copy_from_slice(header.key));
+    Header {
+        key: header.name().into_owned(),
+        value: header.value.map(Bytes::copy_from_slice),
+        raw_key: raw.unwrap_or_default(),
+    }
+}

@@ -1,0 +1,247 @@
+//! Calls the rebalance listener with a timeout.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use actix::dev::ToEnvelope;
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::Generation;
+use kafka_troupe_proto::group::assignor::Plan;
+use kafka_troupe_proto::schemas::status::v1 as status;
+use tokio::time::timeout;
+
+use super::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason};
+use crate::base::sync::lock;
+use crate::data::registry::{NO_OFFSET, OwnedPartition};
+
+/// A member's listener and its call history, which survive a restart of the rebalance coordinator.
+pub(crate) struct RebalanceListener {
+    /// The actor's type, for logs.
+    name: &'static str,
+    releasing: Recipient<BeforeReleasingPartitions>,
+    starting: Recipient<BeforeStartingPartitions>,
+    lost: Recipient<OwnershipLost>,
+    /// How long a start waits for the listener.
+    start_limit: Duration,
+    history: Mutex<CallHistory>,
+}
+
+/// Partitions with the rebalance that started them, which distinguishes a later start of the same partition.
+pub(crate) type Started = BTreeMap<TopicPartition, Generation>;
+
+/// The partitions announced to the listener, and call statistics.
+#[derive(Default)]
+struct CallHistory {
+    /// Started, and neither released nor lost since.
+    started: Started,
+    asked: u64,
+    late: u64,
+    failed: u64,
+    last_error: String,
+    /// The error of the last call, until the listener replies to it or to a later call.
+    failing: String,
+}
+
+/// The member and rebalance to which a listener call belongs.
+pub(crate) struct CallContext {
+    pub(crate) consumer_id: String,
+    pub(crate) generation: Generation,
+}
+
+impl RebalanceListener {
+    /// The default start timeout: long enough to load state, short enough not to look like an outage.
+    pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
+
+    /// Wraps `listener` with the default start timeout.
+    pub(crate) fn new<A>(listener: &Addr<A>) -> Self
+    where
+        A: Handler<BeforeReleasingPartitions> + Handler<BeforeStartingPartitions> + Handler<OwnershipLost>,
+        A::Context: ToEnvelope<A, BeforeReleasingPartitions>
+            + ToEnvelope<A, BeforeStartingPartitions>
+            + ToEnvelope<A, OwnershipLost>,
+    {
+        Self {
+            name: std::any::type_name::<A>(),
+            releasing: listener.clone().recipient(),
+            starting: listener.clone().recipient(),
+            lost: listener.clone().recipient(),
+            start_limit: Self::START_LIMIT,
+            history: Mutex::default(),
+        }
+    }
+
+    /// Sets the start timeout.
+    pub(crate) fn waiting_for(self, start_limit: Duration) -> Self {
+        Self { start_limit, ..self }
+    }
+
+    fn history(&self) -> MutexGuard<'_, CallHistory> {
+        lock(&self.history)
+    }
+
+    /// Sends [`BeforeStartingPartitions`] immediately. The returned future waits for the reply.
+    pub(crate) fn before_starting(
+        self: &Arc<Self>,
+        call_context: CallContext,
+        partitions: BTreeMap<TopicPartition, Option<i64>>,
+        assignment: Arc<Plan>,
+    ) -> impl Future<Output = ()> + use<> {
+        let CallContext { consumer_id, generation } = call_context;
+        let (names, limit) = (partitions.keys().cloned().collect::<Vec<_>>(), self.start_limit);
+        self.history().started.extend(names.iter().map(|tp| (tp.clone(), generation)));
+        let message = BeforeStartingPartitions {
+            consumer_id,
+            generation,
+            partitions,
+            assignment,
+            answer_within: limit,
+        };
+        let (this, answer) = (Arc::clone(self), self.starting.send(message));
+        async move { this.wait("start", &names, limit, answer).await }
+    }
+
+    /// Sends [`OwnershipLost`] for those of `partitions` that were started.
+    pub(crate) fn lost(&self, call_context: CallContext, partitions: &BTreeSet<TopicPartition>, why: &str) {
+        let partitions: BTreeSet<_> = self.end(self.started_of(partitions)).into_iter().collect();
+        if !partitions.is_empty() {
+            let CallContext { consumer_id, generation } = call_context;
+            self.lost.do_send(OwnershipLost { consumer_id, generation, partitions, why: why.to_owned() });
+        }
+    }
+
+    /// Removes and returns the partitions of `started` that have not ended or started again since.
+    fn end(&self, started: Started) -> Vec<TopicPartition> {
+        let mut history = self.history();
+        let is_same = |(tp, since): &(TopicPartition, Generation)| history.started.get(tp) == Some(since);
+        let same: Vec<_> = started.into_iter().filter(is_same).map(|(tp, _)| tp).collect();
+        history.started.retain(|tp, _| !same.contains(tp));
+        same
+    }
+
+    /// The partitions that were started and neither released nor lost since.
+    pub(crate) fn started(&self) -> Started {
+        self.history().started.clone()
+    }
+
+    fn started_of(&self, partitions: &BTreeSet<TopicPartition>) -> Started {
+        let mut started = self.started();
+        started.retain(|tp, _| partitions.contains(tp));
+        started
+    }
+
+    async fn wait(
+        self: &Arc<Self>,
+        step: &'static str,
+        partitions: &[TopicPartition],
+        limit: Duration,
+        answer: impl Future<Output = Result<(), MailboxError>> + 'static,
+    ) {
+        let mut answer = Box::pin(answer);
+        let in_time = timeout(limit, answer.as_mut()).await;
+        let mut history = self.history();
+        history.asked += 1;
+        let why = match in_time {
+            Ok(Ok(())) => {
+                history.failing.clear();
+                return;
+            }
+            Err(_) => {
+                history.late += 1;
+                format!("no answer within {} ms", limit.as_millis())
+            }
+            Ok(Err(_)) => {
+                history.failed += 1;
+                "the listener panicked or stopped".to_owned()
+            }
+        };
+        let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
+        let partitions = partitions.join(", ");
+        let error = format!("before the {step} of {partitions}: {why}");
+        (history.last_error, history.failing) = (error.clone(), error.clone());
+        drop(history);
+        if in_time.is_err() {
+            actix::spawn(Arc::clone(self).await_late_reply(error, answer));
+        }
+        tracing::warn!(
+            listener = self.name,
+            partitions,
+            why,
+            "rebalance listener failed; continuing with the {step}"
+        );
+    }
+
+    /// Clears the failure when a late reply arrives, unless a later call has failed too.
+    async fn await_late_reply(
+        self: Arc<Self>,
+        error: String,
+        answer: impl Future<Output = Result<(), MailboxError>>,
+    ) {
+        let answered = answer.await.is_ok();
+        let mut history = self.history();
+        if answered && history.failing == error {
+            history.failing.clear();
+        }
+    }
+
+    pub(crate) fn describe(&self) -> status::RebalanceListener {
+        let history = self.history();
+        status::RebalanceListener {
+            name: self.name.to_owned(),
+            asked: history.asked,
+            late: history.late,
+            failed: history.failed,
+            last_error: history.last_error.clone(),
+            failing: history.failing.clone(),
+        }
+    }
+}
+
+/// A pending [`BeforeReleasingPartitions`] call for the starts that were current at revocation. While handlers drain,
+/// the session may expire and a partition start again. That new claim must not be reported as released.
+pub(crate) struct ReleaseCall {
+    listener: Option<Arc<RebalanceListener>>,
+    call_context: CallContext,
+    started: Started,
+}
+
+impl ReleaseCall {
+    /// Prepares a call for those of `partitions` that were started.
+    pub(crate) fn about(
+        listener: Option<Arc<RebalanceListener>>,
+        call_context: CallContext,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> Self {
+        let started = listener.as_ref().map(|it| it.started_of(partitions)).unwrap_or_default();
+        Self { listener, call_context, started }
+    }
+
+    /// Prepares a call for all started partitions.
+    pub(crate) fn about_all(listener: Option<Arc<RebalanceListener>>, call_context: CallContext) -> Self {
+        let started = listener.as_ref().map(|it| it.started()).unwrap_or_default();
+        Self { listener, call_context, started }
+    }
+
+    /// The handlers' share of the drain time (rule 6). A quarter is reserved if the listener will be called.
+    pub(crate) fn share_of_handlers(&self, limit: Duration) -> Duration {
+        if self.started.is_empty() { limit } else { limit * 3 / 4 }
+    }
+
+    /// Calls the listener if any partitions remain, and waits up to `limit`. `stopped` supplies their positions.
+    pub(crate) async fn ask(self, stopped: &[Arc<OwnedPartition>], why: ReleaseReason, limit: Duration) {
+        let Self { listener, call_context: CallContext { consumer_id, generation }, started } = self;
+        let Some(listener) = listener else { return };
+        let names = listener.end(started);
+        if names.is_empty() {
+            return;
+        }
+        let positions: BTreeMap<_, _> =
+            stopped.iter().map(|it| (&it.topic_partition, it.positions.acked())).collect();
+        let position = |tp| positions.get(tp).copied().filter(|acked| *acked != NO_OFFSET);
+        let partitions = names.iter().map(|tp| (tp.clone(), position(tp))).collect();
+        let message =
+            BeforeReleasingPartitions { consumer_id, generation, partitions, why, answer_within: limit };
+        listener.wait("release", &names, limit, listener.releasing.send(message)).await;
+    }
+}

@@ -1,0 +1,152 @@
+//! Snapshots of cluster metadata, and the differences between them. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kafka_troupe_proto::config::ServerAddress;
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
+use kafka_troupe_proto::kafka::metadata::{self, MetadataResponse, TopicId};
+
+use crate::clients::brokers::BrokerAddress;
+
+/// A snapshot of the cluster's topics and brokers, as reported by one broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Picture {
+    /// The live brokers, sorted by id. A snapshot built from a response has at least one.
+    pub brokers: Vec<BrokerAddress>,
+    /// The topics that exist.
+    pub topics: BTreeMap<Arc<str>, KnownTopic>,
+    /// The id of the Kafka cluster; brokers before 0.10.1 report none.
+    pub cluster_id: Option<Arc<str>>,
+}
+
+/// The metadata of one topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KnownTopic {
+    /// Partition numbers, ascending.
+    pub partitions: Vec<i32>,
+    /// The topic id, which changes when the topic is recreated. Brokers before 2.8 report none.
+    pub id: Option<TopicId>,
+    /// Whether the broker marks the topic as internal to Kafka.
+    pub is_internal: bool,
+}
+
+/// The differences between two metadata snapshots.
+#[derive(Clone, Debug, Default, PartialEq, Eq, actix::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct Changes {
+    /// Whether topics were created or deleted.
+    pub topics: bool,
+    /// Whether the live brokers, their addresses or the cluster id changed.
+    pub brokers: bool,
+    /// The topics whose partitions changed, including created, deleted and recreated topics.
+    pub partitions: BTreeSet<Arc<str>>,
+}
+
+impl Changes {
+    /// Returns `true` if nothing changed.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl Picture {
+    /// Builds a snapshot from a response. A temporarily unavailable topic keeps its entry from `known`.
+    ///
+    /// # Errors
+    /// Fails if the response lists no usable broker. Its sender has probably just started, and knows no topics either.
+    pub fn next(known: Option<&Self>, response: MetadataResponse) -> Result<Self, String> {
+        let mut brokers: Vec<_> = response.brokers.iter().filter_map(address).collect();
+        brokers.sort_unstable_by_key(|broker| broker.id);
+        if brokers.is_empty() {
+            return Err("its metadata lists no brokers yet".to_owned());
+        }
+        let before = |name: &str| known.and_then(|known| known.topics.get(name));
+        let topics = response.topics.into_iter().filter_map(|topic| {
+            let name = Arc::clone(&topic.name);
+            KnownTopic::next(before(&name), topic).map(|topic| (name, topic))
+        });
+        Ok(Self { topics: topics.collect(), brokers, cluster_id: response.cluster_id })
+    }
+
+    /// Returns the changes since the snapshot `known`. Without one, everything counts as new.
+    pub fn changes(&self, known: Option<&Self>) -> Changes {
+        let nothing = Self::default();
+        let known = known.unwrap_or(&nothing);
+        let names = self.topics.keys().chain(known.topics.keys());
+        let differs = |name: &&Arc<str>| match (self.topics.get(*name), known.topics.get(*name)) {
+            (Some(now), Some(before)) => now.partitions != before.partitions || now.is_remade(before),
+            _ => true,
+        };
+        Changes {
+            topics: !self.topics.keys().eq(known.topics.keys()),
+            brokers: self.brokers != known.brokers || self.cluster_id != known.cluster_id,
+            partitions: names.filter(differs).cloned().collect(),
+        }
+    }
+
+    /// The id of the broker that advertises `address`.
+    pub(super) fn broker_at(&self, address: &ServerAddress) -> Option<i32> {
+        self.brokers
+            .iter()
+            .find(|broker| broker.host == address.host && broker.port == address.port)
+            .map(|broker| broker.id)
+    }
+
+    pub(super) fn id_of(&self, topic: &str) -> Option<TopicId> {
+        self.topics.get(topic)?.id
+    }
+
+    /// Whether a known topic has another id here.
+    pub(super) fn recreates(&self, known: &Self) -> bool {
+        known
+            .topics
+            .iter()
+            .any(|(name, before)| self.topics.get(name).is_some_and(|now| now.is_remade(before)))
+    }
+
+    /// Returns whether any topic or partition of `known` is missing. A recreated topic may have fewer partitions.
+    pub fn lacks(&self, known: &Self) -> bool {
+        known.topics.iter().any(|(name, before)| match self.topics.get(name) {
+            None => true,
+            Some(now) => now.partitions.len() < before.partitions.len() && !now.is_remade(before),
+        })
+    }
+}
+
+impl KnownTopic {
+    fn next(known: Option<&Self>, topic: metadata::Topic) -> Option<Self> {
+        if topic.error == ErrorCode::UnknownTopicOrPartition {
+            return None;
+        }
+        if !topic.error.is_ok() && topic.partitions.is_empty() {
+            // the topic is being created or is unavailable, so the empty list means nothing
+            return known.cloned();
+        }
+        let mut partitions: Vec<_> = topic.partitions.iter().map(|partition| partition.partition).collect();
+        partitions.sort_unstable();
+        partitions.dedup();
+        Some(Self { partitions, id: topic.id, is_internal: topic.is_internal })
+    }
+
+    /// Returns whether the topic was recreated since `before`: both have an id, and the ids differ.
+    pub fn is_remade(&self, before: &Self) -> bool {
+        matches!((self.id, before.id), (Some(now), Some(before)) if now != before)
+    }
+}
+
+fn address(broker: &metadata::Broker) -> Option<BrokerAddress> {
+    let port = u16::try_from(broker.port).ok().filter(|port| *port != 0);
+    if port.is_none() || broker.host.is_empty() {
+        // debug level, because this repeats at every poll
+        tracing::debug!(broker = broker.id, host = %broker.host, port = broker.port, "ignoring a broker that advertises no valid address");
+        return None;
+    }
+    Some(BrokerAddress { id: broker.id, host: broker.host.to_string(), port: port? })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,371 @@
+//! Configures and starts a member.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fmt, io};
+
+use actix::dev::ToEnvelope;
+use actix::prelude::*;
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::zk::ConsumerId;
+use kafka_troupe_proto::zk::topic_filter::TopicFilter;
+
+use super::added::Added;
+use super::application::Application;
+use super::life::{Alive, Guard, Life};
+use super::ports::Ports;
+use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts, Shutdown, Started};
+use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
+use crate::actors::zk_session::ClientHolder;
+use crate::base::supervise::Slot;
+use crate::clients::zookeeper::{ZkError, port::ZkConnector};
+use crate::data::lease::Lease;
+use crate::data::record::Record;
+use crate::data::registry::{Credit, TopicRegistry};
+use crate::services::rebalance_listener::{
+    BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, RebalanceListener,
+};
+use crate::system::subscription::Subscription;
+use crate::system::subscription::subscribed::{self, Subscribed};
+
+/// Why a member could not start. A failed start leaves nothing running.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// ZooKeeper is unreachable or unusable. The error names the connect string or the path.
+    #[error(transparent)]
+    ZooKeeper(#[from] ZkError),
+    /// The member could not register in its group.
+    #[error("could not join the group: {0}")]
+    Group(String),
+    /// The subscriptions are invalid.
+    #[error("{0}")]
+    Subscription(String),
+    /// The caller has no tokio runtime, or its actix `System` has stopped.
+    #[error(
+        "no actix System runs on this thread: start the consumer system under #[actix::main] or #[tokio::main], \
+         and not after System::stop"
+    )]
+    NoSystem,
+    /// The operating system could not spawn a thread.
+    #[error("could not spawn a thread for the consumer system: {0}")]
+    Thread(#[source] io::Error),
+}
+
+/// Configures and starts a [`ConsumerSystem`].
+///
+/// As in the Scala consumer, a registration in ZooKeeper holds either named topics or one filter, so a filter must be
+/// the builder's only subscription. Use [`ConsumerHandle::subscribe`] to add more.
+pub struct Builder {
+    config: ConsumerConfig,
+    subscribed: Vec<Subscribed>,
+    ports: Ports,
+    listener: Option<RebalanceListener>,
+    listener_start_limit: Duration,
+    offsets: Offsets,
+    /// The number of records that triggers a commit; 0 disables the trigger.
+    commit_after: u32,
+    /// The running system that the new member is added to.
+    to: Option<Addr<ConsumerSystem>>,
+}
+
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Builder").field("subscribed", &self.subscribed).finish_non_exhaustive()
+    }
+}
+
+impl Builder {
+    pub(super) fn new(config: ConsumerConfig) -> Self {
+        Self {
+            config,
+            subscribed: Vec::new(),
+            ports: Ports::default(),
+            listener: None,
+            listener_start_limit: RebalanceListener::START_LIMIT,
+            offsets: Offsets::default(),
+            commit_after: 0,
+            to: None,
+        }
+    }
+
+    pub(super) fn add_to(mut self, system: Addr<ConsumerSystem>, ports: Ports) -> Self {
+        (self.to, self.ports) = (Some(system), ports);
+        self
+    }
+
+    /// Adds a [`Subscription`]: the topics to read, with their decoder, handler and failure policy.
+    pub fn subscription(mut self, subscription: Subscribed) -> Self {
+        self.subscribed.push(subscription);
+        self
+    }
+
+    /// Subscribes to a topic with `streams` handler actors. `make` creates each actor on its own thread, and creates a
+    /// replacement if it panics or stops.
+    ///
+    /// Records are delivered one at a time, in order per partition, and acknowledged when the handler succeeds. A
+    /// failed record is retried 10 times, then its partition stops; see [`Subscription::on_failure`] to change that.
+    pub fn handle<H>(
+        self,
+        topic: impl Into<String>,
+        streams: u32,
+        make: impl Fn() -> H + Send + Sync + 'static,
+    ) -> Self
+    where
+        H: Actor<Context = Context<H>> + Handler<Record>,
+        <H as Handler<Record>>::Result: 'static,
+    {
+        self.subscription(Subscription::topic(topic).streams(streams).handle(make))
+    }
+
+    /// Subscribes `streams` handler actors to every current and future topic that matches `filter`, like
+    /// `createMessageStreamsByFilter`. All matching topics share these streams. A topic created while the member runs
+    /// is read from its beginning. Internal topics are excluded unless `exclude.internal.topics` is false.
+    pub fn handle_matching<H>(
+        self,
+        filter: TopicFilter,
+        streams: u32,
+        make: impl Fn() -> H + Send + Sync + 'static,
+    ) -> Self
+    where
+        H: Actor<Context = Context<H>> + Handler<Record>,
+        <H as Handler<Record>>::Result: 'static,
+    {
+        self.subscription(Subscription::matching(filter).streams(streams).handle(make))
+    }
+
+    /// Subscribes to a topic with streams that the application pulls. Get them from [`ConsumerHandle::streams`].
+    pub fn pull(self, topic: impl Into<String>, streams: u32) -> Self {
+        self.subscription(Subscription::topic(topic).streams(streams).pull())
+    }
+
+    /// Subscribes to the topics that match `filter`, like [`handle_matching`](Self::handle_matching), with streams that
+    /// the application pulls. Get them from [`ConsumerHandle::matching_streams`].
+    pub fn pull_matching(self, filter: TopicFilter, streams: u32) -> Self {
+        self.subscription(Subscription::matching(filter).streams(streams).pull())
+    }
+
+    /// Sets the actor that is notified before partitions start or are released, and after they are lost, like
+    /// `setConsumerRebalanceListener`. See [`rebalance_listener`](crate::rebalance_listener). There is none by default,
+    /// and an [added](ConsumerHandle::subscribe) member does not inherit it.
+    pub fn rebalance_listener<A>(mut self, listener: Addr<A>) -> Self
+    where
+        A: Handler<BeforeReleasingPartitions> + Handler<BeforeStartingPartitions> + Handler<OwnershipLost>,
+        A::Context: ToEnvelope<A, BeforeReleasingPartitions>
+            + ToEnvelope<A, BeforeStartingPartitions>
+            + ToEnvelope<A, OwnershipLost>,
+    {
+        self.listener = Some(RebalanceListener::new(&listener));
+        self
+    }
+
+    /// Sets how long new partitions wait for the rebalance listener (default 30 s) before they start anyway, with a
+    /// warning. A longer timeout leaves more time to load state, but lets a hung listener block the partitions for
+    /// longer. Releases use `troupe.drain.timeout.ms` instead, because other members wait for them.
+    pub fn rebalance_listener_timeout(mut self, before_start: Duration) -> Self {
+        self.listener_start_limit = before_start;
+        self
+    }
+
+    /// Returns a handle for committing offsets. Handlers can be given it now; it works once the member has started.
+    ///
+    /// The handle of an [added](ConsumerHandle::subscribe) member commits only that member's partitions. The handle of
+    /// the first member also commits those of all added members.
+    pub fn offsets(&self) -> Offsets {
+        self.offsets.clone()
+    }
+
+    /// Commits after every `records` acknowledged records, counted over all streams of the member. The default, 0,
+    /// disables this. A commit may start up to a sixteenth early, because streams report their counts in batches. One
+    /// commit runs at a time; records acknowledged meanwhile count towards the next.
+    ///
+    /// These commits are in addition to those of `auto.commit.interval.ms`. With `auto.commit.enable=false` they
+    /// replace the timer, and the other automatic commits, such as that of a revoked partition, still happen.
+    ///
+    /// A crash redelivers at most `records` records, plus those acknowledged during commits, plus the record that each
+    /// stream was handling. Each failed commit before the crash adds another `records`.
+    pub fn commit_after(mut self, records: u32) -> Self {
+        self.commit_after = records;
+        self
+    }
+
+    /// Replaces the default ZooKeeper client.
+    pub fn connector(mut self, connector: Arc<dyn ZkConnector>) -> Self {
+        self.ports.connector = connector;
+        self
+    }
+
+    /// Uses in-memory brokers, which identify the member by its `client.id`. All actors then run on the thread that
+    /// starts the member, so that a test can pause the clock.
+    #[cfg(feature = "testkit")]
+    pub fn in_memory(mut self, brokers: crate::clients::broker_connection::memory::MemoryBrokers) -> Self {
+        let client = self.config.client_id.clone();
+        self.ports.transport = crate::clients::broker_connection::Transport::Memory { brokers, client };
+        self.ports.threads = super::ports::Threads::Here;
+        self
+    }
+
+    /// Starts the member and waits until it is registered in its group. Call it under `#[actix::main]` or
+    /// `#[tokio::main]`; either way, each handler runs on a thread of its own.
+    ///
+    /// If that runtime ends first (`System::stop`, or its main future returns), the member leaves its group as in
+    /// [`ConsumerHandle::shutdown`], and the runtime waits up to `troupe.shutdown.timeout.ms` for it.
+    /// `std::process::exit` and unhandled signals bypass this; see [`ConsumerHandle::run_until_terminated`].
+    ///
+    /// If the start fails or its future is dropped, for example by a timeout, nothing is left running.
+    ///
+    /// # Errors
+    /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the consumer id
+    /// is in use, or a subscription is invalid. A missing topic or broker only logs a warning, since it may appear
+    /// later.
+    pub async fn start(self) -> Result<ConsumerHandle, StartError> {
+        self.check()?;
+        if !self.ports.threads.are_own() && !System::is_registered() {
+            return Err(StartError::NoSystem);
+        }
+        let life = Life::new(self.config.shutdown_timeout);
+        let application = Application::current(&life)?;
+        let laid_out = self
+            .lay_out(&application.system, &life)
+            .and_then(|streams| Ok((streams, self.ports.threads.start(&life)?)));
+        let ((streams, handlers, stream_arbiters), places) = laid_out.map_err(|error| {
+            life.end();
+            StartError::Thread(error)
+        })?;
+        let commit_after = self.counting().map(Arc::new);
+        let lease = Arc::new(Lease::new());
+        let config = Arc::new(self.config);
+        let registry = Arc::new(TopicRegistry::default());
+        let consumer_id = consumer_id(&config);
+        #[cfg(feature = "testkit")]
+        self.ports.introduce(&config.group_id, &registry);
+        let parts = Parts {
+            consumer_id: consumer_id.clone(),
+            config: Arc::clone(&config),
+            subscription: subscribed::registered(&self.subscribed),
+            registry: Arc::clone(&registry),
+            holder: ClientHolder::new(Arc::clone(&lease)),
+            lease,
+            streams: Arc::clone(&streams),
+            handlers,
+            stream_arbiters,
+            listener: self.listener.map(|listener| Arc::new(listener.waiting_for(self.listener_start_limit))),
+            offsets: self.offsets.clone(),
+            commit_after: commit_after.clone(),
+            control: places.control.clone(),
+            fetching: places.fetching,
+            ports: self.ports.clone(),
+            session: Slot::default(),
+            metadata: Slot::default(),
+            coordinator: Slot::default(),
+            fetchers: Slot::default(),
+            committer: Slot::default(),
+            group_reader: Slot::default(),
+            letters: Slot::default(),
+            dead_letter_topics: subscribed::dead_letter_topics(&self.subscribed),
+            brokers: Arc::default(),
+            inherited: Arc::default(),
+        };
+        let (control, ended) = places.thread.unzip();
+        let alive = Alive::new(Arc::clone(&life), Arc::clone(&streams), control);
+        let system = ConsumerSystem::start_in_arbiter(&places.control, |_| ConsumerSystem::new(parts, alive));
+        if let Some(alive) = ended {
+            let (system, life, limit) = (system.clone(), Arc::clone(&life), config.shutdown_timeout);
+            let host = application.tokio.is_some().then(|| application.system.clone());
+            Guard { system, life, alive, limit, host }.watch(&application, &places.control);
+        }
+        let pulled = self.subscribed.into_iter().filter(|it| it.handler.is_none()).collect();
+        let handle = ConsumerHandle {
+            system,
+            consumer_id,
+            streams,
+            pulled,
+            life,
+            config,
+            ports: self.ports,
+            offsets: self.offsets,
+            commit_after,
+            registry,
+            added: Arc::default(),
+        };
+        let mut start_guard = StartGuard(Some(handle.system.clone()));
+        match join(&handle, self.to).await {
+            Ok(()) => {
+                start_guard.0 = None;
+                Ok(handle)
+            }
+            Err(error) => {
+                handle.shutdown().await;
+                Err(error)
+            }
+        }
+    }
+
+    fn check(&self) -> Result<(), StartError> {
+        subscribed::check(&self.subscribed).map_err(StartError::Subscription)
+    }
+
+    fn counting(&self) -> Option<CommitAfter> {
+        let streams = self.subscribed.iter().map(|it| it.streams).sum();
+        (self.commit_after > 0)
+            .then(|| CommitAfter::new(self.commit_after, streams, self.offsets.system().inbox()))
+    }
+
+    /// Creates one stream per consumer thread id, and an OS thread for each stream that has a handler.
+    fn lay_out(&self, system: &System, life: &Life) -> io::Result<LaidOut> {
+        let (mut streams, mut handlers, mut places) = (Streams::default(), BTreeMap::new(), BTreeMap::new());
+        for Subscribed { topics, streams: count, handler } in &self.subscribed {
+            for index in 0..*count {
+                let chunks = self.config.queued_max_message_chunks as usize;
+                let credit = Credit::new(chunks, self.config.queued_max_bytes as usize);
+                let name = streams.add(topics.name(), index, credit);
+                let place = match handler {
+                    Some(handler) => {
+                        handlers.insert(name.clone(), handler.clone());
+                        Some(self.ports.threads.of_stream(&name, system, life)?)
+                    }
+                    None => Arbiter::try_current(),
+                };
+                places.extend(place.map(|place| (name, place)));
+            }
+        }
+        Ok((Arc::new(streams), handlers, places))
+    }
+}
+
+/// The streams, with their handler factories and arbiters by stream name.
+type LaidOut = (Arc<Streams>, BTreeMap<String, HandlerFactory>, BTreeMap<String, ArbiterHandle>);
+
+/// Shuts the member down if `start` is cancelled. Otherwise a member without a handle would keep claiming partitions.
+struct StartGuard(Option<Addr<ConsumerSystem>>);
+
+impl Drop for StartGuard {
+    fn drop(&mut self) {
+        if let Some(system) = &self.0 {
+            system.do_send(Shutdown { within: None, why: "its start was given up, or failed" });
+        }
+    }
+}
+
+/// Attaches the member to the running system, if there is one, and waits until it is registered.
+async fn join(handle: &ConsumerHandle, to: Option<Addr<ConsumerSystem>>) -> Result<(), StartError> {
+    let ended = |_| StartError::Group("the consumer system has shut down".to_owned());
+    if let Some(system) = to {
+        system.send(Added(handle.clone())).await.map_err(ended)??;
+    }
+    handle.address().send(Started).await.map_err(ended)?
+}
+
+/// `<group>_<host>-<millis>-<hex8>`, or `<group>_<consumer.id>`.
+fn consumer_id(config: &ConsumerConfig) -> ConsumerId {
+    if let Some(id) = &config.consumer_id {
+        return ConsumerId::configured(&config.group_id, id);
+    }
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    // the real clock, even in tests that pause time, so that ids stay unique
+    let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    // `RandomState` is seeded by the operating system
+    let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), millis);
+    ConsumerId::generate(&config.group_id, &host, u64::try_from(millis).unwrap_or_default(), random)
+}

@@ -1,0 +1,256 @@
+//! Starting and restarting the children.
+
+use std::sync::Arc;
+
+use actix::prelude::*;
+use kafka_troupe_proto::config::OffsetsStorage;
+
+use super::{ConsumerSystem, Shutdown};
+use crate::actors::broker_fetcher::{Assigned, FetchSettings};
+use crate::actors::coordinator::{ActorRestarted, CoordinatorParts, RebalanceCoordinator};
+use crate::actors::fetcher_manager::{FetcherManager, ResetStore, StartFetching};
+use crate::actors::offset_committer::{ChannelSettings, CommitterSetup, OffsetCommitter};
+use crate::actors::stream_queue::{StreamHandle, StreamParts, StreamQueue};
+use crate::actors::zk_session::ZkSession;
+use crate::base::supervise::ExitGuard;
+use crate::clients::zookeeper::SessionConfig;
+use crate::data::record::ReadOptions;
+use crate::data::registry::OwnedPartition;
+use crate::services::dead_letters::{DeadLetterWriter, WriteSettings, WriterParts};
+use crate::services::topic_metadata::{Changes, TopicMetadata, TopicMetadataParts};
+use crate::system::group_view::{GroupReader, ReaderParts};
+use kafka_troupe_proto::zk::paths::GroupPaths;
+
+// the children's names as the status shows them; `proto::health` lists the essential ones
+pub(crate) const SESSION: &str = "zk-session";
+pub(crate) const METADATA: &str = "topic-metadata";
+pub(crate) const COORDINATOR: &str = "rebalance-coordinator";
+pub(crate) const FETCHERS: &str = "fetcher-manager";
+pub(crate) const COMMITTER: &str = "offset-committer";
+pub(crate) const LETTERS: &str = "dead-letter-writer";
+pub(crate) const GROUP_READER: &str = "group-reader";
+pub(crate) const STREAM: &str = "stream-queue/";
+
+impl ConsumerSystem {
+    pub(super) fn start_all(&mut self, ctx: &mut Context<Self>) {
+        self.start_session(ctx);
+        self.start_committer(ctx);
+        self.start_fetchers(ctx);
+        self.start_letters(ctx);
+        self.start_group_reader(ctx);
+        let streams = Arc::clone(&self.parts.streams);
+        for stream in streams.all() {
+            self.start_stream(stream, ctx);
+        }
+        self.start_metadata(ctx);
+        self.start_coordinator(ctx);
+    }
+
+    pub(super) fn restart(&mut self, child: &str, ctx: &mut Context<Self>) {
+        match child {
+            SESSION => {
+                self.start_session(ctx);
+                self.parts.coordinator.do_send(ActorRestarted);
+            }
+            METADATA => self.start_metadata(ctx),
+            COORDINATOR => self.start_coordinator(ctx),
+            FETCHERS => {
+                self.start_fetchers(ctx);
+                self.fetch_again(|_| true);
+                self.parts.coordinator.do_send(ActorRestarted);
+            }
+            COMMITTER => {
+                self.start_committer(ctx);
+                if self.parts.config.offsets_storage == OffsetsStorage::Kafka {
+                    // the new committer needs the broker list
+                    self.parts.coordinator.do_send(ActorRestarted);
+                }
+            }
+            LETTERS => self.start_letters(ctx),
+            GROUP_READER => self.start_group_reader(ctx),
+            stream => self.restart_stream(stream, ctx),
+        }
+    }
+
+    fn guard(&mut self, child: &str, ctx: &mut Context<Self>) -> ExitGuard {
+        let life = self.lives.entry(child.to_owned()).or_default();
+        *life += 1;
+        ExitGuard::new(child, *life, ctx.address().recipient())
+    }
+
+    fn start_session(&mut self, ctx: &mut Context<Self>) {
+        let guard = self.guard(SESSION, ctx);
+        let parts = &self.parts;
+        let config = &parts.config;
+        let session = SessionConfig {
+            servers: config.zookeeper_connect.clone(),
+            session_timeout: config.zookeeper_session_timeout,
+            connection_timeout: config.zookeeper_connection_timeout,
+            operation_timeout: config.zookeeper_session_timeout,
+        };
+        let (connector, holder) = (Arc::clone(&parts.ports.connector), Arc::clone(&parts.holder));
+        parts.session.set(ZkSession::start(&parts.control, session, connector, holder, Some(guard)));
+    }
+
+    /// Starts the topic metadata actor if `bootstrap.servers` is set.
+    fn start_metadata(&mut self, ctx: &mut Context<Self>) {
+        if self.parts.config.bootstrap_servers.is_empty() {
+            return;
+        }
+        let guard = self.guard(METADATA, ctx);
+        let parts = &self.parts;
+        let coordinator = parts.coordinator.clone();
+        let tell = move |changes| coordinator.do_send::<Changes>(changes);
+        let metadata = TopicMetadataParts::new(&parts.config, parts.connect(), tell, guard);
+        let start = move |_: &mut Context<TopicMetadata>| TopicMetadata::new(metadata);
+        parts.metadata.set(TopicMetadata::start_in_arbiter(&parts.control, start));
+    }
+
+    fn start_coordinator(&mut self, ctx: &mut Context<Self>) {
+        let guard = self.guard(COORDINATOR, ctx);
+        let parts = &self.parts;
+        let coordinator = CoordinatorParts {
+            config: Arc::clone(&parts.config),
+            consumer_id: parts.consumer_id.clone(),
+            subscription: parts.subscription.clone(),
+            registry: Arc::clone(&parts.registry),
+            lease: Arc::clone(&parts.lease),
+            streams: Arc::clone(&parts.streams),
+            session: parts.session.clone(),
+            metadata: parts.metadata.clone(),
+            fetchers: parts.fetchers.clone(),
+            committer: parts.committer.clone(),
+            brokers: Arc::clone(&parts.brokers),
+            connect: parts.connect(),
+            listener: parts.listener.clone(),
+            guard,
+        };
+        let start = move |_: &mut Context<RebalanceCoordinator>| RebalanceCoordinator::new(coordinator);
+        parts.coordinator.set(RebalanceCoordinator::start_in_arbiter(&parts.control, start));
+    }
+
+    fn start_committer(&mut self, ctx: &mut Context<Self>) {
+        let guard = self.guard(COMMITTER, ctx);
+        let parts = &self.parts;
+        let mut kafka = ChannelSettings::of(&parts.config);
+        if let Some(kafka) = &mut kafka {
+            kafka.connect = parts.connect().with_timeout(kafka.connect.socket_timeout);
+        }
+        let committer = CommitterSetup {
+            kafka,
+            paths: GroupPaths::new(&parts.config.group_id),
+            registry: Arc::clone(&parts.registry),
+            session: parts.session.clone(),
+            lost: parts.coordinator.inbox(),
+            interval: parts.config.auto_commit_enable.then_some(parts.config.auto_commit_interval),
+            automatic: parts.config.auto_commit_enable || parts.commit_after.is_some(),
+            inherited: Arc::clone(&parts.inherited),
+            guard,
+        };
+        let start = move |_: &mut Context<OffsetCommitter>| OffsetCommitter::with(committer);
+        parts.committer.set(OffsetCommitter::start_in_arbiter(&parts.control, start));
+    }
+
+    fn start_fetchers(&mut self, ctx: &mut Context<Self>) {
+        let guard = self.guard(FETCHERS, ctx);
+        let parts = &self.parts;
+        let mut settings = FetchSettings::from(&*parts.config);
+        settings.connect = parts.connect();
+        settings.metadata = parts.metadata.clone();
+        let (store, arbiter) = (ResetStore::slot(parts.committer.clone()), parts.fetching.clone());
+        let start =
+            move |_: &mut Context<FetcherManager>| FetcherManager::new(settings, store, arbiter, guard);
+        parts.fetchers.set(FetcherManager::start_in_arbiter(&parts.control, start));
+    }
+
+    /// Starts the dead-letter writer if a subscription names a dead-letter topic.
+    fn start_letters(&mut self, ctx: &mut Context<Self>) {
+        if self.parts.dead_letter_topics.is_empty() {
+            return;
+        }
+        let guard = self.guard(LETTERS, ctx);
+        let parts = &self.parts;
+        let mut settings = WriteSettings::from(&*parts.config);
+        settings.connect = parts.connect();
+        let (topics, brokers) = (parts.dead_letter_topics.clone(), Arc::clone(&parts.brokers));
+        let writer = WriterParts { topics, settings, brokers, guard };
+        let start = move |_: &mut Context<DeadLetterWriter>| DeadLetterWriter::new(writer);
+        parts.letters.set(DeadLetterWriter::start_in_arbiter(&parts.fetching, start));
+    }
+
+    fn start_group_reader(&mut self, ctx: &mut Context<Self>) {
+        let guard = self.guard(GROUP_READER, ctx);
+        let parts = &self.parts;
+        let reader = ReaderParts {
+            config: Arc::clone(&parts.config),
+            consumer_id: parts.consumer_id.to_string(),
+            session: parts.session.clone(),
+            metadata: parts.metadata.clone(),
+            brokers: Arc::clone(&parts.brokers),
+            connect: parts.connect(),
+            guard,
+        };
+        let start = move |_: &mut Context<GroupReader>| GroupReader::new(reader);
+        parts.group_reader.set(GroupReader::start_in_arbiter(&parts.control, start));
+    }
+
+    fn start_stream(&mut self, stream: &StreamHandle, ctx: &mut Context<Self>) {
+        let guard = self.guard(&format!("{STREAM}{}", stream.name), ctx);
+        let parts = StreamParts {
+            name: stream.name.clone(),
+            credit: Arc::clone(&stream.credit),
+            options: ReadOptions::from(&*self.parts.config),
+            handler: self.parts.handlers.get(&stream.name).cloned(),
+            commit_after: self.parts.commit_after.clone(),
+            letters: self.parts.dead_letters(),
+            registry: Arc::clone(&self.parts.registry),
+            fetchers: self.parts.fetchers.clone(),
+            guard,
+        };
+        let its = self.parts.stream_arbiters.get(&stream.name).filter(|arbiter| arbiter.alive());
+        let arbiter = its.unwrap_or(&self.parts.control);
+        let report = self.parts.streams.report_of(&stream.name);
+        let start = move |_: &mut Context<StreamQueue>| StreamQueue::reporting_to(parts, report);
+        stream.queue.set(StreamQueue::start_in_arbiter(arbiter, start));
+    }
+
+    /// Restarts a stream and renews its claims, so that records held by the old instance have no effect. Renewal also
+    /// recomputes the halts, because the old instance may have missed a resume or the retry of an unreadable batch.
+    fn restart_stream(&mut self, child: &str, ctx: &mut Context<Self>) {
+        let streams = Arc::clone(&self.parts.streams);
+        let name = child.strip_prefix(STREAM).unwrap_or(child);
+        let Some(stream) = streams.all().find(|stream| stream.name == name) else { return };
+        if self.has_lost_its_arbiter(name) {
+            tracing::error!(stream = name, "the handler's arbiter has stopped; shutting down the member");
+            return ctx.notify(Shutdown { within: None, why: "the arbiter of a handler has ended" });
+        }
+        self.start_stream(stream, ctx);
+        let is_its = |partition: &OwnedPartition| Arc::ptr_eq(&partition.credit, &stream.credit);
+        for partition in self.parts.registry.all().iter().filter(|partition| is_its(partition)) {
+            partition.gate.close();
+            self.parts.registry.renew(partition, Arc::new(partition.renewed()));
+        }
+        self.fetch_again(is_its);
+    }
+
+    /// Whether the arbiter of the stream's handler has stopped. An actor started there would end at once, so the member
+    /// leaves its group instead of restarting it forever. A pulled stream can move to another arbiter.
+    fn has_lost_its_arbiter(&self, stream: &str) -> bool {
+        let has_ended = |arbiter: &ArbiterHandle| !arbiter.alive();
+        self.parts.handlers.contains_key(stream)
+            && self.parts.stream_arbiters.get(stream).is_some_and(has_ended)
+    }
+
+    /// Restarts fetching for the owned partitions that `which` selects.
+    pub(super) fn fetch_again(&self, which: impl Fn(&OwnedPartition) -> bool) {
+        let assigned = self.parts.registry.all().into_iter().filter(|partition| which(partition)).filter_map(
+            |partition| {
+                let stream =
+                    self.parts.streams.of(&partition.topic_partition.topic, partition.thread.index())?;
+                let stream = stream.queue.get()?.recipient();
+                Some(Assigned { partition, stream })
+            },
+        );
+        self.parts.fetchers.do_send(StartFetching(assigned.collect()));
+    }
+}

@@ -1,0 +1,177 @@
+//! The application's handle to a running member.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::health::Health;
+use kafka_troupe_proto::schemas::group::v1::GroupView;
+use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
+use kafka_troupe_proto::zk::ConsumerId;
+use tokio::time::timeout;
+
+use super::life::Life;
+use super::ports::Ports;
+use super::{Builder, ConsumerSystem, Group, Metrics, Offsets, Seek, SeekError};
+use crate::actors::offset_committer::{CommitError, CommitOutcome};
+use crate::actors::stream_queue::{CommitAfter, KafkaStream, StreamHandle, Streams, Tally};
+use crate::data::record::ReadOptions;
+use crate::data::registry::TopicRegistry;
+use crate::system::group_view::GroupViewError;
+use crate::system::subscription::subscribed::Subscribed;
+
+/// A system that returns no snapshot in this time is hung: it waits only 1 s for a child and 2 s for an added member.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A handle to a running member. Dropping the handle does not stop the member: it runs until
+/// [`shutdown`](Self::shutdown), or until the runtime that started it ends.
+#[derive(Clone)]
+pub struct ConsumerHandle {
+    pub(super) system: Addr<ConsumerSystem>,
+    pub(super) consumer_id: ConsumerId,
+    pub(super) streams: Arc<Streams>,
+    pub(super) pulled: Arc<[Subscribed]>,
+    pub(super) life: Arc<Life>,
+    pub(super) config: Arc<ConsumerConfig>,
+    pub(super) ports: Ports,
+    pub(super) offsets: Offsets,
+    pub(super) commit_after: Option<Arc<CommitAfter>>,
+    /// The owned partitions, readable even when no actor responds.
+    pub(super) registry: Arc<TopicRegistry>,
+    /// How often [`subscribe`](Self::subscribe) was called.
+    pub(super) added: Arc<AtomicU32>,
+}
+
+impl fmt::Debug for ConsumerHandle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConsumerHandle").field("consumer_id", &self.consumer_id).finish_non_exhaustive()
+    }
+}
+
+impl ConsumerHandle {
+    /// The actor's address, to send [`Metrics`] or [`Shutdown`](super::Shutdown) from other actors.
+    pub fn address(&self) -> &Addr<ConsumerSystem> {
+        &self.system
+    }
+
+    /// Returns the member's configuration.
+    pub fn config(&self) -> &ConsumerConfig {
+        &self.config
+    }
+
+    /// Returns the streams of a topic subscribed to with [`Builder::pull`]. Call this once per topic: each stream
+    /// supports one consumer, and a second copy would compete with the first for its records.
+    pub fn streams(&self, topic: &str) -> Vec<KafkaStream> {
+        self.pulled(Some(topic))
+    }
+
+    /// Returns the streams of the [`Builder::pull_matching`] subscription. Like [`streams`](Self::streams), call this
+    /// only once.
+    pub fn matching_streams(&self) -> Vec<KafkaStream> {
+        self.pulled(None)
+    }
+
+    fn pulled(&self, topic: Option<&str>) -> Vec<KafkaStream> {
+        let asked = self.pulled.iter().filter(|it| it.topics.name() == topic);
+        let indices = asked.flat_map(|it| 0..it.streams);
+        let streams = indices.filter_map(|index| self.streams.get(topic, index));
+        let options = ReadOptions::from(&*self.config);
+        let stream = |stream: &StreamHandle| {
+            let tally = Tally::new(self.commit_after.clone());
+            KafkaStream::new(stream.queue.clone(), options, tally, self.config.consumer_timeout)
+        };
+        streams.map(stream).collect()
+    }
+
+    /// Returns a builder for adding subscriptions at runtime. Add them to the builder, then start it.
+    ///
+    /// Other members do not watch a registration for changes, so the new subscriptions join the group as a second
+    /// member. That member has its own session, fetchers, streams and consumer id (`<consumer.id>.1` and so on, if one
+    /// is configured). This handle's [`metrics`](Self::metrics), [`commit`](Self::commit) and
+    /// [`shutdown`](Self::shutdown) include it. Use the new handle to get its streams or to shut it down separately.
+    ///
+    /// If both members subscribe to a topic, they share its partitions like any two members. The new member inherits
+    /// [`commit_after`](Builder::commit_after) as a default, and counts its own records.
+    pub fn subscribe(&self) -> Builder {
+        let mut config = ConsumerConfig::clone(&self.config);
+        let number = self.added.fetch_add(1, Ordering::Relaxed) + 1;
+        config.consumer_id = config.consumer_id.map(|id| format!("{id}.{number}"));
+        let commit_after = self.commit_after.as_ref().map_or(0, |after| after.records());
+        Builder::new(config).commit_after(commit_after).add_to(self.system.clone(), self.ports.clone())
+    }
+
+    /// Returns a snapshot of the member's session, partitions, streams, actors and rebalances.
+    ///
+    /// # Errors
+    /// [`MailboxError`] when the system has shut down.
+    pub async fn metrics(&self) -> Result<StatusSnapshot, MailboxError> {
+        self.system.send(Metrics).await
+    }
+
+    /// Returns the whole group as ZooKeeper shows it, including other processes and clients: the members, and each
+    /// partition's owner and progress. The view is read on demand, at most once a second.
+    ///
+    /// # Errors
+    /// Returns [`GroupViewError`] if ZooKeeper does not respond or the system has shut down. Other data that cannot be
+    /// read, such as an end offset, is omitted and listed in [`GroupView::errors`].
+    pub async fn group(&self) -> Result<GroupView, GroupViewError> {
+        let ended = |_| GroupViewError::new(&self.config.group_id, "the consumer system has shut down");
+        self.system.send(Group).await.map_err(ended)?
+    }
+
+    /// Returns the health of this member and its [added](Self::subscribe) members, for liveness and readiness probes.
+    /// [`health`](kafka_troupe_proto::health) defines the states. The result is [`Health::Ended`] if the system has
+    /// shut down or does not respond within 5 s.
+    pub async fn health(&self) -> Health {
+        match timeout(HEALTH_TIMEOUT, self.metrics()).await {
+            Ok(Ok(snapshot)) => Health::of(&snapshot),
+            _ => Health::Ended,
+        }
+    }
+
+    /// Returns a handle for committing offsets from other tasks or actors. For handlers, see [`Builder::offsets`].
+    pub fn offsets(&self) -> Offsets {
+        self.offsets.clone()
+    }
+
+    /// Commits the acknowledged position of every partition that is owned, or revoked but not yet released.
+    ///
+    /// # Errors
+    /// See [`Offsets::commit`].
+    pub async fn commit(&self) -> Result<CommitOutcome, CommitError> {
+        self.offsets.commit().await
+    }
+
+    /// Commits the given offsets, each the next offset to consume in its partition. Delivery is not affected.
+    ///
+    /// # Errors
+    /// See [`Offsets::commit_offsets`].
+    pub async fn commit_offsets(
+        &self,
+        offsets: impl IntoIterator<Item = (TopicPartition, i64)>,
+    ) -> Result<CommitOutcome, CommitError> {
+        self.offsets.commit_offsets(offsets).await
+    }
+
+    /// Moves a partition backwards or forwards, so that the next record delivered is the first at or after `offset`.
+    /// Use this also to skip an unreadable record; see [`ConsumeError`](crate::ConsumeError).
+    ///
+    /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled. With a
+    /// [`KafkaStream`], call [`ack`](KafkaStream::ack) first.
+    ///
+    /// With automatic commits the new position is committed at once, otherwise by your next commit. The committed
+    /// offset may decrease. If `offset` is out of range, `auto.offset.reset` applies.
+    ///
+    /// # Errors
+    /// Returns [`SeekError`] if this member does not own the partition, `offset` is negative, or the position could not
+    /// be committed. The partition then keeps its old position; see [`SeekError::NotStored`].
+    pub async fn seek(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SeekError> {
+        let partition = TopicPartition::new(topic, partition);
+        let seek = Seek { partition: partition.clone(), offset };
+        self.system.send(seek).await.unwrap_or(Err(SeekError::NotRunning(partition)))
+    }
+}

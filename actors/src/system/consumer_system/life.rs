@@ -1,0 +1,233 @@
+//! A member's lifetime: waiting for its shutdown, and leaving the group when the application's runtime ends.
+//!
+//! A runtime that ends drops all its tasks in any order, so the member runs on its own threads and puts only a
+//! [`Guard`] there. The guard's drop blocks the application's thread, so the shutdown must never need that thread.
+
+use std::sync::mpsc::Receiver;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use actix::{Addr, ArbiterHandle, System};
+use tokio::sync::watch;
+
+use super::application::Application;
+use super::threads::{Thread, has_ended};
+use super::{ConsumerSystem, Shutdown};
+use crate::actors::stream_queue::{Stop, Streams};
+use crate::base::deadline::Deadline;
+use crate::base::sync::lock;
+
+/// The result of a member's shutdown.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShutdownOutcome {
+    /// One line for each step that did not finish in time, with its partition and offset if any. Each is also logged.
+    pub cut_off: Vec<String>,
+}
+
+impl ShutdownOutcome {
+    /// Whether the shutdown was clean: handlers finished, automatic commits succeeded, partitions were released, the
+    /// session closed and the threads ended.
+    pub fn is_complete(&self) -> bool {
+        self.cut_off.is_empty()
+    }
+}
+
+/// The state that outlives the member's actors: its threads, shutdown deadlines and outcome.
+pub(super) struct Life {
+    state: Mutex<State>,
+    over: watch::Sender<Option<ShutdownOutcome>>,
+    /// The deadline for committing offsets and releasing partitions.
+    pub(super) released: Deadline,
+    /// The deadline for closing the session.
+    pub(super) closed: Deadline,
+    /// The deadline for handlers to return from `Actor::stopped`.
+    pub(super) stopped: Deadline,
+    /// `troupe.shutdown.timeout.ms`.
+    limit: Duration,
+}
+
+#[derive(Default)]
+struct State {
+    /// All threads except the control thread, which stops the others.
+    threads: Vec<Thread>,
+    cut_off: Vec<String>,
+}
+
+/// How long threads are waited for when the shutdown has used up its time.
+const THREADS_END: Duration = Duration::from_millis(50);
+/// How much longer than the shutdown timeout the end of the application's `System` waits.
+const MARGIN: Duration = Duration::from_secs(1);
+/// How often a member checks for `System::stop`, of which actix sends no notice.
+const STOP_CHECK: Duration = Duration::from_millis(100);
+const SYSTEM_ENDED: &str = "the runtime that it was started in has ended";
+
+impl Life {
+    pub(super) fn new(limit: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            state: Mutex::default(),
+            over: watch::Sender::new(None),
+            released: Deadline::new(),
+            closed: Deadline::new(),
+            stopped: Deadline::new(),
+            limit,
+        })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    /// Registers a thread to stop with the member.
+    pub(super) fn add(&self, thread: Thread) {
+        self.state().threads.push(thread);
+    }
+
+    /// Records a shutdown step that did not finish.
+    pub(super) fn cut_off(&self, what: String) {
+        tracing::warn!(what, "shutdown step did not finish");
+        self.state().cut_off.push(what);
+    }
+
+    pub(super) fn outcome(&self) -> Option<ShutdownOutcome> {
+        self.over.borrow().clone()
+    }
+
+    /// Waits until the shutdown is over.
+    pub(super) async fn over(&self) -> ShutdownOutcome {
+        let mut over = self.over.subscribe();
+        // cannot fail: `self` holds the sender
+        over.wait_for(Option::is_some).await.ok().and_then(|over| over.clone()).unwrap_or_default()
+    }
+
+    /// Stops the threads and publishes the outcome. Called after the actors have ended.
+    pub(super) fn end(&self) {
+        let threads = std::mem::take(&mut self.state().threads);
+        let now = Instant::now();
+        let stopped = || self.stopped.get().map_or(now + self.limit, tokio::time::Instant::into_std);
+        let until = || stopped().max(now + THREADS_END);
+        threads.iter().for_each(Thread::stop);
+        for name in threads.into_iter().filter_map(|thread| thread.join(until).err()) {
+            self.cut_off(format!("{name}: the thread is still busy and will stop when its work finishes"));
+        }
+        let cut_off = std::mem::take(&mut self.state().cut_off);
+        self.over.send_replace(Some(ShutdownOutcome { cut_off }));
+    }
+}
+
+/// Stops the rest of the member when the `ConsumerSystem` actor is dropped, even by a panic.
+pub(super) struct Alive {
+    life: Arc<Life>,
+    streams: Arc<Streams>,
+    /// `None` if the actors run on the caller's thread.
+    control: Option<System>,
+    left: bool,
+}
+
+impl Alive {
+    pub(super) fn new(life: Arc<Life>, streams: Arc<Streams>, control: Option<System>) -> Self {
+        Self { life, streams, control, left: false }
+    }
+
+    pub(super) fn life(&self) -> &Arc<Life> {
+        &self.life
+    }
+
+    /// Notes that the member left its group in an orderly way.
+    pub(super) fn left(&mut self) {
+        self.left = true;
+    }
+}
+
+impl Drop for Alive {
+    fn drop(&mut self) {
+        if !self.left {
+            self.life.cut_off("the consumer system ended without leaving its group".to_owned());
+            // end the pulled streams, or the application would wait on them forever
+            for stream in self.streams.all() {
+                stream.queue.do_send(Stop);
+                stream.queue.clear();
+            }
+        }
+        match &self.control {
+            Some(system) => system.stop(),
+            None => self.life.end(),
+        }
+    }
+}
+
+/// Dropped with the application's runtime. The drop makes the member leave its group, and blocks until it has, because
+/// the process may exit next.
+pub(super) struct Guard {
+    pub(super) system: Addr<ConsumerSystem>,
+    pub(super) life: Arc<Life>,
+    /// Disconnects when the control thread ends.
+    pub(super) alive: Receiver<()>,
+    /// `troupe.shutdown.timeout.ms`.
+    pub(super) limit: Duration,
+    /// The member's own `System`, where the application has none.
+    pub(super) host: Option<System>,
+}
+
+/// All members that have a guard, with the id of the `System` that started them.
+static GUARDED: Mutex<Vec<Guarded>> = Mutex::new(Vec::new());
+
+struct Guarded {
+    application: usize,
+    system: Addr<ConsumerSystem>,
+    limit: Duration,
+}
+
+fn guarded() -> MutexGuard<'static, Vec<Guarded>> {
+    GUARDED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Guard {
+    pub(super) fn watch(self, application: &Application, control: &ArbiterHandle) {
+        let (system, limit) = (self.system.clone(), self.limit);
+        // `block_on` outlives `System::stop`, and so does this guard
+        let (main, member) = (application.system.arbiter().clone(), system.clone());
+        control.spawn(async move {
+            while main.alive() {
+                tokio::time::sleep(STOP_CHECK).await;
+            }
+            member.do_send(Shutdown { within: Some(limit), why: SYSTEM_ENDED });
+        });
+        guarded().push(Guarded { application: application.system.id(), system, limit });
+        application.spawn(async move {
+            let guard = self;
+            guard.life.over().await;
+        });
+    }
+
+    /// Starts the shutdown of every member of this `System` at once, because their guards drop and block one by one.
+    fn shut_down_all(&self) {
+        let mut guarded = guarded();
+        let own = guarded.iter().position(|it| it.system == self.system);
+        let Some(Guarded { application, .. }) = own.map(|own| guarded.swap_remove(own)) else { return };
+        if self.life.outcome().is_some() {
+            return;
+        }
+        let shutdown = |limit| Shutdown { within: Some(limit), why: SYSTEM_ENDED };
+        self.system.do_send(shutdown(self.limit));
+        for Guarded { system, limit, .. } in guarded.iter().filter(|it| it.application == application) {
+            system.do_send(shutdown(*limit));
+        }
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        // from here on, a handler that fails for lack of the application's runtime skips no record
+        self.host.iter().for_each(System::stop);
+        self.shut_down_all();
+        if self.life.outcome().is_some() {
+            return;
+        }
+        // the margin lets the threads end after the shutdown
+        let until = Instant::now() + self.limit + MARGIN;
+        if !has_ended(&self.alive, until) {
+            tracing::error!(limit = ?self.limit, why = "troupe.shutdown.timeout.ms", "shutdown timed out; unreleased partitions stay owned until the session expires");
+        }
+    }
+}

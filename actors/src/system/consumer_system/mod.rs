@@ -1,0 +1,239 @@
+//! # ConsumerSystem: starts, supervises and monitors one member of a group
+//!
+//! - *Mailbox*: requests [`Metrics`], [`Group`], [`Commit`], [`Seek`], [`Pause`], [`Resume`], [`PauseTopic`],
+//!   [`ResumeTopic`], [`Shutdown`], `Started`, `Details`; events [`ChildExited`],
+//!   `CommitDue`, `Added` (a second member, for subscriptions added at runtime).
+//! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
+//!   (`stuck.rs`), stalled partitions (`stalls.rs`), connections that refresh the lag (`lag.rs`), and a guard that
+//!   stops the threads when this actor is dropped (`life.rs`).
+//! - *Supervision*: restarts any child that panics. The [`ZkSession`] takes over the live client, the rebalance
+//!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
+//!   receives all partitions again, and a stream resumes at the acknowledged position. The dead-letter writer and the
+//!   group reader start from scratch.
+//! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched).
+//!
+//! The control thread runs this actor, the session, topic metadata, rebalance coordinator, committer, fetcher manager
+//! and group reader. The fetch thread runs the fetchers and the dead-letter writer. Each has its own actix `System`, so
+//! the member can still leave its group after the application's runtime ends. Each handler has its own arbiter, so a
+//! blocking handler delays no other stream. These arbiters stop last; if one stops early, the member leaves its group.
+
+mod added;
+mod application;
+mod builder;
+pub(crate) mod children;
+mod details;
+mod group;
+mod handle;
+mod lag;
+mod life;
+mod metrics;
+mod offsets;
+mod pausing;
+mod ports;
+mod seeking;
+mod shutdown;
+mod stalls;
+mod stuck;
+mod terminated;
+mod threads;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
+use kafka_troupe_proto::zk::ConsumerId;
+use kafka_troupe_proto::zk::registration::Subscription;
+
+pub use crate::system::subscription::Subscribed;
+pub use builder::{Builder, StartError};
+pub use details::StatusDetails;
+pub use group::Group;
+pub use handle::ConsumerHandle;
+pub use life::ShutdownOutcome;
+pub use offsets::Offsets;
+pub use pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};
+pub use seeking::{Seek, SeekError};
+pub use shutdown::Shutdown;
+
+use crate::actors::coordinator::{RebalanceCoordinator, WaitRegistered};
+use crate::actors::fetcher_manager::FetcherManager;
+use crate::actors::offset_committer::{CommitError, CommitOutcome, Inherited, OffsetCommitter, ToCommit};
+use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
+use crate::actors::zk_session::{ClientHolder, WaitConnected, ZkSession};
+use crate::base::supervise::{ChildExited, RestartBudget, Slot};
+use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::KnownBrokers;
+use crate::data::lease::Lease;
+use crate::data::registry::TopicRegistry;
+use crate::services::dead_letters::{DeadLetterWriter, DeadLetters};
+use crate::services::rebalance_listener::RebalanceListener;
+use crate::services::topic_metadata::TopicMetadata;
+use crate::system::group_view::GroupReader;
+use lag::LagRefresh;
+use life::Alive;
+use ports::Ports;
+use stalls::Stalls;
+use stuck::StuckHandlers;
+
+/// Asks for a [`StatusSnapshot`], gathered from the actors by message.
+#[derive(Message)]
+#[rtype(result = "StatusSnapshot")]
+pub struct Metrics;
+
+/// Commits offsets now: see [`Offsets`].
+#[derive(Message)]
+#[rtype(result = "Result<CommitOutcome, CommitError>")]
+pub struct Commit(pub ToCommit);
+
+/// Resolves when the member has registered, or has failed to.
+#[derive(Message)]
+#[rtype(result = "Result<(), StartError>")]
+struct Started;
+
+/// The configuration and state that the children share. It survives their restarts.
+pub(crate) struct Parts {
+    config: Arc<ConsumerConfig>,
+    consumer_id: ConsumerId,
+    subscription: Subscription,
+    pub(crate) registry: Arc<TopicRegistry>,
+    lease: Arc<Lease>,
+    pub(crate) streams: Arc<Streams>,
+    /// Handler factories by stream name; streams without one are pulled.
+    handlers: BTreeMap<String, HandlerFactory>,
+    /// The arbiter of each stream, by stream name.
+    stream_arbiters: BTreeMap<String, ArbiterHandle>,
+    listener: Option<Arc<RebalanceListener>>,
+    /// The commit handle that the builder gave out; receives this actor's address at the start.
+    offsets: Offsets,
+    commit_after: Option<Arc<CommitAfter>>,
+    control: ArbiterHandle,
+    fetching: ArbiterHandle,
+    ports: Ports,
+    /// Keeps the ZooKeeper client alive across restarts of its actor.
+    holder: Arc<ClientHolder>,
+    pub(crate) session: Slot<ZkSession>,
+    /// Empty without `bootstrap.servers`.
+    pub(crate) metadata: Slot<TopicMetadata>,
+    pub(crate) coordinator: Slot<RebalanceCoordinator>,
+    pub(crate) fetchers: Slot<FetcherManager>,
+    pub(crate) committer: Slot<OffsetCommitter>,
+    pub(crate) group_reader: Slot<GroupReader>,
+    /// Empty where no subscription names a dead-letter topic.
+    pub(crate) letters: Slot<DeadLetterWriter>,
+    /// The dead-letter topics that subscriptions name.
+    dead_letter_topics: Vec<String>,
+    /// The brokers that the rebalance coordinator read last.
+    brokers: Arc<KnownBrokers>,
+    /// The committer state that survives its restarts.
+    inherited: Arc<Inherited>,
+}
+
+impl Parts {
+    /// The options for broker connections.
+    fn connect(&self) -> ConnectOptions {
+        let mut connect = ConnectOptions::from(&*self.config);
+        connect.transport = self.ports.transport.clone();
+        connect.cluster = self.brokers.cluster.clone();
+        connect
+    }
+
+    /// A stream's handle to the dead-letter writer, if there is one.
+    fn dead_letters(&self) -> Option<DeadLetters> {
+        let letters =
+            || DeadLetters::new(self.letters.clone(), &self.config.group_id, self.consumer_id.as_str());
+        (!self.dead_letter_topics.is_empty()).then(letters)
+    }
+}
+
+/// The actor that supervises one member of a consumer group. Start with [`ConsumerSystem::builder`].
+pub struct ConsumerSystem {
+    pub(crate) parts: Arc<Parts>,
+    budgets: BTreeMap<String, RestartBudget>,
+    lives: BTreeMap<String, u64>,
+    /// Members added by [`ConsumerHandle::subscribe`].
+    added: Vec<ConsumerHandle>,
+    stuck: StuckHandlers,
+    stalls: Stalls,
+    lag: LagRefresh,
+    stopping: bool,
+    alive: Alive,
+}
+
+impl ConsumerSystem {
+    /// Returns a builder for one member of a group. Add subscriptions, then call [`start`](Builder::start).
+    pub fn builder(config: ConsumerConfig) -> Builder {
+        Builder::new(config)
+    }
+
+    fn new(parts: Parts, alive: Alive) -> Self {
+        Self {
+            parts: Arc::new(parts),
+            budgets: BTreeMap::new(),
+            lives: BTreeMap::new(),
+            added: Vec::new(),
+            stuck: StuckHandlers::default(),
+            stalls: Stalls::default(),
+            lag: LagRefresh::default(),
+            stopping: false,
+            alive,
+        }
+    }
+}
+
+impl Actor for ConsumerSystem {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        // before anything can be delivered
+        self.parts.offsets.set(ctx.address());
+        self.start_all(ctx);
+        self.look_for_stuck_handlers(ctx);
+        Self::watch_for_stalls(ctx);
+        Self::keep_lag_fresh(ctx);
+    }
+}
+
+impl Handler<Started> for ConsumerSystem {
+    type Result = ResponseFuture<Result<(), StartError>>;
+
+    fn handle(&mut self, _: Started, _: &mut Self::Context) -> Self::Result {
+        let (session, coordinator) = (self.parts.session.clone(), self.parts.coordinator.clone());
+        Box::pin(async move {
+            let ended = |_| {
+                StartError::Group(
+                    "an internal actor stopped during startup; see the log for the cause".to_owned(),
+                )
+            };
+            session.send(WaitConnected).await.map_err(ended)??;
+            coordinator.send(WaitRegistered).await.map_err(ended)?.map_err(StartError::Group)?;
+            Ok(())
+        })
+    }
+}
+
+impl Handler<ChildExited> for ConsumerSystem {
+    type Result = ();
+
+    fn handle(&mut self, ChildExited { child, life }: ChildExited, ctx: &mut Self::Context) {
+        if self.stopping || self.lives.get(&child) != Some(&life) {
+            return;
+        }
+        let budget = self.budgets.entry(child.clone()).or_default();
+        let delay = budget.next_delay().unwrap_or(Duration::from_secs(5));
+        tracing::error!(
+            child,
+            ?delay,
+            restarts = budget.restarts,
+            why = "it ended unexpectedly",
+            "restarting actor"
+        );
+        ctx.run_later(delay, move |this, ctx| {
+            if !this.stopping {
+                this.restart(&child, ctx);
+            }
+        });
+    }
+}

@@ -1,0 +1,102 @@
+//! The parts of a member that tests can replace: its ZooKeeper client, broker transport and threads.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+
+#[cfg(feature = "testkit")]
+use actix::Arbiter;
+use actix::{ArbiterHandle, System};
+
+use super::life::Life;
+use super::threads::{CONTROL, FETCHING, Thread};
+use crate::clients::broker_connection::Transport;
+use crate::clients::zookeeper::{ZooKeeperAsync, port::ZkConnector};
+
+#[derive(Clone)]
+pub(super) struct Ports {
+    pub(super) connector: Arc<dyn ZkConnector>,
+    pub(super) transport: Transport,
+    pub(super) threads: Threads,
+}
+
+impl Default for Ports {
+    fn default() -> Self {
+        Self {
+            connector: Arc::new(ZooKeeperAsync),
+            transport: Transport::default(),
+            threads: Threads::default(),
+        }
+    }
+}
+
+#[cfg(feature = "testkit")]
+impl Ports {
+    /// Gives in-memory brokers access to the member's positions.
+    pub(super) fn introduce(&self, group: &str, registry: &Arc<crate::data::registry::TopicRegistry>) {
+        if let Transport::Memory { brokers, .. } = &self.transport {
+            brokers.0.clone().introduce(group, registry);
+        }
+    }
+}
+
+/// Where actors run.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Threads {
+    /// On threads of their own: control, fetching, and each stream that has a handler.
+    #[default]
+    Own,
+    /// All on the thread that starts the member.
+    #[cfg(feature = "testkit")]
+    Here,
+}
+
+/// The arbiters of a member's internal actors.
+pub(super) struct Places {
+    pub(super) control: ArbiterHandle,
+    pub(super) fetching: ArbiterHandle,
+    /// The control thread; `None` if the actors run on the caller's thread.
+    pub(super) thread: Option<(System, Receiver<()>)>,
+}
+
+impl Threads {
+    /// Whether the actors run on threads of their own, and need no `System` on the caller's.
+    pub(super) fn are_own(self) -> bool {
+        matches!(self, Self::Own)
+    }
+
+    /// Starts the fetch thread and the control thread. The control thread calls [`Life::end`] when it stops.
+    pub(super) fn start(self, life: &Arc<Life>) -> io::Result<Places> {
+        match self {
+            Self::Own => {
+                let fetching = Thread::own(FETCHING, || {})?;
+                let fetchers = fetching.arbiter();
+                life.add(fetching);
+                let end = Arc::clone(life);
+                let control = Thread::own(CONTROL, move || end.end())?;
+                let arbiter = control.arbiter();
+                let (system, alive) = control.into_parts();
+                let thread = system.map(|system| (system, alive));
+                Ok(Places { control: arbiter, fetching: fetchers, thread })
+            }
+            #[cfg(feature = "testkit")]
+            Self::Here => {
+                Ok(Places { control: Arbiter::current(), fetching: Arbiter::current(), thread: None })
+            }
+        }
+    }
+
+    /// The arbiter for one stream's handler: its `System::current()` is `system`.
+    pub(super) fn of_stream(self, stream: &str, system: &System, life: &Life) -> io::Result<ArbiterHandle> {
+        match self {
+            Self::Own => {
+                let thread = Thread::of_stream(stream, system.clone())?;
+                let arbiter = thread.arbiter();
+                life.add(thread);
+                Ok(arbiter)
+            }
+            #[cfg(feature = "testkit")]
+            Self::Here => Ok(Arbiter::current()),
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Changes the position of a partition while the member runs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+
+use super::{ConsumerHandle, ConsumerSystem};
+use crate::actors::offset_committer::{CommitError, CommitSeek, OffsetCommitter};
+use crate::actors::stream_queue::{Clear, Streams};
+use crate::base::supervise::Slot;
+use crate::data::registry::TopicRegistry;
+
+/// Moves a partition to another offset; see [`ConsumerHandle::seek`].
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "Result<(), SeekError>")]
+pub struct Seek {
+    /// The partition to move, which this member must own.
+    pub partition: TopicPartition,
+    /// The next offset to deliver.
+    pub offset: i64,
+}
+
+/// Why a seek failed. The partition keeps its position.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SeekError {
+    /// This member does not own the partition.
+    #[error(
+        "seek {0}: this member does not own the partition; seek on its owner, or wait until it is assigned here"
+    )]
+    NotOwned(TopicPartition),
+    /// The requested offset is negative.
+    #[error("seek {partition}: invalid offset {offset}; use 0 or higher")]
+    Negative {
+        /// The partition to move.
+        partition: TopicPartition,
+        /// The requested offset.
+        offset: i64,
+    },
+    /// The commit of the new position failed, or its result is unknown. The next commit stores the partition's actual
+    /// position. If the member dies before then, the next owner may start at the requested offset.
+    #[error("seek {partition} to {offset}: {source}")]
+    NotStored {
+        /// The partition to move.
+        partition: TopicPartition,
+        /// The requested offset.
+        offset: i64,
+        /// Why the commit failed.
+        source: CommitError,
+    },
+    /// The system has shut down.
+    #[error("seek {0}: the consumer system has shut down")]
+    NotRunning(TopicPartition),
+}
+
+impl Handler<Seek> for ConsumerSystem {
+    type Result = ResponseActFuture<Self, Result<(), SeekError>>;
+
+    fn handle(&mut self, seek: Seek, _: &mut Self::Context) -> Self::Result {
+        self.forget_ended();
+        let (parts, added) = (&self.parts, self.added.clone());
+        let seeking = Seeking {
+            registry: Arc::clone(&parts.registry),
+            streams: Arc::clone(&parts.streams),
+            committer: parts.committer.clone(),
+            drain_timeout: parts.config.drain_timeout,
+        };
+        let partition = seek.partition.clone();
+        let sought = async move {
+            match seeking.seek(&seek).await {
+                Err(SeekError::NotOwned(_)) => seek_in(&added, seek).await,
+                outcome => outcome,
+            }
+        };
+        Box::pin(sought.into_actor(self).map(move |outcome, this, _| {
+            // a seek also resumes a stopped stream
+            this.notify_halts(this.parts.registry.get(&partition).into_iter().collect());
+            this.fetch_again(|owned| owned.topic_partition == partition);
+            outcome
+        }))
+    }
+}
+
+/// Forwards the seek to the added member that owns the partition.
+async fn seek_in(added: &[ConsumerHandle], Seek { partition, offset }: Seek) -> Result<(), SeekError> {
+    for member in added {
+        match member.seek(&partition.topic, partition.partition, offset).await {
+            Err(SeekError::NotOwned(_) | SeekError::NotRunning(_)) => {}
+            outcome => return outcome,
+        }
+    }
+    Err(SeekError::NotOwned(partition))
+}
+
+struct Seeking {
+    registry: Arc<TopicRegistry>,
+    streams: Arc<Streams>,
+    committer: Slot<OffsetCommitter>,
+    drain_timeout: Duration,
+}
+
+impl Seeking {
+    /// Replaces the claim with one at the new position, so that chunks and records of the old claim have no effect.
+    async fn seek(&self, Seek { partition, offset }: &Seek) -> Result<(), SeekError> {
+        let (partition, offset) = (partition.clone(), *offset);
+        if offset < 0 {
+            return Err(SeekError::Negative { partition, offset });
+        }
+        // retry if a stream restart renewed the claim meanwhile
+        loop {
+            let claim =
+                self.registry.get(&partition).ok_or_else(|| SeekError::NotOwned(partition.clone()))?;
+            claim.gate.close();
+            if let Some(stream) = self.streams.of(&partition.topic, claim.thread.index()) {
+                stream.queue.do_send(Clear(vec![partition.clone()]));
+            }
+            if !claim.gate.drained(self.drain_timeout).await {
+                tracing::warn!(%partition, why = "seek", "timed out waiting for the handler; seeking anyway");
+            }
+            let sought = CommitSeek { claim: Arc::clone(&claim), offset };
+            match self.committer.send(sought).await.unwrap_or(Err(CommitError::NotRunning)) {
+                Ok(Some(_)) => {
+                    tracing::info!(%partition, old = claim.positions.acked(), new = offset, why = "seek", "position set");
+                    return Ok(());
+                }
+                Ok(None) => {}
+                Err(source) => {
+                    // continue at the old position
+                    self.registry.renew(&claim, Arc::new(claim.renewed()));
+                    return Err(SeekError::NotStored { partition, offset, source });
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Reports partitions that have lag, an empty queue and no progress, whatever the cause.
+//!
+//! The check reads only the registry, so it also finds faults that the fetch path does not recognise. These are not
+//! stalls:
+//! * A slow handler: its partition has records queued or in transit, or waits for a retry or for its stream's memory.
+//! * A halted partition, or an expired lease: nothing is meant to be delivered.
+//! * An open transaction under `read_committed`: the end offset is the last stable offset.
+//! * A compacted tail. A batch keeps its last offset, so the position normally reaches the end. If the cleaner removed
+//!   the last batches whole, fetches below the end return nothing until the next append. That looks exactly like a
+//!   broker that cannot read its log, so it is accepted only if the topic's node in ZooKeeper says that it is compacted.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::GRACE;
+use kafka_troupe_proto::schemas::status::v1 as status;
+use kafka_troupe_proto::zk::{paths, topic};
+use tokio::time::Instant;
+
+use super::ConsumerSystem;
+use crate::actors::zk_session::ReadData;
+use crate::base::clock;
+use crate::data::registry::OwnedPartition;
+
+/// The interval between checks.
+const CHECK: Duration = Duration::from_secs(1);
+
+/// The partitions that were waiting for records at the last check.
+#[derive(Default)]
+pub(super) struct Stalls(BTreeMap<TopicPartition, Waiting>);
+
+/// A partition that has been waiting for records at one position.
+struct Waiting {
+    claim: Arc<OwnedPartition>,
+    position: i64,
+    /// The end offset when the wait began.
+    end: i64,
+    began: Instant,
+    since: SystemTime,
+    /// Whether the topic is compacted; `None` until ZooKeeper is asked.
+    is_compacted: Option<bool>,
+    /// The report, while the wait counts as a stall.
+    stall: Option<String>,
+}
+
+/// The position of a partition that has records to fetch and nothing left to handle.
+fn waits_at(claim: &OwnedPartition) -> Option<i64> {
+    let has_room = !claim.positions.has_unhandled() && claim.queue.is_idle() && claim.credit.free_bytes() > 0;
+    let is_ready = has_room && claim.gate.may_open() && claim.gate.is_leased();
+    Some(claim.positions.fetched())
+        .filter(|position| is_ready && (0..claim.log.high_watermark()).contains(position))
+}
+
+impl Waiting {
+    fn of(claim: Arc<OwnedPartition>) -> Option<Self> {
+        let (position, end) = (waits_at(&claim)?, claim.log.high_watermark());
+        let (began, since) = (Instant::now(), clock::now());
+        Some(Self { claim, position, end, began, since, is_compacted: None, stall: None })
+    }
+
+    fn continues(&self) -> bool {
+        waits_at(&self.claim) == Some(self.position)
+    }
+
+    /// Why the wait is a stall, if it is one.
+    fn diagnose(&self, limit: Duration) -> Option<String> {
+        let end = self.claim.log.high_watermark();
+        let is_fetched = self.claim.log.last_fetch().is_some_and(|at| at.elapsed() < limit);
+        let is_compacted_tail = is_fetched && end == self.end && self.is_compacted == Some(true);
+        if self.began.elapsed() < limit || is_compacted_tail {
+            return None;
+        }
+        Some(match self.claim.problems.fetch_failure() {
+            Some((_, error)) => error,
+            None if is_fetched => {
+                "stalled with lag and an empty queue: the broker returns no records below the end \
+                                   of the log; check the broker's log and its storage"
+                    .to_owned()
+            }
+            None => {
+                "stalled with lag and an empty queue: no fetch completes; check the partition's leader, its \
+                     quotas and the network"
+                    .to_owned()
+            }
+        })
+    }
+
+    fn report(&mut self, stall: Option<String>) {
+        let (partition, offset) = (&self.claim.topic_partition, self.position);
+        match (&self.stall, &stall) {
+            (None, Some(why)) => {
+                tracing::warn!(%partition, offset, lag = self.claim.lag(), why, "partition is stalled");
+            }
+            (Some(_), None) => {
+                tracing::info!(%partition, offset, after = ?self.began.elapsed(), "partition is no longer stalled");
+            }
+            _ => {}
+        }
+        self.stall = stall;
+    }
+}
+
+impl Stalls {
+    /// Marks stalled partitions as unfetched, which health, metrics and the dashboard report.
+    pub(super) fn describe(&self, partitions: &mut [status::OwnedPartition]) {
+        for shown in partitions {
+            let waiting = self.0.get(&TopicPartition::new(shown.topic.as_str(), shown.partition));
+            let Some(Waiting { stall: Some(why), since, .. }) = waiting.filter(|it| it.continues()) else {
+                continue;
+            };
+            let since_ms = clock::millis(*since);
+            if shown.unfetched.is_empty() || shown.unfetched_since_ms > since_ms {
+                (shown.unfetched, shown.unfetched_since_ms) = (why.clone(), since_ms);
+            }
+        }
+    }
+}
+
+impl ConsumerSystem {
+    pub(super) fn watch_for_stalls(ctx: &mut Context<Self>) {
+        ctx.run_interval(CHECK, Self::check_for_stalls);
+    }
+
+    fn check_for_stalls(&mut self, ctx: &mut Context<Self>) {
+        // a broker may hold a fetch for the whole wait while it has less than fetch.min.bytes
+        let limit = GRACE + self.parts.config.fetch_wait_max;
+        self.stalls.0.retain(|_, waiting| {
+            let continues = waiting.continues();
+            waiting.report(waiting.diagnose(limit).filter(|_| continues));
+            continues
+        });
+        for waiting in self.parts.registry.all().into_iter().filter_map(Waiting::of) {
+            let key = waiting.claim.topic_partition.clone();
+            let waiting = self.stalls.0.entry(key.clone()).or_insert(waiting);
+            if waiting.is_compacted.is_none() && waiting.began.elapsed() >= GRACE / 2 {
+                waiting.is_compacted = Some(false);
+                self.read_cleanup_policy(key, ctx);
+            }
+        }
+    }
+
+    fn read_cleanup_policy(&self, key: TopicPartition, ctx: &mut Context<Self>) {
+        let read = self.parts.session.send(ReadData { path: paths::topic_config(&key.topic), watch: false });
+        ctx.spawn(read.into_actor(self).map(move |read, this, _| {
+            if let (Ok(Ok((config, _))), Some(waiting)) = (read, this.stalls.0.get_mut(&key)) {
+                waiting.is_compacted = Some(topic::is_compacted(&config));
+            }
+        }));
+    }
+}

@@ -1,0 +1,106 @@
+//! Detects handlers that make no progress on a record. Polling the registry costs no clock read per record, and works
+//! while a handler blocks its thread.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use actix::prelude::*;
+use kafka_troupe_proto::schemas::status::v1 as status;
+use tokio::time::Instant;
+
+use super::ConsumerSystem;
+use crate::base::clock;
+use crate::data::registry::{OwnedPartition, TopicRegistry};
+
+/// The interval between checks.
+const CHECK: Duration = Duration::from_secs(1);
+
+/// A partition whose handler has been busy at the same position since an earlier check.
+struct Waiting {
+    claim: Arc<OwnedPartition>,
+    acked: i64,
+    since: (Instant, SystemTime),
+    /// The limit has passed, and the warning was logged.
+    is_stuck: bool,
+}
+
+/// The partitions whose handlers were busy at the last check.
+#[derive(Default)]
+pub(super) struct StuckHandlers(Vec<Waiting>);
+
+impl StuckHandlers {
+    fn check(&mut self, registry: &TopicRegistry, limit: Duration) {
+        let now = (Instant::now(), clock::now());
+        // keep claims that have left the registry (after a seek or a loss): their handler still blocks its stream
+        self.0.retain_mut(|waiting| waiting.is_with_handler(now));
+        for claim in registry.all().into_iter().chain(registry.unflushed()) {
+            let is_known = self.0.iter().any(|waiting| Arc::ptr_eq(&waiting.claim, &claim));
+            if !is_known && is_with_handler(&claim) {
+                self.0.push(Waiting::new(claim, now));
+            }
+        }
+        self.0.iter_mut().for_each(|waiting| waiting.note(now.0, limit));
+    }
+
+    /// The handlers that are stuck now.
+    pub(super) fn describe(&self) -> Vec<status::StuckHandler> {
+        let mut stuck: Vec<_> = self.0.iter().filter(|waiting| waiting.is_stuck).collect();
+        stuck.sort_by_key(|waiting| (&waiting.claim.topic_partition, waiting.acked));
+        let stuck = stuck.into_iter().map(|Waiting { claim, acked, since, .. }| status::StuckHandler {
+            topic: claim.topic_partition.topic.to_string(),
+            partition: claim.topic_partition.partition,
+            offset: *acked,
+            since_ms: clock::millis(since.1),
+            thread: claim.thread.to_string(),
+        });
+        stuck.collect()
+    }
+}
+
+/// Whether the partition waits for its handler. Waits for a dead letter or a retry are reported separately.
+fn is_with_handler(claim: &OwnedPartition) -> bool {
+    let is_retried = || claim.retried().is_some_and(|retried| retried.offset == claim.positions.acked());
+    claim.gate.is_held() && !claim.problems.has_letter_in_flight() && !is_retried()
+}
+
+impl Waiting {
+    fn new(claim: Arc<OwnedPartition>, since: (Instant, SystemTime)) -> Self {
+        let acked = claim.positions.acked();
+        Self { claim, acked, since, is_stuck: false }
+    }
+
+    /// Whether the handler is still busy. Restarts the timer if the position has advanced.
+    fn is_with_handler(&mut self, now: (Instant, SystemTime)) -> bool {
+        let (is_with_handler, has_moved) =
+            (is_with_handler(&self.claim), self.claim.positions.acked() != self.acked);
+        if !is_with_handler || has_moved {
+            self.moved_on();
+            *self = Self::new(Arc::clone(&self.claim), now);
+        }
+        is_with_handler
+    }
+
+    fn note(&mut self, now: Instant, limit: Duration) {
+        if !self.is_stuck && now - self.since.0 >= limit {
+            self.is_stuck = true;
+            let Self { claim, acked, .. } = self;
+            tracing::warn!(partition = %claim.topic_partition, offset = *acked, thread = %claim.thread, ?limit, why = "troupe.handler.stuck.ms", "handler is stuck on a record");
+        }
+    }
+
+    fn moved_on(&self) {
+        if self.is_stuck {
+            let Self { claim, acked, since: (since, _), .. } = self;
+            tracing::info!(partition = %claim.topic_partition, offset = *acked, after = ?since.elapsed(), "handler is no longer stuck");
+        }
+    }
+}
+
+impl ConsumerSystem {
+    pub(super) fn look_for_stuck_handlers(&self, ctx: &mut Context<Self>) {
+        let limit = self.parts.config.handler_stuck;
+        if !limit.is_zero() {
+            ctx.run_interval(CHECK, move |this, _| this.stuck.check(&this.parts.registry, limit));
+        }
+    }
+}

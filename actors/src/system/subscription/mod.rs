@@ -1,0 +1,220 @@
+//! Subscriptions: which topics to read, and how to handle their records.
+//!
+//! | delivery | to | CPU time per record, on top of 12 ns for parsing |
+//! |---|---|---|
+//! | [one by one](Subscription::handle) | actors from a factory, called directly | about 25 ns; 45 ns with a ready future, 550 ns with a pending one, 350 ns with 16 pending |
+//! | [in batches](Subscription::handle_batches) | actors from a factory | about 25 ns; 18 ns with `try_for_each` |
+//! | [one by one](Subscription::send_to) | an existing actor's mailbox | 0.4 us on one thread, 10 to 40 us across threads, 1 us with 64 in flight |
+//! | [in batches](Subscription::send_batches_to) | an existing actor's mailbox | 60 to 130 ns across threads |
+//! | [pulled](Subscription::pull) | a [`KafkaStream`](crate::KafkaStream) | about 40 ns; 13 ns in batches |
+//!
+//! The figures are for 100-byte records in batches of 500, and are meant for comparison; see `benches/RESULTS.md`.
+//!
+//! A partition's records are delivered in order, each after the previous one is acknowledged, unless you set
+//! [`Subscription::in_flight`]. Automatic commits cover only acknowledged records. The partitions of a stream take
+//! [turns](crate::stream_queue#scheduling) of 100 ms, and one that waits for a retry or a dead letter delays no other.
+//!
+//! ```
+//! use actix::prelude::*;
+//! use kafka_troupe_actors::consumer_system::Builder;
+//! use kafka_troupe_actors::{HandlerResult, Record, Subscription, decoder::Utf8};
+//!
+//! struct Words(u64);
+//!
+//! impl Actor for Words {
+//!     type Context = Context<Self>;
+//! }
+//!
+//! impl Handler<Record<String>> for Words {
+//!     type Result = HandlerResult;
+//!
+//!     fn handle(&mut self, line: Record<String>, _: &mut Context<Self>) -> HandlerResult {
+//!         self.0 += line.decoded().split_whitespace().count() as u64;
+//!         Ok(())
+//!     }
+//! }
+//!
+//! fn subscribe(builder: Builder) -> Builder {
+//!     builder.subscription(Subscription::topic("lines").streams(4).decoder(Utf8).handle(|| Words(0)))
+//! }
+//! ```
+
+mod forward;
+mod function;
+pub(crate) mod subscribed;
+
+use std::fmt;
+use std::sync::Arc;
+
+use actix::prelude::*;
+use kafka_troupe_proto::group::{FailurePolicy, InFlight};
+use kafka_troupe_proto::zk::topic_filter::TopicFilter;
+
+use crate::actors::stream_queue::{HandlerFactory, Handling};
+use crate::data::record::batch::RecordBatch;
+use crate::data::record::decoder::{Decoder, Undecoded};
+use crate::data::record::{HandlerError, Record};
+use forward::Forward;
+use function::Function;
+pub use subscribed::Subscribed;
+use subscribed::Topics;
+
+/// Describes which topics to read and how to handle their records. Finish it with a handler or with `pull`, and pass
+/// the result to [`Builder::subscription`](crate::consumer_system::Builder::subscription).
+///
+/// One or more *streams* read the topics. Each stream is a consumer thread that delivers whole partitions in order.
+#[must_use = "a subscription is incomplete until it has a handler or is pulled"]
+pub struct Subscription<D = Undecoded> {
+    topics: Topics,
+    streams: u32,
+    decoder: D,
+    handling: Handling,
+}
+
+impl<D> fmt::Debug for Subscription<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut shown = f.debug_struct("Subscription");
+        shown.field("topics", &self.topics).field("streams", &self.streams).field("handling", &self.handling);
+        shown.finish_non_exhaustive()
+    }
+}
+
+impl Subscription {
+    /// Subscribes to one topic.
+    pub fn topic(name: impl Into<String>) -> Self {
+        Self::of(Topics::Named(name.into()))
+    }
+
+    /// Subscribes to every current and future topic that matches `filter`, like `createMessageStreamsByFilter`. All
+    /// matching topics share the streams. A topic created while the member runs is read from its beginning. Internal
+    /// topics are excluded unless `exclude.internal.topics` is false.
+    pub fn matching(filter: TopicFilter) -> Self {
+        Self::of(Topics::Matching(filter))
+    }
+
+    fn of(topics: Topics) -> Self {
+        Self { topics, streams: 1, decoder: Undecoded, handling: Handling::default() }
+    }
+
+    /// Lets the application pull the records from [`ConsumerHandle::streams`](crate::ConsumerHandle::streams). Decode
+    /// them with [`Record::decode_with`]. The failure policy and the in-flight limit do not apply.
+    pub fn pull(self) -> Subscribed {
+        Subscribed { topics: self.topics, streams: self.streams, handler: None }
+    }
+}
+
+impl<D: Decoder> Subscription<D> {
+    /// Sets the number of streams (default 1). Each stream runs its handler on its own thread. Streams in excess of the
+    /// number of partitions stay idle.
+    pub fn streams(mut self, streams: u32) -> Self {
+        self.streams = streams;
+        self
+    }
+
+    /// Sets the decoder. By default, the handler receives undecoded records.
+    pub fn decoder<E: Decoder>(self, decoder: E) -> Subscription<E> {
+        let Self { topics, streams, handling, .. } = self;
+        Subscription { topics, streams, decoder, handling }
+    }
+
+    /// Sets the policy for records that fail to be handled or decoded (default: 10 retries, then stop the partition).
+    pub fn on_failure(mut self, policy: FailurePolicy) -> Self {
+        self.handling.on_failure = policy;
+        self
+    }
+
+    /// Sets how many records a stream's handler processes concurrently (default [`InFlight::one`]). This helps async
+    /// handlers and actors behind a mailbox; [`InFlight`] describes the effect on ordering. Batches are always handled
+    /// one at a time, and `start` rejects a batch subscription with a higher limit.
+    pub fn in_flight(mut self, in_flight: InFlight) -> Self {
+        self.handling.in_flight = in_flight;
+        self
+    }
+
+    /// Handles each record with an actor. `make` creates one actor per stream, on the stream's thread, and a
+    /// replacement if it panics or stops. A record is acknowledged when the handler returns `Ok`, directly or from a
+    /// future such as `ResponseFuture` or `ResponseActFuture`. By default, the next record is delivered only then.
+    ///
+    /// Records bypass the actor's mailbox, which keeps delivery cheap. Other messages in the mailbox are processed
+    /// every 256 records or 100 ms, and whenever the handler awaits.
+    pub fn handle<H>(self, make: impl Fn() -> H + Send + Sync + 'static) -> Subscribed
+    where
+        H: Actor<Context = Context<H>> + Handler<Record<D::Output>>,
+        <H as Handler<Record<D::Output>>>::Result: 'static,
+    {
+        let Self { topics, streams, decoder, handling } = self;
+        let handler = Some(HandlerFactory::one_by_one(decoder, handling, make));
+        Subscribed { topics, streams, handler }
+    }
+
+    /// Handles batches of at most `most` records of one partition, with actors created as in [`handle`](Self::handle).
+    /// The stream never waits for a batch to fill. `Ok` acknowledges the whole batch; use
+    /// [`HandlerError::at`](crate::HandlerError::at) to fail at one record.
+    pub fn handle_batches<H>(self, most: usize, make: impl Fn() -> H + Send + Sync + 'static) -> Subscribed
+    where
+        H: Actor<Context = Context<H>> + Handler<RecordBatch<D::Output>>,
+        <H as Handler<RecordBatch<D::Output>>>::Result: 'static,
+    {
+        let Self { topics, streams, decoder, handling } = self;
+        let handler = Some(HandlerFactory::in_batches(decoder, most, handling, make));
+        Subscribed { topics, streams, handler }
+    }
+
+    /// Handles each record with an async closure or function, under the same ordering, failure policy and metrics as an
+    /// actor. The handler may return any error type that `?` can box, such as `anyhow::Error` or your own.
+    ///
+    /// All streams share the one closure, so what it captures is shared state. Each stream calls it on its own thread,
+    /// and the future need not be `Send`.
+    ///
+    /// ```
+    /// use std::sync::atomic::{AtomicU64, Ordering};
+    /// # use kafka_troupe_actors::Subscription;
+    ///
+    /// let total = AtomicU64::new(0);
+    /// let orders = Subscription::topic("orders").streams(4).handle_async(async move |record| {
+    ///     total.fetch_add(record.text().parse()?, Ordering::Relaxed);
+    ///     anyhow::Ok(())
+    /// });
+    /// ```
+    pub fn handle_async<E: Into<HandlerError>>(
+        self,
+        handler: impl AsyncFn(Record<D::Output>) -> Result<(), E> + Send + Sync + 'static,
+    ) -> Subscribed {
+        let handler = Arc::new(handler);
+        self.handle(move || Function(Arc::clone(&handler)))
+    }
+
+    /// Handles batches of at most `most` records of one partition with an async closure or function, which all streams
+    /// share. [`handle_batches`](Self::handle_batches) describes the batches.
+    pub fn handle_batches_async<E: Into<HandlerError>>(
+        self,
+        most: usize,
+        handler: impl AsyncFn(RecordBatch<D::Output>) -> Result<(), E> + Send + Sync + 'static,
+    ) -> Subscribed {
+        let handler = Arc::new(handler);
+        self.handle_batches(most, move || Function(Arc::clone(&handler)))
+    }
+
+    /// Sends each record to the mailbox of an existing actor, which may run on any thread and serve other senders. A
+    /// record is acknowledged when the actor replies `Ok`. With the default of one record [in flight](Self::in_flight),
+    /// each record costs a round trip between threads: 10 to 40 us of CPU time.
+    ///
+    /// Troupe cannot restart this actor. If it ends, its streams stop, no further record is acknowledged, and the
+    /// partitions are reported as failed. An actix `Supervisor` restarts an actor after `ctx.stop()`, but not after a
+    /// panic, which also ends the supervisor and closes the mailbox.
+    pub fn send_to(self, recipient: Recipient<Record<D::Output>>) -> Subscribed
+    where
+        D::Output: Send,
+    {
+        self.handle(move || Forward(recipient.clone()))
+    }
+
+    /// Sends [batches](Self::handle_batches) to the mailbox of an existing actor. This works like
+    /// [`send_to`](Self::send_to), but costs one round trip per batch instead of one per record.
+    pub fn send_batches_to(self, most: usize, recipient: Recipient<RecordBatch<D::Output>>) -> Subscribed
+    where
+        D::Output: Send,
+    {
+        self.handle_batches(most, move || Forward(recipient.clone()))
+    }
+}
