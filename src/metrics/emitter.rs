@@ -1,14 +1,13 @@
-//! Names series: every one has its member's labels.
+//! Adds a member's labels to each of its series.
 
 use std::borrow::Cow;
 
 use ::metrics::Label;
 
-/// Gives one member's numbers to the current recorder.
+/// Passes one member's values to the current recorder.
 pub(super) struct Emitter {
-    /// How a label's value is given to the recorder.
+    /// Escapes a label value.
     value: fn(&str) -> Cow<'_, str>,
-    /// On every series.
     member: Vec<Label>,
 }
 

@@ -1,4 +1,4 @@
-//! What of a snapshot becomes which series.
+//! Maps the fields of a snapshot to series.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ const HEALTH: [HealthState; 4] =
 const SESSION: [SessionState; 4] =
     [SessionState::Connecting, SessionState::Connected, SessionState::Suspended, SessionState::Expired];
 
-/// Without the added members.
+/// Emits the series of one member, but not of its added members.
 pub(super) fn emit(member: &StatusSnapshot, to: &Emitter) {
     let info = [("client_id", &*member.client_id), ("version", env!("CARGO_PKG_VERSION"))];
     to.gauge("troupe_member_info", &info, 1.0);
@@ -52,7 +52,7 @@ pub(super) fn emit_details(details: &StatusDetails, to: &Emitter) {
     }
 }
 
-/// One series for each state, so that an alert on one of them finds it before it has ever been so.
+/// Emits a series for every state, so that an alert's series exists before the state first occurs.
 fn health(member: &StatusSnapshot, to: &Emitter) {
     let Some(health) = &member.health else { return };
     for state in HEALTH {
@@ -189,12 +189,12 @@ fn one_if(it_is: bool) -> f64 {
     f64::from(u8::from(it_is))
 }
 
-/// Exact up to 2^53, as all of Prometheus.
+/// Exact up to 2^53, like every Prometheus value.
 fn number_of(number: i64) -> f64 {
     number as f64
 }
 
-/// None for a position that is not known.
+/// A negative offset is unknown.
 fn offset(offset: i64) -> Option<f64> {
     (offset >= 0).then(|| number_of(offset))
 }

@@ -10,25 +10,24 @@ use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::history::{Follow, History};
 
-/// When a page that lost its connection tries again.
+/// The browser's reconnection delay.
 const RETRY: &str = "retry: 2000\n\n";
 
 pub(super) async fn events(history: Data<Addr<History>>) -> HttpResponse {
     HttpResponse::Ok()
         .content_type("text/event-stream")
-        // nginx would keep events back
+        // nginx would buffer the events
         .insert_header(("X-Accel-Buffering", "no"))
         .streaming(stream_of(Addr::clone(&history)))
 }
 
-/// What is to be sent next.
 enum Next {
     Picture,
     Changes(broadcast::Receiver<Bytes>),
     End,
 }
 
-/// The picture, then changes; a page that has fallen behind is sent the picture again.
+/// Sends the full state, then changes. A page that falls behind gets the full state again.
 fn stream_of(history: Addr<History>) -> impl Stream<Item = Result<Bytes, Infallible>> {
     let ended = ending::signalled();
     stream::unfold((history, ended, Next::Picture), |(history, mut ended, next)| async move {
@@ -53,7 +52,7 @@ async fn step(history: &Addr<History>, next: Next) -> (Option<Bytes>, Next) {
 }
 
 async fn picture(history: &Addr<History>) -> (Option<Bytes>, Next) {
-    // an error: its arbiter has ended
+    // sending fails if the actor's arbiter has stopped
     let Ok(following) = history.send(Follow).await else { return (None, Next::End) };
     let mut event = Bytes::from_static(RETRY.as_bytes()).to_vec();
     event.extend_from_slice(&following.picture);
@@ -66,13 +65,13 @@ async fn picture(history: &Addr<History>) -> (Option<Bytes>, Next) {
     }
 }
 
-/// The end of the process, of which a stream must not hold up the server's graceful stop.
+/// Detects process termination, so that event streams do not delay the server's graceful stop.
 mod ending {
     use std::future::{Future, pending};
     use std::pin::Pin;
 
-    /// Comes when the process is told to end by a signal for which it has a handler: to wait for one that has none
-    /// would make one, and the signal would no longer end the process.
+    /// Completes on SIGTERM or SIGINT, if the process already handles that signal. Listening for an unhandled signal
+    /// would install a handler, and the signal would no longer terminate the process.
     pub(super) fn signalled() -> Pin<Box<dyn Future<Output = ()>>> {
         #[cfg(target_os = "linux")]
         if let Some(caught) = caught() {

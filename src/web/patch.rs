@@ -1,9 +1,8 @@
-//! What changed between two JSON values, as a merge patch (RFC 7396): members that are new or different, `null` for
-//! those that are gone. Neither value may hold a `null`.
+//! JSON merge patches (RFC 7396). A patch uses `null` for a removed member, so the inputs must not contain `null`.
 
 use serde_json::{Map, Value};
 
-/// The patch that makes `new` of `old`; none when they are equal.
+/// The patch that turns `old` into `new`; `None` if they are equal.
 pub(super) fn diff(old: &Value, new: &Value) -> Option<Value> {
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => {
@@ -32,7 +31,7 @@ mod tests {
 
     use super::*;
 
-    /// As the page does it.
+    /// Applies a patch as the page does.
     fn merge(target: &mut Value, patch: &Value) {
         let Value::Object(patch) = patch else {
             *target = patch.clone();
@@ -52,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_makes_the_new_of_the_old() {
+    fn a_patch_turns_the_old_value_into_the_new() {
         let values = [
             json!({}),
             json!({"a": 1, "b": {"c": 2, "d": [1, 2]}}),

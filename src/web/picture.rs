@@ -1,4 +1,4 @@
-//! What the page shows of a group at one moment, made from what its systems and ZooKeeper tell.
+//! The JSON of the `picture` event: each group's view, overlaid with the status of the members in this process.
 
 mod member;
 mod partition;
@@ -11,28 +11,26 @@ use serde::Serialize;
 use super::source::Observation;
 pub(super) use member::Member;
 pub(super) use partition::Partition;
-pub(super) use problems::{Problems, Said, problems};
+pub(super) use problems::{Problems, Reported, problems};
 
-/// Partitions of one group that are shown; more are only counted.
+/// The maximum number of partitions shown per group. The rest are only counted.
 pub(super) const MOST_PARTITIONS: usize = 5_000;
 
-/// One system and the last it told.
+/// A system and its latest observation.
 pub(super) struct Observed<'a> {
     pub(super) cluster: &'a str,
     pub(super) observation: &'a Observation,
-    /// When it had shut down, in epoch milliseconds.
+    /// When the system shut down, in epoch milliseconds.
     pub(super) ended: Option<i64>,
-    /// Whether it let the last question unanswered.
+    /// Whether the last sample timed out.
     pub(super) silent: bool,
 }
 
 impl Observed<'_> {
-    /// Its cluster and group.
     fn named(&self) -> (&str, &str) {
         (self.cluster, &self.observation.status.group)
     }
 
-    /// Whether it is shown as part of this group.
     pub(super) fn is_in(&self, group: &Group) -> bool {
         self.named() == (&*group.cluster, &*group.group)
     }
@@ -40,33 +38,33 @@ impl Observed<'_> {
 
 /// Groups by key.
 pub(super) type Picture = BTreeMap<String, Group>;
-/// By cluster and group, the key: the number of the system that first told of it, whichever tells later.
+/// The stable key of each (cluster, group): the index of the first system that reported it.
 pub(super) type Keys = BTreeMap<(String, String), String>;
 
 /// A consumer group: systems of one group and cluster are shown together.
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
 pub(super) struct Group {
-    /// When its systems were asked, in epoch milliseconds, as all times here.
+    /// The time of the sample. All times are in epoch milliseconds.
     pub(super) at: i64,
     pub(super) group: String,
     pub(super) cluster: String,
-    /// When the last of its systems had shut down.
+    /// When the group's last system shut down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) ended: Option<i64>,
-    /// `healthy`, `rebalancing`, `leaving`, `suspended`, `failing`, `silent` or `ended`: of the system that stands worst.
+    /// The worst state among the group's systems: a `Health` state, or `silent`.
     pub(super) health: &'static str,
     pub(super) why: Vec<String>,
-    /// When ZooKeeper was read; absent where members elsewhere are not known.
+    /// When ZooKeeper was read; absent if members in other processes are unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) read: Option<i64>,
-    /// What could not be read of it.
+    /// The errors of the group view.
     pub(super) unread: Vec<String>,
     pub(super) members: BTreeMap<String, Member>,
     pub(super) topics: BTreeMap<String, BTreeMap<i32, Partition>>,
     /// Partitions that are not shown.
     pub(super) left_out: usize,
     pub(super) rebalances: BTreeMap<String, Rebalance>,
-    /// Members that came or went.
+    /// Joins and departures of members.
     pub(super) changes: BTreeMap<String, Change>,
     pub(super) errors: BTreeMap<String, Problem>,
     pub(super) totals: Totals,
@@ -75,7 +73,7 @@ pub(super) struct Group {
 /// Sums over the group.
 #[derive(Serialize, Default, Clone, Copy, PartialEq, Debug)]
 pub(super) struct Totals {
-    /// Records between what is handled and the ends, of partitions whose end is known.
+    /// The sum of the known lags.
     pub(super) lag: i64,
     /// The part of `lag` that this process's members own. The rest is measured from commits.
     pub(super) lag_here: i64,
@@ -84,7 +82,7 @@ pub(super) struct Totals {
     pub(super) records_elsewhere: Option<f64>,
     /// Records delivered by this process's members each second.
     pub(super) records: f64,
-    /// Their bytes.
+    /// Bytes delivered by this process's members each second.
     pub(super) bytes: f64,
 }
 
@@ -107,22 +105,22 @@ pub(super) struct Rebalance {
     pub(super) error: String,
 }
 
-/// A member of any process that came, or went.
+/// A member of any process joined or left.
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
 pub(super) struct Change {
-    /// When it came, exactly; when it was seen to have gone.
+    /// The time of the registration, or the time at which the departure was noticed.
     pub(super) at: i64,
     pub(super) member: String,
-    /// As it had, or has.
+    /// See [`Member::mark`].
     pub(super) mark: usize,
     pub(super) came: bool,
 }
 
-/// Something that went wrong, where, and from when to when.
+/// An entry in the list of recent errors.
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
 pub(super) struct Problem {
     pub(super) at: i64,
-    /// When it was no longer so.
+    /// When the error cleared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) until: Option<i64>,
     pub(super) member: String,
@@ -130,7 +128,7 @@ pub(super) struct Problem {
     pub(super) text: String,
 }
 
-/// The groups of these systems, without what only history knows: rates, trends, errors.
+/// Builds the groups of `systems`. The history adds rates, trends and errors later.
 pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys) -> Picture {
     let mut picture = Picture::new();
     let known = || systems.iter().enumerate().filter_map(|(number, system)| Some((number, system.as_ref()?)));
@@ -140,7 +138,7 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
         let named = (cluster.to_owned(), group.to_owned());
         let key = keys.entry(named).or_insert_with(|| number.to_string());
         let group = picture.entry(key.clone()).or_default();
-        // what one that has shut down had is others' now, if there are any
+        // while other systems of the group run, the partitions of a stopped one have new owners
         if system.ended.is_none() || !runs.contains(&system.named()) {
             group.add(at, system);
         }
@@ -159,7 +157,7 @@ impl Group {
         let first = self.members.is_empty();
         self.at = at;
         (self.group, self.cluster) = (status.group.clone(), system.cluster.to_owned());
-        // ended when all have
+        // a group has ended once all its systems have
         self.ended = if first { system.ended } else { self.ended.zip(system.ended).map(|(a, b)| a.max(b)) };
         if let Some(view) = group {
             self.read = self.read.max(Some(view.taken_ms));
@@ -167,7 +165,7 @@ impl Group {
             member::add_foreign(&mut self.members, view);
             partition::add_foreign(&mut self.topics, view);
         }
-        self.judge(system);
+        self.merge_health(system);
         for status in std::iter::once(status).chain(&status.added) {
             let since = self.members.get(&status.consumer_id).and_then(|member| member.since);
             self.members.insert(status.consumer_id.clone(), Member { since, ..Member::of(status) });
@@ -177,8 +175,8 @@ impl Group {
         partition::add_ages(&mut self.topics, details, at - status.taken_ms);
     }
 
-    /// Keeps the worst word for it, and all reasons.
-    fn judge(&mut self, system: &Observed<'_>) {
+    /// Merges a system's health into the group's: the worst state, and all reasons.
+    fn merge_health(&mut self, system: &Observed<'_>) {
         let (word, why) = member::health(system);
         let rank = |word: &str| {
             ["", "ended", "healthy", "rebalancing", "leaving", "suspended", "silent", "failing"]
@@ -197,7 +195,7 @@ impl Group {
             .flat_map(|(topic, all)| all.iter().map(move |(number, partition)| (topic, *number, partition)))
     }
 
-    /// Leaves out what is too much for a page.
+    /// Drops the partitions beyond [`MOST_PARTITIONS`].
     fn cut(&mut self) {
         let mut room = MOST_PARTITIONS;
         for partitions in self.topics.values_mut() {
@@ -218,9 +216,9 @@ impl Group {
     }
 }
 
-/// Adds what another system of the group has not said.
-fn add_new(known: &mut Vec<String>, said: &[String]) {
-    for text in said {
+/// Appends messages without duplicates.
+fn add_new(known: &mut Vec<String>, reported: &[String]) {
+    for text in reported {
         if !known.contains(text) {
             known.push(text.clone());
         }
@@ -228,7 +226,7 @@ fn add_new(known: &mut Vec<String>, said: &[String]) {
 }
 
 impl Rebalance {
-    /// In the order of their beginnings.
+    /// A key that sorts by start time.
     pub(super) fn key(&self) -> String {
         format!("{:013} {} {}", self.at, self.member, self.generation)
     }

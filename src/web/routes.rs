@@ -1,4 +1,4 @@
-//! What is served, and how.
+//! The HTTP handlers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::history::{History, Samples};
 use super::source::{Observation, Source};
 use crate::metrics::{CONTENT_TYPE, render_with};
 
-/// Nothing from elsewhere, nothing inline, and nobody frames or sends it.
+/// Forbids external resources, inline code, form submission and framing by other origins.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
 
@@ -44,7 +44,7 @@ pub(super) const FILES: [(&str, &str, &str); 10] = [
 
 pub(super) fn scope(path: &str, history: Addr<History>, sources: Arc<[Source]>) -> Scope {
     let path = path.trim_end_matches('/');
-    // the last segment is all that a browser behind a proxy needs to come back
+    // a relative redirect also works behind a proxy that strips a prefix
     let below = format!("{}/", path.rsplit('/').next().unwrap_or_default());
     let mut routes = web::scope("").wrap(headers());
     for (name, kind, text) in FILES {
@@ -71,12 +71,11 @@ pub(super) fn scope(path: &str, history: Addr<History>, sources: Arc<[Source]>) 
     scope.route("", get().to(moved)).service(routes)
 }
 
-/// By GET, or by HEAD, as some probes ask.
+/// Accepts GET, and HEAD because some probes use it.
 fn get() -> Route {
     web::route().guard(guard::Any(guard::Get()).or(guard::Head()))
 }
 
-/// What every answer carries.
 fn headers() -> DefaultHeaders {
     DefaultHeaders::new()
         .add((header::CONTENT_SECURITY_POLICY, POLICY))
@@ -115,25 +114,25 @@ async fn health(sources: &[Source], well: impl Fn(&Health) -> bool) -> HttpRespo
     answer.json(body)
 }
 
-/// Of those that run: a system that has shut down leaves no series.
+/// A system that has shut down has no series.
 async fn metrics(sources: Data<[Source]>) -> HttpResponse {
     let systems = observe_all(&sources).await.into_iter().flatten();
     let (snapshots, details): (Vec<_>, Vec<_>) = systems.map(|it| (it.status, it.details)).unzip();
     HttpResponse::Ok().content_type(CONTENT_TYPE).body(render_with(&snapshots, &details.concat()))
 }
 
-/// Which of several systems is asked for.
+/// The query of `/status` and `/group`.
 #[derive(Deserialize)]
-struct Which {
-    /// From 0, in the order given to the dashboard.
+struct SystemQuery {
+    /// An index into the dashboard's systems.
     #[serde(default)]
     system: usize,
 }
 
-/// Whose samples are asked for.
+/// The query of `/history`.
 #[derive(Deserialize)]
-struct Of {
-    /// Of which group: its key in the picture.
+struct HistoryQuery {
+    /// The group's key in the `picture` event.
     #[serde(default)]
     group: usize,
     topic: Option<String>,
@@ -149,18 +148,18 @@ async fn observe_all(sources: &[Source]) -> Vec<Option<Observation>> {
     join_all(sources.iter().map(|source| observe(source, false))).await
 }
 
-async fn status(sources: Data<[Source]>, which: Query<Which>, request: HttpRequest) -> HttpResponse {
+async fn status(sources: Data<[Source]>, which: Query<SystemQuery>, request: HttpRequest) -> HttpResponse {
     let Some(source) = sources.get(which.system) else { return unknown(&which) };
     let status = observe(source, false).await.map(|system| system.status);
-    message(&request, status, "the system has shut down, or does not answer")
+    message(&request, status, "the system has shut down or is not responding")
 }
 
-async fn group(sources: Data<[Source]>, which: Query<Which>, request: HttpRequest) -> HttpResponse {
+async fn group(sources: Data<[Source]>, which: Query<SystemQuery>, request: HttpRequest) -> HttpResponse {
     let Some(source) = sources.get(which.system) else { return unknown(&which) };
     message(&request, observe(source, true).await.and_then(|system| system.group), "the group cannot be read")
 }
 
-/// As Protobuf when that is asked for before JSON.
+/// Responds with Protobuf if the client prefers it, and otherwise with JSON.
 fn message(request: &HttpRequest, message: Option<impl Message + Serialize>, missing: &str) -> HttpResponse {
     let Some(message) = message else {
         return HttpResponse::ServiceUnavailable().json(json!({ "error": missing }));
@@ -177,11 +176,11 @@ fn message(request: &HttpRequest, message: Option<impl Message + Serialize>, mis
     }
 }
 
-fn unknown(which: &Which) -> HttpResponse {
+fn unknown(which: &SystemQuery) -> HttpResponse {
     HttpResponse::NotFound().json(json!({ "error": format!("there is no system {}", which.system) }))
 }
 
-async fn samples(history: Data<Addr<History>>, Query(of): Query<Of>) -> HttpResponse {
+async fn samples(history: Data<Addr<History>>, Query(of): Query<HistoryQuery>) -> HttpResponse {
     let asked = Samples { key: of.group.to_string(), partition: of.topic.zip(of.partition) };
     match history.send(asked).await {
         Ok(Some(samples)) => HttpResponse::Ok().json(samples),

@@ -1,4 +1,4 @@
-//! Where the dashboard learns how a system stands.
+//! The dashboard's data sources.
 
 use std::fmt;
 use std::future::Future;
@@ -14,31 +14,31 @@ use tokio::time::timeout;
 use crate::metrics::status_of;
 use crate::{ConsumerHandle, StatusDetails};
 
-/// How long a group that is read is waited for.
+/// How long to wait for a fresh group view before using the previous one.
 const PROMPT: Duration = Duration::from_secs(1);
 
 type Answer = Pin<Box<dyn Future<Output = Option<Observation>> + Send>>;
 
-/// How a system stands at one moment.
+/// One sample of a system's state.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Observation {
-    /// Its members.
+    /// The status of the system's members.
     pub status: StatusSnapshot,
-    /// Its whole group; none where nobody can tell, or when it was not asked for.
+    /// The whole group; `None` if it was not requested or is unavailable.
     pub group: Option<GroupView>,
     /// The result of [`ConsumerHandle::details`]. If it is empty, the age of the lag is not shown.
     pub details: Vec<StatusDetails>,
 }
 
 impl Observation {
-    /// Of both.
+    /// Creates an observation without details.
     pub fn new(status: StatusSnapshot, group: Option<GroupView>) -> Self {
         Self { status, group, details: Vec::new() }
     }
 }
 
-/// A system to be shown: a [`ConsumerHandle`], or whatever tells a status, such as a member in another process.
+/// A system for the dashboard: a [`ConsumerHandle`], or any other provider of a status, such as a remote member.
 #[derive(Clone)]
 pub struct Source {
     pub(super) cluster: Arc<str>,
@@ -47,8 +47,8 @@ pub struct Source {
 }
 
 impl Source {
-    /// Of a function that tells how a system of `cluster` (for people: by rule its ZooKeeper) stands, and, if asked by
-    /// `true`, how its group does. `None` once it has shut down; it is not asked again.
+    /// Creates a source that samples by calling `observe`, whose argument says whether the group view is wanted. `None`
+    /// means that the system has shut down, and ends the calls. `cluster` is a label, usually the ZooKeeper address.
     pub fn from_fn<F, Fut>(cluster: &str, observe: F) -> Self
     where
         F: Fn(bool) -> Fut + Send + Sync + 'static,
@@ -94,7 +94,7 @@ impl From<ConsumerHandle> for Source {
     }
 }
 
-/// A group that is slow to read, as when a broker is away, comes late and holds nothing else up.
+/// Reads the group in the background, so that a slow read (for example, of a lost broker) does not delay the status.
 #[derive(Default)]
 struct LastView {
     view: Mutex<Option<GroupView>>,
@@ -111,7 +111,7 @@ impl LastView {
                 }
                 this.is_reading.store(false, Ordering::Release);
             });
-            // an error: it goes on, and what it finds is seen later
+            // after a timeout the read continues, and a later sample uses its result
             let _ = timeout(PROMPT, read).await;
         }
         self.view.lock().unwrap_or_else(PoisonError::into_inner).clone()

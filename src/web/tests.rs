@@ -15,11 +15,11 @@ use serde_json::Value;
 
 use super::*;
 
-/// A system that tells this, and how often it was asked.
+/// A source that reports a fixed status and counts its samples.
 #[derive(Clone, Default)]
 struct System {
     status: StatusSnapshot,
-    /// Whether its partitions get on.
+    /// Whether the partitions make progress.
     moves: bool,
     ended: Arc<AtomicBool>,
     asked: Arc<AtomicU64>,
@@ -203,7 +203,7 @@ async fn routes_answer_to_head_as_probes_may_ask() {
     }
 }
 
-/// As one does of which an actor hangs, or that has added members of which one does.
+/// A system responds late if one of its actors, or of its added members, hangs.
 #[actix::test]
 async fn a_system_that_answers_late_is_neither_silent_nor_ended() {
     tokio::time::pause();
@@ -253,7 +253,7 @@ async fn a_group_keeps_its_key_when_the_first_of_its_systems_answers_last() {
 }
 
 #[actix::test]
-async fn what_two_systems_of_a_group_say_alike_is_told_once() {
+async fn duplicate_health_reasons_are_merged() {
     let (mut one, mut two) = (System::new("g", "t"), System::new("g", "u"));
     two.status.consumer_id = "g_b".to_owned();
     for system in [&mut one, &mut two] {
@@ -293,13 +293,13 @@ async fn systems_of_one_group_and_cluster_are_one_group_and_others_of_that_name_
 }
 
 #[actix::test]
-async fn what_a_system_had_that_has_shut_down_is_shown_as_others() {
+async fn a_stopped_system_is_removed_from_a_running_group() {
     tokio::time::pause();
     let (one, mut two) = (System::new("g", "t"), System::new("g", "u"));
     two.status.consumer_id = "g_b".to_owned();
     let app = app!("", Dashboard::new([one.source(), two.source()]));
     let mut body = Box::pin(get!(app, "/events").into_body());
-    // told of as a member, and then no more
+    // the member first appears, and is then removed
     for turn in 0.. {
         assert!(turn < 20, "g_a is still there");
         let (_, data) = next_events(body.as_mut()).await.unwrap().remove(0);

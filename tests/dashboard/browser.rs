@@ -1,25 +1,19 @@
-//! A real Chromium without a window, driven as a person would: by keys.
+//! A headless Chromium, driven by keyboard.
 //!
-//! Both programs end with us, however we end (`troupe_cluster::Program`); they talk to 127.0.0.1 only.
+//! The browser and its driver exit with the test process (`troupe_cluster::Program`) and connect only to 127.0.0.1.
 
 use std::fs;
-use std::future::Future;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
 
 use fantoccini::actions::{InputSource, KeyAction, KeyActions};
 use fantoccini::wd::WebDriverCompatibleCommand;
 use fantoccini::{Client, ClientBuilder};
 use serde_json::{Map, Value, json};
-use troupe_cluster::{Program, debian_program, free_port};
+use troupe_cluster::{Program, debian_program, free_port, until_async};
 
-/// How long anything may take that is waited for.
-const PATIENCE: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(50);
-
-/// Without a window, and without anything that a browser does by itself. No name is looked up.
+/// Disables the window, background activity and name resolution.
 const FLAGS: [&str; 12] = [
     "--headless",
     "--no-sandbox",
@@ -43,7 +37,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Both programs, installed from Debian when they are missing.
+    /// Starts the browser and its driver, installing them from Debian if needed.
     pub async fn start() -> Self {
         debian_program("chromium", "chromium").expect("Chromium");
         debian_program("chromedriver", "chromium-driver").expect("Chromium's driver");
@@ -58,8 +52,8 @@ impl Browser {
         let log = profile.join("chromedriver.log");
         let driver = Program::start("chromedriver", ["chromedriver", &listen], &log).unwrap();
         for (name, port) in [("chromium", port), ("chromedriver", driver_port)] {
-            let listens = || async move { TcpStream::connect(("127.0.0.1", port)).is_ok() };
-            until(&format!("{name} to listen on {port}; see {}", profile.display()), listens).await;
+            let listens = async || TcpStream::connect(("127.0.0.1", port)).is_ok();
+            until_async(&format!("{name} to listen on {port}; see {}", profile.display()), listens).await;
         }
         let client = connect(driver_port, port).await;
         Self { client, profile, _driver: driver, _chromium: chromium }
@@ -82,18 +76,14 @@ impl Browser {
 
     /// Waits until the element's text has all of `parts`.
     pub async fn until_text(&self, selector: &str, parts: &[&str]) -> String {
-        let begun = Instant::now();
-        loop {
+        until_async(&format!("{parts:?} in {selector}"), async || {
             let text = self.text(selector).await;
-            if parts.iter().all(|part| text.contains(part)) {
-                return text;
-            }
-            assert!(begun.elapsed() < PATIENCE, "waited for {parts:?} in {selector}, which says: {text}");
-            tokio::time::sleep(LOOK).await;
-        }
+            if parts.iter().all(|part| text.contains(part)) { Ok(text) } else { Err(text) }
+        })
+        .await
     }
 
-    /// Types, wherever the focus is; keys without a letter as in WebDriver's key codes.
+    /// Types into the focused element. Special keys use WebDriver's key codes.
     pub async fn type_keys(&self, keys: &str) {
         let press = |actions: KeyActions, value| {
             actions.then(KeyAction::Down { value }).then(KeyAction::Up { value })
@@ -102,7 +92,7 @@ impl Browser {
         self.client.perform_actions(actions).await.unwrap();
     }
 
-    /// Presses Tab until the focus is on an element; how often.
+    /// Presses Tab until an element has the focus, and returns the number of presses.
     pub async fn tab_to(&self, selector: &str) -> usize {
         let is_there = format!("return document.activeElement.matches({})", json!(selector));
         for presses in 0..200 {
@@ -120,14 +110,14 @@ impl Browser {
         self.devtools("Emulation.setDeviceMetricsOverride", size).await;
     }
 
-    /// Such as `prefers-color-scheme` and `dark`.
+    /// Emulates media features, such as `prefers-color-scheme: dark`.
     pub async fn prefer(&self, features: &[(&str, &str)]) {
         let features: Vec<_> =
             features.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect();
         self.devtools("Emulation.setEmulatedMedia", json!({ "features": features })).await;
     }
 
-    /// Keeps the whole page as `target/dashboard/<name>.png`: as long as it is, on a screen as wide as now.
+    /// Saves a full-page screenshot as `target/dashboard/<name>.png`.
     pub async fn shoot(&self, name: &str) {
         let size = self.eval("return [innerWidth, document.documentElement.scrollHeight, innerHeight]").await;
         let number =
@@ -168,14 +158,14 @@ impl Browser {
         assert!(requests > 0, "the log of requests is empty");
         for entry in self.log("browser").await {
             let said = entry["message"].as_str().unwrap_or_default();
-            // a server that is away is tried again
+            // failed reconnections to a stopped server are expected
             let is_away = said.contains("ERR_CONNECTION_REFUSED") || said.contains("ERR_INCOMPLETE");
             assert!(is_away, "the browser says: {said}");
         }
     }
 
     pub async fn end(self) {
-        // an error: it is gone, which is what we want
+        // closing fails if the browser has already exited
         let _ = self.client.clone().close().await;
     }
 }
@@ -205,7 +195,7 @@ fn profile() -> PathBuf {
     static NUMBER: AtomicU32 = AtomicU32::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("browser-{number}"));
-    // of an earlier run
+    // an earlier run may have left it behind
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).unwrap();
     folder
@@ -216,16 +206,7 @@ fn target() -> &'static Path {
     Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap()
 }
 
-/// Waits until it is so.
-pub async fn until<F: Future<Output = bool>>(what: &str, mut is_so: impl FnMut() -> F) {
-    let begun = Instant::now();
-    while !is_so().await {
-        assert!(begun.elapsed() < PATIENCE, "waited for {what}");
-        tokio::time::sleep(LOOK).await;
-    }
-}
-
-/// What chromedriver understands beyond the standard.
+/// A chromedriver extension command.
 #[derive(Debug)]
 struct Vendor {
     path: &'static str,

@@ -1,4 +1,4 @@
-//! A group that is not there: told as a real one tells itself, with whatever is to be seen.
+//! A synthetic group that reports status and views like a real one.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -11,15 +11,14 @@ use kafka_troupe::proto::schemas::status::v1::{
 use kafka_troupe::web::{Observation, Source};
 use kafka_troupe::{StatusDetails, StatusSnapshot, TopicPartition};
 
-/// How many of what, and how they are called.
 #[derive(Clone)]
 pub struct Fixture {
     pub group: String,
     pub topics: Vec<(String, i32)>,
-    /// The first is of this process.
+    /// The first member runs in this process.
     pub members: Vec<String>,
     pub rebalances: Vec<RebalanceTrace>,
-    /// Anything else.
+    /// Modifies each observation.
     pub change: fn(&mut StatusSnapshot, &mut GroupView),
 }
 
@@ -58,7 +57,7 @@ impl Fixture {
         self
     }
 
-    /// A system of it, which ends when `running` becomes false.
+    /// A source that ends when `running` becomes false.
     pub fn source(self, running: &Arc<Mutex<bool>>) -> Source {
         let running = Arc::clone(running);
         let began = now_ms();

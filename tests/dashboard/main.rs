@@ -1,11 +1,11 @@
-//! The dashboard in a real Chromium: what people do with it, and what they see.
+//! Tests of the dashboard in a real Chromium.
 //!
-//! - [`walks`]: the tasks that it must make quick, by keys, on large and small screens, of groups that are told.
-//! - [`served`]: prefixes, proxies, servers and systems that go away.
-//! - [`rebalance`]: a real cluster, whose group a member joins.
-//! - [`browser`], [`fixture`], [`server`]: what drives it, what it shows, what serves it.
+//! - [`walks`]: common tasks by keyboard, on large and small screens, with synthetic groups.
+//! - [`served`]: path prefixes, proxies, and servers and systems that stop.
+//! - [`rebalance`]: a member joins a group on a real cluster.
+//! - [`browser`], [`fixture`], [`server`]: the driver, the data and the HTTP server.
 //!
-//! Pictures of all of it are kept in `target/dashboard`.
+//! Screenshots are saved in `target/dashboard`. `docs/dashboard.png` is the top of `figures.png`.
 
 mod browser;
 mod fixture;

@@ -58,7 +58,7 @@ async fn a_rebalance_is_seen_as_it_happens_with_its_reason_and_its_new_owners() 
     browser.shoot("rebalanced-light").await;
 
     two.shutdown().await;
-    browser.until_text("#detail", &["orders 7", "billing_one", "flows"]).await;
+    browser.until_text("#detail", &["orders 7", "billing_one", "active"]).await;
     browser.until_text("#timeline", &["billing_two left"]).await;
     browser.until_text("#tiles", &["healthy", "12 of 12"]).await;
     browser.prefer(&[("prefers-color-scheme", "dark")]).await;

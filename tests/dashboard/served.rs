@@ -1,4 +1,4 @@
-//! Under prefixes and behind proxies, and when what is behind the page goes away.
+//! Path prefixes, proxies, and servers and systems that stop.
 
 use crate::browser::Browser;
 use crate::fixture::Fixture;
@@ -50,12 +50,12 @@ async fn a_page_says_when_its_server_is_away_and_goes_on_when_it_is_back() {
     let browser = Browser::start().await;
     browser.open(&server.page()).await;
     browser.until_text("#tiles", &["8 of 8"]).await;
-    // open pages do not hold it up
+    // open pages do not delay a graceful stop
     let begun = std::time::Instant::now();
     server.stop().await;
     assert!(begun.elapsed().as_secs() < 10, "a graceful stop took {:?}", begun.elapsed());
     browser.until_text("#link", &["reconnecting"]).await;
-    browser.until_text("#banner", &["connection to the server is lost", "trying again"]).await;
+    browser.until_text("#banner", &["connection to the server was lost", "reconnecting"]).await;
     browser.until_text("#map", &["orders"]).await;
     browser.shoot("disconnected").await;
     let server = Server::start(Dashboard::new([fixture().source(&running.0)]), Some(port));
@@ -77,13 +77,13 @@ async fn when_the_systems_have_shut_down_the_page_says_so_and_shows_how_they_sto
     browser.until_text("#banner", &["have shut down at"]).await;
     browser.until_text("#map", &["orders"]).await;
     browser.shoot("ended").await;
-    // one that comes later is told the same
+    // a page opened later shows the same state
     browser.client.refresh().await.unwrap();
     browser.until_text("#banner", &["have shut down at"]).await;
     browser.until_text("#map", &["orders"]).await;
     let status = browser.eval("return fetch('readyz').then(answer => answer.status)").await;
     assert_eq!(status, 503);
-    // the next process, in its place
+    // a new process takes over the port
     let port = server.port;
     server.stop().await;
     let running = Running::new();

@@ -1,4 +1,4 @@
-//! A server of a dashboard, as an application has it.
+//! Serves a dashboard as an application would.
 
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,7 +18,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// On a free port, or on one that was.
+    /// Starts on `port`, or on a free one.
     pub fn start(dashboard: Dashboard, port: Option<u16>) -> Self {
         let port = port.unwrap_or_else(|| troupe_cluster::free_port().unwrap());
         let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
@@ -45,12 +45,10 @@ impl Server {
         format!("http://127.0.0.1:{}{path}", self.port)
     }
 
-    /// The page.
     pub fn page(&self) -> String {
         self.url("/ops/troupe/")
     }
 
-    /// As an application does it.
     pub async fn stop(self) {
         self.dashboard.close();
         self.handle.stop(true).await;
@@ -71,7 +69,6 @@ impl Running {
     }
 }
 
-/// A server of these systems.
 pub fn serve(systems: impl IntoIterator<Item = Source>) -> Server {
     Server::start(Dashboard::new(systems), None)
 }

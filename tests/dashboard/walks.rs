@@ -22,7 +22,7 @@ fn billing() -> Fixture {
         .rebalanced(90, &["partitions of orders changed"])
 }
 
-/// A handler that is stuck, a partition that stands, and a session that is about to end.
+/// Adds a stuck handler, a stopped partition and a session that is about to expire.
 fn ill(status: &mut StatusSnapshot, view: &mut GroupView) {
     let now = now_ms();
     status.stuck.push(StuckHandler {
@@ -77,13 +77,13 @@ async fn the_five_tasks_are_done_by_keys() {
     assert!(presses <= 12, "{presses} times Tab to find a partition");
     browser.type_keys("7\u{e007}").await;
     let detail = browser.until_text("#detail", &["orders 7", MEMBERS[0], "for 12 min"]).await;
-    assert!(detail.contains("flows") && detail.contains("Lag"), "{detail}");
+    assert!(detail.contains("active") && detail.contains("Lag"), "{detail}");
     assert_eq!(
         browser.eval("return document.activeElement.getAttribute('aria-label')").await,
         format!("orders 7, owned by A {}", MEMBERS[0])
     );
     browser.until_text("#said", &["orders 7: owned by", "since"]).await;
-    // by arrows from one to the next, as they lie
+    // arrow keys follow the grid
     browser.type_keys("\u{e014}").await;
     browser.until_text("#detail", &["orders 8", MEMBERS[1]]).await;
     browser.type_keys("\u{e015}").await;
@@ -157,11 +157,11 @@ async fn what_is_stuck_halted_unowned_or_about_to_lose_its_session_comes_first()
     assert!(said.contains(&format!("{} is about to lose its session: suspended", MEMBERS[0])), "{said}");
     assert!(said.contains("of its lease left"), "{said}");
     browser.until_text("#members tbody tr", &[MEMBERS[0], "suspended", "lease"]).await;
-    // the way from what is wrong to where it is
+    // each problem links to its partition
     browser.tab_to("#attention a[href*=partition]").await;
     browser.type_keys("\u{e007}").await;
     browser.until_text("#detail", &["orders 5", "stuck", "at offset 4711"]).await;
-    browser.until_text("#error-list", &["connection refused", "broker 1 (kafka1:9092)", "still so"]).await;
+    browser.until_text("#error-list", &["connection refused", "broker 1 (kafka1:9092)", "ongoing"]).await;
     browser.shoot("attention-light").await;
     browser.prefer(&[("prefers-color-scheme", "dark")]).await;
     browser.shoot("attention-dark").await;
@@ -235,7 +235,7 @@ async fn names_of_others_are_text_and_links_to_them_lead_there() {
         let hash = browser.eval(&script).await;
         assert!(!hash.as_str().unwrap().contains(['<', ' ']), "{hash}");
         browser.until_text("#detail", &[&format!("{topic} 1"), "Committed"]).await;
-        // and to come by the link
+        // the URL can be shared
         let url = browser.client.current_url().await.unwrap();
         assert!(url.as_str().contains("partition="), "{url}");
     }
@@ -267,7 +267,7 @@ async fn a_thousand_partitions_and_fifty_members_are_light_and_at_hand() {
     // what a change costs: the longest task of some seconds
     browser.eval("window.tasks = []; new PerformanceObserver(list => window.tasks.push(...list.getEntries().map(entry => entry.duration))).observe({ type: 'longtask' })").await;
     let at = browser.eval("return performance.now()").await.as_f64().unwrap();
-    crate::browser::until("some samples", || async {
+    troupe_cluster::until_async("some samples", async || {
         browser.eval("return performance.now()").await.as_f64().unwrap() > at + 9000.0
     })
     .await;

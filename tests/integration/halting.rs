@@ -224,7 +224,7 @@ fn seven_backlogged_partitions_flow_beside_a_record_that_always_fails() {
         })
         .await;
         let [why] = &why(&status)[..] else { panic!("{:?}", status.health) };
-        assert!(why.starts_with("eighth-0 waits at offset 3 for its dead letter"), "{why}");
+        assert!(why.starts_with("eighth-0 is blocked at offset 3: its dead letter"), "{why}");
         assert!(system.shutdown().await.is_complete());
         assert_eq!(log.history(topic).duplicates(), 2, "only the retries");
         assert_eq!(committed(cluster, topic, 0), Some(3));

@@ -120,9 +120,10 @@ fn full(group: &str, id: &str, topic: &str) -> StatusSnapshot {
 #[test]
 fn every_family_has_a_series_a_type_and_help_and_stands_in_the_docs() {
     let text = Exposition::of(&render(&[full("g", "g_a", "t")]));
-    let documented: Vec<Vec<&str>> = include_str!("../../src/metrics/series.md")
+    let documented: Vec<Vec<&str>> = include_str!("../../docs/metrics.md")
         .lines()
-        .skip(2)
+        .take_while(|line| *line != "## Detail series")
+        .filter(|line| line.starts_with("| `troupe_"))
         .map(|line| line.split('|').map(|cell| cell.trim().trim_matches('`')).skip(1).collect())
         .collect();
     let names: Vec<&str> = documented.iter().map(|row| row[0]).collect();

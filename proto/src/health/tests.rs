@@ -39,13 +39,13 @@ fn ago(ms: u128) -> i64 {
 }
 
 #[test]
-fn a_member_that_owns_what_falls_to_it_under_a_live_lease_is_healthy() {
+fn a_member_with_its_assignment_and_a_live_lease_is_healthy() {
     assert_eq!(Health::of(&well()), Health::Healthy);
     assert_eq!(Health::of(&partition(|_| {})), Health::Healthy);
 }
 
 #[test]
-fn what_is_missing_in_ownership_is_named_as_the_coordinator_names_it() {
+fn missing_ownership_is_reported_verbatim() {
     let why = "orders-7 is held by g_other-0";
     failing(&StatusSnapshot { failing: why.into(), ..well() }, &[why]);
 }
@@ -102,7 +102,7 @@ fn a_partition_that_its_policy_has_stopped_is_a_failure_and_one_that_is_paused_i
 }
 
 #[test]
-fn what_is_paused_is_not_asked_for_and_so_does_not_fail_to_be_fetched() {
+fn fetch_errors_of_a_paused_partition_are_ignored() {
     let paused = partition(|it| {
         it.unfetched = "broker 3: connection refused".into();
         it.unfetched_since_ms = 1;
@@ -112,7 +112,7 @@ fn what_is_paused_is_not_asked_for_and_so_does_not_fail_to_be_fetched() {
 }
 
 #[test]
-fn one_that_leaves_is_not_ready_whatever_is_wrong_and_one_that_was_added_may_leave_alone() {
+fn a_leaving_member_is_not_ready_unless_it_is_an_added_one() {
     let leaving = StatusSnapshot { phase: "leaving".into(), failing: "x".into(), actors: vec![], ..well() };
     assert_eq!(Health::of(&leaving), Health::Leaving);
     assert!(Health::Leaving.is_live() && !Health::Leaving.is_ready());
@@ -133,7 +133,7 @@ fn a_stuck_handler_is_named_with_its_thread_and_offset() {
 }
 
 #[test]
-fn a_record_that_is_tried_again_for_long_is_named_and_one_that_is_not_yet_is_no_failure() {
+fn retries_are_a_failure_only_once_they_are_stuck() {
     let retried = |is_stuck| {
         let retried = RetriedRecord {
             topic: "orders".into(),
@@ -151,7 +151,7 @@ fn a_record_that_is_tried_again_for_long_is_named_and_one_that_is_not_yet_is_no_
 }
 
 #[test]
-fn a_handler_that_ends_as_soon_as_it_is_made_is_named_with_its_stream_once_the_grace_is_over() {
+fn a_handler_that_cannot_start_is_a_failure_after_the_grace() {
     let ending = |ms| {
         let ending = HandlerEnding { since_ms: ago(ms), times: 9, why: "no such file".into() };
         let stream = Stream { name: "orders-0".into(), handler_ending: Some(ending), ..Default::default() };
@@ -173,7 +173,7 @@ fn dead_letters_that_cannot_be_written_are_a_failure_until_they_can() {
             why: why.into(),
             lasting,
         };
-        // what has been says nothing of what is
+        // a past error is not a current fault
         let last_error = "no leader".into();
         let letters = DeadLetters { unwritten: vec![letter], last_error, ..Default::default() };
         StatusSnapshot { dead_letters: Some(letters), ..well() }
@@ -183,7 +183,7 @@ fn dead_letters_that_cannot_be_written_are_a_failure_until_they_can() {
     assert_eq!(Health::of(&letters("", grace - 1, false)), Health::Healthy);
     let named = ["orders-7", "offset 42", "orders.dead"];
     failing(&letters("no leader", grace, false), &[&named[..], &["15 s", "no leader"]].concat());
-    failing(&letters("", grace, false), &[&named[..], &["no answer yet"]].concat());
+    failing(&letters("", grace, false), &[&named[..], &["no response yet"]].concat());
     failing(&letters("no such topic", 0, true), &[&named[..], &["no such topic"]].concat());
     let mut written = letters("no leader", grace, true);
     written.dead_letters.as_mut().unwrap().unwritten.clear();
@@ -223,7 +223,7 @@ fn a_listener_that_does_not_answer_is_a_failure_until_it_does() {
 }
 
 #[test]
-fn brokers_that_tell_nothing_are_a_failure_when_what_is_known_is_old() {
+fn metadata_errors_are_a_failure_once_the_metadata_is_stale() {
     let topics = |age_ms, last_error: &str| StatusSnapshot {
         topic_metadata: Some(TopicMetadata { age_ms, last_error: last_error.into(), ..Default::default() }),
         ..well()
@@ -270,7 +270,7 @@ fn every_phase_but_stable_is_rebalancing() {
 }
 
 #[test]
-fn the_worst_of_all_members_counts_and_whose_it_is_is_said() {
+fn the_worst_member_decides_and_is_named() {
     let added = |change: fn(&mut StatusSnapshot)| {
         let mut added = StatusSnapshot { consumer_id: "g_one.1".into(), ..well() };
         change(&mut added);
@@ -283,7 +283,7 @@ fn the_worst_of_all_members_counts_and_whose_it_is_is_said() {
 }
 
 #[test]
-fn what_peers_do_not_do_is_not_this_member_s_failure() {
+fn faults_of_other_members_are_ignored() {
     let peer = PeerFault { member: "g_two".into(), why: "gave up".into(), ..Default::default() };
     assert_eq!(Health::of(&StatusSnapshot { peers: vec![peer], ..well() }), Health::Healthy);
 }

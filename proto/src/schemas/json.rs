@@ -1,4 +1,4 @@
-//! How what is a number in Protobuf, and means something else, is written as JSON.
+//! JSON serializers for fields that are numbers in Protobuf but strings in JSON.
 
 use serde::Serializer;
 
@@ -17,7 +17,7 @@ pub(super) fn outcome<S: Serializer>(outcome: &i32, serializer: S) -> Result<S::
     serializer.serialize_str(Outcome::try_from(*outcome).map_or("", Outcome::word))
 }
 
-/// As ZooKeeper's own tools show it. It is beyond 2^53, where the numbers of JavaScript end.
+/// Writes hexadecimal, like ZooKeeper's tools. Session ids exceed 2^53, so JavaScript would round a number.
 pub(super) fn session_id<S: Serializer>(id: &i64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&format!("{id:#x}"))
 }

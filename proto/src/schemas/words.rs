@@ -1,10 +1,10 @@
-//! The words for what is a number in Protobuf: in JSON, in metrics and on the dashboard.
+//! The names of enum values in JSON, in metrics and on the dashboard.
 
 use super::rebalance::v1::Outcome;
 use super::status::v1::{HealthState, SessionState};
 
 impl SessionState {
-    /// The name in the schema, without the prefix that all have: `connected`.
+    /// The lowercase name without the enum's prefix, such as `connected`.
     pub fn word(self) -> &'static str {
         match self {
             Self::Unspecified => "unspecified",
@@ -17,7 +17,7 @@ impl SessionState {
 }
 
 impl HealthState {
-    /// The name in the schema, without the prefix that all have: `healthy`.
+    /// The lowercase name without the enum's prefix, such as `healthy`.
     pub fn word(self) -> &'static str {
         match self {
             Self::Unspecified => "unspecified",
@@ -30,7 +30,7 @@ impl HealthState {
 }
 
 impl Outcome {
-    /// The name in the schema, without the prefix that all have: `session_lost`.
+    /// The lowercase name without the enum's prefix, such as `session_lost`.
     pub fn word(self) -> &'static str {
         match self {
             Self::Unspecified => "unspecified",

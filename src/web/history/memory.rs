@@ -1,11 +1,11 @@
-//! What is remembered of a group: bounded, and without a clock.
+//! The bounded history of one group. Reads no clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::{Value, json};
 
 use super::commits::Commits;
-use crate::web::picture::{Change, Group, Partition, Problem, Problems, Rebalance, Said, Totals};
+use crate::web::picture::{Change, Group, Partition, Problem, Problems, Rebalance, Reported, Totals};
 
 /// Half an hour of totals.
 const TOTALS: usize = 900;
@@ -13,45 +13,43 @@ const TOTALS: usize = 900;
 const LAGS: usize = 300;
 /// Partitions whose lag is remembered.
 const PARTITIONS: usize = 2_000;
-/// Members that have gone whose marks are kept for them.
+/// How many former members keep their marks.
 const MARKS_KEPT: usize = 20;
 const REBALANCES: usize = 300;
 const ERRORS: usize = 200;
-/// Errors that one sample may add: what a broker that goes away leads to leaves what was before it.
+/// Errors that one sample may add, so that a burst after a broker failure does not evict its cause.
 const ERRORS_AT_ONCE: usize = 100;
 /// Over how long a trend is taken, and how long at least.
 pub(super) const TREND_MS: i64 = 60_000;
 pub(super) const TREND_LEAST_MS: i64 = 8_000;
-/// The lag was not known.
 const UNKNOWN: i64 = -1;
 
-/// See the [module's page](self).
 #[derive(Default)]
 pub(super) struct Memory {
     totals: VecDeque<(i64, Totals)>,
-    /// When lags were taken.
+    /// The times of the lag samples.
     times: VecDeque<i64>,
-    /// Up to the last of `times`; shorter for a partition that came later.
+    /// Aligned with the end of `times`; shorter for a partition that appeared later.
     lags: BTreeMap<(String, i32), VecDeque<i64>>,
     commits: Commits,
     /// Records and bytes by member, and when they were counted.
     counted: BTreeMap<String, (u64, u64)>,
     counted_at: Option<i64>,
-    /// By member; of those that have gone too, so that one that comes back looks as before.
+    /// Includes former members, so that a member that rejoins keeps its letter and colour.
     marks: BTreeMap<String, usize>,
     rebalances: BTreeMap<String, Rebalance>,
-    /// Members when ZooKeeper was read last, and when that was.
+    /// The members at the last read of ZooKeeper.
     members: BTreeSet<String>,
     read: Option<i64>,
     changes: BTreeMap<String, Change>,
     errors: BTreeMap<String, Problem>,
-    /// What was said last, by member and place: the text, and its key in `errors` unless there was no room.
-    said: BTreeMap<(String, String), (String, Option<String>)>,
+    /// The last error by member and location, with its key in `errors` if it was recorded there.
+    reported: BTreeMap<(String, String), (String, Option<String>)>,
     noted: u64,
 }
 
 impl Memory {
-    /// Takes one more sample, and tells the group what only memory knows. A group that has ended leaves no more.
+    /// Records a sample, unless the group has ended, and fills in the fields of `group` that depend on history.
     pub(super) fn note(&mut self, group: &mut Group, problems: Problems) {
         self.mark(group);
         self.note_changes(group);
@@ -83,7 +81,7 @@ impl Memory {
         }
     }
 
-    /// Who came and went since ZooKeeper was read before.
+    /// Records the members that joined or left since the previous read of ZooKeeper.
     fn note_changes(&mut self, group: &Group) {
         if group.read.is_none() || group.read == self.read {
             return;
@@ -103,7 +101,7 @@ impl Memory {
         (self.members, self.read) = (members, group.read);
     }
 
-    /// The first sample tells no rates, and is not remembered.
+    /// The first sample has no rates, so it is not stored.
     fn note_totals(&mut self, group: &mut Group) {
         let is_first = self.counted_at.is_none();
         self.note_rates(group);
@@ -121,7 +119,7 @@ impl Memory {
         for (id, member) in group.members.iter_mut().filter(|(_, member)| member.here) {
             counted.insert(id.clone(), (member.records, member.bytes));
             let Some((records, bytes)) = self.counted.get(id).filter(|_| seconds > 0.0) else { continue };
-            // a member that began anew counts from 0
+            // a restarted member counts from 0
             let each = |now: u64, before: u64| round(now.saturating_sub(before) as f64 / seconds);
             member.rate = each(member.records, *records);
             group.totals.records += member.rate;
@@ -158,8 +156,8 @@ impl Memory {
         self.times.iter().rev().copied().zip(lags).filter(|(_, lag)| *lag != UNKNOWN)
     }
 
-    /// Records by which the lag grows each second: the means of both halves of the last minute are compared, so that
-    /// what goes up and down is steady. Samples from before `owned_since` are left out: they may be of commits.
+    /// The growth of the lag per second. Compares the means of the two halves of the last minute to smooth out noise.
+    /// Samples from before `owned_since` are ignored, because they may have been measured from commits.
     fn trend(&self, partition: &(String, i32), owned_since: i64) -> Option<f64> {
         let now = *self.times.back()?;
         let last: Vec<_> =
@@ -169,13 +167,13 @@ impl Memory {
         (now - last.last()?.0 >= TREND_LEAST_MS).then(|| round((lag - before) / (at - before_at) * 1e3))
     }
 
-    /// What is said for the first time is noted, and ends when it does not last, or is no longer said.
+    /// Records new errors, and closes those that are no longer current.
     fn note_errors(&mut self, at: i64, problems: Problems) {
-        let (mut said, mut room) = (BTreeMap::new(), ERRORS_AT_ONCE);
-        for (place, Said { text, lasts }) in problems {
-            let is_known = self.said.get(&place).is_some_and(|(before, _)| *before == text);
+        let (mut reported, mut room) = (BTreeMap::new(), ERRORS_AT_ONCE);
+        for (place, Reported { text, lasts }) in problems {
+            let is_known = self.reported.get(&place).is_some_and(|(before, _)| *before == text);
             let key = if is_known {
-                self.said.remove(&place).and_then(|(_, key)| key)
+                self.reported.remove(&place).and_then(|(_, key)| key)
             } else if room > 0 {
                 room -= 1;
                 Some(self.note_error(at, &place, &text))
@@ -185,9 +183,9 @@ impl Memory {
             if !lasts {
                 self.end_error(at, key.as_ref());
             }
-            said.insert(place, (text, key));
+            reported.insert(place, (text, key));
         }
-        for (_, key) in std::mem::replace(&mut self.said, said).into_values() {
+        for (_, key) in std::mem::replace(&mut self.reported, reported).into_values() {
             self.end_error(at, key.as_ref());
         }
         forget_first(&mut self.errors, ERRORS);
@@ -257,7 +255,7 @@ fn mean(rows: &[(i64, i64)]) -> Option<(f64, f64)> {
     (!rows.is_empty()).then(|| (sum(|row| row.0) / count, sum(|row| row.1) / count))
 }
 
-/// To a tenth: what is sent need not be longer.
+/// Rounds to one decimal, to keep events short.
 pub(super) fn round(number: f64) -> f64 {
     (number * 10.0).round() / 10.0
 }

@@ -1,10 +1,10 @@
-//! # History: the last half hour of the systems, and what pages are told of it
+//! # History: samples the systems and publishes changes to open pages
 //!
 //! - *Mailbox*: requests `Follow`, `Samples`, `Close`; internal `Sampled`.
-//! - *State*: the last that each system told, a bounded memory of each group, and the picture that pages have.
-//! - *Supervision*: none; it has no state that matters to consuming.
-//! - *Talks to*: the systems by their handles, every 2 s until they have shut down; pages by a broadcast, which a slow
-//!   page may fall behind of, and is then told all anew.
+//! - *State*: each system's last observation, a bounded history per group, and the state last sent to pages.
+//! - *Supervision*: none; consuming does not depend on this actor.
+//! - *Talks to*: the systems, every 2 s until they shut down; pages, by a broadcast. A page that falls behind gets the
+//!   full state again.
 
 mod commits;
 mod memory;
@@ -25,16 +25,16 @@ use super::picture::{Keys, Observed, Picture, picture, problems};
 use super::source::{Observation, Source};
 use memory::Memory;
 
-/// How often the systems are asked.
+/// The sampling interval.
 pub(super) const EVERY: Duration = Duration::from_secs(2);
-/// How long a sample may take: more than twice what a system waits for one of its actors.
+/// The timeout of a sample: more than twice a system's timeout for one of its actors.
 const PATIENCE: Duration = Duration::from_millis(2500);
-/// While nobody looks and nothing rebalances, the group is read at every so manieth sample.
+/// Without an open page or a rebalance, the group is read once in this many samples.
 const UNSEEN: u64 = 15;
-/// Events that a page may be behind.
+/// How many events a page may fall behind.
 const BEHIND: usize = 8;
 
-/// All that a page shows, and what will change of it.
+/// Requests the full state and subscribes to changes.
 #[derive(Message)]
 #[rtype(result = "Following")]
 pub(super) struct Follow;
@@ -47,7 +47,7 @@ pub(super) struct Following {
     pub(super) changes: Option<broadcast::Receiver<Bytes>>,
 }
 
-/// What the plots of a group show, or the lag of one of its partitions.
+/// Requests the history of a group's totals, or of one partition's lag.
 #[derive(Message)]
 #[rtype(result = "Option<Value>")]
 pub(super) struct Samples {
@@ -55,12 +55,12 @@ pub(super) struct Samples {
     pub(super) partition: Option<(String, i32)>,
 }
 
-/// Let go of all pages, and stop.
+/// Disconnects all pages and stops sampling.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(super) struct Close;
 
-/// Answers came: none for a system that has shut down, and for one that did not answer in time.
+/// The result of one sample, for each system.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Sampled(Vec<Answer>);
@@ -68,10 +68,10 @@ struct Sampled(Vec<Answer>);
 enum Answer {
     Ended,
     Silent,
-    Told(Box<Observation>),
+    Observed(Box<Observation>),
 }
 
-/// A system, and the last it told.
+/// A system and its latest observation.
 struct Watched {
     source: Source,
     last: Option<Observation>,
@@ -79,21 +79,20 @@ struct Watched {
     silent: bool,
 }
 
-/// See the [module's page](self).
 pub(super) struct History {
     systems: Vec<Watched>,
     memory: BTreeMap<String, Memory>,
     keys: Keys,
     picture: Picture,
-    /// The same as JSON, which pages have; none while nobody looks.
+    /// `picture` as the JSON that pages hold; `None` while no page is open.
     shown: Option<Value>,
-    /// None once nothing changes any more.
+    /// `None` once sampling has stopped.
     changes: Option<broadcast::Sender<Bytes>>,
-    /// Whether answers are waited for.
+    /// Whether a sample is in flight.
     asking: bool,
-    /// When they came last.
+    /// When the last sample completed.
     sampled: Option<Instant>,
-    /// Rebalances so far: after one more, the group is read.
+    /// The number of rebalances so far. A change triggers a read of the group.
     rebalances: u64,
     has_rebalanced: bool,
     turn: u64,
@@ -117,13 +116,13 @@ impl History {
         }
     }
 
-    /// Asks all that have not shut down.
+    /// Samples all running systems.
     fn ask(&self, group: bool) -> impl Future<Output = Vec<Answer>> + use<> {
         join_all(self.systems.iter().map(|system| {
             let answer = system.source.observe(group);
             async move {
                 match actix::clock::timeout(PATIENCE, answer).await {
-                    Ok(Some(told)) => Answer::Told(Box::new(told)),
+                    Ok(Some(told)) => Answer::Observed(Box::new(told)),
                     Ok(None) => Answer::Ended,
                     Err(_) => Answer::Silent,
                 }
@@ -142,8 +141,8 @@ impl History {
         answers.into_actor(self).map(|answers, this, ctx| this.handle(Sampled(answers), ctx)).spawn(ctx);
     }
 
-    /// What pages are told, if any is open: the new picture's difference, and the new sample of each group.
-    fn tell(&mut self, new: Picture) {
+    /// Stores the new state, and sends open pages a patch and each group's latest totals.
+    fn publish(&mut self, new: Picture) {
         let before = std::mem::replace(&mut self.picture, new);
         let shown = self.shown.take();
         if !self.is_seen() {
@@ -163,12 +162,12 @@ impl History {
 
     fn send(&self, event: &Bytes) {
         if let Some(changes) = &self.changes {
-            // an error: nobody looks
+            // sending fails if no page is open
             let _ = changes.send(event.clone());
         }
     }
 
-    /// Nothing will change any more.
+    /// Sends a final event and stops sampling.
     fn end(&mut self, why: &str) {
         self.send(&event(why, &json!({})));
         self.changes = None;
@@ -194,7 +193,7 @@ impl Handler<Sampled> for History {
         for (system, answer) in self.systems.iter_mut().zip(answers) {
             system.silent = matches!(answer, Answer::Silent);
             match answer {
-                Answer::Told(told) => system.keep(*told),
+                Answer::Observed(told) => system.keep(*told),
                 Answer::Ended => system.ended = system.ended.or(Some(now)),
                 Answer::Silent => {}
             }
@@ -210,7 +209,7 @@ impl Handler<Sampled> for History {
         let before = std::mem::replace(&mut self.rebalances, count(&observed));
         self.has_rebalanced = self.rebalances != before;
         drop(observed);
-        self.tell(new);
+        self.publish(new);
         if self.systems.iter().all(|system| system.ended.is_some()) {
             self.end("ended");
         }
@@ -223,7 +222,7 @@ impl Handler<Follow> for History {
     fn handle(&mut self, _: Follow, ctx: &mut Self::Context) -> Following {
         let picture = event("picture", self.shown.get_or_insert_with(|| as_json(&self.picture)));
         let changes = self.changes.as_ref().map(broadcast::Sender::subscribe);
-        // the group may not have been read for a while; samples that are too close would tell no rates
+        // refresh a possibly stale group, unless the last sample is too recent to give a meaningful rate
         if self.sampled.is_none_or(|at| at.elapsed() >= EVERY / 2) {
             self.sample(ctx);
         }
@@ -252,7 +251,7 @@ impl Handler<Close> for History {
 }
 
 impl Watched {
-    /// A group that was not asked for is as it was.
+    /// Stores an observation, keeping the previous group view if it has none.
     fn keep(&mut self, mut told: Observation) {
         let before = self.last.take().and_then(|last| last.group);
         told.group = told.group.or(before);
@@ -265,7 +264,7 @@ impl Watched {
     }
 }
 
-/// Names and numbers: they always can be written.
+/// Serializing strings and numbers cannot fail.
 fn as_json(picture: &Picture) -> Value {
     serde_json::to_value(picture).unwrap_or_default()
 }
@@ -276,7 +275,7 @@ fn count(systems: &[Option<Observed<'_>>]) -> u64 {
     statuses.flat_map(|status| &status.rebalances).map(|rebalances| rebalances.count).sum()
 }
 
-/// A server-sent event. JSON has no line ends but in strings, where they are escaped.
+/// Formats a server-sent event. Compact JSON contains no raw newlines.
 pub(super) fn event(name: &str, data: &Value) -> Bytes {
     format!("event: {name}\ndata: {data}\n\n").into()
 }

@@ -1,4 +1,4 @@
-// Elements, numbers and times. Text is only ever set as text: names come from others.
+// DOM and formatting helpers. Names are untrusted, so strings are only ever inserted as text.
 
 export const byId = id => document.getElementById(id);
 
@@ -28,13 +28,13 @@ function set(element, attributes) {
   }
 }
 
-/** Sets text only when it differs, so that nothing is selected, read out or laid out anew. */
+/** Sets text only if it differs, which keeps the selection and avoids needless layout and screen reader output. */
 export function text(element, value) {
   if (element.textContent !== value) element.textContent = value;
 }
 
 /**
- * Makes the children of `parent` those of `items`: by key they are kept (with their focus), made or removed.
+ * Reconciles the children of `parent` with `items` by key. Reused elements keep their focus.
  * `make(item)` gives an element; `update(element, item)` brings it up to date.
  */
 export function keep(parent, items, key, make, update) {
@@ -55,7 +55,7 @@ export function keep(parent, items, key, make, update) {
   for (const gone of [...known.values()].flat()) gone.remove();
 }
 
-/** An element that is moved would lose the focus that is in it. */
+/** Moves an element and restores the focus inside it. */
 function put(parent, child, place) {
   const focused = document.activeElement;
   const had = child.contains(focused);
@@ -103,7 +103,7 @@ export function bytes(number) {
 const TIME = new Intl.DateTimeFormat(undefined, { hour: '2-digit', minute: '2-digit', second: '2-digit', hourCycle: 'h23' });
 const DAY = new Intl.DateTimeFormat(undefined, { day: 'numeric', month: 'short' });
 
-/** `10:42:03`, with the day when it was another. */
+/** `10:42:03`, with the date unless it is today. */
 export function clock(at) {
   const date = new Date(at);
   const today = new Date().toDateString() === date.toDateString();
@@ -122,7 +122,7 @@ export function span(ms) {
   return hours % 24 ? `${Math.floor(hours / 24)} d ${hours % 24} h` : `${hours / 24} d`;
 }
 
-/** In words: whether a lag grows, from its records each second. */
+/** Describes a change in lag, given in records per second. */
 export function trend(each) {
   if (each === undefined) return { is: 'unknown', sign: '', words: '' };
   if (each >= 0.5) return { is: 'growing', sign: '▲', words: `growing ${short(each)}/s` };
@@ -130,13 +130,13 @@ export function trend(each) {
   return { is: 'steady', sign: '', words: 'steady' };
 }
 
-/** Where a partition is picked on the page. */
+/** The fragment that selects a partition. */
 export const linkTo = ({ topic, number }) => `#partition=${encodeURIComponent(`${topic}/${number}`)}`;
 
-/** Of a rebalance: `consumers changed, partitions changed`. */
+/** A rebalance's triggers: `consumers changed, partitions changed`. */
 export const reasons = it => it.get('reasons').join(', ').replaceAll('_', ' ');
 
-/** Rows of before, and those that came after them meanwhile: both begin with their time. */
+/** Appends the `rows` that are newer than `before`. Each row begins with its time. */
 export function joined(before, rows) {
   const last = before.at(-1)?.[0] ?? 0;
   return [...before, ...rows.filter(row => row[0] > last)];

@@ -39,7 +39,7 @@ function table(parent, caption, columns, rows, key, cells, empty) {
   });
 }
 
-/** Words, or `{like, make}`: an element that is made anew only when `like` differs. */
+/** Fills a cell with text, or with `{like, make}`: an element that is rebuilt only when `like` changes. */
 function fill(cell, value) {
   if (typeof value === 'string') return text(cell, value);
   if (cell.like === value.like) return;
@@ -47,7 +47,7 @@ function fill(cell, value) {
   cell.replaceChildren(...[value.make()].flat());
 }
 
-const owner = id => ({ like: `${id} ${view.marks.get(id)}`, make: () => (id ? [chip(view.marks.get(id), id), el('span', { class: 'name' }, id)] : 'nobody') });
+const owner = id => ({ like: `${id} ${view.marks.get(id)}`, make: () => (id ? [chip(view.marks.get(id), id), el('span', { class: 'name' }, id)] : 'none') });
 
 function drawLaggards() {
   const worst = view.partitions.filter(of => of.it.get('lag') > 0).sort((a, b) => b.it.get('lag') - a.it.get('lag')).slice(0, MOST_LAGGARDS);
@@ -64,12 +64,12 @@ function drawLaggards() {
     'No partition is behind.');
 }
 
-/** Rebalances of members here, and all members that came or went: why the others rebalanced. */
+/** Draws local rebalances together with the joins and departures that explain them. */
 function drawTimeline() {
   const wanted = byId('when').value.trim().toLowerCase();
   const entry = (key, it) => (it.has('came')
     ? { key: `m ${key}`, it, is: it.get('came') ? 'came' : 'went', why: `${it.get('member')} ${it.get('came') ? 'joined' : 'left'}`, tag: '', did: '' }
-    : { key, it, is: it.get('outcome').replaceAll('_', '-'), why: reasons(it) || 'no reason told', tag: it.get('outcome').replaceAll('_', ' '), did: did(it) });
+    : { key, it, is: it.get('outcome').replaceAll('_', '-'), why: reasons(it) || 'unknown reason', tag: it.get('outcome').replaceAll('_', ' '), did: did(it) });
   const all = [...view.group.get('rebalances'), ...view.group.get('changes')].map(([key, it]) => entry(key, it));
   all.sort((a, b) => b.it.get('at') - a.it.get('at') || (a.key < b.key ? 1 : -1));
   const words = ({ it, why, tag, did }) => `${clock(it.get('at'))} ${why} ${tag} ${did} ${it.get('reasons')?.join(' ') ?? ''}`.toLowerCase();
@@ -98,7 +98,7 @@ function did(it) {
   return `${it.get('member')} took ${it.get('took')} ms${parts.length ? ': ' : ''}${parts.join(', ')}`;
 }
 
-/** Words after a list that is empty; none when there is something in it. */
+/** Shows a placeholder after an empty list, or removes it if `words` is empty. */
 export function note(id, words) {
   const list = byId(id);
   let said = list.nextElementSibling?.matches('.none') ? list.nextElementSibling : null;
@@ -110,11 +110,11 @@ export function note(id, words) {
 export function drawMembers(now) {
   view = now;
   const owned = Map.groupBy(view.partitions, of => of.it.get('member'));
-  // those that may lose their session first
+  // members at risk of losing their session come first
   const left = of => of.member.get('session')?.get('lease') ?? Infinity;
   const rows = [...view.members].sort((a, b) => Number(isWell(a)) - Number(isWell(b)) || left(a) - left(b) || a.mark - b.mark);
   const about = ({ member }) => (member.get('here') ? `${member.get('phase')}, rebalance ${member.get('generation')}` : member.get('subscription') || member.get('error') || '');
-  table(byId('member-table'), 'Members', [['Member'], ['Session'], ['Partitions', 'number'], ['Records/s', 'number'], ['About']], rows, of => of.id,
+  table(byId('member-table'), 'Members', [['Member'], ['Session'], ['Partitions', 'number'], ['Records/s', 'number'], ['Details']], rows, of => of.id,
     of => [owner(of.id), session(of), count(owned.get(of.id)?.length ?? 0), rate(of), about(of)],
     'No members are known.');
 }
@@ -134,12 +134,12 @@ function session({ member }) {
   }
   const whole = its.get('timeout') * 2 / 3 || 1;
   const state = its.get('state');
-  // while it is connected, each heartbeat begins the lease anew
+  // while connected, each heartbeat renews the lease
   const passed = state === 'connected' ? 0 : now() - view.group.get('at');
   const lease = Math.max(0, its.get('lease') - passed);
   const part = Math.min(1, lease / whole);
   const is = state !== 'connected' || part < 0.5 ? 'bad' : 'good';
-  const words = lease ? `${(lease / 1000).toFixed(1)} s of ${(whole / 1000).toFixed(1)} s left` : 'over: nothing is delivered';
+  const words = lease ? `${(lease / 1000).toFixed(1)} s of ${(whole / 1000).toFixed(1)} s left` : 'expired: delivery is suspended';
   return { like: state + words, make: () => [
     el('span', { class: 'lease', 'data-is': is }, el('span', { class: 'state' }, state), el('span', { class: 'bar', 'aria-hidden': 'true' }, el('span', { '--part': part })), el('span', { class: 'quiet' }, `lease ${words}`)),
   ] };
@@ -155,7 +155,7 @@ function drawActors() {
     const answers = (name, actor) => {
       const took = actor.get('answered');
       if (took !== undefined) return took > 250 ? { like: took, make: () => el('span', { 'data-is': 'bad' }, `${count(took)} ms`) } : `${count(took)} ms`;
-      return name.startsWith('broker-fetcher') ? '–' : { like: 'no', make: () => el('span', { 'data-is': 'bad' }, 'no answer') };
+      return name.startsWith('broker-fetcher') ? '–' : { like: 'no', make: () => el('span', { 'data-is': 'bad' }, 'no response') };
     };
     const times = number => (number ? { like: number, make: () => el('span', { 'data-is': 'bad' }, count(number)) } : '0');
     const streams = [...of.member.get('streams')].sort();
@@ -163,11 +163,11 @@ function drawActors() {
     const others = actors.filter(([, actor]) => !streams.some(([name]) => queueOf(name) === actor));
     table(child.children[1], `Streams of ${of.id}`, [['Stream'], ['Queued', 'number'], ['Skipped', 'number'], ['Dead letters', 'number'], ['Handler restarts', 'number'], ['Restarts', 'number']], streams, ([name]) => name,
       ([name, stream]) => [name, `${count(stream.get('chunks'))} chunks, ${bytes(stream.get('bytes'))}`, count(stream.get('skipped')), count(stream.get('dead_letters')), times(stream.get('restarts')), times(queueOf(name)?.get('restarts'))], 'No streams.');
-    table(child.children[2], `Actors of ${of.id}`, [['Actor'], ['Messages', 'number'], ['Mailbox answers in', 'number'], ['Restarts', 'number']], others, ([name]) => name,
+    table(child.children[2], `Actors of ${of.id}`, [['Actor'], ['Messages', 'number'], ['Response time', 'number'], ['Restarts', 'number']], others, ([name]) => name,
       ([name, actor]) => [name, count(actor.get('handled')), answers(name, actor), times(actor.get('restarts'))], 'No actors.');
     const brokers = [...of.member.get('brokers')].sort();
     table(child.children[3], `Brokers of ${of.id}`, [['Broker'], ['Connection'], ['Partitions', 'number'], ['Fetches', 'number'], ['Bytes', 'number']], brokers, ([name]) => name,
-      ([name, broker]) => [`${name.replace(/-0$/, '')} at ${broker.get('address')}`, broker.get('connected') ? 'connected' : { like: 'not', make: () => el('span', { 'data-is': 'bad' }, 'not connected') }, count(broker.get('partitions')), count(broker.get('requests')), bytes(broker.get('bytes'))], 'No brokers are fetched from.');
+      ([name, broker]) => [`${name.replace(/-0$/, '')} at ${broker.get('address')}`, broker.get('connected') ? 'connected' : { like: 'not', make: () => el('span', { 'data-is': 'bad' }, 'not connected') }, count(broker.get('partitions')), count(broker.get('requests')), bytes(broker.get('bytes'))], 'No broker connections.');
   });
   note('actor-tables', here.length ? '' : 'No member of this process is known.');
 }
@@ -180,7 +180,7 @@ function drawErrors() {
     text(child.firstElementChild, clock(it.get('at')));
     const [why, place] = child.lastElementChild.children;
     text(why, it.get('text'));
-    text(place, `${it.get('member')}, ${it.get('place')}; ${it.has('until') ? `until ${clock(it.get('until'))}` : 'still so'}`);
+    text(place, `${it.get('member')}, ${it.get('place')}; ${it.has('until') ? `until ${clock(it.get('until'))}` : 'ongoing'}`);
   });
   note('error-list', all.length ? '' : 'None so far.');
 }

@@ -1,20 +1,20 @@
-// The picture of the groups, kept up to date by server-sent events.
+// The state of the groups, kept up to date by server-sent events.
 
 import { joined } from './dom.js';
 
-/** Groups by key, as nested Maps: names such as `__proto__` are then only names. */
+/** Groups by key. Nested Maps make names such as `__proto__` safe. */
 export const groups = new Map();
 /** By group, rows of: time, the group's lag, records and bytes a second here, lag here, the group's records a second. */
 export const samples = new Map();
 
-/** `connecting`, `live`, `lost` (trying again) or `ended`; since when; when the server's clock was what. */
+/** The connection: its state (`connecting`, `live`, `lost` or `ended`) and since when, the clock skew, and the last event's time. */
 export const link = { is: 'connecting', since: Date.now(), skew: 0, heard: 0 };
 
 const MOST_SAMPLES = 900;
-/** A page that nobody sees lets go of its connection: browsers have few of them for each server. */
+/** A hidden page disconnects after this long, because browsers allow few connections per server. */
 const UNSEEN = 30000;
 
-/** When a page whose consumers have ended looks again. */
+/** The reconnection delay after the consumers have shut down. */
 const ENDED = 10000;
 
 let tell = () => {};
@@ -62,7 +62,7 @@ function listen() {
     setTimeout(() => !events && !document.hidden && listen(), ENDED);
   });
   its.addEventListener('closing', () => become('lost'));
-  // the browser tries again by itself, but not when it was answered with an error
+  // the browser reconnects by itself, except after an HTTP error
   its.addEventListener('error', () => {
     if (link.is !== 'ended') become('lost');
     if (its.readyState === EventSource.CLOSED) setTimeout(() => events === its && listen(), 2000);
@@ -82,7 +82,7 @@ function become(is) {
   tell();
 }
 
-/** The time on the server, whose times all others are. */
+/** The current time on the server's clock, which all timestamps use. */
 export const now = () => Date.now() - link.skew;
 
 /** A merge patch (RFC 7396) onto Maps. */
@@ -96,7 +96,7 @@ export function merge(target, patch) {
   }
 }
 
-/** Fetches what was before this page; a row that came meanwhile is not added twice. */
+/** Loads the samples from before the page was opened, and merges them with those received since. */
 async function remember() {
   for (const key of groups.keys()) {
     const before = await history({ group: key });
@@ -115,7 +115,7 @@ function add(key, row) {
   samples.set(key, rows.slice(-MOST_SAMPLES));
 }
 
-/** What the server remembers; nothing when it cannot be had. */
+/** Fetches history from the server; null on failure. */
 export async function history(query) {
   try {
     const answer = await fetch(`history?${new URLSearchParams(query)}`);

@@ -1,4 +1,4 @@
-// The page: which group is shown, its summary, what needs attention, the theme, and how the connection is.
+// The entry point: group selection, summary tiles, the attention list, the theme and the connection status.
 
 import { ageOf, byId, bytes, clock, count, el, isElsewhere, keep, linkTo, short, span, text, trend } from './dom.js';
 import { follow, groups, link, now, samples } from './live.js';
@@ -8,7 +8,7 @@ import { drawLists, drawMembers, startLists } from './lists.js';
 
 let shown = null;
 
-/** What all parts of the page draw: one group, flattened a little. */
+/** The selected group, flattened for drawing. */
 function view() {
   const group = groups.get(shown);
   if (!group) return null;
@@ -22,7 +22,7 @@ function view() {
   return { key: shown, group, members, partitions, samples: samples.get(shown) ?? [], marks: new Map(members.map(of => [of.id, of.mark])) };
 }
 
-/** All, or only what time changes. */
+/** Draws everything, or only the parts that show elapsed time. */
 function draw(all = true) {
   drawLink();
   if (!groups.has(shown)) shown = [...groups.keys()].sort((a, b) => a - b)[0] ?? null;
@@ -52,11 +52,11 @@ function drawLink() {
   if (banner.hidden) return;
   if (link.is === 'ended') {
     const at = groups.get(shown)?.get('ended');
-    text(banner, `The consumers of this process have shut down${at ? ` at ${clock(at)}` : ''}. What you see is how they stood last.`);
+    text(banner, `The consumers of this process have shut down${at ? ` at ${clock(at)}` : ''}. Showing their last state.`);
   } else if (late) {
-    const heard = link.heard ? ` What you see is from ${clock(link.heard - link.skew)}.` : '';
-    text(banner, `The connection to the server is lost since ${clock(link.since)}; trying again.${heard}`);
-  } else text(banner, 'No system has answered yet. The first sample comes within two seconds.');
+    const heard = link.heard ? ` Showing data from ${clock(link.heard - link.skew)}.` : '';
+    text(banner, `The connection to the server was lost at ${clock(link.since)}; reconnecting.${heard}`);
+  } else text(banner, 'Waiting for the first sample, which is due within two seconds.');
 }
 
 function drawSwitch() {
@@ -102,7 +102,7 @@ function throughputTile(totals, isShared) {
   const [here, elsewhere] = [totals.get('records'), totals.get('records_elsewhere')];
   const more = `${short(here)}/s here, ${bytes(totals.get('bytes'))}/s`;
   if (elsewhere === undefined) return tile('Throughput of this process', `${short(here)}/s`, more, '', [isShared && 'elsewhere: known after two commits']);
-  return tile('Throughput of the group', `${isShared ? '≈ ' : ''}${short(here + elsewhere)}/s`, more, '', [isShared && `≈ ${short(elsewhere)}/s elsewhere, by commits`]);
+  return tile('Throughput of the group', `${isShared ? '≈ ' : ''}${short(here + elsewhere)}/s`, more, '', [isShared && `≈ ${short(elsewhere)}/s elsewhere, from commits`]);
 }
 
 function drawTiles({ group, members, partitions }) {
@@ -112,10 +112,10 @@ function drawTiles({ group, members, partitions }) {
   const why = group.get('why');
   const all = [
     tile('Health', group.get('health'), why[0] ?? HEALTH[group.get('health')] ?? '', group.get('health')),
-    tile('Partitions', `${count(owned)} of ${count(partitions.length + group.get('left_out'))}`, flows === partitions.length ? 'owned, and all flow' : `owned; ${count(partitions.length - flows)} do not flow`, partitions.some(of => BAD.includes(of.it.get('state'))) ? 'failing' : ''),
+    tile('Partitions', `${count(owned)} of ${count(partitions.length + group.get('left_out'))}`, flows === partitions.length ? 'owned, all active' : `owned, ${count(partitions.length - flows)} inactive`, partitions.some(of => BAD.includes(of.it.get('state'))) ? 'failing' : ''),
     lagTile(group, partitions),
     throughputTile(group.get('totals'), here < members.length),
-    tile('Members', count(members.length), group.has('read') ? `${count(here)} in this process` : 'others are not known', '', [group.has('read') && `read ${span(Math.max(1000, group.get('at') - group.get('read')))} ago`]),
+    tile('Members', count(members.length), group.has('read') ? `${count(here)} in this process` : 'other processes unknown', '', [group.has('read') && `read ${span(Math.max(1000, group.get('at') - group.get('read')))} ago`]),
   ];
   keep(byId('tiles'), all, it => it.name, it => el('div', { class: 'tile' }, el('h2', {}, it.name), el('p', { class: 'value' }), el('p', { class: 'more' }), el('p', { class: 'parts' })), (child, it) => {
     child.dataset.is = it.is;
@@ -126,12 +126,12 @@ function drawTiles({ group, members, partitions }) {
   });
 }
 
-/** What somebody should look at, the worst first. */
+/** Lists current problems, the worst first. */
 function drawAttention({ group, members, partitions }) {
   const all = [];
   const add = (is, words, to) => all.push({ is, words, to });
   if (!group.has('ended')) {
-    // what is said of a partition below need not be said twice
+    // omit health reasons about partitions that get their own entry below
     const names = partitions.filter(of => of.it.get('state')).map(of => `${of.topic}-${of.number}`);
     const again = why => names.some(name => why.split(name).slice(1).some(rest => !/^\d/.test(rest)));
     for (const why of group.get('why')) if (!again(why)) add('bad', why, '#errors');
@@ -139,15 +139,15 @@ function drawAttention({ group, members, partitions }) {
       const session = member.get('session');
       const state = session?.get('state');
       if (state === 'connected' && session.get('lease') < session.get('timeout') / 3) {
-        add('bad', `${id} is about to lose its session: no heartbeat was answered lately, ${(session.get('lease') / 1000).toFixed(1)} s of its lease left`, '#members');
+        add('bad', `${id} is about to lose its session: heartbeats are overdue, ${(session.get('lease') / 1000).toFixed(1)} s of its lease left`, '#members');
       } else if (session && state !== 'connected') {
         const left = session.get('lease') - (now() - group.get('at'));
-        add('bad', `${id} is about to lose its session: ${state}, ${left > 0 ? `${span(left)} of its lease left` : 'its lease is over'}`, '#members');
+        add('bad', `${id} is about to lose its session: ${state}, ${left > 0 ? `${span(left)} of its lease left` : 'its lease has expired'}`, '#members');
       }
       if (member.get('error')) add('warn', `${id}: ${member.get('error')}`, '#members');
     }
-    for (const unread of group.get('unread')) add('warn', `The group could not be read as a whole: ${unread}`);
-    if (group.get('at') - group.get('read') > 45000) add('warn', `What others own is from ${clock(group.get('read'))}: the group cannot be read from ZooKeeper`);
+    for (const unread of group.get('unread')) add('warn', `Part of the group could not be read: ${unread}`);
+    if (group.get('at') - group.get('read') > 45000) add('warn', `Data on other members is from ${clock(group.get('read'))}: the group cannot be read from ZooKeeper`);
     for (const state of Object.keys(SAYS)) {
       const its = partitions.filter(of => of.it.get('state') === state);
       const bad = BAD.includes(state);
@@ -157,7 +157,7 @@ function drawAttention({ group, members, partitions }) {
   }
   byId('attention').parentElement.classList.toggle('calm', all.length === 0);
   if (all.length === 0) {
-    const words = group.has('ended') ? 'Nothing runs any more.' : 'Nothing: all partitions flow, no handler is stuck, and every session here is well.';
+    const words = group.has('ended') ? 'All consumers in this process have shut down.' : 'No problems: all partitions are active, no handler is stuck, and all local sessions are connected.';
     all.push({ is: 'good', words });
   }
   keep(byId('attention'), all, it => it.is + it.words.replace(/\d+ (s|min).*/, ''), it => el('li', { 'data-is': it.is }, it.to ? el('a', { href: it.to }) : el('span')), (child, it) => {
@@ -166,12 +166,12 @@ function drawAttention({ group, members, partitions }) {
   });
 }
 
-/** What is the matter with a partition, the worst first. */
+/** The message for each partition state, the worst first. */
 const SAYS = {
-  stuck: name => `The handler of ${name} is stuck`, failed: name => `${name} has failed and stands`, unreadable: name => `${name} cannot be read on`,
-  blocked: name => `${name} waits for its dead letter`, suspended: name => `${name} is suspended: the lease has expired`,
-  unowned: name => `${name} is owned by nobody`, waiting: name => `${name} waits to be fetched`, paused: name => `${name} is paused`,
-  retrying: name => `${name} retries the record`,
+  stuck: name => `The handler of ${name} is stuck`, failed: name => `${name} has failed and is stopped`, unreadable: name => `${name} has an unreadable record`,
+  blocked: name => `${name} is waiting for its dead letter`, suspended: name => `${name} is suspended: the lease has expired`,
+  unowned: name => `${name} has no owner`, waiting: name => `${name} is waiting to be fetched`, paused: name => `${name} is paused`,
+  retrying: name => `${name} is retrying the record`,
 };
 /** The states that are errors; the others are warnings. */
 const BAD = ['stuck', 'failed', 'unreadable', 'blocked', 'suspended', 'unowned'];
@@ -183,9 +183,9 @@ function describe({ topic, number, it }, state) {
   return `${SAYS[state](`${topic} ${number}`)}${at}${since}${why}`;
 }
 
-/** Health in more words. */
+/** The caption for each health state. */
 const HEALTH = {
-  healthy: 'no fault in this process', rebalancing: 'partitions come or go', suspended: 'the ZooKeeper session is not sure', leaving: 'shuts down', ended: 'shut down',
+  healthy: 'no fault in this process', rebalancing: 'partitions are being reassigned', suspended: 'the ZooKeeper session may have expired', leaving: 'shutting down', ended: 'shut down',
 };
 
 function startTheme() {
@@ -207,13 +207,13 @@ function startTheme() {
     use(theme);
     try {
       localStorage.setItem('troupe-theme', theme);
-    } catch { /* it lasts as long as the page */ }
+    } catch { /* the choice then lasts until a reload */ }
   });
 }
 
 const drawAgain = () => groups.size > 0 && draw();
 
-/** `#partition=orders%2F7` selects it. */
+/** Selects the partition in a fragment such as `#partition=orders%2F7`. */
 function goTo() {
   const [, name, value] = location.hash.match(/^#(\w+)=(.*)$/) ?? [];
   if (name !== 'partition') return;
@@ -238,5 +238,5 @@ follow(() => {
     goTo();
   }
 });
-// times go on between samples
+// update elapsed times between samples
 setInterval(() => draw(false), 1000);

@@ -1,4 +1,4 @@
-// The map of partitions, coloured by owner or lag, and what is known of the one that is selected.
+// The partition map, coloured by owner or lag, and the details of the selected partition.
 
 import { ageOf, byId, chip, clock, count, el, joined, keep, lagOf, letter, linkTo, look, short, span, text, tiny, trend } from './dom.js';
 import { history, now } from './live.js';
@@ -8,11 +8,11 @@ import { Plot } from './plots.js';
 let selected = null;
 let rows = [];
 let view = null;
-/** The member whose partitions stand out. */
+/** The member whose partitions are highlighted. */
 let lit = null;
 const plot = new Plot({ name: 'Lag of the partition', short: true });
 
-/** Ten minutes, as the server remembers of a partition. */
+/** Ten minutes, like the server's history of a partition. */
 const MOST_ROWS = 300;
 
 const same = (a, b) => a && b && a.topic === b.topic && a.number === b.number;
@@ -32,10 +32,10 @@ export function startPartitions() {
   });
 }
 
-/** Of `7`, `orders 7`, `orders/7` or `orders-7`, and goes there. */
+/** Selects the partition that matches `7`, `orders 7`, `orders/7` or `orders-7`. */
 function search(words) {
   const [, name, number] = words.trim().match(/^(.*?)[\s/-]*(\d+)$/s) ?? [];
-  if (number === undefined) return say(`Which partition? Type its number, such as 7, or topic and number.`);
+  if (number === undefined) return say(`Enter a partition number, such as 7, or a topic and a number.`);
   const of = it => it.number === Number(number);
   const found = view?.partitions.find(it => of(it) && it.topic === (name || selected?.topic))
     ?? view?.partitions.find(it => of(it) && (!name || it.topic.includes(name)));
@@ -45,7 +45,7 @@ function search(words) {
 
 const say = words => text(byId('said'), words);
 
-/** Shows what is known of a partition; its cell becomes the one that Tab reaches, and takes the focus. */
+/** Shows a partition's details, and makes its cell the map's tab stop. */
 export function select(topic, number, focus = true) {
   if (!find({ topic, number })) return;
   if (!same(selected, { topic, number })) {
@@ -69,7 +69,7 @@ async function loadLag(of) {
   drawDetail();
 }
 
-/** Arrows, Home, End, Page Up and Page Down go from cell to cell, as they lie. */
+/** Moves the selection through the grid with the arrow keys, Home, End, Page Up and Page Down. */
 function move(event) {
   const cell = event.target.closest('[role=option]');
   if (!cell) return;
@@ -119,7 +119,7 @@ function drawLegend() {
   };
   keep(byId('legend'), view.members, of => `${of.mark} ${of.id}`, make, (child, of) => {
     child.firstElementChild.setAttribute('aria-pressed', lit === of.id);
-    child.firstElementChild.title = `Show only what ${of.id} owns`;
+    child.firstElementChild.title = `Highlight the partitions of ${of.id}`;
     text(child.firstElementChild.lastElementChild, count(owned.get(of.id) ?? 0));
   });
 }
@@ -139,7 +139,7 @@ function drawMap() {
   });
   let none = byId('map').querySelector('.none');
   if (view.partitions.length) none?.remove();
-  else if (!none) byId('map').append(el('p', { class: 'none quiet' }, 'No partitions: nobody subscribes to a topic that exists.'));
+  else if (!none) byId('map').append(el('p', { class: 'none quiet' }, 'No partitions: no member subscribes to an existing topic.'));
 }
 
 function makeCell({ topic, number }) {
@@ -176,7 +176,7 @@ export function drawDetail() {
   const panel = byId('detail');
   const of = selected && find(selected);
   if (!of) {
-    if (panel.dataset.of !== '') panel.replaceChildren(el('h3', { id: 'detail-title' }, 'No partition selected'), el('p', { class: 'quiet' }, 'Pick one in the map, or find it by its number: who owns it, since when, and how far it is.'));
+    if (panel.dataset.of !== '') panel.replaceChildren(el('h3', { id: 'detail-title' }, 'No partition selected'), el('p', { class: 'quiet' }, 'Select a partition in the map, or search by number, to see its owner and progress.'));
     panel.dataset.of = '';
     return;
   }
@@ -204,13 +204,13 @@ function facts(it) {
   const moves = trend(it.get('trend'));
   const lag = lagOf(it) + (moves.words ? `, ${moves.words}` : '');
   const state = it.get('state');
-  const all = [['Owner', member || 'nobody', member ? '' : 'bad', view.marks.get(member)]];
+  const all = [['Owner', member || 'none', member ? '' : 'bad', view.marks.get(member)]];
   const thread = it.get('thread');
   if (thread) all.push(['Thread', thread.startsWith(`${member}-`) ? thread.slice(member.length + 1) : thread]);
   if (it.has('since')) all.push(['Since', `${clock(it.get('since'))}, for ${span(now() - it.get('since'))}`]);
-  all.push(['State', state || 'flows', state ? 'bad' : '']);
-  if (it.has('stands_at')) all.push(['Stands', `at offset ${it.get('stands_at')}${it.has('stands_since') ? `, for ${span(now() - it.get('stands_since'))}` : ''}`, 'bad']);
-  if (it.get('why')) all.push(['Why', it.get('why'), 'bad']);
+  all.push(['State', state || 'active', state ? 'bad' : '']);
+  if (it.has('stands_at')) all.push(['Held', `at offset ${it.get('stands_at')}${it.has('stands_since') ? `, for ${span(now() - it.get('stands_since'))}` : ''}`, 'bad']);
+  if (it.get('why')) all.push(['Reason', it.get('why'), 'bad']);
   all.push(['Lag', lag, moves.is === 'growing' && it.get('lag') >= 100 ? 'warn' : '']);
   if (member && it.has('lag')) all.push(['Age of lag', ageOf([it])]);
   if (it.has('acked')) all.push(['Handled up to', count(it.get('acked'))]);

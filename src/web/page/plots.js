@@ -28,7 +28,7 @@ export class Plot {
     new ResizeObserver(() => this.paint()).observe(this.root);
   }
 
-  /** Into an element, which is then its own. */
+  /** Replaces the content of `parent` with the plot. */
   place(parent) {
     parent.replaceChildren(this.root, this.read);
   }
@@ -47,7 +47,7 @@ export class Plot {
     this.root.setAttribute('height', this.height);
     if (rows.length < 2) {
       this.root.replaceChildren(svg('text', { x: width / 2, y: this.height / 2, 'text-anchor': 'middle', class: 'axis' }));
-      text(this.root.firstChild, 'The first samples come in a few seconds');
+      text(this.root.firstChild, 'Waiting for the first samples');
       return this.label('no samples yet');
     }
     const [from, to] = [rows[0][0], rows.at(-1)[0]];
@@ -61,7 +61,7 @@ export class Plot {
   }
 
   label(words) {
-    this.root.setAttribute('aria-label', `${this.name}: ${words}. Arrow keys read it.`);
+    this.root.setAttribute('aria-label', `${this.name}: ${words}. Use the arrow keys to read values.`);
   }
 
   axes(most, from, to, width) {
@@ -157,8 +157,8 @@ export function drawPlots({ group, partitions, samples }) {
   const marks = [...group.get('rebalances').values()].map(it => ({ at: it.get('at'), words: `${it.get('member')}: ${reasons(it)}` }));
   const isShared = samples.some(row => row[1] !== row[4] || row[5] > row[2]);
   const lines = (...both) => both.slice(0, isShared ? 2 : 1).map(([index, name]) => ({ rows: samples, index, name }));
-  lag.draw(lines([4, 'lag here'], [1, 'of the group at most']), short, marks);
-  rate.draw(lines([2, 'records a second here'], [5, 'in the group about']), short, marks);
+  lag.draw(lines([4, 'lag here'], [1, 'group lag at most']), short, marks);
+  rate.draw(lines([2, 'records per second here'], [5, 'in the group about']), short, marks);
   for (const key of document.querySelectorAll('.key .n1')) key.hidden = !isShared;
   const known = partitions.map(of => of.it).filter(it => it.has('lag'));
   const age = all => (all.length ? `, ${ageOf(all)}` : '');

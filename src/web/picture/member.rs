@@ -10,12 +10,12 @@ use serde::Serialize;
 
 use super::{Observed, Rebalance};
 
-/// A member: all of it when it is of this process, else what ZooKeeper shows.
+/// A member. For one in another process, only the registration is known.
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
 pub(in crate::web) struct Member {
-    /// Whether it is of this process.
+    /// Whether the member runs in this process.
     pub(in crate::web) here: bool,
-    /// From 0: its letter and colours, which are no other's while it is there.
+    /// An index, unique among current members, that selects the member's letter and colour.
     pub(in crate::web) mark: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) since: Option<i64>,
@@ -48,7 +48,7 @@ pub(in crate::web) struct Session {
     /// In hexadecimal, as ZooKeeper's tools write it.
     id: String,
     timeout: u32,
-    /// How long it may deliver without another heartbeat, when it was asked.
+    /// The remaining lease at the time of the sample, in milliseconds.
     lease: u64,
 }
 
@@ -56,7 +56,7 @@ pub(in crate::web) struct Session {
 pub(in crate::web) struct Actor {
     restarts: u64,
     handled: u64,
-    /// How long it took to answer, in milliseconds.
+    /// The response time in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     answered: Option<u64>,
 }
@@ -66,7 +66,7 @@ pub(in crate::web) struct Stream {
     chunks: u32,
     bytes: u64,
     restarts: u64,
-    /// Records that its failure policy has passed over.
+    /// Records skipped by the failure policy.
     skipped: u64,
     dead_letters: u64,
 }
@@ -145,14 +145,14 @@ pub(super) fn add_foreign(members: &mut BTreeMap<String, Member>, view: &GroupVi
     }
 }
 
-/// How a system is, in a word, and why.
+/// A system's health state and its reasons.
 pub(super) fn health(system: &Observed<'_>) -> (&'static str, Vec<String>) {
     let status = &system.observation.status;
     if system.ended.is_some() {
         return ("ended", Vec::new());
     }
     if system.silent {
-        return ("silent", vec![format!("{} does not answer", status.consumer_id)]);
+        return ("silent", vec![format!("{} is not responding", status.consumer_id)]);
     }
     let health = Health::of(status);
     let word = health.as_str();

@@ -10,17 +10,17 @@ use crate::StatusDetails;
 
 type Topics = BTreeMap<String, BTreeMap<i32, Partition>>;
 
-/// Who owns it, and how far it is.
+/// A partition's owner, progress and state.
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
 pub(in crate::web) struct Partition {
-    /// The owner's id; empty when nobody owns it.
+    /// The owner's id; empty if the partition is unowned.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(in crate::web) member: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(in crate::web) thread: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) since: Option<i64>,
-    /// The next record to be handled; known of this process's members.
+    /// The acknowledged position, known only for owners in this process.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) acked: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,13 +38,13 @@ pub(in crate::web) struct Partition {
     /// By how much the lag grows each second, over the last minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) trend: Option<f64>,
-    /// What is the matter: `unowned`, `waiting`, `paused`, `unreadable`, `failed`, `stuck`, `retrying`, `blocked`
-    /// (by its dead letter), `suspended`; empty when it flows.
+    /// `unowned`, `waiting`, `paused`, `unreadable`, `failed`, `stuck`, `retrying`, `blocked` (by its dead letter) or
+    /// `suspended`; empty if the partition is active.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(in crate::web) state: &'static str,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(in crate::web) why: String,
-    /// Where it stands, when it does.
+    /// The offset at which progress has stopped, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) stands_at: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,7 +67,7 @@ pub(super) fn add_ages(topics: &mut Topics, details: &[StatusDetails], elapsed_m
     }
 }
 
-/// As ZooKeeper shows them; what members here tell of their own goes over it.
+/// Adds the partitions of the group view, unless a local member has already reported them.
 pub(super) fn add_foreign(topics: &mut Topics, view: &GroupView) {
     for partition in &view.partitions {
         let known = topics.entry(partition.topic.clone()).or_default().entry(partition.partition);
@@ -98,7 +98,7 @@ fn foreign(partition: &GroupPartition) -> Partition {
     }
 }
 
-/// As a member of this process tells of its own.
+/// Overlays the partitions that a member of this process owns.
 pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot) {
     for owned in &status.partitions {
         let known = topics.entry(owned.topic.clone()).or_default().entry(owned.partition).or_default();
@@ -109,7 +109,7 @@ pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot) {
         (it.state, it.why) = (state, why.to_owned());
         (it.stands_at, it.stands_since) = stands.unzip();
     };
-    // what comes later counts for more
+    // later states take precedence
     if status.session.as_ref().is_some_and(|session| session.lease_remaining_ms == 0) {
         status.partitions.iter().for_each(|it| note(&it.topic, it.partition, "suspended", "", None));
     }

@@ -1,26 +1,25 @@
-//! What a system says that goes wrong, by place.
+//! Collects the errors in a status snapshot.
 
 use std::collections::BTreeMap;
 
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 
-/// What is wrong in a place of a member (its id).
-pub(in crate::web) type Problems = BTreeMap<(String, String), Said>;
+/// Errors by member id and location.
+pub(in crate::web) type Problems = BTreeMap<(String, String), Reported>;
 
-/// What is said to be wrong.
-pub(in crate::web) struct Said {
+pub(in crate::web) struct Reported {
     pub(in crate::web) text: String,
-    /// Whether it is so now; else it is the last that was, and may long be over.
+    /// Whether the error is current. If not, it is a "last error" that may have cleared long ago.
     pub(in crate::web) lasts: bool,
 }
 
-/// All that is wrong, and the last that was, added members included.
+/// The current and last errors of a member and its added members.
 pub(in crate::web) fn problems(status: &StatusSnapshot) -> Problems {
     let mut all = Problems::new();
     for status in std::iter::once(status).chain(&status.added) {
         let mut note = |place: String, text: &str, lasts| {
             if !text.is_empty() {
-                all.insert((status.consumer_id.clone(), place), Said { text: text.to_owned(), lasts });
+                all.insert((status.consumer_id.clone(), place), Reported { text: text.to_owned(), lasts });
             }
         };
         last_errors(status, &mut note);
@@ -30,7 +29,7 @@ pub(in crate::web) fn problems(status: &StatusSnapshot) -> Problems {
     all
 }
 
-/// The last that went wrong, whatever has come after.
+/// The `last_error` fields, which stay set after a recovery.
 fn last_errors(status: &StatusSnapshot, note: &mut impl FnMut(String, &str, bool)) {
     for broker in &status.brokers {
         let place = format!("broker {} ({}), connection {}", broker.id, broker.address, broker.fetcher);
@@ -52,7 +51,7 @@ fn partitions(status: &StatusSnapshot, note: &mut impl FnMut(String, &str)) {
         note(format!("{} {}", it.topic, it.partition), &it.why);
     }
     for it in status.halted.iter().filter(|it| it.reason == "unreadable") {
-        // it says where
+        // the message already contains the offset
         note(format!("{} {}", it.topic, it.partition), &it.why);
     }
     for it in status.halted.iter().filter(|it| it.reason == "failed") {
@@ -60,11 +59,11 @@ fn partitions(status: &StatusSnapshot, note: &mut impl FnMut(String, &str)) {
         note(format!("{} {}, handler", it.topic, it.partition), &text);
     }
     for it in &status.retried {
-        let text = format!("offset {} is tried again and again: {}", it.offset, it.why);
+        let text = format!("retrying offset {}: {}", it.offset, it.why);
         note(format!("{} {}, handler", it.topic, it.partition), &text);
     }
     for it in &status.stuck {
-        let text = format!("its handler is stuck at offset {}", it.offset);
+        let text = format!("the handler is stuck at offset {}", it.offset);
         note(format!("{} {}, handler", it.topic, it.partition), &text);
     }
     for it in &status.partitions {
@@ -85,7 +84,7 @@ fn others(status: &StatusSnapshot, note: &mut impl FnMut(String, &str)) {
         if let Some(ending) = &stream.handler_ending {
             note(
                 format!("stream {}, handler", stream.name),
-                &format!("ends when it is made: {}", ending.why),
+                &format!("the handler fails to start: {}", ending.why),
             );
         }
     }

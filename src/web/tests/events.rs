@@ -1,4 +1,4 @@
-//! What pages are sent, and when their connections end.
+//! The content and the end of event streams.
 
 use super::*;
 
@@ -33,7 +33,7 @@ async fn events_are_a_picture_and_then_what_changed() {
 }
 
 #[actix::test]
-async fn a_page_that_falls_behind_is_sent_a_picture_anew_rather_than_all_it_missed() {
+async fn a_page_that_falls_behind_gets_the_full_state() {
     tokio::time::pause();
     let system = System::new("g", "t");
     let app = app!("", system.dashboard());
@@ -47,7 +47,7 @@ async fn a_page_that_falls_behind_is_sent_a_picture_anew_rather_than_all_it_miss
 }
 
 #[actix::test]
-async fn after_the_systems_have_shut_down_pages_end_and_nobody_is_asked_any_more() {
+async fn shutdown_ends_event_streams_and_sampling() {
     tokio::time::pause();
     let system = System::new("g", "t");
     let app = app!("", system.dashboard());
@@ -67,7 +67,7 @@ async fn after_the_systems_have_shut_down_pages_end_and_nobody_is_asked_any_more
     let metrics = String::from_utf8(test::read_body(get!(app, "/metrics")).await.to_vec()).unwrap();
     assert!(!metrics.contains("g_a"), "{metrics}");
     assert_eq!(system.asked.load(Ordering::SeqCst), asked);
-    // a page that comes now is shown how it stood last
+    // a new page gets the last state
     let mut body = Box::pin(get!(app, "/events").into_body());
     let events = next_events(body.as_mut()).await.unwrap();
     assert_eq!((events[0].0.as_str(), &events[0].1["0"]["health"]), ("picture", &"ended".into()));

@@ -45,7 +45,10 @@ fn probes_wait_for_no_server_and_metrics_show_skipped_records_and_the_age_of_the
         brokers.set_pace(Arc::new(|| Duration::from_secs(3600)));
         sleep(Duration::from_secs(20)).await;
         let text = String::from_utf8(test::read_body(get!(app, "/metrics")).await.to_vec()).unwrap();
-        let documented = include_str!("../../metrics/details.md").lines().skip(2);
+        let documented = include_str!("../../../docs/metrics.md")
+            .lines()
+            .skip_while(|line| *line != "## Detail series")
+            .filter(|line| line.starts_with("| `troupe_"));
         let values = documented.map(|row| {
             let name = row.split('`').nth(1).unwrap();
             let series = text.lines().find(|line| line.starts_with(name)).expect(name);

@@ -287,7 +287,7 @@ fn a_group_of_zookeeper_on_kafka_4_has_its_ends_from_the_brokers_that_are_named(
     assert_eq!(rows.len(), 2, "{rows:#?}");
     let ended = ours(cluster, Of::ZooKeeper, "describe", &["--group", group]);
     assert_eq!(ended.code, 0, "{ended:#?}");
-    assert!(ended.errors.contains("ends of logs"), "{ended:#?}");
+    assert!(ended.errors.contains("log end offsets"), "{ended:#?}");
     assert_eq!(ended.rows().len(), 2, "{ended:#?}");
     assert!(ended.rows().iter().all(|row| row["log_end"].is_null() && row["committed"].is_number()));
     member.leave();
@@ -303,7 +303,7 @@ fn a_name_in_both_places_is_described_twice() {
     let rows = fields(&ended.rows(), ["coordination", "committed", "offset_store", "committed_kafka"]);
     let expected = [["kafka", "4", "kafka", "4"], ["zookeeper", "7", "zookeeper", "4"]];
     assert_eq!(rows, expected.map(|row| row.map(|text| Some(text.to_owned()))), "{ended:#?}");
-    let said = format!("{group:?}: a group in ZooKeeper, and another in Kafka");
+    let said = format!("{group:?}: separate groups with this name exist in ZooKeeper and in Kafka");
     assert!(ended.errors.contains(&said), "{ended:#?}");
     let all = ours(cluster, Of::Both, "describe", &["--all-groups"]);
     assert_eq!(all.rows().iter().filter(|row| row["group"] == group).count(), 2, "{all:#?}");

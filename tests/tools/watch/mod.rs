@@ -79,12 +79,12 @@ fn while_zookeeper_is_away_the_last_view_stays_and_then_it_goes_on() {
     drop(znodes);
     cluster.zookeeper().kill().unwrap();
     terminal.wait("the error, and the last view", |lines| {
-        lines.iter().any(|line| line.starts_with("cannot be read since ")) && rows(lines, &["41"]) == 1
+        lines.iter().any(|line| line.starts_with("updates failing for ")) && rows(lines, &["41"]) == 1
     });
     cluster.zookeeper().restart().unwrap();
     Znodes::of(&cluster).commit("left", "orders", 0, 42);
     terminal.wait("the next offset, and no error", |lines| {
-        !lines.iter().any(|line| line.starts_with("cannot be read since ")) && rows(lines, &["42"]) == 1
+        !lines.iter().any(|line| line.starts_with("updates failing for ")) && rows(lines, &["42"]) == 1
     });
     terminal.press("\u{1b}");
     assert!(terminal.wait_for_end().success());

@@ -102,7 +102,7 @@ fn a_letter_that_cannot_be_written_fails_health_until_nobody_waits_for_it() {
                 assert_eq!((place, &*letter.dead_letter_topic), (("orders", 0, 1), DEAD));
                 assert!(letter.lasting && letter.why.contains("knows no topic"), "{letter:?}");
                 let why = format!("{:?}", handle.health().await);
-                assert!(why.contains("orders-0 waits at offset 1 for its dead letter"), "{why}");
+                assert!(why.contains("orders-0 is blocked at offset 1: its dead letter"), "{why}");
                 match ends {
                     "seek" => handle.seek("orders", 0, 2).await.expect("it is ours"),
                     "pause" => handle.pause([TopicPartition::new("orders", 0)]).await.expect("it is ours"),

@@ -1,8 +1,8 @@
 use super::*;
 use crate::web::picture::{Member, Partition};
 
-fn said(place: &str, text: &str, lasts: bool) -> ((String, String), Said) {
-    (("a".to_owned(), place.to_owned()), Said { text: text.to_owned(), lasts })
+fn reported(place: &str, text: &str, lasts: bool) -> ((String, String), Reported) {
+    (("a".to_owned(), place.to_owned()), Reported { text: text.to_owned(), lasts })
 }
 
 fn group(at: i64, lags: &[(i32, i64)], records: u64) -> Group {
@@ -20,7 +20,7 @@ fn key(number: i32) -> (String, i32) {
 }
 
 #[test]
-fn a_trend_is_told_after_some_seconds_and_noise_is_none() {
+fn a_trend_appears_after_a_few_seconds_and_ignores_noise() {
     let mut memory = Memory::default();
     let mut told = Vec::new();
     for turn in 0..40 {
@@ -43,14 +43,14 @@ fn memory_is_bounded_whatever_happens() {
         let mut group = group(turn * 2000, if turn < 2 { &many } else { &few }, 0);
         let rebalance = Rebalance { at: turn, ..Rebalance::default() };
         group.rebalances.insert(rebalance.key(), rebalance);
-        memory.note(&mut group, [said(&format!("place {turn}"), "it fails", true)].into());
+        memory.note(&mut group, [reported(&format!("place {turn}"), "it fails", true)].into());
         assert!(memory.lags.len() <= PARTITIONS);
         assert!(group.rebalances.len() <= REBALANCES && group.errors.len() <= ERRORS);
     }
     assert_eq!((memory.totals.len(), memory.times.len()), (TOTALS, LAGS));
     assert_eq!(memory.lags.len(), 1, "those that have gone are forgotten");
     assert_eq!(memory.lags[&key(0)].len(), LAGS);
-    assert_eq!(memory.said.len(), 1);
+    assert_eq!(memory.reported.len(), 1);
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn an_error_is_noted_when_its_text_changes_and_ends_when_it_goes() {
     let mut memory = Memory::default();
     let mut note = |at, texts: &[(&str, &str)]| {
         let mut group = group(at, &[], 0);
-        memory.note(&mut group, texts.iter().map(|(place, text)| said(place, text, true)).collect());
+        memory.note(&mut group, texts.iter().map(|(place, text)| reported(place, text, true)).collect());
         let told = |error: &Problem| (error.at, error.until, error.text.clone());
         group.errors.values().map(told).collect::<Vec<_>>()
     };
@@ -72,30 +72,31 @@ fn an_error_is_noted_when_its_text_changes_and_ends_when_it_goes() {
 }
 
 #[test]
-fn what_may_long_be_over_is_noted_once_and_does_not_go_on() {
+fn a_past_error_is_recorded_once_and_closed() {
     let mut memory = Memory::default();
     let mut note = |at, lasts| {
         let mut group = group(at, &[], 0);
-        memory.note(&mut group, [said("broker 1", "connection reset", lasts)].into());
+        memory.note(&mut group, [reported("broker 1", "connection reset", lasts)].into());
         group.errors.values().map(|error| (error.at, error.until)).collect::<Vec<_>>()
     };
     assert_eq!(note(1, true), [(1, None)]);
-    // it is connected again, and tells the last error for the rest of its life
+    // `last_error` stays set after the reconnection
     assert_eq!([note(2, false), note(3, false)], [[(1, Some(2))], [(1, Some(2))]]);
 }
 
 #[test]
-fn more_at_once_than_are_kept_leave_what_was_before_and_are_noted_once() {
+fn a_burst_of_errors_does_not_evict_earlier_ones() {
     let mut memory = Memory::default();
     let mut note = |at, problems: Problems| {
         let mut group = group(at, &[], 0);
         memory.note(&mut group, problems);
         group.errors
     };
-    let cause = || said("broker 1", "it is gone", true);
+    let cause = || reported("broker 1", "it is gone", true);
     note(1, [cause()].into());
-    let all =
-        || (0..300).map(|number| said(&format!("t {number}"), "no leader", true)).chain([cause()]).collect();
+    let all = || {
+        (0..300).map(|number| reported(&format!("t {number}"), "no leader", true)).chain([cause()]).collect()
+    };
     let first = note(2, all());
     assert_eq!(first.values().next().map(|error| &*error.text), Some("it is gone"));
     for at in 3..10 {
@@ -131,7 +132,7 @@ fn a_member_keeps_its_mark_and_a_new_one_takes_none_that_is_taken() {
 }
 
 #[test]
-fn who_came_and_went_is_told_from_one_read_of_the_group_to_the_next() {
+fn joins_and_departures_are_found_between_reads() {
     let mut memory = Memory::default();
     let mut note = |at: i64, read: i64, ids: &[&str]| {
         let member = |id: &&str| ((*id).to_owned(), Member { since: Some(at - 1), ..Member::default() });
@@ -141,7 +142,7 @@ fn who_came_and_went_is_told_from_one_read_of_the_group_to_the_next() {
         group.changes.into_values().map(|it| (it.at, it.member, it.came)).collect::<Vec<_>>()
     };
     assert_eq!(note(10, 1, &["a", "b"]), []);
-    // as before: it was not read anew
+    // the group has not been read again
     assert_eq!(note(20, 1, &["a"]), []);
     assert_eq!(note(30, 2, &["a", "c"]), [(29, "c".to_owned(), true), (30, "b".to_owned(), false)]);
 }

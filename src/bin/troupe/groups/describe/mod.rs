@@ -21,35 +21,35 @@ use crate::output::progress::Progress;
 use crate::servers::Servers;
 use rows::{MemberRow, PartitionRow, StateRow};
 
-/// Which groups, and what of them.
+/// The arguments of `groups describe`.
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// A group; may be repeated
+    /// The group to describe; may be repeated
     #[arg(long, required_unless_present = "all_groups", value_name = "GROUP")]
     pub group: Vec<String>,
-    /// All groups
+    /// Describe all groups
     #[arg(long, conflicts_with = "group")]
     pub all_groups: bool,
-    /// Only partitions of this topic, or of several with commas between them; may be repeated
+    /// Show only the partitions of these comma-separated topics; may be repeated
     #[arg(long, value_name = "TOPIC[,TOPIC]", value_delimiter = ',', conflicts_with_all = ["members", "state"])]
     pub topic: Vec<String>,
     #[command(flatten)]
     pub view: View,
 }
 
-/// What is shown of each.
+/// The table to print.
 #[derive(clap::Args)]
 #[group(multiple = false)]
 pub struct View {
-    /// Offset, end of the log, lag and owner of each partition, and the members without one (this is the default)
+    /// Show each partition's offset, log end, lag and owner, and members without partitions (default)
     #[arg(long)]
     pub offsets: bool,
-    /// The members, what each subscribes to and has
+    /// Show each member's subscription and partitions
     #[arg(long)]
     pub members: bool,
-    /// One line for each group
+    /// Show one summary line per group
     #[arg(long)]
     pub state: bool,
 }
@@ -61,17 +61,17 @@ struct Described {
     partitions: Vec<PartitionRow>,
 }
 
-/// What is found under a name.
+/// The groups with one name: at most one in ZooKeeper and one in Kafka.
 #[derive(Default)]
 struct Found {
     groups: Vec<Described>,
-    /// What could not be read, and the like.
+    /// Warnings, such as parts that could not be read.
     notes: Vec<String>,
-    /// Where it could not be looked for.
+    /// Lookups that failed entirely.
     failures: Vec<AdminError>,
 }
 
-/// Describes groups. One that cannot be described keeps no other from being shown.
+/// Describes groups. A failure for one group does not prevent the output for the others.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let places = Places::of(&args.servers).await?;
     let brokers = brokers_beside(&args.servers, &places).await;
@@ -88,7 +88,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         }
         for error in found.failures {
             say!("{name:?}: {error}");
-            outcome = Err(Failure::work("not every group could be described"));
+            outcome = Err(Failure::work("some groups could not be described"));
         }
         found.notes.iter().for_each(|note| say!("{name:?}: {note}"));
         groups.extend(found.groups);
@@ -114,7 +114,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     finish(printed, missing.map_or(outcome, Err))
 }
 
-/// In the order of the names.
+/// Describes groups concurrently, and returns the results in the order of `names`.
 async fn describe_all(places: &Places, brokers: Option<&KafkaAdmin>, names: &[String]) -> Vec<Found> {
     let progress = Progress::of("groups described", u64::try_from(names.len()).ok());
     let described = names.iter().map(async |name| {
@@ -125,14 +125,14 @@ async fn describe_all(places: &Places, brokers: Option<&KafkaAdmin>, names: &[St
     stream::iter(described).buffered(AT_A_TIME).collect().await
 }
 
-/// Those that stand in ZooKeeper, where no others are named. The nodes are worth something without them.
+/// The brokers registered in ZooKeeper, unless `--bootstrap-server` is given. A failure is only a warning.
 async fn brokers_beside(servers: &Servers, places: &Places) -> Option<KafkaAdmin> {
     let (Some(zookeeper), None) = (&places.zookeeper, &places.kafka) else { return None };
     let brokers = servers.kafka_beside(zookeeper).await;
-    brokers.map_err(|why| say!("ends of logs and offsets in Kafka are not shown: {why}")).ok()
+    brokers.map_err(|why| say!("log end offsets and offsets committed to Kafka are not shown: {why}")).ok()
 }
 
-/// Wherever there is a group of this name; what fails in one place does not hide the other.
+/// Looks for the group in ZooKeeper and in Kafka. A failure in one does not hide the other's result.
 async fn describe(places: &Places, brokers: Option<&KafkaAdmin>, group: &str) -> Found {
     let mut found = Found::default();
     if let Some(zookeeper) = &places.zookeeper {
@@ -150,13 +150,13 @@ async fn describe(places: &Places, brokers: Option<&KafkaAdmin>, group: &str) ->
                 found.notes.extend(described.iter().filter_map(|it| it.state.note.clone()));
                 found.groups.extend(described);
             }
-            // there is none, then: brokers of 0.8 coordinate no groups
+            // 0.8 brokers coordinate no groups
             Err(AdminError::Unsupported { .. }) if places.zookeeper.is_some() => {}
             Err(error) => found.failures.push(error),
         }
     }
     if found.groups.len() > 1 {
-        found.notes.push("a group in ZooKeeper, and another in Kafka".to_owned());
+        found.notes.push("separate groups with this name exist in ZooKeeper and in Kafka".to_owned());
     }
     found
 }
@@ -176,7 +176,7 @@ async fn in_zookeeper(
     Ok(Some(view))
 }
 
-/// A name that can be no node's is no group's there.
+/// A name that is invalid in ZooKeeper may still be a group in Kafka, so it is not an error.
 async fn is_there(zookeeper: &ZooKeeperAdmin, group: &str) -> Result<bool, AdminError> {
     match zookeeper.group_exists(group).await {
         Err(AdminError::Name { .. }) => Ok(false),
@@ -184,7 +184,7 @@ async fn is_there(zookeeper: &ZooKeeperAdmin, group: &str) -> Result<bool, Admin
     }
 }
 
-/// Leaves the partitions of these topics, of all if there are none; whether each topic has one.
+/// Keeps only the partitions of `topics`, if any are given. Returns whether every topic matched.
 fn of_topics(groups: &mut [Described], topics: &[String]) -> bool {
     if topics.is_empty() {
         return true;
@@ -196,7 +196,7 @@ fn of_topics(groups: &mut [Described], topics: &[String]) -> bool {
         groups.iter().flat_map(|group| &group.partitions).any(|row| row.topic.as_ref() == Some(topic))
     };
     let without: Vec<_> = topics.iter().filter(|topic| !has(topic)).collect();
-    without.iter().for_each(|topic| say!("there is no partition of {topic:?} in what is described"));
+    without.iter().for_each(|topic| say!("the described groups have no partition of topic {topic:?}"));
     without.is_empty()
 }
 

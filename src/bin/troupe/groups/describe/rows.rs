@@ -1,4 +1,4 @@
-//! The three views of a group, as rows.
+//! The rows of the three tables, and their JSON.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -14,7 +14,7 @@ use crate::output::{Row, or_dash};
 pub enum Store {
     ZooKeeper,
     Kafka,
-    /// The same in both.
+    /// Both stores have the same offset.
     Both,
 }
 
@@ -26,22 +26,21 @@ pub struct PartitionRow {
     /// None in the row of a member without partitions.
     pub topic: Option<String>,
     pub partition: Option<i32>,
-    /// What is committed: of a group that commits to both, the larger, which the group goes on from.
+    /// The committed offset. With two stores, the larger one, from which the group resumes.
     pub committed: Option<i64>,
     pub offset_store: Option<Store>,
     pub committed_zookeeper: Option<i64>,
     pub committed_kafka: Option<i64>,
-    /// The offset of the next record to come.
     pub log_end: Option<i64>,
     /// Never below 0.
     pub lag: Option<i64>,
-    /// Who has the partition: in ZooKeeper the id of a thread, in Kafka that of a member.
+    /// The owner: a thread id in ZooKeeper, a member id in Kafka.
     pub owner: Option<String>,
     pub member: Option<String>,
     pub client_host: Option<String>,
-    /// Since when the owner has it.
+    /// When the owner got the partition.
     pub since: Option<String>,
-    /// What is not as it should be.
+    /// The partition's problems.
     pub note: Option<String>,
 }
 
@@ -129,7 +128,7 @@ impl Row for PartitionRow {
     }
 }
 
-/// The partitions of a topic that a member has.
+/// The partitions of one topic that a member owns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Owned {
     pub topic: String,
@@ -243,7 +242,7 @@ pub struct StateRow {
     pub assignor: Option<String>,
     pub members: Option<usize>,
     pub partitions: Option<usize>,
-    /// Of the partitions whose lag is known.
+    /// The sum of the known lags.
     pub lag: Option<i64>,
     pub note: Option<String>,
 }

@@ -31,7 +31,7 @@ fn rows(view: &GroupView) -> Vec<Value> {
 }
 
 #[test]
-fn the_larger_offset_counts_and_both_are_told() {
+fn the_larger_offset_counts_and_its_store_is_named() {
     let at = |zookeeper, kafka, end| {
         let row = PartitionRow::new("g", Coordination::ZooKeeper).at(zookeeper, kafka, end);
         let row = serde_json::to_value(row).unwrap();
@@ -41,13 +41,13 @@ fn the_larger_offset_counts_and_both_are_told() {
     assert_eq!(at(Some(7), Some(8), Some(9)), json!([8, "kafka", 1, null]));
     assert_eq!(at(Some(8), Some(8), Some(9)), json!([8, "both", 1, null]));
     assert_eq!(at(Some(0), None, None), json!([0, "zookeeper", null, null]));
-    assert_eq!(at(None, None, Some(9)), json!([null, null, null, null]), "b24: not the end and one more");
+    assert_eq!(at(None, None, Some(9)), json!([null, null, null, null]), "not the end and one more");
     let beyond = json!([12, "zookeeper", 0, "the offset is beyond the end of the log"]);
-    assert_eq!(at(Some(12), None, Some(9)), beyond, "b24: never below 0");
+    assert_eq!(at(Some(12), None, Some(9)), beyond, "never below 0");
 }
 
 #[test]
-fn topics_that_are_asked_for_are_all_that_is_left() {
+fn the_topic_filter_keeps_only_matching_rows() {
     let other = GroupPartition { topic: "other".to_owned(), ..partition(0) };
     let left = |topics: &[&str]| {
         let mut groups =
@@ -77,7 +77,7 @@ fn the_host_is_in_the_id_of_a_member_that_was_given_one() {
 }
 
 #[test]
-fn owners_that_are_not_as_they_should_be_are_noted() {
+fn invalid_owners_are_noted() {
     let owned = |number, member: &str, session_id| GroupPartition {
         owner_thread: Some(format!("{MEMBER}-0")),
         owner_member: member.to_owned(),

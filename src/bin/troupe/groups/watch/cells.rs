@@ -1,4 +1,4 @@
-//! The view as texts: what screen and plain tables show alike.
+//! The text of titles and cells, shared by the screen and the plain tables.
 
 use super::super::kafka_group::shows_members;
 use super::columns::Column;
@@ -7,7 +7,7 @@ use super::view::{Move, Row, Totals};
 use crate::output::or_dash;
 use crate::output::shown::shown;
 
-/// How long ago, or for how long: `5 s`, `3 m 12 s`, `4 h 05 m`, `12 d 03 h`. Clocks differ, so never less than none.
+/// Formats a duration: `5 s`, `3 m 12 s`, `4 h 05 m`, `12 d 03 h`. A negative one (clock skew) becomes 0.
 pub fn age(millis: i64) -> String {
     let seconds = (millis / 1000).max(0);
     let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
@@ -19,7 +19,7 @@ pub fn age(millis: i64) -> String {
     }
 }
 
-/// How long ago that was, where it is known.
+/// The time elapsed since `since_ms`, or a dash.
 pub fn since(now_ms: i64, since_ms: Option<i64>) -> String {
     or_dash(since_ms.map(|since| age(now_ms - since)))
 }
@@ -32,7 +32,7 @@ pub fn time_of_day(millis: i64) -> String {
     }
 }
 
-/// `+120/s`, small ones with a decimal.
+/// Formats a rate such as `+120`, with one decimal below 10.
 fn rate(value: Option<f64>, is_signed: bool) -> String {
     let Some(value) = value else { return or_dash(value) };
     // no -0.0
@@ -44,7 +44,7 @@ fn rate(value: Option<f64>, is_signed: bool) -> String {
     }
 }
 
-/// Whether lag grows: `▲` it does, `▼` it shrinks, `=` it stays.
+/// `▲` for a growing lag, `▼` for a shrinking one and `=` for a steady one.
 fn trend(lag_per_second: Option<f64>) -> &'static str {
     match lag_per_second {
         None => " ",
@@ -54,7 +54,7 @@ fn trend(lag_per_second: Option<f64>) -> &'static str {
     }
 }
 
-/// Which group, and when it was read.
+/// The group's summary and the time of the snapshot.
 pub fn title(latest: &Snapshot, now_ms: i64) -> String {
     let read = format!("read {} ({} ago)", time_of_day(latest.taken_ms), age(now_ms - latest.taken_ms));
     let (group, coordination) = (shown(&latest.group), latest.coordination);
@@ -75,7 +75,7 @@ pub fn totals(totals: &Totals) -> String {
         text += &format!(" {} {}/s", trend(Some(rate)), self::rate(Some(rate), true));
     }
     if totals.unknown_lags > 0 {
-        text += &format!(" ({} not known)", totals.unknown_lags);
+        text += &format!(" ({} unknown)", totals.unknown_lags);
     }
     if totals.committed_per_second.is_some() {
         text += &format!(", committed {}/s", rate(totals.committed_per_second, false));
@@ -83,7 +83,7 @@ pub fn totals(totals: &Totals) -> String {
     text
 }
 
-/// Members, and what each owns. Ids are shown without `prefix`, which all may begin with.
+/// The columns of the member list. Ids are shown without `prefix`.
 pub fn members(members: &[(&Member, String)], now_ms: i64, prefix: &str) -> Vec<Column> {
     let of = |text: fn(&Member) -> String| members.iter().map(move |(member, _)| text(member));
     let owns = members.iter().map(|(_, owns)| or_dash(Some(owns).filter(|owns| !owns.is_empty())));
@@ -124,7 +124,7 @@ fn note(row: &Row<'_>, now_ms: i64, prefix: &str) -> String {
 }
 
 fn news(moved: &Move, now_ms: i64, prefix: &str) -> String {
-    let from = moved.from.as_deref().map_or_else(|| "nobody".into(), |from| without(prefix, from));
+    let from = moved.from.as_deref().map_or_else(|| "no owner".into(), |from| without(prefix, from));
     format!("{} ago from {from}", age(now_ms - moved.seen_ms))
 }
 

@@ -1,33 +1,31 @@
-//! Columns that fit: which are shown at a width, and how wide each is.
+//! Fits a table to a width by hiding and shortening columns.
 
 use ratatui::text::Span;
 
 use crate::output::shown::shown;
 
-/// A column of texts.
 pub struct Column {
     head: &'static str,
     cells: Vec<String>,
     is_number: bool,
-    /// Shortened where there is no room, by its middle.
+    /// Whether cells may be shortened in the middle.
     shrinks: bool,
-    /// The higher, the sooner it is left out; 0: never.
+    /// Columns with a higher value are hidden first; 0 is never hidden.
     leaves: u8,
 }
 
 /// A column never shrinks below this.
 const LEAST: usize = 12;
-/// Between columns.
 const GAP: usize = 2;
 
 impl Column {
-    /// Of names, which may be shortened.
+    /// A left-aligned column that may be shortened.
     pub fn names(head: &'static str, leaves: u8, cells: impl Iterator<Item = String>) -> Self {
         let cells = cells.map(|cell| shown(&cell).into_owned()).collect();
         Self { head, cells, is_number: false, shrinks: true, leaves }
     }
 
-    /// Of short values, aligned to the right.
+    /// A right-aligned column of short values.
     pub fn numbers(head: &'static str, leaves: u8, cells: impl Iterator<Item = String>) -> Self {
         Self { head, cells: cells.collect(), is_number: true, shrinks: false, leaves }
     }
@@ -41,7 +39,7 @@ impl Column {
     }
 }
 
-/// The head line and one line per row, at most `room` wide where that can be. A column that says nothing is left out.
+/// Renders the header and rows, at most `room` wide if possible. Empty optional columns are hidden.
 pub fn lines(mut columns: Vec<Column>, room: usize) -> (String, Vec<String>) {
     columns.retain(|column| column.leaves == 0 || !column.is_empty());
     let widths = fit(&mut columns, room);
@@ -51,7 +49,7 @@ pub fn lines(mut columns: Vec<Column>, room: usize) -> (String, Vec<String>) {
     (head, rows.collect())
 }
 
-/// Leaves out columns until the others fit at their least, then shrinks the widest.
+/// Hides columns until the rest fit at their minimum widths, then shrinks the widest.
 fn fit(columns: &mut Vec<Column>, room: usize) -> Vec<usize> {
     let least = |column: &Column| if column.shrinks { column.natural().min(LEAST) } else { column.natural() };
     while total(columns.iter().map(least)) > room {
@@ -90,13 +88,12 @@ fn line<'a>(columns: &'a [Column], widths: &[usize], text: impl Fn(&'a Column) -
     line
 }
 
-/// How many cells of a terminal it takes.
+/// The width of `text` in terminal cells.
 pub fn width(text: &str) -> usize {
     Span::raw(text).width()
 }
 
-/// `text` as it can be shown, in at most `room` cells: where it is longer, without its middle, as names differ at
-/// their ends.
+/// Escapes `text` and fits it into `room` cells. Removes the middle, because names differ at their ends.
 pub fn shortened(text: &str, room: usize) -> String {
     let text = shown(text);
     if width(&text) <= room {

@@ -1,4 +1,4 @@
-//! The view on a screen.
+//! Draws the view on a terminal.
 
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -10,15 +10,14 @@ use super::cells::{self, age, title};
 use super::columns::{lines, shortened};
 use super::view::{List, Sort, View};
 
-/// Below this many lines, the lists share the screen by turns.
+/// With fewer lines than this, only the focused list is shown.
 const LOW: u16 = 12;
-/// Lines that say what could not be read, at most.
-const SAID: usize = 3;
+/// The maximum number of warning lines.
+const MAX_WARNINGS: usize = 3;
 
-/// How things look. Colours are the terminal's own and few; nothing is told by a colour alone.
+/// The styling. Colours come from the terminal's palette, and no information depends on colour alone.
 #[derive(Clone, Copy, Debug)]
 pub struct Look {
-    /// Whether there are colours.
     pub colours: bool,
 }
 
@@ -32,7 +31,7 @@ impl Look {
 const STRONG: Style = Style::new().add_modifier(Modifier::BOLD);
 const FAINT: Style = Style::new().add_modifier(Modifier::DIM);
 
-/// Draws it as it stands at `now_ms`; how many rows the list that keys scroll has room for.
+/// Draws the view at `now_ms`, and returns the page height of the focused list.
 pub fn draw(frame: &mut Frame, view: &View, group: &str, now_ms: i64, look: Look) -> usize {
     let area = frame.area();
     let head = head(view, group, now_ms, area, look);
@@ -50,26 +49,26 @@ fn head(view: &View, group: &str, now_ms: i64, area: Rect, look: Look) -> Vec<Li
     let mut head = Vec::new();
     let mut say = |text: String, style: Style| head.push(Line::styled(shortened(&text, room), style));
     match view.latest() {
-        None => say(format!("{group}: not read yet"), STRONG),
+        None => say(format!("{group}: no data yet"), STRONG),
         Some(latest) => {
             say(title(latest, now_ms), STRONG);
             say(cells::totals(&view.totals()), Style::new());
         }
     }
     if let Some(failure) = &view.failure {
-        let forth = age(now_ms - failure.since_ms);
-        say(format!("cannot be read since {forth}: {}", failure.why), look.bad());
+        let duration = age(now_ms - failure.since_ms);
+        say(format!("updates failing for {duration}: {}", failure.why), look.bad());
     }
     let errors = view.latest().map(|it| it.errors.as_slice()).unwrap_or_default();
-    let shown = if errors.len() > SAID { SAID - 1 } else { SAID };
-    errors.iter().take(shown).for_each(|error| say(format!("not read: {error}"), look.bad()));
+    let shown = if errors.len() > MAX_WARNINGS { MAX_WARNINGS - 1 } else { MAX_WARNINGS };
+    errors.iter().take(shown).for_each(|error| say(format!("warning: {error}"), look.bad()));
     if errors.len() > shown {
-        say(format!("and {} more that could not be read", errors.len() - shown), look.bad());
+        say(format!("and {} more warnings", errors.len() - shown), look.bad());
     }
     head
 }
 
-/// Both lists, or where the screen is low the one that keys scroll.
+/// Draws both lists, or only the focused one on a short screen.
 fn lists(frame: &mut Frame, view: &View, now_ms: i64, area: Rect, look: Look) -> usize {
     let is_low = area.height < LOW;
     let height = |rows: usize| u16::try_from(rows + 3).unwrap_or(u16::MAX);
@@ -88,7 +87,7 @@ fn lists(frame: &mut Frame, view: &View, now_ms: i64, area: Rect, look: Look) ->
     if view.focus == List::Members { of_members } else { of_partitions }
 }
 
-/// What every id in ZooKeeper begins with says nothing here.
+/// The group prefix of ids in ZooKeeper, which is omitted to save space.
 fn prefix(view: &View) -> String {
     view.latest().map(|latest| format!("{}_", latest.group)).unwrap_or_default()
 }
@@ -124,7 +123,7 @@ fn partition_list(frame: &mut Frame, view: &View, now_ms: i64, area: Rect, look:
     )
 }
 
-/// An empty line, a title, the columns' heads, and the rows that there is room for.
+/// Draws a blank line, the title, the header and the rows that fit.
 fn list(
     frame: &mut Frame,
     area: Rect,
@@ -148,7 +147,7 @@ fn list(
 
 fn help(view: &View) -> Line<'static> {
     if view.filter.is_typed {
-        return Line::styled(format!("/{}▏ Enter keeps it, Esc drops it", view.filter.text), STRONG);
+        return Line::styled(format!("/{}▏ Enter to apply, Esc to clear", view.filter.text), STRONG);
     }
     let filter = match view.filter.text.as_str() {
         "" => "/ filter".to_owned(),

@@ -1,12 +1,11 @@
-//! `troupe groups watch`: a group, live.
+//! `troupe groups watch`: a live view of a group.
 //!
-//! - `reading`: reads the group again and again;
-//! - `snapshot`: what a read brings, of either coordination;
-//! - `view`: what is shown of it, in which order, and what changed: neither terminal nor clock;
-//! - `cells`, `columns`: the view as texts in columns that fit;
-//! - `screen`, `draw`: on a terminal; `plain`: elsewhere.
+//! - `reading` polls the group.
+//! - `view` holds the rates, owner changes, sort order, filter and scroll position. It uses no terminal or clock.
+//! - `cells` and `columns` format the view and fit it to the width.
+//! - `screen` and `draw` write to a terminal; `plain` writes tables or JSON.
 //!
-//! A partition that has just moved, one that nobody owns, and a broker that does not answer look so:
+//! This screen shows a partition that has just moved, an unowned partition and an unreachable broker:
 //!
 //! ```text
 #![doc = include_str!("golden/sample.txt")]
@@ -38,34 +37,34 @@ use reading::Reader;
 use snapshot::Snapshot;
 use view::{Sort, View};
 
-/// How long the end of the session may hold up the end of the program.
+/// How long closing the ZooKeeper session may delay the exit.
 const GOODBYE: Duration = Duration::from_secs(1);
 
-/// Which group, how often.
+/// The arguments of `groups watch`.
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// The group
+    /// The group to watch
     #[arg(long, value_name = "GROUP")]
     pub group: String,
-    /// Seconds between two reads
+    /// Seconds between updates
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
     pub interval: Duration,
-    /// Read so often, then end; on a terminal too it prints plain tables then. Default: for ever
+    /// Exit after N updates, and print plain tables even on a terminal [default: run until interrupted]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub iterations: Option<u64>,
-    /// The order of partitions
+    /// The sort order of partitions
     #[arg(long, value_enum, value_name = "lag|topic", default_value_t, hide_possible_values = true)]
     pub sort: Sort,
 }
 
 fn seconds(text: &str) -> Result<Duration, String> {
     let seconds = text.parse::<f64>().ok().filter(|it| (0.1..=86_400.0).contains(it));
-    seconds.map(Duration::from_secs_f64).ok_or_else(|| "seconds from 0.1 to 86400".to_owned())
+    seconds.map(Duration::from_secs_f64).ok_or_else(|| "expected seconds from 0.1 to 86400".to_owned())
 }
 
-/// Shows a group live on a terminal; else, or with --iterations or --output json, prints each read.
+/// Shows a group full-screen on a terminal. Otherwise, or with `--iterations` or JSON output, prints each update.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let view = View::new(args.sort);
     let (tell, reads) = mpsc::channel(1);
@@ -76,12 +75,12 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         true => screen::show(&args.group, view, reads).await.map(|()| Answer::Yes).map_err(Failure::work),
         false => print(&args.group, view, reads, output, args.iterations.unwrap_or(u64::MAX)).await,
     };
-    // it ends its session, if ZooKeeper lets it
+    // let the reader close its session
     let _ = timeout(GOODBYE, reading).await;
     outcome
 }
 
-/// Prints each read. The last one tells how it ends: a group that cannot be read is no success.
+/// Prints each update. The last one determines the exit code.
 async fn print(
     group: &str,
     mut view: View,

@@ -1,4 +1,4 @@
-//! The view without a terminal: each read as tables, or as one line of JSON.
+//! Output without a terminal: each update as tables or as one line of JSON.
 
 use std::io::{self, Write};
 
@@ -11,7 +11,7 @@ use super::snapshot::{Member, Snapshot};
 use super::view::{Failure, Row, Totals, View};
 use crate::output::Output;
 
-/// What a line of JSON has of a group that was read.
+/// The JSON line for a successful read.
 #[derive(Serialize)]
 struct Read<'a> {
     taken_ms: i64,
@@ -35,7 +35,7 @@ struct ReadMember<'a> {
     owned: usize,
 }
 
-/// What a line of JSON has of one that could not be.
+/// The JSON line for a failed read.
 #[derive(Serialize)]
 struct NotRead<'a> {
     group: &'a str,
@@ -43,10 +43,7 @@ struct NotRead<'a> {
     failing_since_ms: i64,
 }
 
-/// Prints what the last read brought.
-///
-/// # Errors
-/// Of `out`.
+/// Prints the result of the last read.
 pub fn print(out: &mut impl Write, output: Output, group: &str, view: &View) -> io::Result<()> {
     match (output, &view.failure, view.latest()) {
         (Output::Json, Some(failure), _) => json(out, &not_read(group, failure)),
@@ -88,7 +85,7 @@ fn tables(out: &mut impl Write, view: &View, latest: &Snapshot) -> io::Result<()
     writeln!(out, "{}", cells::title(latest, latest.taken_ms))?;
     writeln!(out, "{}", cells::totals(&view.totals()))?;
     for error in &latest.errors {
-        writeln!(out, "not read: {}", crate::output::shown::shown(error))?;
+        writeln!(out, "warning: {}", crate::output::shown::shown(error))?;
     }
     table(out, cells::members(&view.members(), latest.taken_ms, ""))?;
     table(out, cells::partitions(&view.rows(), latest.taken_ms, ""))?;

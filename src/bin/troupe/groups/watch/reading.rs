@@ -1,4 +1,4 @@
-//! Reads a group again and again, and connects anew after a failure.
+//! Polls a group, and reconnects after a failure.
 
 use std::time::Duration;
 
@@ -15,21 +15,17 @@ use crate::exit::Failure;
 use crate::servers::{Servers, Settings};
 use crate::time::now_ms;
 
-/// Who reads a group.
 pub struct Reader {
     servers: Servers,
     group: String,
     settings: Settings,
     bootstrap: Option<Vec<ServerAddress>>,
-    /// A session that has not failed.
+    /// The open session, which is closed after any failure.
     zookeeper: Option<ZooKeeperAdmin>,
 }
 
 impl Reader {
-    /// Asks nobody yet: servers that are away are no error for who waits for them.
-    ///
-    /// # Errors
-    /// The command line.
+    /// Validates the arguments without connecting, because the command waits for unreachable servers.
     pub fn new(servers: Servers, group: String) -> Result<Self, Failure> {
         servers.require_one()?;
         if servers.zookeeper.is_some() {
@@ -39,7 +35,7 @@ impl Reader {
         Ok(Self { servers, group, settings, bootstrap, zookeeper: None })
     }
 
-    /// Until nobody takes what is read.
+    /// Sends snapshots until the receiver is dropped.
     pub async fn read_for_ever(mut self, every: Duration, reads: Sender<Result<Snapshot, String>>) {
         let mut ticks = interval(every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -86,7 +82,7 @@ impl Reader {
         if !zookeeper.group_exists(&self.group).await? {
             return Ok(Snapshot::absent(now_ms(), &self.group, Coordination::ZooKeeper));
         }
-        // those that stand in ZooKeeper come and go
+        // look up the brokers each time, because their registrations change
         let (brokers, warnings) = match &self.bootstrap {
             Some(servers) => bootstrapped(servers, &self.settings).await,
             None => registered(zookeeper, &self.settings).await,
@@ -107,7 +103,7 @@ impl Reader {
     }
 }
 
-/// The nodes are worth something without brokers.
+/// Unreachable brokers are only a warning: the data in ZooKeeper is useful without them.
 async fn bootstrapped(servers: &[ServerAddress], settings: &Settings) -> (Option<KafkaAdmin>, Vec<String>) {
     match KafkaAdmin::connect(servers.to_vec(), settings.connect_options()).await {
         Ok(kafka) => (Some(kafka), Vec::new()),

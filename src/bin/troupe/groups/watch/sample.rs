@@ -1,4 +1,4 @@
-//! A group for the tests: two members, four partitions, and things that are wrong.
+//! A test group with two members and four partitions.
 
 use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView};
 
@@ -7,8 +7,7 @@ use super::snapshot::Snapshot;
 /// 2017-03-20 08:53:20 UTC.
 pub const BEGUN_MS: i64 = 1_490_000_000_000;
 
-/// The group `mirror` `seconds` after [`BEGUN_MS`], each of its partitions read to `committed`, and 100 more each
-/// second to come.
+/// The group at `seconds` after [`BEGUN_MS`]. Each partition is at `committed` and grows by 100 records a second.
 pub fn view(seconds: i64, committed: i64) -> GroupView {
     let partitions = [("a", 0), ("a", 1), ("b", 2), ("b", 3)];
     let partitions = partitions.map(|(member, number)| partition(member, number, committed));

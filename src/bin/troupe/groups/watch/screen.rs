@@ -1,4 +1,4 @@
-//! The view on a terminal, live. However it ends, the terminal is as it was.
+//! The full-screen event loop. Restores the terminal on every exit.
 
 use std::io;
 use std::thread;
@@ -17,13 +17,13 @@ use crate::output::colours;
 use crate::output::diagnostics::Held;
 use crate::time::now_ms;
 
-/// How often it is drawn anew when nothing happens: ages go on.
+/// The redraw interval without events, which keeps ages current.
 const TICK: Duration = Duration::from_secs(1);
 
-/// The terminal while it is ours: raw, and its other screen. A panic gives it back too (ratatui's hook).
+/// Holds the terminal in raw mode on the alternate screen. On a panic, ratatui's hook restores it.
 struct Screen {
     terminal: DefaultTerminal,
-    // dropped after the terminal is given back: then the log is printed
+    // dropped after the terminal is restored, which prints the buffered log
     _log: Held,
 }
 
@@ -41,10 +41,7 @@ impl Drop for Screen {
     }
 }
 
-/// Shows what is read until somebody quits, or a signal ends it.
-///
-/// # Errors
-/// Of the terminal.
+/// Shows updates until the user quits or a signal arrives.
 pub async fn show(
     group: &str,
     mut view: View,
@@ -74,7 +71,7 @@ pub async fn show(
     }
 }
 
-/// What the terminal tells, from a thread of its own, which ends with the process: its reads cannot be ended.
+/// Reads terminal events on a thread. Reads cannot be cancelled, so the thread ends with the process.
 fn events() -> UnboundedReceiver<io::Result<Event>> {
     let (tell, events) = mpsc::unbounded_channel();
     thread::spawn(move || {

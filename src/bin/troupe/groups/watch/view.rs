@@ -1,6 +1,4 @@
-//! What is watched, and how somebody looks at it: no terminal, no clock.
-//!
-//! Reads and keys come in, rows come out; `draw` and `plain` print them.
+//! The state of the display. Snapshots and keys go in, and rows come out for `draw` and `plain`.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +7,15 @@ use serde::Serialize;
 
 use super::snapshot::{Member, Partition, Snapshot};
 
-/// How long it is said that a partition has moved.
+/// How long a change of owner is shown.
 const NEWS_MS: i64 = 60_000;
 
-/// A group that is watched.
 #[derive(Debug, Default)]
 pub struct View {
     latest: Option<Snapshot>,
-    /// The read before the latest, by partition: what is compared for rates.
+    /// The previous snapshot, for rates.
     before: Option<Before>,
-    /// Why the last reads failed; the latest good one stays.
+    /// Set while reads fail. The last good snapshot stays visible.
     pub failure: Option<Failure>,
     moves: BTreeMap<Key, Move>,
     pub sort: Sort,
@@ -40,34 +37,34 @@ struct Before {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub why: String,
-    /// Since when, in epoch milliseconds.
+    /// The time of the first failure, in epoch milliseconds.
     pub since_ms: i64,
 }
 
 /// A partition's last change of owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Move {
-    /// Who had it; none if nobody had.
+    /// The previous owner, if any.
     pub from: Option<String>,
-    /// When that was seen, in epoch milliseconds.
+    /// When the change was seen, in epoch milliseconds.
     pub seen_ms: i64,
 }
 
 /// The order of partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Sort {
-    /// The largest lag first, what is not known last
+    /// Largest lag first, unknown lag last
     #[default]
     Lag,
     /// By topic and partition
     Topic,
 }
 
-/// What is shown of the lists.
+/// A case-insensitive filter on both lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     pub text: String,
-    /// Whether keys go there.
+    /// Whether the filter is being edited.
     pub is_typed: bool,
 }
 
@@ -79,7 +76,7 @@ pub enum List {
     Members,
 }
 
-/// The first row shown of each list, and how many there is room for (what drawing said).
+/// The first visible row of each list, and the page height at the last draw.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scrolled {
     pub partitions: usize,
@@ -87,10 +84,10 @@ pub struct Scrolled {
     pub page: usize,
 }
 
-/// Whether to go on.
+/// The effect of a key on the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Then {
-    GoOn,
+    Continue,
     Quit,
 }
 
@@ -103,29 +100,28 @@ pub struct Row<'a> {
     pub committed_per_second: Option<f64>,
     /// By how much the lag grew per second.
     pub lag_per_second: Option<f64>,
-    /// Its last change of owner, for a minute.
+    /// The last change of owner, if within a minute.
     pub moved: Option<&'a Move>,
 }
 
-/// Over all partitions.
+/// Sums over all partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Totals {
-    /// Of those whose lag is known.
+    /// The sum of the known lags.
     pub total_lag: i64,
-    /// How many have a lag that is not known.
+    /// The number of partitions with an unknown lag.
     pub unknown_lags: usize,
-    /// Over the partitions that both reads know.
+    /// Counts only partitions with a lag in both snapshots.
     pub lag_per_second: Option<f64>,
     pub committed_per_second: Option<f64>,
 }
 
 impl View {
-    /// Of nothing yet.
     pub fn new(sort: Sort) -> Self {
         Self { sort, ..Self::default() }
     }
 
-    /// It was read at `now_ms`, or could not be.
+    /// Applies the result of a read.
     pub fn take(&mut self, read: Result<Snapshot, String>, now_ms: i64) {
         match read {
             Ok(snapshot) => self.read(snapshot),
@@ -133,7 +129,6 @@ impl View {
         }
     }
 
-    /// The group was read.
     pub fn read(&mut self, snapshot: Snapshot) {
         self.failure = None;
         let Some(last) = self.latest.take() else {
@@ -146,7 +141,6 @@ impl View {
         self.latest = Some(snapshot);
     }
 
-    /// It could not be.
     pub fn failed(&mut self, why: String, now_ms: i64) {
         let since_ms = self.failure.take().map_or(now_ms, |failure| failure.since_ms);
         self.failure = Some(Failure { why, since_ms });
@@ -162,7 +156,7 @@ impl View {
         for partition in &now.partitions {
             let key = key(partition);
             if let Some(was) = before.partitions.get(&key).filter(|was| was.owner != partition.owner) {
-                // who had it, past a moment when nobody did
+                // keep the previous owner across an interval without one
                 let known = self.moves.remove(&key).and_then(|it| it.from).filter(|_| was.owner.is_none());
                 let from = was.owner.clone().or(known);
                 self.moves.insert(key, Move { from, seen_ms: now.taken_ms });
@@ -170,7 +164,7 @@ impl View {
         }
     }
 
-    /// The partitions that the filter lets through, in order.
+    /// The partitions that match the filter, sorted.
     pub fn rows(&self) -> Vec<Row<'_>> {
         let partitions = self.latest.iter().flat_map(|it| &it.partitions);
         let mut rows: Vec<_> = partitions.filter(|it| self.shows(it)).map(|it| self.row(it)).collect();
@@ -201,7 +195,7 @@ impl View {
         (took_ms > 0).then(|| change as f64 * 1000.0 / took_ms as f64)
     }
 
-    /// Over all partitions, whatever the filter.
+    /// Sums over all partitions, ignoring the filter.
     pub fn totals(&self) -> Totals {
         let partitions = || self.latest.iter().flat_map(|it| &it.partitions);
         let rows: Vec<_> = partitions().map(|it| self.row(it)).collect();
@@ -214,7 +208,7 @@ impl View {
         }
     }
 
-    /// The members that the filter lets through, each with what it owns: `orders 0-3 5, returns 1`.
+    /// The members that match the filter, each with its partitions: `orders 0-3 5, returns 1`.
     pub fn members(&self) -> Vec<(&Member, String)> {
         let Some(latest) = &self.latest else { return Vec::new() };
         let mut owned: BTreeMap<&str, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
@@ -235,17 +229,16 @@ impl View {
         self.filter.text.is_empty() || text.to_lowercase().contains(&self.filter.text.to_lowercase())
     }
 
-    /// A key was pressed.
     pub fn press(&mut self, key: KeyEvent) -> Then {
         if key.kind == KeyEventKind::Release {
-            return Then::GoOn;
+            return Then::Continue;
         }
         if key.modifiers.contains(KeyModifiers::CONTROL) {
-            return if key.code == KeyCode::Char('c') { Then::Quit } else { Then::GoOn };
+            return if key.code == KeyCode::Char('c') { Then::Quit } else { Then::Continue };
         }
         if self.filter.is_typed {
             self.type_filter(key.code);
-            return Then::GoOn;
+            return Then::Continue;
         }
         match key.code {
             KeyCode::Char('q') | KeyCode::Esc => return Then::Quit,
@@ -257,7 +250,7 @@ impl View {
             }
             code => self.scroll(code),
         }
-        Then::GoOn
+        Then::Continue
     }
 
     /// Enter keeps the filter, Esc drops it.
@@ -305,7 +298,7 @@ fn by_key(partitions: Vec<Partition>) -> BTreeMap<Key, Partition> {
     partitions.into_iter().map(|it| (key(&it), it)).collect()
 }
 
-/// Partitions by topic, runs of numbers joined.
+/// Formats partitions by topic, with consecutive numbers as ranges.
 fn owns(topics: &BTreeMap<&str, Vec<i32>>) -> String {
     let topics = topics.iter().map(|(topic, numbers)| format!("{topic} {}", runs(numbers)));
     topics.collect::<Vec<_>>().join(", ")

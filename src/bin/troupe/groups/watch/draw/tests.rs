@@ -80,7 +80,7 @@ fn servers_that_are_away_leave_the_last_view() {
 }
 
 #[test]
-fn b27_odd_names_are_shown_as_text() {
+fn odd_names_are_shown_as_text() {
     let mut view = View::default();
     let mut group = sample_view(0, 0);
     group.group = "data/x:y\u{1b}[2J".into();
@@ -121,7 +121,7 @@ fn a_filter_is_shown_as_it_is_typed() {
     for key in ['/', 'o', 'r'] {
         view.press(KeyEvent::new(KeyCode::Char(key), KeyModifiers::NONE));
     }
-    assert!(screen(&mut view, 3, (80, 24)).contains("\n/or▏ Enter keeps it, Esc drops it\n"));
+    assert!(screen(&mut view, 3, (80, 24)).contains("\n/or▏ Enter to apply, Esc to clear\n"));
     view.press(KeyEvent::new(KeyCode::Enter, KeyModifiers::NONE));
     assert!(screen(&mut view, 3, (80, 24)).contains("/ filter: or"));
 }

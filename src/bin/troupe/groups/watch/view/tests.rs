@@ -108,11 +108,11 @@ fn keys_sort_filter_and_quit() {
     assert_eq!((shown(&view).len(), &view.filter), (4, &Filter::default()));
     press(&mut view, &[Char('/'), Char('p'), Char('-'), Char('b'), Enter]);
     assert_eq!((shown(&view), view.members().len()), (vec![2, 3], 1), "by member");
-    assert_eq!(press(&mut view, &[Char('x'), Char('q'), Esc]), [Then::GoOn, Then::Quit, Then::Quit]);
+    assert_eq!(press(&mut view, &[Char('x'), Char('q'), Esc]), [Then::Continue, Then::Quit, Then::Quit]);
     view.filter.is_typed = true;
     assert_eq!(view.press(KeyEvent::new(Char('c'), KeyModifiers::CONTROL)), Then::Quit, "also while typing");
     let released = KeyEvent::new_with_kind(Char('q'), KeyModifiers::NONE, KeyEventKind::Release);
-    assert_eq!(view.press(released), Then::GoOn);
+    assert_eq!(view.press(released), Then::Continue);
 }
 
 #[test]
