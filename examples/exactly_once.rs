@@ -1,23 +1,23 @@
-//! Exactly once into SQLite: what comes of a record, and how far its partition is, stand in one transaction. Troupe
-//! delivers each record at least once, and the database knows which it has; so a crash at any moment, and even two
-//! owners that both believe in themselves, change every balance once.
+//! Applies the topic `transfers` (key: customer, value: cents) to balances in SQLite exactly once. One transaction
+//! stores both the balances and the partition's position, so the handler recognizes redelivered records. Each transfer
+//! counts once after a crash, and even if a former owner of the partition is still writing.
 //!
-//! Nobody needs to seek: a record is acknowledged after its transaction, so what is committed is never ahead of the
-//! database, and tells only where to begin. (A database that was restored from a copy is behind: seek then.)
+//! No seek is needed: a record is acknowledged after its transaction, so the committed offset is never ahead of the
+//! database. Only after restoring the database from a backup do you have to seek to its positions.
 //!
-//! A topic that is deleted and made again counts from 0 again, and what is new would look as if it were there. So the
-//! first record of each partition is remembered by its timestamp, which brokers have from 0.10 on: where another stands
-//! in its place, or one before it comes, the partition stops and says so. Delete its row of `positions` to begin anew.
+//! A recreated topic starts again at offset 0, and its records would look like duplicates. To detect this, the handler
+//! stores the offset and timestamp (Kafka 0.10 or later) of each partition's first record. An earlier record, or a
+//! different one at that offset, stops the partition. Delete the partition's row in `positions` to start over.
 //!
-//! `cargo cluster up`, and beside it `cargo run --example exactly_once`, until Ctrl-C, or kill -9, and again; then
-//! `sqlite3 /tmp/balances.sqlite 'select * from balances'`. Another file: `--database PATH`.
-
-use std::error::Error;
+//! Try `kill -9` and a restart, then `sqlite3 /tmp/balances.sqlite 'select * from balances'`. Set `DATABASE` to use
+//! another file.
+//!
+//! Run: `ZOOKEEPER=host:2181 cargo run --example exactly_once`. Dependencies: kafka-troupe, actix, anyhow, rusqlite.
 
 use actix::prelude::*;
+use anyhow::Context as _;
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record, RecordBatch, Subscription};
 use rusqlite::{Connection, OptionalExtension, Transaction, TransactionBehavior};
-use troupe_cluster::ProduceRecord;
 
 struct Balances {
     database: Connection,
@@ -31,7 +31,7 @@ impl Handler<RecordBatch> for Balances {
     type Result = HandlerResult;
 
     fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
-        // a writer from the start, so that nobody else moves the position between our look and our write
+        // take the write lock first, so that the position cannot change between the read and the write
         let transaction = self.database.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let mut position = Position::read(&transaction, &batch)?;
         for record in batch.records() {
@@ -57,12 +57,12 @@ impl Handler<RecordBatch> for Balances {
     }
 }
 
-/// What the database has of a partition.
+/// The range of a partition's records that the database has applied.
 struct Position {
-    /// The first record that it was ever given, and that one's timestamp.
+    /// The offset and timestamp of the first record applied.
     first: i64,
     stamp: Option<i64>,
-    /// The first record that it does not have.
+    /// The offset of the next record to apply.
     next: i64,
 }
 
@@ -79,7 +79,7 @@ impl Position {
         Self { first: record.offset(), stamp: record.timestamp(), next: record.offset() }
     }
 
-    /// An error for a record of another topic of this name.
+    /// Fails if the record shows that the topic was recreated.
     fn check(&self, record: &Record) -> Result<(), String> {
         let is_first = record.offset() == self.first && record.timestamp() == self.stamp;
         if record.offset() > self.first || is_first {
@@ -87,7 +87,7 @@ impl Position {
         }
         let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
         Err(format!(
-            "{topic}-{partition} was made again: its record {offset} is not of the topic in the database"
+            "{topic}-{partition} was recreated (seen at offset {offset}); delete its row in `positions`"
         ))
     }
 }
@@ -103,26 +103,20 @@ fn open(path: &str) -> rusqlite::Result<Connection> {
 }
 
 #[actix::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let cluster = troupe_cluster::running()?;
-    cluster.fill("transfers", 4, (0..10_000).map(transfer))?;
-    let default = || format!("{}/balances.sqlite", std::env::temp_dir().display());
-    let path = troupe_cluster::argument("--database").unwrap_or_else(default);
-    println!("into {path}, until Ctrl-C");
+async fn main() -> anyhow::Result<()> {
+    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
+    let default = |_| format!("{}/balances.sqlite", std::env::temp_dir().display());
+    let path = std::env::var("DATABASE").unwrap_or_else(default);
+    println!("writing to {path} until Ctrl-C");
     open(&path)?;
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(cluster.zookeeper())
+        .zookeeper_connect(zookeeper)
         .group_id("exactly_once")
         .property("auto.offset.reset", "smallest")
         .build()?;
-    let make = move || Balances { database: open(&path).expect("it could be opened before") };
+    let make = move || Balances { database: open(&path).expect("cannot reopen the database") };
     let transfers = Subscription::topic("transfers").streams(2).handle_batches(500, make);
     let system = ConsumerSystem::builder(config).subscription(transfers).start().await?;
     system.run_until_terminated().await?;
     Ok(())
-}
-
-fn transfer(number: u32) -> ProduceRecord {
-    let customer = ["alice", "bob", "carol"][number as usize % 3];
-    ProduceRecord { key: Some(customer.into()), ..ProduceRecord::value((number % 1_000).to_string()) }
 }

@@ -1,25 +1,24 @@
-//! A running group moves its offsets from ZooKeeper to Kafka, as the page `kafka_troupe::migration` says: one step at a
-//! time, all members restarted one by one with the step's two properties, and a check before the next. Records go on
-//! being produced and handled.
+//! Moves a group's offsets from ZooKeeper to Kafka while it consumes the topic `jobs`, following
+//! `kafka_troupe::migration`. Each step restarts the members one at a time with new properties, and then checks the
+//! committed offsets.
 //!
-//! `cargo cluster up`, and beside it `cargo run --example migration`.
+//! Run: `ZOOKEEPER=host:2181 cargo run --example migration`. Dependencies: kafka-troupe, actix, anyhow.
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use actix::prelude::*;
+use anyhow::Context as _;
 use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record};
-use troupe_cluster::Running;
 
 const TOPIC: &str = "jobs";
 const MEMBERS: [&str; 2] = ["a", "b"];
-/// `offsets.storage` and `dual.commit.enabled`.
+/// Each step's `offsets.storage` and `dual.commit.enabled`.
 const STEPS: [(&str, &str); 3] = [("zookeeper", "false"), ("kafka", "true"), ("kafka", "false")];
 
-/// Another at each start.
+/// A new group, so that each run starts at the first step.
 fn group() -> String {
     format!("migration-{}", std::process::id())
 }
@@ -40,36 +39,34 @@ impl Handler<Record> for Jobs {
 }
 
 #[actix::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let cluster = troupe_cluster::running()?;
-    cluster.fill(TOPIC, 4, (0..1_000).map(|number| format!("job {number}")))?;
+async fn main() -> anyhow::Result<()> {
+    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
     let (handled, mut members) = (Arc::new(AtomicU64::new(0)), BTreeMap::new());
     for step in STEPS {
         for id in MEMBERS {
             if let Some(running) = members.remove(id) {
                 ConsumerHandle::shutdown(&running).await;
             }
-            members.insert(id, start(&cluster, id, step, &handled).await?);
-            cluster.client()?.produce(TOPIC, (0..100).map(|number| format!("more {number}").into()))?;
+            members.insert(id, start(&zookeeper, id, step, &handled).await?);
         }
         println!("offsets.storage={}, dual.commit.enabled={}", step.0, step.1);
-        check(&cluster, step).await?;
+        check(&members["a"], step).await?;
     }
     for member in members.into_values() {
         member.shutdown().await;
     }
-    println!("{} records handled", handled.load(Ordering::Relaxed));
+    println!("group {} handled {} records", group(), handled.load(Ordering::Relaxed));
     Ok(())
 }
 
 async fn start(
-    cluster: &Running,
+    zookeeper: &str,
     id: &str,
     (storage, dual): (&str, &str),
     handled: &Arc<AtomicU64>,
-) -> Result<ConsumerHandle, Box<dyn Error>> {
+) -> anyhow::Result<ConsumerHandle> {
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(cluster.zookeeper())
+        .zookeeper_connect(zookeeper)
         .group_id(group())
         .property("consumer.id", id)
         .property("auto.offset.reset", "smallest")
@@ -82,22 +79,28 @@ async fn start(
     Ok(builder.start().await?)
 }
 
-/// Before the next step, the stores of this one must have all: that is the check of the page's table.
-async fn check(cluster: &Running, (storage, dual): (&str, &str)) -> Result<(), Box<dyn Error>> {
-    let client = cluster.client()?;
-    let ends: BTreeMap<i32, i64> = (0..).zip(client.log_end_offsets(TOPIC)?).collect();
-    loop {
-        let in_zookeeper = cluster.zookeeper_offsets(&group(), TOPIC)?;
-        let in_kafka = client.committed_offsets(&group(), TOPIC)?;
-        let zookeeper_has_all = in_zookeeper == ends || (storage, dual) == ("kafka", "false");
-        if zookeeper_has_all && (in_kafka == ends || storage == "zookeeper") {
-            println!("  in ZooKeeper {}, in Kafka {}", sum(&in_zookeeper), sum(&in_kafka));
+/// Waits until each store that the step commits to has reached the log ends that were seen first.
+async fn check(member: &ConsumerHandle, (storage, dual): (&str, &str)) -> anyhow::Result<()> {
+    let (to_zookeeper, to_kafka) = (storage == "zookeeper" || dual == "true", storage == "kafka");
+    let mut targets = BTreeMap::new();
+    for _ in 0..300 {
+        let partitions = member.group().await?.partitions;
+        let reached = partitions.iter().filter(|partition| {
+            let Some(end) = partition.log_end else { return false };
+            let target = Some(*targets.entry(partition.partition).or_insert(end));
+            (!to_zookeeper || partition.committed_zookeeper >= target)
+                && (!to_kafka || partition.committed_kafka >= target)
+        });
+        if !partitions.is_empty() && reached.count() == partitions.len() {
+            let zookeeper: i64 =
+                partitions.iter().filter_map(|partition| partition.committed_zookeeper).sum();
+            let kafka: i64 = partitions.iter().filter_map(|partition| partition.committed_kafka).sum();
+            println!("  committed: {zookeeper} in ZooKeeper, {kafka} in Kafka");
             return Ok(());
         }
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        actix::clock::sleep(Duration::from_millis(200)).await;
     }
-}
-
-fn sum(offsets: &BTreeMap<i32, i64>) -> i64 {
-    offsets.values().sum()
+    anyhow::bail!(
+        "the offsets did not reach the end of the topic {TOPIC} within a minute; does the topic exist?"
+    )
 }

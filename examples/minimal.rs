@@ -1,11 +1,10 @@
-//! A topic, and an actor that is given its records: one by one, in order, and again if it fails.
+//! An actor that prints the topic `orders` until Ctrl-C. It receives each partition's records in order, and a record
+//! is retried if the handler fails. Start the program twice, and the two processes share the partitions.
 //!
-//! `cargo cluster up`, and beside it `cargo run --example minimal`, until Ctrl-C; start it twice, and the two share the
-//! partitions.
-
-use std::error::Error;
+//! Run: `ZOOKEEPER=host:2181 cargo run --example minimal`. Dependencies: kafka-troupe, actix, anyhow.
 
 use actix::prelude::*;
+use anyhow::Context as _;
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record};
 
 struct Printer;
@@ -24,11 +23,10 @@ impl Handler<Record> for Printer {
 }
 
 #[actix::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let cluster = troupe_cluster::running()?;
-    cluster.fill("orders", 4, (1..=20).map(|number| format!("order {number}")))?;
+async fn main() -> anyhow::Result<()> {
+    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(cluster.zookeeper())
+        .zookeeper_connect(zookeeper)
         .group_id("minimal")
         .property("auto.offset.reset", "smallest")
         .build()?;

@@ -1,20 +1,18 @@
-//! Records as a `futures::Stream`, where there is no actor to hand them to: a record counts as handled when the next is
-//! asked for.
+//! Reads the topic `numbers` as a `futures::Stream` and sums the first 100 values. A record is acknowledged when the
+//! next one is requested.
 //!
-//! `cargo cluster up`, and beside it `cargo run --example pull`: the sum of a hundred numbers.
+//! Run: `ZOOKEEPER=host:2181 cargo run --example pull`. Dependencies: kafka-troupe, actix, anyhow, futures-util.
 
-use std::error::Error;
-
+use anyhow::Context as _;
 use futures_util::{StreamExt, TryStreamExt};
 use kafka_troupe::{ConsumerConfig, ConsumerSystem};
 
 #[actix::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let cluster = troupe_cluster::running()?;
-    cluster.fill("numbers", 4, (1..=100).map(|number| number.to_string()))?;
+async fn main() -> anyhow::Result<()> {
+    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(cluster.zookeeper())
-        .group_id(format!("pull-{}", std::process::id())) // a new one: all of it, each time
+        .zookeeper_connect(zookeeper)
+        .group_id(format!("pull-{}", std::process::id())) // a new group, so that each run starts over
         .property("auto.offset.reset", "smallest")
         .build()?;
     let system = ConsumerSystem::builder(config).pull("numbers", 1).start().await?;

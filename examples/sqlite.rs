@@ -1,16 +1,16 @@
-//! At least once into SQLite: a handler answers `Ok` when its rows are written, and only then may a commit cover them.
-//! After a crash the records since the last commit come again, and here are rows twice; `exactly_once` is without that.
+//! Writes the topic `payments` (key: customer, value: cents) to SQLite at least once. The handler returns `Ok` after
+//! its rows are stored, and only then can their offsets be committed. After a crash, the records since the last commit
+//! are redelivered and inserted twice; the example `exactly_once` avoids that.
 //!
-//! `cargo cluster up`, and beside it `cargo run --example sqlite`, until Ctrl-C; then
-//! `sqlite3 /tmp/payments.sqlite 'select customer, sum(cents) from payments group by customer'`. Another file:
-//! `--database PATH`.
-
-use std::error::Error;
+//! To see the result: `sqlite3 /tmp/payments.sqlite 'select customer, sum(cents) from payments group by customer'`.
+//! Set `DATABASE` to use another file.
+//!
+//! Run: `ZOOKEEPER=host:2181 cargo run --example sqlite`. Dependencies: kafka-troupe, actix, anyhow, rusqlite.
 
 use actix::prelude::*;
+use anyhow::Context as _;
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, RecordBatch, Subscription};
 use rusqlite::Connection;
-use troupe_cluster::ProduceRecord;
 
 struct Payments {
     database: Connection,
@@ -23,7 +23,7 @@ impl Actor for Payments {
 impl Handler<RecordBatch> for Payments {
     type Result = HandlerResult;
 
-    /// A transaction for each batch, rolled back by any error: then all of it comes again.
+    /// Writes a batch in one transaction. An error rolls it back, and the whole batch is retried.
     fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
         let transaction = self.database.transaction()?;
         for record in batch.records() {
@@ -46,27 +46,21 @@ fn open(path: &str) -> rusqlite::Result<Connection> {
 }
 
 #[actix::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let cluster = troupe_cluster::running()?;
-    cluster.fill("payments", 4, (0..10_000).map(payment))?;
-    let default = || format!("{}/payments.sqlite", std::env::temp_dir().display());
-    let path = troupe_cluster::argument("--database").unwrap_or_else(default);
-    println!("into {path}, until Ctrl-C");
+async fn main() -> anyhow::Result<()> {
+    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
+    let default = |_| format!("{}/payments.sqlite", std::env::temp_dir().display());
+    let path = std::env::var("DATABASE").unwrap_or_else(default);
+    println!("writing to {path} until Ctrl-C");
     open(&path)?;
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(cluster.zookeeper())
+        .zookeeper_connect(zookeeper)
         .group_id("sqlite")
         .property("auto.offset.reset", "smallest")
         .build()?;
-    // each on a thread of its own, which it may block
-    let make = move || Payments { database: open(&path).expect("it could be opened before") };
+    // each handler has its own thread, so it may block
+    let make = move || Payments { database: open(&path).expect("cannot reopen the database") };
     let payments = Subscription::topic("payments").streams(2).handle_batches(500, make);
     let system = ConsumerSystem::builder(config).subscription(payments).start().await?;
     system.run_until_terminated().await?;
     Ok(())
-}
-
-fn payment(number: u32) -> ProduceRecord {
-    let customer = ["alice", "bob", "carol"][number as usize % 3];
-    ProduceRecord { key: Some(customer.into()), ..ProduceRecord::value((number % 1_000).to_string()) }
 }

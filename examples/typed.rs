@@ -1,17 +1,14 @@
-//! A handler that is given Protobuf messages instead of bytes, and a policy for what is none.
+//! Decodes the topic `readings` as Protobuf and skips invalid values, until Ctrl-C.
 //!
-//! `cargo cluster up`, and beside it `cargo run --example typed`, until Ctrl-C.
-
-use std::error::Error;
+//! Run: `ZOOKEEPER=host:2181 cargo run --example typed`. Dependencies: kafka-troupe, actix, anyhow, prost.
 
 use actix::prelude::*;
+use anyhow::Context as _;
 use kafka_troupe::{
     ConsumerConfig, ConsumerSystem, FailurePolicy, HandlerResult, Protobuf, Record, Subscription, Then,
 };
-use prost::Message as _;
-use troupe_cluster::ProduceRecord;
 
-/// In earnest: generated from a schema by `prost-build`.
+/// An application would generate this type from its schema with `prost-build`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Reading {
     #[prost(string, tag = "1")]
@@ -41,30 +38,19 @@ impl Handler<Record<Reading>> for Warmest {
 }
 
 #[actix::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let cluster = troupe_cluster::running()?;
-    cluster.fill("readings", 1, readings())?;
+async fn main() -> anyhow::Result<()> {
+    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(cluster.zookeeper())
+        .zookeeper_connect(zookeeper)
         .group_id("typed")
         .property("auto.offset.reset", "smallest")
         .build()?;
     let readings = Subscription::topic("readings")
         .decoder(Protobuf::<Reading>::new())
-        // by default its partition would stop, and say why
+        // by default, an invalid value stops its partition
         .on_failure(FailurePolicy::default().undecodable(Then::Skip))
         .handle(Warmest::default);
     let system = ConsumerSystem::builder(config).subscription(readings).start().await?;
     system.run_until_terminated().await?;
     Ok(())
-}
-
-/// One invalid value, then a thousand readings, of which the last is the warmest.
-fn readings() -> impl Iterator<Item = ProduceRecord> {
-    let reading = |number: u32| Reading {
-        sensor: format!("sensor-{}", number % 10),
-        celsius: f64::from((number + 28) * 37 % 1_000) / 10.0,
-    };
-    let readings = (0..1_000).map(move |number| ProduceRecord::value(reading(number).encode_to_vec()));
-    std::iter::once(ProduceRecord::value("no reading")).chain(readings)
 }

@@ -1,16 +1,15 @@
-//! An actix-web app that consumes: its own routes, and beside them health, metrics and the dashboard.
+//! An actix-web application that counts the records of the topic `clicks`. Next to its own route, it serves health
+//! checks, metrics and the dashboard at <http://127.0.0.1:8080/troupe/>. Set `PORT` to use another port.
 //!
-//! `cargo cluster up`, and beside it `cargo run --example web`, until Ctrl-C; then open
-//! <http://127.0.0.1:8080/troupe/>. Another port: `--port PORT`.
+//! Run: `ZOOKEEPER=host:2181 cargo run --example web`.
+//! Dependencies: kafka-troupe (feature `web`), actix, actix-web, anyhow.
 
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::thread;
-use std::time::Duration;
 
 use actix::prelude::*;
 use actix_web::{App, HttpServer, web};
+use anyhow::Context as _;
 use kafka_troupe::web::Dashboard;
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record};
 
@@ -35,18 +34,11 @@ async fn count(clicks: web::Data<Clicks>) -> String {
 }
 
 #[actix::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let cluster = troupe_cluster::running()?;
-    cluster.fill("clicks", 8, (0..1_000).map(|number| format!("click {number}")))?;
-    let (client, clicks) = (cluster.client()?, Clicks::default());
-    // a topic in which something happens
-    thread::spawn(move || {
-        while client.produce("clicks", (0..100).map(|number| format!("click {number}").into())).is_ok() {
-            thread::sleep(Duration::from_secs(1));
-        }
-    });
+async fn main() -> anyhow::Result<()> {
+    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
+    let clicks = Clicks::default();
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(cluster.zookeeper())
+        .zookeeper_connect(zookeeper)
         .group_id("web")
         .property("auto.offset.reset", "smallest")
         .build()?;
@@ -58,10 +50,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let scope = kafka_troupe::web::scope("/troupe", &dashboard);
         App::new().app_data(web::Data::new(clicks.clone())).route("/", web::get().to(count)).service(scope)
     };
-    let port = troupe_cluster::argument("--port").map_or(Ok(8080), |port| port.parse())?;
+    let port = std::env::var("PORT").map_or(Ok(8080), |port| port.parse()).context("invalid PORT")?;
     let server = HttpServer::new(app).workers(1).bind(("127.0.0.1", port))?;
     println!("http://{}/troupe/", server.addrs()[0]);
-    // until Ctrl-C or SIGTERM; the consumer then leaves its group
+    // runs until Ctrl-C or SIGTERM; the consumer then leaves its group
     server.run().await?;
     consumer.shutdown().await;
     Ok(())

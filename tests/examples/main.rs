@@ -1,7 +1,6 @@
-//! Each example as its reader runs it, against one real cluster: what it prints, writes and commits.
+//! Runs each example against one shared real cluster, and checks what it prints, writes and commits.
 //!
-//! `cargo test` builds the examples beside this; `cargo test --test examples` alone does not, so then
-//! `cargo build --examples` first.
+//! `cargo test` builds the examples. Before `cargo test --test examples`, run `cargo build --examples`.
 
 mod databases;
 mod manual;

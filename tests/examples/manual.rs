@@ -8,7 +8,6 @@ use crate::process::{Example, cluster};
 fn the_program_of_the_readme_consumes_until_it_is_terminated() {
     let (_, program) = include_str!("../../examples/quickstart.rs").split_once("\n\n").unwrap();
     assert!(include_str!("../../README.md").contains(program), "the README differs from the example");
-    cluster().fill("events", 4, (0..20).map(|number| format!("event {number}"))).unwrap();
     let mut example = Example::start("quickstart", &[]);
     example.wait_until("all records", |lines| {
         let events = lines.iter().filter(|line| line.contains(": event ")).count();

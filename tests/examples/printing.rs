@@ -1,26 +1,22 @@
-//! Examples that show what they do by printing it.
+//! Examples that print their results.
 
 use std::collections::BTreeSet;
 use std::process::Command;
-
-use tempfile::TempDir;
+use std::thread;
+use std::time::Duration;
 
 use crate::process::{Example, cluster, program};
 
-/// All of it, by ZooKeeper.
+/// The sum of a group's offsets in ZooKeeper.
 fn committed(group: &str, topic: &str) -> i64 {
-    cluster().zookeeper_offsets(group, topic).expect("ZooKeeper answers").values().sum()
+    cluster().zookeeper_offsets(group, topic).unwrap().values().sum()
 }
 
 #[test]
-fn without_a_cluster_an_example_says_in_words_how_to_start_one() {
-    let nowhere = TempDir::new().expect("a folder");
-    let ended = Command::new(program("minimal"))
-        .env("TROUPE_CLUSTER_CACHE", nowhere.path())
-        .output()
-        .expect("it runs");
-    let said = String::from_utf8_lossy(&ended.stderr);
-    assert_eq!(said, "Error: no cluster is running: start one with `cargo cluster up`\n");
+fn without_an_address_an_example_names_the_variable_to_set() {
+    let ended = Command::new(program("minimal")).env_remove("ZOOKEEPER").output().unwrap();
+    let error = String::from_utf8_lossy(&ended.stderr);
+    assert!(error.starts_with("Error: set ZOOKEEPER to"), "{error}");
     assert!(!ended.status.success());
 }
 
@@ -31,7 +27,7 @@ fn minimal_prints_each_record_and_commits_when_it_ends() {
         let orders: BTreeSet<_> = lines.iter().filter_map(|line| line.split_once(": order ")).collect();
         if orders.len() == 20 { Ok(()) } else { Err(lines.join("\n")) }
     });
-    assert_eq!(committed("minimal", "orders"), 0, "by auto.commit.interval.ms, in a minute");
+    assert_eq!(committed("minimal", "orders"), 0, "the first automatic commit is due after a minute");
     example.terminate();
     assert_eq!(committed("minimal", "orders"), 20);
 }
@@ -43,7 +39,7 @@ fn pull_sums_up() {
 }
 
 #[test]
-fn typed_is_given_messages_and_passes_over_what_is_none() {
+fn typed_decodes_messages_and_skips_invalid_values() {
     let mut example = Example::start("typed", &[]);
     example.wait_for_line("the warmest of all", |line| line.ends_with("99.9 °C"));
     example.terminate();
@@ -52,33 +48,39 @@ fn typed_is_given_messages_and_passes_over_what_is_none() {
 
 #[test]
 fn migration_moves_the_offsets_without_losing_or_repeating_a_record() {
-    let lines = Example::start("migration", &[]).succeeds();
-    let stores: Vec<_> = lines.iter().filter(|line| line.starts_with("  in ")).collect();
-    assert_eq!(stores.len(), 3, "{lines:?}");
-    assert_eq!(stores[0], "  in ZooKeeper 1200, in Kafka 0");
-    assert_eq!(stores[1], "  in ZooKeeper 1400, in Kafka 1400");
-    // ZooKeeper's stand still when the last member has left step 2, with what that had of the hundred of then
-    let third =
-        stores[2].strip_prefix("  in ZooKeeper ").and_then(|rest| rest.strip_suffix(", in Kafka 1600"));
-    let in_zookeeper: u64 = third.and_then(|number| number.parse().ok()).expect(stores[2]);
-    assert!((1_400..=1_500).contains(&in_zookeeper), "{stores:?}");
-    assert_eq!(lines.last().map(String::as_str), Some("1600 records handled"));
+    let client = cluster().client().unwrap();
+    let example = thread::spawn(|| Example::start("migration", &[]).succeeds());
+    while !example.is_finished() {
+        client.produce("jobs", (0..4).map(|number| format!("job {number}").into())).unwrap();
+        thread::sleep(Duration::from_millis(20));
+    }
+    let lines = example.join().unwrap();
+    let numbers =
+        |line: &String| line.split(' ').filter_map(|word| word.parse::<i64>().ok()).collect::<Vec<_>>();
+    let stores: Vec<_> =
+        lines.iter().filter(|line| line.starts_with("  committed:")).flat_map(numbers).collect();
+    // ZooKeeper and Kafka after each step
+    assert!(matches!(stores[..], [(1_000..), 0, (1_000..), (1_000..), _, (1_000..)]), "{lines:?}");
+    let last = lines.last().unwrap();
+    let group = last.split(' ').nth(1).unwrap();
+    let in_kafka: i64 = client.committed_offsets(group, "jobs").unwrap().values().sum();
+    assert_eq!(numbers(last), [in_kafka], "each committed record was handled once");
 }
 
 #[test]
-fn dead_letters_are_kept_mended_and_welcomed() {
+fn dead_letters_are_stored_repaired_and_handled() {
     let mut example = Example::start("dead_letters", &[]);
     example.wait_until("twenty welcomes", |lines| {
         let welcomed: BTreeSet<_> = lines.iter().filter_map(|line| line.strip_prefix("welcome, ")).collect();
         if welcomed.len() == 20 { Ok(()) } else { Err(lines.join("\n")) }
     });
-    let given_up = example.lines().into_iter().filter(|line| line.ends_with("is no address, 3 times"));
-    assert_eq!(given_up.collect::<BTreeSet<_>>().len(), 5, "{:?}", example.lines());
+    let rejected = example.lines().into_iter().filter(|line| line.ends_with("(3 attempts)"));
+    assert_eq!(rejected.collect::<BTreeSet<_>>().len(), 5, "{:?}", example.lines());
     example.terminate();
     let ends = |topic| {
         let ends = cluster().client().and_then(|client| client.log_end_offsets(topic));
-        ends.expect("the broker answers").iter().sum::<i64>()
+        ends.unwrap().iter().sum::<i64>()
     };
-    assert_eq!((ends("signups"), ends("signups.dead")), (25, 5));
-    assert_eq!((committed("signups", "signups"), committed("mending", "signups.dead")), (25, 5));
+    assert_eq!((ends("signups"), ends("signups.dead")), (20, 5));
+    assert_eq!((committed("signups", "signups"), committed("repairs", "signups.dead")), (20, 5));
 }

@@ -1,4 +1,4 @@
-//! Examples as processes.
+//! Runs examples as child processes.
 
 use std::fmt::Display;
 use std::io::{BufRead, BufReader};
@@ -13,12 +13,15 @@ use troupe_cluster::{Cluster, KafkaVersion, Running};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-static CLUSTER: LazyLock<Cluster> =
-    LazyLock::new(|| Cluster::start(KafkaVersion::V3_9_1, 1).expect("a cluster starts"));
+static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| {
+    let cluster = Cluster::start(KafkaVersion::V3_9_1, 1).unwrap();
+    Running::at(&cluster.zookeeper_connect()).unwrap().create_samples().unwrap();
+    cluster
+});
 
-/// One for all tests: each example has its own topics and group.
+/// The shared cluster, with the topics of `cargo cluster samples`. Each example has its own topics and group.
 pub fn cluster() -> Running {
-    Running::at(&CLUSTER.zookeeper_connect()).expect("its broker is registered")
+    Running::at(&CLUSTER.zookeeper_connect()).unwrap()
 }
 
 /// A running example; it is killed when this is dropped.
@@ -26,56 +29,56 @@ pub struct Example {
     name: &'static str,
     child: Child,
     lines: Arc<Mutex<Vec<String>>>,
+    reader: thread::JoinHandle<()>,
 }
 
 impl Example {
-    /// As built by `cargo test`, against the cluster of the tests.
-    pub fn start(name: &'static str, arguments: &[&str]) -> Self {
+    /// Starts an example with the shared cluster's address and the given environment variables.
+    pub fn start(name: &'static str, environment: &[(&str, &str)]) -> Self {
         let program = program(name);
         let mut child = Command::new(&program)
-            .args(["--zookeeper", cluster().zookeeper()])
             .env("ZOOKEEPER", cluster().zookeeper())
-            .args(arguments)
+            .envs(environment.iter().copied())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap_or_else(|error| panic!("{}: {error}: run `cargo build --examples`", program.display()));
         let lines = Arc::<Mutex<Vec<String>>>::default();
-        let (read, output) = (Arc::clone(&lines), child.stdout.take().expect("it is piped"));
-        thread::spawn(move || {
+        let (read, output) = (Arc::clone(&lines), child.stdout.take().unwrap());
+        let reader = thread::spawn(move || {
             for line in BufReader::new(output).lines().map_while(Result::ok) {
-                read.lock().expect("nobody panics with it").push(line);
+                read.lock().unwrap().push(line);
             }
         });
-        Self { name, child, lines }
+        Self { name, child, lines, reader }
     }
 
-    /// What it has printed so far.
+    /// The lines printed so far.
     pub fn lines(&self) -> Vec<String> {
-        self.lines.lock().expect("nobody panics with it").clone()
+        self.lines.lock().unwrap().clone()
     }
 
-    /// Waits for a line that it prints.
+    /// Waits for a matching line and returns it.
     pub fn wait_for_line(&mut self, what: &str, is: impl Fn(&str) -> bool) -> String {
         let mut found = None;
         self.wait_until(what, |lines| {
             found = lines.iter().find(|line| is(line)).cloned();
             if found.is_some() { Ok(()) } else { Err(lines.join("\n")) }
         });
-        found.expect("it was waited for")
+        found.unwrap()
     }
 
-    /// Waits until its lines are as wanted, which it must live to see.
+    /// Waits until `look` accepts the output, and panics if the example exits first.
     pub fn wait_until<E: Display>(&mut self, what: &str, mut look: impl FnMut(&[String]) -> Result<(), E>) {
         until(&format!("{}: {what}", self.name), || {
-            // before the look: what it did in the end counts
-            let ended = self.child.try_wait().expect("it is our child");
+            // check for an exit first, so that the final output is included
+            let ended = self.child.try_wait().unwrap();
             look(&self.lines()).inspect_err(|seen| {
                 assert!(ended.is_none(), "{} ended: {ended:?}, without {what}: {seen}", self.name);
             })
         });
     }
 
-    /// By SIGTERM, as an operator does, once it listens to that; it must end well.
+    /// Sends SIGTERM once the example handles it, and asserts a successful exit.
     pub fn terminate(mut self) {
         let status = format!("/proc/{}/status", self.child.id());
         self.wait_until("a handler of SIGTERM", |_| {
@@ -88,45 +91,45 @@ impl Example {
         self.succeeds();
     }
 
-    /// Waits for its end, which must be a success; gives what it printed.
+    /// Waits for a successful exit and returns the output.
     pub fn succeeds(&mut self) -> Vec<String> {
         let mut status: Option<ExitStatus> = None;
         until(&format!("{} ends", self.name), || {
-            status = self.child.try_wait().expect("it is our child");
-            status.map(drop).ok_or("it runs")
+            status = self.child.try_wait().unwrap();
+            status.filter(|_| self.reader.is_finished()).map(drop).ok_or("still running")
         });
         assert!(status.is_some_and(|status| status.success()), "{}: {status:?}", self.name);
         self.lines()
     }
 
-    /// As kill -9 does.
+    /// Kills the example with SIGKILL.
     pub fn kill(mut self) {
         self.signal(Signal::KILL);
-        self.child.wait().expect("it is our child");
+        self.child.wait().unwrap();
     }
 
     fn signal(&self, signal: Signal) {
-        let id = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).expect("a process id");
-        kill_process(id, signal).expect("it is our child, and not waited for yet");
+        let id = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).unwrap();
+        kill_process(id, signal).unwrap();
     }
 }
 
 impl Drop for Example {
     fn drop(&mut self) {
-        // an error: it has ended
+        // fails if the process has already exited
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Beside the folder of this test.
+/// The path of an example's executable.
 pub fn program(name: &str) -> PathBuf {
-    let test = std::env::current_exe().expect("the test has a path");
-    let folder = test.ancestors().nth(2).expect("it is in target/PROFILE/deps");
+    let test = std::env::current_exe().unwrap();
+    let folder = test.ancestors().nth(2).unwrap();
     folder.join("examples").join(name)
 }
 
-/// Looks every 5 ms until it is so.
+/// Polls `look` every 5 ms until it succeeds.
 pub fn until<E: Display>(what: &str, mut look: impl FnMut() -> Result<(), E>) {
     let began = Instant::now();
     while let Err(seen) = look() {

@@ -1,45 +1,45 @@
-//! Programs that tests need, from Debian's packages.
+//! Installs missing programs from Debian packages, and reports the progress of downloads.
 
 use std::env;
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, flock};
+use tempfile::NamedTempFile;
 
-use crate::error::ClusterError;
+use crate::error::{ClusterError, tail};
 
 #[cfg(test)]
 mod tests;
 
-/// How long somebody else's apt, such as the machine's own updates, is waited for.
+/// How long to wait for another apt process, such as an unattended upgrade.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Whether a program is in one of the folders.
+/// Whether a folder in `path` contains `program`.
 fn has(path: &OsStr, program: &str) -> bool {
     env::split_paths(path).any(|folder| folder.join(program).is_file())
 }
 
-/// Sees to it that a program is there that a test needs: `package` is Debian's that has it. Root installs it where it is
-/// missing, one test after the other.
+/// Installs the Debian package `package` unless `program` is on the `PATH`. Concurrent callers take turns.
 ///
 /// # Errors
-/// [`ClusterError::Fetch`]: it is not there, and we are not root, so that somebody else has to install it; or `apt-get`
-/// cannot.
+/// [`ClusterError::Fetch`] if the program is missing and the user is not root, or `apt-get` is missing or fails.
 pub fn debian_program(program: &str, package: &str) -> Result<(), ClusterError> {
     Installer::here().ensure(program, package)
 }
 
-/// Who installs, and from where: another in tests.
+/// The environment of an installation, which tests replace.
 #[derive(Clone)]
 struct Installer {
     path: OsString,
     is_root: bool,
-    /// A folder of apt's: locked, it is one queue for all tests, processes and target folders of the machine.
+    /// The folder whose lock serializes installations across all processes on the machine.
     queue: PathBuf,
     patience: Duration,
     pause: Duration,
@@ -61,25 +61,25 @@ impl Installer {
             return Ok(());
         }
         if !self.is_root || !has(&self.path, "apt-get") {
-            let what = format!("this needs {program}, of Debian's package {package}: install it");
+            let what = format!("{program} is not on the PATH; install it (Debian package {package})");
             return Err(ClusterError::Fetch { what });
         }
         let _turn = queue(&self.queue)?;
-        // whoever was before us may have installed it
+        // the previous holder of the lock may have installed it
         if has(&self.path, program) {
             return Ok(());
         }
-        tell(&format!("installing {package} by apt-get"));
+        report(&format!("installing {package} with apt-get"));
         self.apt(&["update", "-q"])?;
         self.apt(&["install", "-q", "-y", "--no-install-recommends", package])?;
         if has(&self.path, program) {
             return Ok(());
         }
-        let what = format!("apt-get has installed {package}, but no {program} is on the PATH");
+        let what = format!("apt-get installed {package}, but {program} is still not on the PATH");
         Err(ClusterError::Fetch { what })
     }
 
-    /// Again as long as somebody else has apt's lists or archives, which its own time-out does not cover.
+    /// Runs apt-get, retrying while apt's lists or archives are locked: apt's own timeout covers only dpkg's lock.
     fn apt(&self, arguments: &[&str]) -> Result<(), ClusterError> {
         let began = Instant::now();
         loop {
@@ -90,7 +90,7 @@ impl Installer {
                 Err(ClusterError::Fetch { what }) if is_locked(&what) => {
                     if began.elapsed() >= self.patience {
                         let what = format!(
-                            "another process has had apt's lock for {:?}: end it, or install by hand: {what}",
+                            "another process has held apt's lock for {:?}; stop it, or install the package yourself: {what}",
                             self.patience
                         );
                         return Err(ClusterError::Fetch { what });
@@ -103,12 +103,12 @@ impl Installer {
     }
 }
 
-/// As apt says it of its lists, its archives and dpkg.
-fn is_locked(said: &str) -> bool {
-    said.contains("Could not get lock") || said.contains("Unable to lock")
+/// Whether apt's output reports a lock on its lists, its archives or dpkg.
+fn is_locked(output: &str) -> bool {
+    output.contains("Could not get lock") || output.contains("Unable to lock")
 }
 
-/// Waits for our turn with a folder or file; it ends with the handle, and so with the process at the latest.
+/// Waits for an exclusive lock on a folder or file. The lock is released when the handle is closed.
 pub(crate) fn queue(at: &Path) -> Result<File, ClusterError> {
     let failed = || ClusterError::io(format!("lock {}", at.display()));
     let handle = File::open(at).map_err(failed())?;
@@ -116,19 +116,41 @@ pub(crate) fn queue(at: &Path) -> Result<File, ClusterError> {
     Ok(handle)
 }
 
-/// Says on standard error why it takes long; not by `eprintln!`, which the test harness holds back.
-pub(crate) fn tell(what: &str) {
+/// Prints a progress line to standard error. The test harness would capture `eprintln!`.
+pub(crate) fn report(what: &str) {
     // a closed standard error is no reason to stop
     let _ = writeln!(io::stderr(), "cluster: {what}");
 }
 
-/// Runs a command to its end; its output is kept for the error.
+/// Runs Maven or apt-get to completion, and reports its progress every three seconds.
 pub(crate) fn run(command: &mut Command) -> Result<(), ClusterError> {
-    let output = command.output().map_err(ClusterError::io(format!("run {command:?}")))?;
-    if output.status.success() {
+    run_with_progress(command, Duration::from_secs(3), report)
+}
+
+fn run_with_progress(
+    command: &mut Command,
+    interval: Duration,
+    mut progress: impl FnMut(&str),
+) -> Result<(), ClusterError> {
+    let (program, began) = (command.get_program().display().to_string(), Instant::now());
+    let failed = || ClusterError::io(format!("run {program}"));
+    let log = NamedTempFile::new().map_err(failed())?;
+    let writer = || log.as_file().try_clone().map_err(failed());
+    let output = || String::from_utf8_lossy(&fs::read(log.path()).unwrap_or_default()).into_owned();
+    let mut child =
+        command.stdin(Stdio::null()).stdout(writer()?).stderr(writer()?).spawn().map_err(failed())?;
+    let (sender, exited) = mpsc::channel();
+    thread::spawn(move || sender.send(child.wait()));
+    let status = loop {
+        if let Ok(status) = exited.recv_timeout(interval) {
+            break status.map_err(failed())?;
+        }
+        let is_download = |line: &&str| line.starts_with("Get:") || line.contains("Downloaded from ");
+        let files = output().lines().filter(is_download).count();
+        progress(&format!("{program}: {files} files downloaded, {} s elapsed", began.elapsed().as_secs()));
+    };
+    if status.success() {
         return Ok(());
     }
-    let said = [output.stdout, output.stderr].concat();
-    let what = format!("{command:?} failed ({}):\n{}", output.status, String::from_utf8_lossy(&said));
-    Err(ClusterError::Fetch { what })
+    Err(ClusterError::Fetch { what: format!("{command:?} failed ({status}):\n{}", tail(log.path())) })
 }

@@ -1,4 +1,4 @@
-//! One error for all of the crate.
+//! The crate's error type.
 
 use std::{
     fmt, fs, io,
@@ -18,36 +18,36 @@ pub enum ClusterError {
         /// The operating system's reason.
         source: io::Error,
     },
-    /// A Java runtime, Maven or a jar could not be had.
+    /// Java, Maven or a jar could not be installed.
     #[error("{what}")]
     Fetch {
         /// What is missing and what to install, or what Maven printed.
         what: String,
     },
-    /// A server is not in the state that the call needs, or ended by itself.
+    /// A server is in the wrong state for the call, or exited unexpectedly.
     #[error("{server} {what}; last lines of {}:\n{tail}", log.display())]
     Server {
         /// Name of the process, for example `broker-0`.
         server: String,
-        /// What it did or did not do.
+        /// What went wrong.
         what: String,
         /// Its log file.
         log: PathBuf,
-        /// The last lines of the log, kept here because the file goes with the cluster.
+        /// The last lines of the log, kept here because the file is deleted with the cluster.
         tail: String,
     },
     /// A condition did not come true in time.
-    #[error("{what}: not within {within:?}; last seen: {seen}")]
+    #[error("timed out after {within:?} waiting for {what}; last seen: {seen}")]
     TimedOut {
         /// The condition that was waited for.
         what: String,
-        /// The time that was given.
+        /// The timeout.
         within: Duration,
-        /// What was seen instead at the last look.
+        /// The last state observed.
         seen: String,
     },
     /// A broker answered a request with an error code of the Kafka protocol.
-    #[error("{api} of {what}: broker answered error code {code} {message}")]
+    #[error("{api} for {what} failed with error code {code} {message}")]
     Kafka {
         /// The request.
         api: &'static str,
@@ -55,15 +55,15 @@ pub enum ClusterError {
         what: String,
         /// Error code of the Kafka protocol guide.
         code: i16,
-        /// The broker's own words, if the response has any.
+        /// The broker's error message, if the response has one.
         message: String,
     },
-    /// A caller's argument cannot be served.
+    /// An argument is invalid.
     #[error("{0}")]
     Invalid(String),
 }
 
-/// As for people: it is what `main` of an example ends with, which shows an error so.
+/// Uses the `Display` text, because `unwrap` and a failing test print the `Debug` form.
 impl fmt::Debug for ClusterError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -84,7 +84,7 @@ impl ClusterError {
 }
 
 /// The last lines of a log, bounded so that an error stays readable.
-fn tail(log: &Path) -> String {
+pub(crate) fn tail(log: &Path) -> String {
     let text = fs::read(log).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     lines[lines.len().saturating_sub(15)..].join("\n")

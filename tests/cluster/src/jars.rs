@@ -1,6 +1,6 @@
-//! The jars of a release, fetched once by Maven into a cache under the target folder.
+//! Downloads the jars of a Kafka release with Maven, and caches them under the target folder.
 
-use crate::debian::{debian_program, queue, run, tell};
+use crate::debian::{debian_program, queue, report, run};
 use crate::{ClusterError, KafkaVersion, version::Release};
 use std::{
     env,
@@ -22,12 +22,15 @@ pub fn cache_root() -> PathBuf {
     env::var_os("TROUPE_CLUSTER_CACHE").map_or_else(|| target().join("cluster"), PathBuf::from)
 }
 
-/// The folder with all jars of a version, fetching them (and, as root, a JDK and Maven) if they are missing.
-pub(crate) fn jars(version: KafkaVersion) -> Result<PathBuf, ClusterError> {
+/// Returns the folder with a version's jars, downloading them if needed. As root, it also installs a JDK and Maven.
+///
+/// # Errors
+/// [`ClusterError::Fetch`] if Java or Maven is missing and cannot be installed, or the download fails.
+pub fn jars(version: KafkaVersion) -> Result<PathBuf, ClusterError> {
     let root = cache_root();
     let folder = root.join(version.to_string());
     let pom = pom(&version.release());
-    // a row of the table that has changed since is fetched anew
+    // a release whose dependencies have changed is downloaded again
     let complete = || fs::read_to_string(folder.join("pom.xml")).is_ok_and(|fetched| fetched == pom);
     debian_program("java", JDK)?;
     if complete() {
@@ -36,7 +39,7 @@ pub(crate) fn jars(version: KafkaVersion) -> Result<PathBuf, ClusterError> {
     debian_program("mvn", "maven")?;
     let _lock = lock(&root)?;
     if !complete() {
-        tell(&format!("fetching Kafka {version} and what it needs by Maven into {}", folder.display()));
+        report(&format!("downloading Kafka {version} with Maven into {}", folder.display()));
         fetch(&pom, &folder)?;
     }
     Ok(folder)
@@ -47,14 +50,13 @@ pub(crate) fn ensure_compiler() -> Result<(), ClusterError> {
     debian_program("javac", JDK)
 }
 
-/// Lets parallel test binaries queue.
+/// Locks the cache against other processes.
 fn lock(root: &Path) -> Result<File, ClusterError> {
     fs::create_dir_all(root).map_err(ClusterError::io(format!("create {}", root.display())))?;
     queue(root)
 }
 
-/// Lets Maven copy the release and all it depends on, then renames the result into place, so that a folder that
-/// exists is complete.
+/// Downloads the release into a temporary folder and renames it, so that an existing folder is always complete.
 fn fetch(pom: &str, folder: &Path) -> Result<(), ClusterError> {
     let mut work = folder.as_os_str().to_owned();
     work.push(".fetching");
@@ -68,7 +70,7 @@ fn fetch(pom: &str, folder: &Path) -> Result<(), ClusterError> {
     fs::create_dir_all(&work).map_err(failed("create"))?;
     fs::write(work.join("pom.xml"), pom).map_err(failed("write pom.xml in"))?;
     let mut maven = Command::new("mvn");
-    maven.args(["-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=."]).current_dir(&work);
+    maven.args(["-B", "dependency:copy-dependencies", "-DoutputDirectory=."]).current_dir(&work);
     run(&mut maven)?;
     fs::rename(&work, folder).map_err(failed("rename"))
 }

@@ -102,7 +102,7 @@ impl Keeper {
         if let Some(status) = self.ended()? {
             return Err(ClusterError::server(
                 &self.name,
-                format!("has ended by itself: {status}"),
+                format!("exited unexpectedly: {status}"),
                 &self.log,
             ));
         }

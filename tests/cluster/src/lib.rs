@@ -25,7 +25,7 @@
 //! - [`Proxy`]: a network between a client and a server that fails on purpose.
 //! - `golden/regenerate` (a script): asks the real assignors of three generations, for proto's tests of ours.
 //! - `wire`, `batch`, [`Client`]: the few Kafka requests that tests need: topics, produce, end offsets.
-//! - [`running`]: the cluster that `cargo cluster up` has started, or another, for examples.
+//! - [`Running`]: a cluster started elsewhere, such as by `cargo cluster up`; `samples`: the examples' topics.
 //! - [`TransactionLog`]: what a ZooKeeper server has written, read from its files.
 //! - `groups`, [`StoredOffset`]: what brokers store of consumer groups, and what their topic remembers.
 //! - `generation`: at which versions of them; `admin`, `znodes`: topics of brokers that have no requests for them.
@@ -72,6 +72,7 @@ mod program;
 mod properties;
 mod proxy;
 mod running;
+mod samples;
 mod scratch;
 mod segment;
 mod server;
@@ -89,7 +90,7 @@ pub use cluster::{Cluster, ClusterBuilder};
 pub use debian::debian_program;
 pub use ensemble::Ensemble;
 pub use error::ClusterError;
-pub use jars::cache_root;
+pub use jars::{cache_root, jars};
 pub use java_child::JavaChild;
 pub use java_clients::{JavaMember, JavaProducer, JavaRecord};
 pub use metadata::PartitionMetadata;
@@ -98,7 +99,7 @@ pub use port::free_port;
 pub use produce::ProduceRecord;
 pub use program::Program;
 pub use proxy::Proxy;
-pub use running::{Running, argument, running};
+pub use running::Running;
 pub use segment::entries;
 pub use stored_offsets::StoredOffset;
 pub use transaction_log::{Change, Transaction, TransactionLog};

@@ -18,7 +18,7 @@ use troupe_cluster::{Client, Cluster, KafkaVersion, ProduceRecord, Running, cach
 struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// File that tells of the running cluster; one per cluster [default: `running` in the jar cache]
+    /// File that describes the running cluster; one per cluster [default: `running` in the jar cache]
     #[arg(long, global = true)]
     state: Option<PathBuf>,
 }
@@ -27,62 +27,64 @@ struct Arguments {
 enum Command {
     /// Start servers, print their endpoints, and run until Ctrl-C, SIGTERM or `down`
     Up {
-        /// Release of Kafka
+        /// Kafka version
         #[arg(long, default_value = "3.9.1")]
         kafka: KafkaVersion,
         /// Number of brokers
         #[arg(long, default_value_t = 1)]
         brokers: usize,
-        /// Number of ZooKeeper servers; several are zookeeper-0 and up
+        /// Number of ZooKeeper servers; if several, they are named zookeeper-0, zookeeper-1 and so on
         #[arg(long, default_value_t = 1)]
         zookeepers: usize,
         /// Kafka's path in ZooKeeper, such as /kafka
         #[arg(long, default_value = "")]
         chroot: String,
     },
-    /// Create a topic, or let it grow
+    /// Create a topic, or add partitions to it
     Topic {
         /// Name of the topic
         name: String,
         /// Total number of partitions
         #[arg(long)]
         partitions: i32,
-        /// Replicas of each partition, when it is created
+        /// Replication factor of a new topic
         #[arg(long, default_value_t = 1)]
         replication: i16,
     },
-    /// Produce records numbered from 0, round all partitions
+    /// Produce records numbered from 0, spread over all partitions
     Produce {
         /// Name of the topic
         topic: String,
-        /// How many
+        /// Number of records
         #[arg(long, default_value_t = 1_000_000)]
         records: u64,
-        /// Bytes of each: its number with leading zeros
+        /// Size of each value in bytes; a value is the record's number with leading zeros
         #[arg(long, default_value_t = 100)]
         size: usize,
     },
-    /// End a server as kill -9 does: zookeeper or broker-N
+    /// Create the topics that the examples read, with sample records
+    Samples,
+    /// Kill a server with SIGKILL
     Kill {
         /// zookeeper, zookeeper-N or broker-N
         server: String,
     },
-    /// Let a server stop answering
+    /// Pause a server with SIGSTOP
     Pause {
         /// zookeeper, zookeeper-N or broker-N
         server: String,
     },
-    /// Let a paused server go on
+    /// Resume a paused server
     Resume {
         /// zookeeper, zookeeper-N or broker-N
         server: String,
     },
-    /// Start a server again, on the same data
+    /// Restart a server, keeping its data
     Restart {
         /// zookeeper, zookeeper-N or broker-N
         server: String,
     },
-    /// End the running cluster
+    /// Stop the running cluster and delete its data
     Down,
 }
 
@@ -104,7 +106,11 @@ fn run(arguments: Arguments) -> Result {
     match arguments.command {
         Command::Up { kafka, brokers, zookeepers, chroot } => {
             if Running::find(&state).is_ok() {
-                return Err(format!("a cluster is running already, see {}", state.display()).into());
+                let state = state.display();
+                return Err(format!(
+                    "a cluster is already running (see {state}); stop it with `cargo cluster down`"
+                )
+                .into());
             }
             let cluster = Cluster::builder().kafka(kafka).brokers(brokers).zookeepers(zookeepers);
             serving::serve(cluster.chroot(chroot).start()?, &state)
@@ -115,6 +121,7 @@ fn run(arguments: Arguments) -> Result {
         Command::Produce { topic, records, size } => {
             produce(&Running::find(&state)?.client()?, &topic, records, size)
         }
+        Command::Samples => Ok(Running::find(&state)?.create_samples()?),
         Command::Kill { server } => order("kill", &server),
         Command::Pause { server } => order("pause", &server),
         Command::Resume { server } => order("resume", &server),
@@ -128,7 +135,11 @@ fn topic(client: &Client, name: &str, partitions: i32, replication: i16) -> Resu
         0 => client.create_topic(name, partitions, replication)?,
         now if now < partitions => client.add_partitions(name, partitions)?,
         now if now == partitions => {}
-        now => return Err(format!("{name} has {now} partitions, and partitions cannot be taken away").into()),
+        now => {
+            return Err(
+                format!("topic {name} has {now} partitions, and Kafka cannot remove partitions").into()
+            );
+        }
     }
     println!("{name} has {partitions} partitions");
     Ok(())
@@ -136,14 +147,15 @@ fn topic(client: &Client, name: &str, partitions: i32, replication: i16) -> Resu
 
 fn produce(client: &Client, topic: &str, records: u64, size: usize) -> Result {
     if client.partitions(topic)?.is_empty() {
-        return Err(
-            format!("there is no topic {topic}: create it with `topic {topic} --partitions N`").into()
-        );
+        return Err(format!(
+            "topic {topic} does not exist; create it with `cargo cluster topic {topic} --partitions N`"
+        )
+        .into());
     }
     let tenth = (records / 10).max(1);
     let numbered = (0..records).map(|number| {
         if number > 0 && number % tenth == 0 {
-            // progress is a courtesy: a closed standard error is no reason to stop
+            // a closed standard error is no reason to stop
             let _ = writeln!(io::stderr(), "{number} of {records}");
         }
         ProduceRecord::value(format!("{number:0size$}"))

@@ -1,43 +1,26 @@
-//! A cluster that another process runs: what it tells of itself in a file, and a socket that takes orders.
+//! Access to a cluster that another process runs, through its state file and control socket.
 
-use crate::{Client, ClusterError, KafkaVersion, ProduceRecord, cache_root, znodes::Znodes};
+use crate::{Client, ClusterError, KafkaVersion, ProduceRecord, znodes::Znodes};
 use std::{
     collections::BTreeMap,
-    env, fs,
+    fs,
     io::{Read, Write as _},
     net::Shutdown,
     os::unix::net::UnixStream,
     path::Path,
 };
 
-/// A cluster that runs already.
+/// A cluster that is already running.
 #[derive(Debug)]
 pub struct Running {
     endpoints: BTreeMap<String, String>,
 }
 
-/// The cluster that an example is for: of `--zookeeper HOST:PORT/CHROOT` among this program's arguments, else the one
-/// that `cargo cluster up` has started.
-///
-/// # Errors
-/// [`ClusterError`] if there is none.
-pub fn running() -> Result<Running, ClusterError> {
-    match argument("--zookeeper") {
-        Some(zookeeper) => Running::at(&zookeeper),
-        None => Running::find(&cache_root().join("running")),
-    }
-}
-
-/// What follows `name` among this program's arguments.
-pub fn argument(name: &str) -> Option<String> {
-    env::args().skip_while(|argument| argument != name).nth(1)
-}
-
 impl Running {
-    /// By the state file of `cargo cluster up`.
+    /// Finds the cluster through the state file of `cargo cluster up`.
     ///
     /// # Errors
-    /// [`ClusterError::Invalid`] if there is none or the cluster of which it tells is gone.
+    /// [`ClusterError::Invalid`] if the file does not exist or its cluster has stopped.
     pub fn find(state: &Path) -> Result<Self, ClusterError> {
         let none =
             || ClusterError::Invalid("no cluster is running: start one with `cargo cluster up`".into());
@@ -46,17 +29,17 @@ impl Running {
         let running =
             Self { endpoints: pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect() };
         if running.connect().is_err() {
-            // it was ended by a signal
+            // a signal stopped the cluster and left the file behind
             fs::remove_file(state).map_err(ClusterError::io(format!("remove {}", state.display())))?;
             return Err(none());
         }
         Ok(running)
     }
 
-    /// By its ZooKeeper, in which brokers from 1.0 on are registered.
+    /// Finds the brokers (1.0 or later) that are registered in a ZooKeeper.
     ///
     /// # Errors
-    /// [`ClusterError`] if there is none.
+    /// [`ClusterError`] if ZooKeeper is unreachable or no broker is registered.
     pub fn at(zookeeper: &str) -> Result<Self, ClusterError> {
         let brokers = Znodes::open(zookeeper).and_then(|mut znodes| znodes.broker_addresses());
         let brokers = brokers.map_err(ClusterError::io(format!("look for brokers in {zookeeper}")))?;
@@ -67,17 +50,17 @@ impl Running {
         Ok(Self { endpoints: endpoints.map(|(key, value)| (key.to_owned(), value)).into() })
     }
 
-    /// As in `zookeeper.connect`.
+    /// The value for `zookeeper.connect`.
     pub fn zookeeper(&self) -> &str {
         self.endpoints.get("zookeeper").map_or("", String::as_str)
     }
 
-    /// As in `bootstrap.servers`.
+    /// The value for `bootstrap.servers`.
     pub fn bootstrap(&self) -> &str {
         self.endpoints.get("bootstrap").map_or("", String::as_str)
     }
 
-    /// A client of the brokers that run.
+    /// A client of the running brokers.
     ///
     /// # Errors
     /// [`ClusterError::Invalid`] if the state file names a release that is not known.
@@ -93,7 +76,7 @@ impl Running {
         })
     }
 
-    /// Creates a topic and fills it, unless it is there.
+    /// Creates a topic and produces `records` to it. Does nothing if the topic exists.
     ///
     /// # Errors
     /// As [`Client::create_topic`] and [`Client::produce`].
@@ -107,7 +90,7 @@ impl Running {
         if client.partitions(topic)?.is_empty() {
             client.create_topic(topic, partitions, 1)?;
             let count = client.produce(topic, records.into_iter().map(Into::into))?;
-            println!("topic {topic} is new, and has {count} records");
+            println!("created topic {topic} with {count} records");
         }
         Ok(())
     }
@@ -121,12 +104,12 @@ impl Running {
         read.map_err(ClusterError::io(format!("offsets of {group} in {}", self.zookeeper())))
     }
 
-    /// Lets the running cluster do something and waits until it is done.
+    /// Sends a command to the cluster and waits for it to complete.
     ///
     /// # Errors
-    /// [`ClusterError`] if it cannot, or runs no more.
+    /// [`ClusterError`] if the command fails or the cluster has stopped.
     pub fn order(&self, order: &str) -> Result<(), ClusterError> {
-        let answer = self.ask(order).map_err(ClusterError::io(format!("order {order}")))?;
+        let answer = self.ask(order).map_err(ClusterError::io(format!("send the command `{order}`")))?;
         match answer.trim_end() {
             "" => Ok(()),
             error => Err(ClusterError::Invalid(error.to_owned())),

@@ -78,7 +78,7 @@ impl Server {
             Ok(status.map_or_else(|| Look::NotYet("it runs".to_owned()), Look::Done))
         })?;
         self.kill()?;
-        if status.success() { Ok(()) } else { Err(self.error(&format!("has a tool that failed: {status}"))) }
+        if status.success() { Ok(()) } else { Err(self.error(&format!("could not be set up: {status}"))) }
     }
 
     /// Waits until `look` is done; an error with the log's end if the process ends or takes too long.
@@ -89,13 +89,13 @@ impl Server {
         let up = until(&self.name, || {
             let status = self.keeper().as_mut().map(Keeper::ended).transpose()?.flatten();
             if let Some(status) = status {
-                return Err(self.error(&format!("ended while starting: {status}")));
+                return Err(self.error(&format!("exited during startup: {status}")));
             }
             Ok(look().map_or_else(Look::NotYet, Look::Done))
         });
         up.map_err(|error| match error {
             ClusterError::TimedOut { within, seen, .. } => {
-                self.error(&format!("is not up within {within:?}: {seen}"))
+                self.error(&format!("did not start within {within:?}: {seen}"))
             }
             other => other,
         })
@@ -155,7 +155,7 @@ pub(crate) fn java_command(
     log4j.push(scratch.log4j());
     let mut command = vec!["java".into(), log4j];
     command.extend(JVM_FLAGS.iter().map(OsString::from));
-    command.extend(["-cp".into(), jars::jars(version)?.join("*").into_os_string()]);
+    command.extend(["-cp".into(), jars(version)?.join("*").into_os_string()]);
     command.extend_from_slice(arguments);
     Ok(command)
 }

@@ -1,4 +1,4 @@
-//! The running cluster as its own process sees it: tells of itself in a file, and takes orders by a socket.
+//! The process behind `cargo cluster up`: it writes the state file and accepts commands on a socket.
 
 use crate::Result;
 use std::{
@@ -11,9 +11,9 @@ use std::{
 };
 use troupe_cluster::{Broker, Cluster, ClusterError, ZooKeeper};
 
-/// Prints the endpoints and follows orders until `down`. The answer to an order is empty, or what went wrong.
+/// Prints the endpoints and executes commands until `down`. The response is empty, or an error message.
 pub(crate) fn serve(cluster: Cluster, state: &Path) -> Result {
-    // in the cluster's folder, so that it goes with the cluster however we end
+    // the socket is in the cluster's folder, which is removed however this process exits
     let listener = UnixListener::bind(control(&cluster))?;
     if let Some(folder) = state.parent() {
         fs::create_dir_all(folder)?;
@@ -25,7 +25,7 @@ pub(crate) fn serve(cluster: Cluster, state: &Path) -> Result {
         socket.set_read_timeout(Some(Duration::from_secs(1)))?;
         let mut order = String::new();
         if BufReader::new(&socket).read_line(&mut order).is_err() || order.is_empty() {
-            // someone who only looked whether we are here
+            // a liveness check, which sends no command
             continue;
         }
         if order.trim_end() == "down" {
@@ -33,7 +33,7 @@ pub(crate) fn serve(cluster: Cluster, state: &Path) -> Result {
             return Ok(fs::remove_file(state)?);
         }
         if let Err(error) = follow(&cluster, order.trim_end()) {
-            // whoever asked may have gone, which is not our loss
+            // the client may have disconnected
             let _ = writeln!(socket, "{error}");
         }
         fs::write(state, describe(&cluster)?)?;
@@ -82,9 +82,9 @@ const OF_BROKER: Calls<Broker> = [
     ("restart", Broker::restart),
 ];
 
-/// Does what `order` says: a call and a server.
+/// Executes a command of the form `ACTION SERVER`.
 fn follow(cluster: &Cluster, order: &str) -> Result {
-    let (call, server) = order.split_once(' ').ok_or("an order is a call and a server")?;
+    let (call, server) = order.split_once(' ').ok_or("invalid command: expected ACTION SERVER")?;
     if let Some(zookeeper) = cluster.ensemble().servers().iter().find(|it| it.name() == server) {
         return run(&OF_ZOOKEEPER, call, zookeeper);
     }
@@ -93,12 +93,12 @@ fn follow(cluster: &Cluster, order: &str) -> Result {
         Some(broker) => run(&OF_BROKER, call, broker),
         None => {
             let first = cluster.zookeeper().name();
-            Err(format!("there is no server {server}: there are {first} and broker-0 up").into())
+            Err(format!("unknown server {server}; servers have names such as {first} and broker-0").into())
         }
     }
 }
 
 fn run<S>(calls: &Calls<S>, call: &str, server: &S) -> Result {
-    let (_, function) = calls.iter().find(|(name, _)| *name == call).ok_or("no such call")?;
+    let (_, function) = calls.iter().find(|(name, _)| *name == call).ok_or("unknown action")?;
     Ok(function(server)?)
 }

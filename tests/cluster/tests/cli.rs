@@ -107,7 +107,7 @@ fn commands_act_on_the_running_cluster() -> Result {
     assert!(up.succeed(&["produce", "orders", "--records", "20000"])?.starts_with("20000 records to orders"));
 
     let unknown = up.run(&["kill", "broker-7"])?;
-    assert!(String::from_utf8(unknown.stderr)?.contains("there is no server broker-7"));
+    assert!(String::from_utf8(unknown.stderr)?.contains("unknown server broker-7"));
     up.succeed(&["down"])?;
     assert!(up.process.wait()?.success());
     up.assert_nothing_left();

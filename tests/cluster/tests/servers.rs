@@ -85,6 +85,6 @@ fn clients_of_a_proxied_broker_suffer_its_network() -> Result {
 fn a_server_that_ends_while_starting_is_an_error_with_its_log() {
     let failed = Cluster::builder().broker_property("log.retention.ms", "soon").start();
     let error = failed.map(drop).expect_err("a broker refuses a bad property").to_string();
-    assert!(error.contains("broker-0 ended while starting"), "{error}");
+    assert!(error.contains("broker-0 exited during startup"), "{error}");
     assert!(error.contains("log.retention.ms"), "{error}");
 }

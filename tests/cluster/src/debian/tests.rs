@@ -5,7 +5,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// Tells of each run in `log`, fails where it runs twice at a time, and installs `tool`.
+/// Appends each invocation to `log`, fails if it runs concurrently, and installs `tool`.
 const APT: &str = r#"
 mkdir "$HERE/busy" || { echo "twice at a time"; exit 1; }
 echo "$*" >> "$HERE/log"
@@ -14,7 +14,7 @@ case "$*" in *install*) printf '#!/bin/sh\n' > "$HERE/tool";; esac
 rmdir "$HERE/busy"
 "#;
 
-/// An installer whose `apt-get` is a script of ours.
+/// An installer whose `apt-get` is the given script.
 fn installer(apt: &str) -> (TempDir, Installer) {
     let folder = TempDir::new().unwrap();
     let program = folder.path().join("apt-get");
@@ -35,7 +35,7 @@ fn runs(folder: &TempDir) -> Vec<String> {
 }
 
 #[test]
-fn what_many_tests_need_at_once_is_installed_once_and_never_twice_at_a_time() {
+fn concurrent_callers_install_a_package_once() {
     let (folder, installer) = installer(APT);
     thread::scope(|scope| {
         let started: Vec<_> = (0..4).map(|_| scope.spawn(|| installer.ensure("tool", "tools"))).collect();
@@ -47,7 +47,7 @@ fn what_many_tests_need_at_once_is_installed_once_and_never_twice_at_a_time() {
 }
 
 #[test]
-fn a_turn_is_waited_for_that_another_test_binary_has() {
+fn an_installation_waits_for_the_lock() {
     let (folder, installer) = installer(APT);
     let other = queue(folder.path()).unwrap();
     thread::scope(|scope| {
@@ -62,7 +62,7 @@ fn a_turn_is_waited_for_that_another_test_binary_has() {
 }
 
 #[test]
-fn somebody_elses_apt_is_waited_for_in_each_step() {
+fn each_step_is_retried_while_apt_is_locked() {
     let locked = r#"
 echo "$*" >> "$HERE/log"
 lines=$(wc -l < "$HERE/log")
@@ -82,12 +82,12 @@ esac
     fs::remove_file(folder.path().join("tool")).unwrap();
     fs::remove_file(folder.path().join("log")).unwrap();
     let error = hurried.ensure("tool", "tools").unwrap_err().to_string();
-    assert!(error.starts_with("another process has had apt's lock for 0ns: end it"), "{error}");
+    assert!(error.starts_with("another process has held apt's lock for 0ns; stop it"), "{error}");
     assert!(error.contains("held by process 7"), "{error}");
 }
 
 #[test]
-fn what_apt_cannot_do_is_told_in_its_words_and_not_tried_again() {
+fn other_apt_errors_are_reported_and_not_retried() {
     let (folder, installer) = installer("echo \"$*\" >> \"$HERE/log\"; echo 'E: no network' >&2; exit 100");
     let error = installer.ensure("tool", "tools").unwrap_err().to_string();
     assert!(error.contains("update") && error.contains("E: no network"), "{error}");
@@ -95,10 +95,10 @@ fn what_apt_cannot_do_is_told_in_its_words_and_not_tried_again() {
 }
 
 #[test]
-fn whoever_is_not_root_is_told_what_to_install() {
+fn without_root_the_error_names_the_package() {
     let (folder, installer) = installer(APT);
     let error = Installer { is_root: false, ..installer }.ensure("tool", "tools").unwrap_err();
-    assert_eq!(error.to_string(), "this needs tool, of Debian's package tools: install it");
+    assert_eq!(error.to_string(), "tool is not on the PATH; install it (Debian package tools)");
     assert!(runs(&folder).is_empty());
 }
 
@@ -106,5 +106,22 @@ fn whoever_is_not_root_is_told_what_to_install() {
 fn a_package_without_the_program_is_named() {
     let (_folder, installer) = installer("true");
     let error = installer.ensure("tool", "tools").unwrap_err();
-    assert_eq!(error.to_string(), "apt-get has installed tools, but no tool is on the PATH");
+    assert_eq!(error.to_string(), "apt-get installed tools, but tool is still not on the PATH");
+}
+
+#[test]
+fn progress_is_reported_while_a_download_runs() {
+    let folder = TempDir::new().unwrap();
+    // succeeds only if both files are reported before it exits
+    let script =
+        "echo 'Get:1 a'; echo '[INFO] Downloading from central: b'; echo '[INFO] Downloaded from central: b'
+        for _ in $(seq 600); do [ -e reported ] && exit; sleep 0.1; done; exit 1";
+    let mut download = Command::new("sh");
+    download.args(["-c", script]).current_dir(&folder);
+    let progress = |line: &str| {
+        if line.starts_with("sh: 2 files downloaded") {
+            File::create(folder.path().join("reported")).unwrap();
+        }
+    };
+    run_with_progress(&mut download, Duration::from_millis(10), progress).unwrap();
 }

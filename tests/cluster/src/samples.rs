@@ -1,0 +1,44 @@
+//! Sample records for the programs in the workspace's `examples/`.
+
+use crate::{ClusterError, ProduceRecord, Running};
+
+impl Running {
+    /// Creates and fills the topics that the examples read. Existing topics are left unchanged.
+    ///
+    /// # Errors
+    /// See [`Running::fill`].
+    pub fn create_samples(&self) -> Result<(), ClusterError> {
+        let numbered = |noun: &'static str, count| (0..count).map(move |number| format!("{noun} {number}"));
+        self.fill("events", 4, numbered("event", 20))?;
+        self.fill("orders", 4, numbered("order", 20))?;
+        self.fill("clicks", 8, numbered("click", 1_000))?;
+        self.fill("jobs", 4, numbered("job", 1_000))?;
+        self.fill("numbers", 4, (1..=100).map(|number| number.to_string()))?;
+        self.fill("payments", 4, (0..10_000).map(payment))?;
+        self.fill("transfers", 4, (0..1_000).map(payment))?;
+        self.fill("signups", 2, (0..20).map(signup))?;
+        self.fill("signups.dead", 2, std::iter::empty::<String>())?;
+        let invalid = ProduceRecord::value("not Protobuf");
+        self.fill("readings", 1, std::iter::once(invalid).chain((0..1_000).map(reading)))
+    }
+}
+
+/// The key is a customer and the value an amount in cents.
+fn payment(number: usize) -> ProduceRecord {
+    let customer = ["alice", "bob", "carol"][number % 3];
+    ProduceRecord { key: Some(customer.into()), ..ProduceRecord::value((number % 1_000).to_string()) }
+}
+
+/// Every fourth address lacks its domain.
+fn signup(number: i32) -> String {
+    format!("person-{number}{}", if number % 4 == 0 { "" } else { "@example.com" })
+}
+
+/// The Protobuf message `{ string sensor = 1; double celsius = 2; }`. Reading 999 is the warmest.
+fn reading(number: u32) -> ProduceRecord {
+    let sensor = format!("sensor-{}", number % 10);
+    let celsius = f64::from((number + 28) * 37 % 1_000) / 10.0;
+    ProduceRecord::value(
+        [&[0x0a, sensor.len() as u8], sensor.as_bytes(), &[0x11], &celsius.to_le_bytes()].concat(),
+    )
+}
