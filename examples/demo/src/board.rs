@@ -1,4 +1,4 @@
-//! How the members stand, as they tell it.
+//! The latest status that each member reported.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -7,7 +7,7 @@ use kafka_troupe::proto::schemas::rebalance::v1::RebalanceTrace;
 
 use crate::producing::PARTITIONS;
 
-/// What the demo knows of a member's process.
+/// The state of a member's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
     Running,
@@ -15,7 +15,7 @@ pub enum State {
     Left,
 }
 
-/// One member and the last it told.
+/// A member and its latest status.
 #[derive(Debug, Clone)]
 pub struct Member {
     pub name: String,
@@ -25,23 +25,22 @@ pub struct Member {
 }
 
 impl Member {
-    /// How many partitions it owns and reads.
+    /// The number of partitions that the member owns.
     pub fn owned(&self) -> usize {
         if self.state == State::Running { self.snapshot.partitions.len() } else { 0 }
     }
 
-    /// How many rebalances it has done.
     pub fn rebalances(&self) -> u64 {
         self.snapshot.rebalances.as_ref().map_or(0, |rebalances| rebalances.count)
     }
 
-    /// Its rebalances, first one first.
+    /// The member's recent rebalances, oldest first.
     pub fn traces(&self) -> impl DoubleEndedIterator<Item = &RebalanceTrace> {
         self.snapshot.rebalances.iter().flat_map(|rebalances| rebalances.last.iter().rev())
     }
 }
 
-/// All members, in the order they came.
+/// All members, in the order in which they joined.
 #[derive(Default)]
 pub struct Board(Mutex<Inner>);
 
@@ -93,7 +92,7 @@ impl Board {
         member.is_some_and(|member| member.snapshot.partitions.iter().any(|of| of.committed < Some(of.acked)))
     }
 
-    /// Records acknowledged, each counted once.
+    /// The number of acknowledged records, without duplicates.
     pub fn acked(&self) -> u64 {
         self.lock().acked.iter().map(|acked| acked.unsigned_abs()).sum()
     }

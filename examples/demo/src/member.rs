@@ -1,5 +1,4 @@
-//! A member of the group: an actix app with four handler actors. The demo is one itself, and starts others as
-//! processes of their own.
+//! A member of the group, with four handler actors. A member runs in the demo's process or in a child process.
 
 use std::error::Error;
 use std::fs::File;
@@ -12,7 +11,9 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, StatusSnapshot};
+use kafka_troupe::{
+    Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, StatusSnapshot,
+};
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
 use tracing_subscriber::EnvFilter;
@@ -23,38 +24,38 @@ use crate::handled_log::{Entry, HandledLog, now_micros};
 pub const GROUP: &str = "demo";
 pub const TOPIC: &str = "demo";
 pub const STREAMS: u32 = 4;
-/// Short, so that one sees the partitions of a killed member move.
+/// A short timeout, so that a killed member's partitions move soon.
 pub const SESSION_TIMEOUT: Duration = Duration::from_millis(3000);
-/// Short, so that little is handled again after a kill.
+/// A short interval, so that few records are redelivered after a kill.
 pub const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
-/// How often a member tells how it stands.
+/// How often a member reports its status.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long leaving may take.
+/// The shutdown timeout of a child process.
 const LEAVE: Duration = Duration::from_secs(5);
 
-/// Where a member finds its cluster, and the demo its traces.
+/// A member's name, ZooKeeper address and log folder.
 #[derive(clap::Args, Clone)]
 pub struct MemberArgs {
-    /// Its name, which becomes its consumer.id
+    /// Name of the member, used as its consumer.id
     #[arg(long)]
     pub name: String,
-    /// Connect string of the ensemble
+    /// ZooKeeper connect string
     #[arg(long)]
     pub zookeeper: String,
-    /// Folder of the logs
+    /// Folder for the logs
     #[arg(long)]
     pub folder: PathBuf,
 }
 
-/// The handler: writes down what it is given. Were it to fail, the record would come again.
-struct WriteDown(Arc<HandledLog>);
+/// The handler, which appends each record to the log. If the write fails, the record is retried.
+struct Recorder(Arc<HandledLog>);
 
-impl Actor for WriteDown {
+impl Actor for Recorder {
     type Context = Context<Self>;
 }
 
-impl Handler<Record> for WriteDown {
+impl Handler<Record> for Recorder {
     type Result = HandlerResult;
 
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
@@ -64,9 +65,11 @@ impl Handler<Record> for WriteDown {
     }
 }
 
-/// Joins the group in this process.
-pub async fn join(args: &MemberArgs) -> Result<ConsumerHandle, Box<dyn Error>> {
-    log_to(&args.folder.join(format!("{}.log", args.name)))?;
+/// Joins the group in this process. `builder` selects real or in-memory servers.
+pub async fn join(
+    args: &MemberArgs,
+    builder: impl FnOnce(ConsumerConfig) -> Builder,
+) -> Result<ConsumerHandle, Box<dyn Error>> {
     let config = ConsumerConfig::builder()
         .zookeeper_connect(args.zookeeper.as_str())
         .group_id(GROUP)
@@ -76,11 +79,12 @@ pub async fn join(args: &MemberArgs) -> Result<ConsumerHandle, Box<dyn Error>> {
         .property("auto.offset.reset", "smallest")
         .build()?;
     let log = Arc::new(HandledLog::create(&args.folder, &args.name)?);
-    let make = move || WriteDown(Arc::clone(&log));
-    Ok(ConsumerSystem::builder(config).handle(TOPIC, STREAMS, make).start().await?)
+    let make = move || Recorder(Arc::clone(&log));
+    Ok(builder(config).handle(TOPIC, STREAMS, make).start().await?)
 }
 
-fn log_to(path: &Path) -> Result<(), Box<dyn Error>> {
+/// Sends this process's tracing output to a file.
+pub fn log_to(path: &Path) -> Result<(), Box<dyn Error>> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     let filter = filter.add_directive(ZOOKEEPER_LOG_FILTER.parse()?);
     let file = File::create(path)?;
@@ -88,7 +92,7 @@ fn log_to(path: &Path) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Puts on the board how the member in this process stands, until it has left.
+/// Copies the status of a member in this process to the board until the member stops.
 pub async fn watch(consumer: ConsumerHandle, name: String, board: Arc<Board>) {
     while let Ok(snapshot) = consumer.metrics().await {
         board.update(&name, snapshot);
@@ -96,26 +100,27 @@ pub async fn watch(consumer: ConsumerHandle, name: String, board: Arc<Board>) {
     }
 }
 
-/// The life of a member process: its status goes to standard output, and it leaves when its standard input closes,
-/// which it does however the demo ends.
+/// Runs a child process's member, which writes its status to standard output. The member leaves when standard input
+/// closes, which happens however the demo exits.
 pub async fn serve(args: MemberArgs) -> Result<(), Box<dyn Error>> {
-    let consumer = join(&args).await?;
+    log_to(&args.folder.join(format!("{}.log", args.name)))?;
+    let consumer = join(&args, ConsumerSystem::builder).await?;
     let mut end = tokio::task::spawn_blocking(|| io::stdin().read(&mut [0]));
     loop {
         tokio::select! {
             _ = &mut end => break,
             () = sleep(REPORT_INTERVAL) => {}
         }
-        if tell(&consumer.metrics().await?).is_err() {
+        if send(&consumer.metrics().await?).is_err() {
             break;
         }
     }
-    // when the demo was killed, ZooKeeper is gone as well, and there is nobody to take leave of
+    // if the demo was killed, ZooKeeper is gone too, and the shutdown cannot complete
     let _ = timeout(LEAVE, consumer.shutdown()).await;
     Ok(())
 }
 
-fn tell(snapshot: &StatusSnapshot) -> io::Result<()> {
+fn send(snapshot: &StatusSnapshot) -> io::Result<()> {
     let bytes = snapshot.encode_to_vec();
     let mut out = io::stdout().lock();
     out.write_all(&u32::try_from(bytes.len()).unwrap_or_default().to_le_bytes())?;
@@ -123,7 +128,7 @@ fn tell(snapshot: &StatusSnapshot) -> io::Result<()> {
     out.flush()
 }
 
-/// A member process, seen by the demo.
+/// A member that runs in a child process.
 pub struct MemberProcess {
     name: String,
     child: Child,
@@ -151,30 +156,30 @@ impl MemberProcess {
         Ok(Self { name: args.name.clone(), child, reader, board: Arc::clone(board) })
     }
 
-    /// Ends it as `kill -9` does.
+    /// Kills the process with SIGKILL.
     pub fn kill(mut self) -> io::Result<()> {
         self.child.kill()?;
         self.ended(State::Killed)
     }
 
-    /// Lets it leave the group, and waits for it.
+    /// Asks the member to leave the group, and waits for the process to exit.
     pub fn leave(mut self) -> io::Result<()> {
         drop(self.child.stdin.take());
         self.ended(State::Left)
     }
 
-    /// Its name, if it has ended by itself.
+    /// Returns the member's name if the process has exited unexpectedly.
     pub fn died(&mut self) -> Option<String> {
         self.child.try_wait().ok()??;
         self.board.set_state(&self.name, State::Killed);
         Some(self.name.clone())
     }
 
-    /// Waits for its end and its last words.
+    /// Waits for the process to exit and for its last status report.
     fn ended(&mut self, state: State) -> io::Result<()> {
         self.child.wait()?;
         if let Some(reader) = self.reader.take() {
-            // its error is the end of the pipe
+            // the reader always ends with an end-of-file error
             let _ = reader.join();
         }
         self.board.set_state(&self.name, state);

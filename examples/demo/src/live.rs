@@ -1,4 +1,4 @@
-//! The live view on standard error: a bar and a table on a terminal, else a line each second.
+//! The live view on standard error: a progress bar and a table on a terminal, otherwise one line per second.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,10 +15,10 @@ use crate::producing::PARTITIONS;
 
 const REDRAW: Duration = Duration::from_millis(200);
 const LINE_EVERY: Duration = Duration::from_secs(1);
-/// The rate is that of the last so many redraws.
+/// The number of redraws over which the rate is averaged.
 const RATE_OVER: usize = 10;
 
-/// Draws the board again and again, and tells of events.
+/// Redraws the board and prints events.
 pub struct Live {
     board: Arc<Board>,
     screen: Option<Screen>,
@@ -27,8 +27,8 @@ pub struct Live {
     last_line: Instant,
     /// Acknowledged records at the last redraws.
     past: Vec<(Instant, u64)>,
-    /// The last rebalance told of, per member.
-    told: BTreeMap<String, u64>,
+    /// The generation of the last printed rebalance, per member.
+    printed: BTreeMap<String, u64>,
 }
 
 struct Screen {
@@ -41,10 +41,18 @@ impl Live {
     pub fn new(board: Arc<Board>, records: u64) -> Self {
         let screen = io::stderr().is_terminal().then(|| Screen::new(records));
         let now = Instant::now();
-        Self { board, screen, records, began: now, last_line: now, past: Vec::new(), told: BTreeMap::new() }
+        Self {
+            board,
+            screen,
+            records,
+            began: now,
+            last_line: now,
+            past: Vec::new(),
+            printed: BTreeMap::new(),
+        }
     }
 
-    /// Tells of something that has happened.
+    /// Prints an event with the elapsed time.
     pub fn say(&self, what: &str) {
         let line = format!("[{:5.1} s] {what}", self.began.elapsed().as_secs_f64());
         match &self.screen {
@@ -54,7 +62,7 @@ impl Live {
         }
     }
 
-    /// Draws if it is time to; `produced` is what the producer has got rid of.
+    /// Redraws if a redraw is due. `produced` is the number of records produced so far.
     pub fn draw(&mut self, produced: u64) {
         let now = Instant::now();
         if self.past.last().is_some_and(|(last, _)| now - *last < REDRAW) {
@@ -65,9 +73,9 @@ impl Live {
         let (first, before) = self.past[self.past.len().saturating_sub(RATE_OVER)];
         let rate = (acked - before) as f64 / (now - first).as_secs_f64().max(0.1);
         let pace =
-            format!("{}/s, {} behind", HumanCount(rate as u64), HumanCount(produced.saturating_sub(acked)));
+            format!("{}/s, lag {}", HumanCount(rate as u64), HumanCount(produced.saturating_sub(acked)));
         let members = self.board.members();
-        self.tell_rebalances(&members);
+        self.print_rebalances(&members);
         if let Some(screen) = &self.screen {
             screen.bar.set_position(acked);
             screen.bar.set_message(pace);
@@ -79,7 +87,7 @@ impl Live {
         }
     }
 
-    /// Leaves the screen to others, with what it shows last.
+    /// Stops drawing and leaves the last frame on the screen.
     pub fn end(&mut self) {
         if let Some(screen) = self.screen.take() {
             screen.bar.abandon();
@@ -87,22 +95,22 @@ impl Live {
         }
     }
 
-    /// Takes the screen again, below what others have written.
+    /// Resumes drawing below any output printed in the meantime.
     pub fn resume(&mut self) {
         self.screen = io::stderr().is_terminal().then(|| Screen::new(self.records));
     }
 
-    /// Whether it draws, rather than to write lines.
+    /// Whether the view is drawing on a terminal.
     pub fn draws(&self) -> bool {
         self.screen.is_some()
     }
 
-    fn tell_rebalances(&mut self, members: &[Member]) {
+    fn print_rebalances(&mut self, members: &[Member]) {
         for member in members {
-            let told = self.told.get(&member.name).copied().unwrap_or(0);
-            for trace in member.traces().filter(|trace| trace.generation > told) {
+            let printed = self.printed.get(&member.name).copied().unwrap_or(0);
+            for trace in member.traces().filter(|trace| trace.generation > printed) {
                 self.say(&format!("{} {}", member.name, rebalanced(trace)));
-                self.told.insert(member.name.clone(), trace.generation);
+                self.printed.insert(member.name.clone(), trace.generation);
             }
         }
     }
@@ -122,7 +130,7 @@ impl Screen {
     }
 }
 
-/// Who owns what, and how each member stands.
+/// Formats each partition's owner and each member's status.
 fn table(members: &[Member]) -> String {
     let mut text = String::from("partition ");
     for partition in 0..PARTITIONS {
@@ -147,7 +155,7 @@ fn table(members: &[Member]) -> String {
     text
 }
 
-/// Who reads a partition, and how far it is behind.
+/// A partition's owner and lag.
 fn owner(members: &[Member], partition: i32) -> Option<(&Member, Option<i64>)> {
     members.iter().filter(|member| member.state == State::Running).find_map(|member| {
         let owned = member.snapshot.partitions.iter().find(|owned| owned.partition == partition)?;
@@ -162,8 +170,8 @@ fn describe(member: &Member) -> String {
     let lease = session.map_or(0.0, |session| session.lease_remaining_ms as f64 / 1000.0);
     let start = format!("{name:<6} {pid:>6}");
     match state {
-        State::Killed => format!("{start}  killed -9"),
-        State::Left => format!("{start}  has left"),
+        State::Killed => format!("{start}  killed"),
+        State::Left => format!("{start}  left the group"),
         State::Running => format!(
             "{start}  {of_session:<29} {lease:>5.1} s  {:<8}  {:>4}  {:>9}  {:>10}",
             snapshot.phase,
@@ -192,7 +200,7 @@ fn rebalanced(trace: &RebalanceTrace) -> String {
     )
 }
 
-/// The table in a few words.
+/// A one-line version of the table.
 fn summary(members: &[Member]) -> String {
     let mut text = String::from("owners ");
     for partition in 0..PARTITIONS {

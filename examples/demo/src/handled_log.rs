@@ -1,23 +1,23 @@
-//! What handlers handled, written where no killed process can take it along: one `write` per record to a file, done
-//! before the record is acknowledged.
+//! A log of handled records that survives `kill -9`: each record is appended to a file with one `write` before it is
+//! acknowledged.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Bytes of an entry: partition, padding, offset, sequence number, time. A divisor of the page size, so that a kill in
-/// the middle of a write leaves no half entry.
+/// The size of an entry: partition, padding, offset, sequence number and time. The size divides the page size, so a
+/// kill during a write cannot leave a partial entry.
 const ENTRY: usize = 32;
 
-/// One record, handled once.
+/// One delivery of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
     pub partition: i32,
     pub offset: i64,
     /// The number that the producer put into the record.
     pub sequence: i64,
-    /// When, in microseconds since 1970.
+    /// When the record was handled, in microseconds since the Unix epoch.
     pub micros: i64,
 }
 
@@ -45,7 +45,7 @@ pub fn read(folder: &Path, member: &str) -> io::Result<Vec<Entry>> {
     let bytes = std::fs::read(path(folder, member))?;
     let (entries, rest) = bytes.as_chunks::<ENTRY>();
     if !rest.is_empty() {
-        return Err(io::Error::other(format!("the log of {member} ends in half an entry")));
+        return Err(io::Error::other(format!("the log of member {member} ends with a partial entry")));
     }
     Ok(entries.iter().map(parse).collect())
 }
@@ -60,7 +60,7 @@ fn parse(bytes: &[u8; ENTRY]) -> Entry {
     Entry { partition, offset: number(8), sequence: number(16), micros: number(24) }
 }
 
-/// Microseconds since 1970, which all processes of a machine agree on.
+/// Microseconds since the Unix epoch, which can be compared between processes.
 pub fn now_micros() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_micros()).unwrap_or(i64::MAX)

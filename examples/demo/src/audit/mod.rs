@@ -1,11 +1,11 @@
-//! What the handlers' logs prove: nothing missing, little handled twice, never two owners.
+//! Checks the handlers' logs for missing records, duplicates and concurrent owners.
 
 use std::collections::BTreeMap;
 
 use crate::handled_log::Entry;
 use crate::producing::{PARTITIONS, sequence_at, share};
 
-/// What ZooKeeper said of the killed member's partitions.
+/// When a member was killed, and who took over its partitions according to ZooKeeper.
 #[derive(Debug, Default)]
 pub struct Kill {
     pub member: String,
@@ -13,49 +13,49 @@ pub struct Kill {
     pub partitions: Vec<TakenOver>,
 }
 
-/// One of them.
+/// A partition that another member took over from the killed member.
 #[derive(Debug, Clone)]
 pub struct TakenOver {
     pub partition: i32,
-    /// Committed by the dead, which is where the next owner began.
+    /// The killed member's last committed offset, where the next owner started.
     pub committed: i64,
     pub by: String,
     pub at_micros: i64,
 }
 
-/// What each member handled, by name and in order.
+/// Each member's name and the records that it handled, in order.
 pub type Logs<'a> = Vec<(&'a str, Vec<Entry>)>;
 
-/// What was handled of one partition.
+/// The audit's result for one partition.
 #[derive(Debug, Default, Clone)]
 pub struct PartitionAudit {
-    /// Handled per member, by name.
+    /// The number of records handled, by member name.
     pub by_member: BTreeMap<String, u64>,
     pub missing: u64,
     pub duplicates: u64,
-    /// The most duplicates that the kill excuses.
+    /// The most duplicates that the kill can explain.
     pub bound: u64,
-    /// Records that are not what was produced at their offset.
+    /// Records whose value differs from the one produced at their offset.
     pub wrong: u64,
 }
 
 #[derive(Debug, Default)]
 pub struct Audit {
     pub partitions: Vec<PartitionAudit>,
-    /// Two members that handled one partition at the same time.
+    /// A description of each case in which two members handled a partition at the same time.
     pub overlaps: Vec<String>,
-    /// From the first record handled to the last.
+    /// The time from the first handled record to the last.
     pub micros: i64,
     /// The most records handled within one second.
     pub best_second: u64,
-    /// How old the first record was that the killed member had handled and not committed.
+    /// The age, at the kill, of the oldest record that the killed member had handled but not committed.
     pub oldest_uncommitted_micros: i64,
-    /// From the kill to the first record of the last partition to go on.
+    /// The time from the kill until all of the killed member's partitions delivered records again.
     pub resumed_micros: Option<i64>,
 }
 
 impl Audit {
-    /// Of the logs of all members, by name.
+    /// Audits the logs of all members.
     pub fn of(logs: &[(&str, Vec<Entry>)], records: u64, kill: &Kill) -> Self {
         let mut audit =
             Self { partitions: vec![PartitionAudit::default(); PARTITIONS as usize], ..Self::default() };
@@ -93,8 +93,8 @@ impl Audit {
         audit.duplicates = times.iter().map(|times| u64::from(times.saturating_sub(1))).sum();
     }
 
-    /// A stint is a run of offsets without a gap by one member; those of different members must follow each other.
-    /// The kill ends a stint too: one may go on where it once stopped, if the dead had committed nothing.
+    /// A stint is a run of consecutive offsets handled by one member. Stints of different members must not overlap.
+    /// The kill also ends a stint: if the killed member committed nothing, the previous owner resumes where it stopped.
     fn find_overlaps(&mut self, partition: i32, logs: &[(&str, Vec<Entry>)], kill: &Kill) {
         let goes_on = |one: &Entry, next: &Entry| {
             next.offset == one.offset + 1 && (one.micros > kill.at_micros || next.micros <= kill.at_micros)
@@ -112,7 +112,7 @@ impl Audit {
         }));
     }
 
-    /// What the killed member handled beyond its last commit comes again, and nothing else.
+    /// Only the records that the killed member handled after its last commit may be redelivered.
     fn judge_kill(&mut self, partition: i32, logs: &[(&str, Vec<Entry>)], kill: &Kill) {
         let Some(taken) = kill.partitions.iter().find(|taken| taken.partition == partition) else { return };
         for (member, log) in logs {
@@ -126,7 +126,7 @@ impl Audit {
                 self.partitions[partition as usize].bound = bound;
                 self.oldest_uncommitted_micros = self.oldest_uncommitted_micros.max(oldest);
             } else if let Some(first) = log.iter().find(|entry| entry.micros > kill.at_micros) {
-                // the partition may move once more, later
+                // the partition may move again later
                 let pause = first.micros - kill.at_micros;
                 if *member == taken.by {
                     self.resumed_micros = self.resumed_micros.max(Some(pause));
@@ -148,5 +148,4 @@ impl Audit {
 }
 
 #[cfg(test)]
-#[path = "audit_tests.rs"]
 mod tests;

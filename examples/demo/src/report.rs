@@ -1,4 +1,4 @@
-//! What is printed at the end, and the verdict.
+//! The final report and its verdict.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use crate::audit::{Audit, Kill, PartitionAudit};
 use crate::board::Member;
 use crate::member::{COMMIT_INTERVAL, SESSION_TIMEOUT};
 
-/// How one partition is committed.
+/// The final offsets and owner of one partition.
 pub struct Commits {
     pub partition: i32,
     pub produced: i64,
@@ -19,13 +19,13 @@ pub struct Commits {
 }
 
 impl Commits {
-    /// Whether it is committed to its end, and its end is what was produced.
-    pub fn is_whole(&self) -> bool {
+    /// Whether the log holds all produced records and is committed to its end.
+    pub fn is_complete(&self) -> bool {
         self.committed == Some(self.log_end) && self.log_end == self.produced
     }
 }
 
-/// All that was found.
+/// The results of a run.
 pub struct Report {
     pub records: u64,
     pub audit: Audit,
@@ -35,7 +35,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// What is not as it must be; nothing, when the demo has succeeded.
+    /// Describes each failed check. The list is empty if the demo succeeded.
     pub fn failures(&self) -> Vec<String> {
         let mut failures = self.audit.overlaps.clone();
         let mut must_be_none = |count: u64, what: &str| {
@@ -47,9 +47,9 @@ impl Report {
         must_be_none(self.audit.sum(|partition| partition.wrong), "records are not what was produced");
         let excess = |partition: &PartitionAudit| partition.duplicates.saturating_sub(partition.bound);
         must_be_none(self.audit.sum(excess), "duplicates are beyond the bound");
-        let short = self.commits.iter().filter(|commits| !commits.is_whole()).count() as u64;
+        let short = self.commits.iter().filter(|commits| !commits.is_complete()).count() as u64;
         must_be_none(short, "partitions are not committed to their end");
-        // a commit may take its time under load, but not this long
+        // a commit can be slow under load, but not this slow
         let limit = COMMIT_INTERVAL + SESSION_TIMEOUT;
         if self.audit.oldest_uncommitted_micros as u128 > limit.as_micros() {
             failures.push(format!("the killed member had not committed for more than {limit:?}"));
@@ -84,11 +84,11 @@ impl Report {
         writeln!(text, "missing     {missing} (must be 0)")?;
         writeln!(
             text,
-            "duplicates  {duplicates} (bound {bound}: what {killed} had handled beyond its commits)"
+            "duplicates  {duplicates} (at most {bound}: the records that {killed} had handled but not committed)"
         )?;
         writeln!(
             text,
-            "            the oldest from {age} ms before the kill; auto.commit.interval.ms={interval}"
+            "            the oldest was handled {age} ms before the kill; auto.commit.interval.ms={interval}"
         )?;
         writeln!(text, "two owners  {} times (must be 0)", self.audit.overlaps.len())
     }
@@ -97,13 +97,19 @@ impl Report {
         let Audit { micros, best_second, resumed_micros, .. } = &self.audit;
         let rate = HumanCount((self.records as f64 / (*micros as f64 / 1e6)) as u64);
         let best = HumanCount(*best_second);
-        writeln!(text, "throughput  {rate} records/s at the producer's pace, {best} in the best second")?;
+        writeln!(text, "throughput  {rate} records/s (the producer is throttled), peak {best} records/s")?;
         let Kill { member, at_micros, partitions } = &self.kill;
         let claimed = partitions.iter().map(|taken| taken.at_micros).max().unwrap_or_default();
         let (claimed, resumed) = ((claimed - at_micros) / 1000, resumed_micros.unwrap_or_default() / 1000);
-        writeln!(text, "takeover    the partitions of {member} had owners {claimed} ms after the kill, and")?;
+        writeln!(
+            text,
+            "takeover    the partitions of {member} had new owners {claimed} ms after the kill, and"
+        )?;
         let timeout = SESSION_TIMEOUT.as_millis();
-        writeln!(text, "            records again after {resumed} ms; zookeeper.session.timeout.ms={timeout}")
+        writeln!(
+            text,
+            "            delivery resumed after {resumed} ms; zookeeper.session.timeout.ms={timeout}"
+        )
     }
 
     fn write_partitions(&self, text: &mut String) -> std::fmt::Result {

@@ -1,4 +1,4 @@
-//! The producer: numbered records in a steady stream, for the demo is about rebalances under load.
+//! Produces numbered records at a steady rate, so that rebalances happen under load.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -6,19 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use troupe_cluster::{Client, ClusterError, ProduceRecord};
-
-use crate::member::TOPIC;
+use troupe_cluster::ClusterError;
 
 pub const PARTITIONS: i32 = 8;
-/// Bytes of a record: its number with leading zeros.
+/// The size of a value, which is the record's number with leading zeros.
 const SIZE: usize = 100;
 /// How long producing takes.
 const DURATION: Duration = Duration::from_secs(18);
-/// Calls to the producer; what it buffers is sent at the end of each.
+/// The number of batches in which the records are produced.
 const SLICES: u64 = 180;
 
-/// Record `n` goes to partition `n % 8`, so it must stand there at offset `n / 8`.
+/// The number of the record at an offset: record `n` goes to partition `n % 8`, at offset `n / 8`.
 pub fn sequence_at(partition: i32, offset: i64) -> i64 {
     offset * i64::from(PARTITIONS) + i64::from(partition)
 }
@@ -29,16 +27,19 @@ pub fn share(records: u64, partition: i32) -> i64 {
     (rest + i64::from(PARTITIONS) - 1) / i64::from(PARTITIONS)
 }
 
+/// The partition and value of each record.
+type Batch = Vec<(i32, String)>;
+
 pub struct Producing {
     produced: Arc<AtomicU64>,
     thread: Option<JoinHandle<Result<(), ClusterError>>>,
 }
 
 impl Producing {
-    pub fn start(client: Client, records: u64) -> Self {
+    pub fn start(records: u64, send: impl Fn(Batch) -> Result<(), ClusterError> + Send + 'static) -> Self {
         let produced = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&produced);
-        let thread = thread::spawn(move || produce(&client, records, &counter));
+        let thread = thread::spawn(move || produce(send, records, &counter));
         Self { produced, thread: Some(thread) }
     }
 
@@ -47,7 +48,7 @@ impl Producing {
         self.produced.load(Ordering::Relaxed)
     }
 
-    /// The error that has ended it, if one has.
+    /// Returns the error that stopped the producer, if any.
     pub fn check(&mut self) -> Result<(), Box<dyn Error>> {
         match self.thread.take_if(|thread| thread.is_finished()) {
             Some(thread) => Ok(thread.join().map_err(|_| "the producer panicked")??),
@@ -56,11 +57,15 @@ impl Producing {
     }
 }
 
-fn produce(client: &Client, records: u64, produced: &AtomicU64) -> Result<(), ClusterError> {
+fn produce(
+    send: impl Fn(Batch) -> Result<(), ClusterError>,
+    records: u64,
+    produced: &AtomicU64,
+) -> Result<(), ClusterError> {
     let begun = Instant::now();
     for slice in 0..SLICES {
         let bounds = (records * slice / SLICES, records * (slice + 1) / SLICES);
-        client.produce(TOPIC, (bounds.0..bounds.1).map(numbered))?;
+        send((bounds.0..bounds.1).map(numbered).collect())?;
         produced.store(bounds.1, Ordering::Relaxed);
         let due = DURATION.mul_f64((slice + 1) as f64 / SLICES as f64);
         thread::sleep(due.saturating_sub(begun.elapsed()));
@@ -68,7 +73,8 @@ fn produce(client: &Client, records: u64, produced: &AtomicU64) -> Result<(), Cl
     Ok(())
 }
 
-fn numbered(number: u64) -> ProduceRecord {
-    let partition = i32::try_from(number % u64::from(PARTITIONS.unsigned_abs())).ok();
-    ProduceRecord { partition, ..ProduceRecord::value(format!("{number:0SIZE$}")) }
+fn numbered(number: u64) -> (i32, String) {
+    let digits = number.to_string();
+    // `format!` would pad one character at a time
+    ((number % PARTITIONS as u64) as i32, "0".repeat(SIZE - digits.len()) + &digits)
 }

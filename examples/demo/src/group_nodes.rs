@@ -1,26 +1,26 @@
-//! What stands in ZooKeeper: who owns each partition, and how far it is committed.
+//! Reads each partition's owner and committed offset from ZooKeeper.
 
 use std::error::Error;
 use std::sync::Arc;
 
 use kafka_troupe::TopicPartition;
 use kafka_troupe::actors::zk_session::port::{ConnectSpec, ZkClient, ZkConnector};
-use kafka_troupe::actors::zk_session::{SessionConfig, SessionEpoch, ZkError, ZooKeeperAsync};
+use kafka_troupe::actors::zk_session::{SessionConfig, SessionEpoch, ZkError};
 use kafka_troupe::proto::zk::offset::parse_offset;
 use kafka_troupe::proto::zk::paths::GroupPaths;
 
 use crate::member::{GROUP, TOPIC};
 
-/// A session of its own, which is no member.
+/// A separate ZooKeeper session that does not join the group.
 pub struct GroupNodes {
     client: Arc<dyn ZkClient>,
     paths: GroupPaths,
 }
 
 impl GroupNodes {
-    pub async fn connect(zookeeper: &str) -> Result<Self, Box<dyn Error>> {
+    pub async fn connect(connector: &dyn ZkConnector, zookeeper: &str) -> Result<Self, Box<dyn Error>> {
         let spec = ConnectSpec::new(SessionEpoch(1), &SessionConfig::new(zookeeper.parse()?));
-        let client = ZooKeeperAsync.connect(spec, Arc::new(|_| {})).await?;
+        let client = connector.connect(spec, Arc::new(|_| {})).await?;
         Ok(Self { client, paths: GroupPaths::new(GROUP) })
     }
 

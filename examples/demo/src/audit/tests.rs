@@ -3,8 +3,8 @@ use super::*;
 const RECORDS: u64 = 80;
 const KILLED_AT: i64 = 500;
 
-/// Ten records of every partition by `a`, one microsecond each; partition 7 has `b` handle its first five, of which
-/// two come again.
+/// Ten records per partition, one microsecond apart, handled by `a`. In partition 7, `b` handles the first five, and
+/// two of those are redelivered.
 fn logs() -> Logs<'static> {
     let mut logs = vec![("a", Vec::new()), ("b", Vec::new())];
     for partition in 0..PARTITIONS {
@@ -53,7 +53,7 @@ fn a_missing_and_a_wrong_record_are_found() {
 }
 
 #[test]
-fn a_duplicate_that_no_kill_excuses_is_beyond_the_bound() {
+fn a_duplicate_unrelated_to_the_kill_exceeds_the_bound() {
     let mut logs = logs();
     let again = logs[0].1[9];
     logs[0].1.insert(10, again);
@@ -72,7 +72,7 @@ fn two_members_that_take_turns_without_a_hand_over_overlap() {
 }
 
 #[test]
-fn to_go_on_where_one_stopped_after_a_kill_is_no_overlap() {
+fn resuming_at_the_same_offset_after_a_kill_is_not_an_overlap() {
     let mut logs = logs();
     let earlier = logs[0].1.iter_mut().filter(|entry| entry.partition == 6 && entry.offset < 5);
     earlier.for_each(|entry| entry.micros -= 1000);

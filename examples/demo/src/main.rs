@@ -1,0 +1,143 @@
+//! `cargo demo`: a real ZooKeeper and Kafka, a million numbered records, and a group whose members join and die.
+//!
+//! Member `a` runs in this process, and `b` and `c` in child processes. Each handler appends its records to a file,
+//! which survives a kill. An audit then compares the files with the produced records and with ZooKeeper. The exit code
+//! is 0 only if no record is missing, only the killed member's uncommitted records were redelivered, no partition had
+//! two owners at once, and every partition is committed to its end.
+//!
+//! If Java is unavailable, the same scenario runs in one process on the test kit's in-memory servers.
+//!
+//! - `scenario` drives the `servers`, the `member`s and the producer (`producing`).
+//! - `board`, `live` and `dashboard` show the running group.
+//! - `handled_log`, `group_nodes`, `audit` and `report` check the result.
+
+mod audit;
+mod board;
+mod dashboard;
+mod group_nodes;
+mod handled_log;
+mod live;
+mod member;
+mod producing;
+mod report;
+mod scenario;
+mod servers;
+
+use std::error::Error;
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+use troupe_cluster::cache_root;
+
+use member::{GROUP, MemberArgs, TOPIC};
+use report::Report;
+use scenario::Scenario;
+use servers::{KAFKA, Servers};
+
+/// A consumer group under load on a real ZooKeeper and Kafka: members join, one is killed, and nothing is lost.
+#[derive(Parser)]
+#[command(name = "demo")]
+struct Arguments {
+    #[command(subcommand)]
+    member: Option<Role>,
+    /// Number of records to produce, spread over about 18 seconds
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1000..))]
+    records: u64,
+    /// Keep the servers and the group running after the report, until Ctrl-C
+    #[arg(long)]
+    keep: bool,
+}
+
+#[derive(Subcommand)]
+enum Role {
+    /// Run one member; the demo starts its child processes with this command
+    #[command(hide = true)]
+    Member(MemberArgs),
+}
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    let outcome = match arguments.member {
+        Some(Role::Member(member)) => actix::System::new().block_on(member::serve(member)).map(|()| true),
+        None => demo(arguments.records, arguments.keep),
+    };
+    match outcome {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs the demo and returns whether the audit passed. Child processes and servers exit when this process does.
+fn demo(records: u64, keep: bool) -> Result<bool> {
+    let servers = Servers::start()?;
+    member::log_to(&servers.log_folder().join("a.log"))?;
+    let succeeded = actix::System::new().block_on(run(&servers, records, keep));
+    if !matches!(succeeded, Ok(true)) {
+        let kept = std::env::temp_dir().join(format!("troupe-demo-{}", std::process::id()));
+        std::fs::rename(servers.log_folder(), &kept)?;
+        eprintln!("the members' logs are in {}", kept.display());
+    }
+    succeeded
+}
+
+/// Removes the in-memory servers' folder on Ctrl-C, and exits. A real cluster cleans up after itself.
+async fn exit_on_interrupt(servers: &Servers) -> Result<Report> {
+    let Servers::InMemory(_, folder) = servers else { return std::future::pending().await };
+    tokio::signal::ctrl_c().await?;
+    std::fs::remove_dir_all(folder)?;
+    std::process::exit(130)
+}
+
+async fn run(servers: &Servers, records: u64, keep: bool) -> Result<bool> {
+    let mut scenario = Scenario::start(servers, records).await?;
+    let report = tokio::select! {
+        report = scenario.play() => report?,
+        error = exit_on_interrupt(servers) => error?,
+    };
+    let failures = report.failures();
+    let mut text = format!("\n{}\n", report.text());
+    for failure in &failures {
+        text += &format!("FAILED: {failure}\n");
+    }
+    if failures.is_empty() {
+        text += "ok: nothing missing, duplicates within the bound, one owner at a time, all committed\n";
+    }
+    io::stdout().write_all(text.as_bytes())?;
+    if keep {
+        io::stdout().write_all(things_to_try(servers, &report, scenario.dashboard()).as_bytes())?;
+        scenario.keep().await?;
+    }
+    scenario.end().await?;
+    Ok(failures.is_empty())
+}
+
+/// The addresses and commands that `--keep` prints.
+fn things_to_try(servers: &Servers, report: &Report, dashboard: &str) -> String {
+    let common = format!(
+        "\nrunning until Ctrl-C:\n  dashboard        {dashboard}\n  members' logs    {}\n",
+        servers.log_folder().display()
+    );
+    let Servers::Real(cluster) = servers else { return common };
+    let zookeeper = cluster.zookeeper_connect();
+    let c = report.members.iter().find(|member| member.name == "c").map_or(0, |member| member.pid);
+    let jars = cache_root().join(KAFKA.to_string());
+    let shell =
+        format!("java -cp '{}/*' org.apache.zookeeper.ZooKeeperMain -server {zookeeper}", jars.display());
+    format!(
+        "{common}  brokers          {}
+  list the znodes  {shell} ls -R /consumers/{GROUP}
+  show an owner    {shell} get /consumers/{GROUP}/owners/{TOPIC}/0
+  show an offset   {shell} get /consumers/{GROUP}/offsets/{TOPIC}/0
+  read records     cargo troupe consume --zookeeper {zookeeper} --group look --topic {TOPIC} --from-beginning --max-messages 5
+  kill member c    kill -9 {c}
+",
+        cluster.bootstrap()
+    )
+}
