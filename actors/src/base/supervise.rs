@@ -1,6 +1,6 @@
-//! Actor supervision. A panic ends an actix actor silently, and actix's `Supervisor` restarts immediately, with the
-//! same state and without limit. So each of our actors holds an [`ExitGuard`], and its parent uses a [`RestartBudget`]
-//! to decide whether and when to restart it.
+//! Actor supervision. A panic ends an actix actor silently, and actix's `Supervisor` only restarts one that stops: at
+//! once, with the same state and without limit. So each of our actors holds an [`ExitGuard`], and its parent uses a
+//! [`RestartBudget`] to decide whether and when to restart it.
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -7,7 +7,7 @@
 //! * Only a heartbeat that the server confirms extends the lease, counted from when it was *sent*. After a pause longer
 //!   than the lease, only a heartbeat sent after the pause can resume delivery.
 //! * Whoever renews the lease must make it end before the membership can expire. With ZooKeeper it lasts at most 2/3 of
-//!   the session timeout (`zk_session::heartbeat`), and each reconnect shortens it (`zk_session::negotiation`).
+//!   the session timeout (`zk_session::heartbeat`), and each reconnect shortens it (`zookeeper::negotiation`).
 //! * A lease covers one *session*, an uninterrupted period of membership. Claims of an earlier session are not covered,
 //!   even if the rebalance coordinator has not handled the expiry yet.
 //! * Time is measured with `CLOCK_BOOTTIME`, which advances while the machine is suspended.

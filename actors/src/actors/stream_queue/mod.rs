@@ -2,7 +2,7 @@
 //!
 //! Several partitions may share one stream. Fetchers send chunks while the stream has [`Credit`], and the queue passes
 //! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler actor, which is driven
-//! sequentially (`driver.rs`) or with several records in flight (`in_flight.rs`).
+//! sequentially (`driver`) or with several records in flight (`in_flight`).
 //!
 //! - *Mailbox*: requests [`NextChunk`], [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
 //!   [`HandlerGone`], [`HaltsChanged`], `TurnEnded`, `WaitEnded`; decisions of the failure policy ([`PartitionFailed`],

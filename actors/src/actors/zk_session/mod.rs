@@ -22,7 +22,7 @@
 //!   session's requests (3.4 blocks the reads of all sessions).
 //! * If a heartbeat is unanswered for a third of the timeout, the session moves to another server, with at least a
 //!   sixth of the timeout left on the lease. With a single address, it reconnects after two thirds.
-//! * Any reconnect can shorten the session timeout, even one whose reply is lost; see `negotiation`.
+//! * Any reconnect can shorten the session timeout, even one whose reply is lost; see `zookeeper::negotiation`.
 //! * After a lost reply, another request through the leader determines the outcome; see `operations`.
 //! * At most 32 operations and 8 heartbeats are submitted to the library, including those that timed out but have not
 //!   completed. A full request channel would block the library's ping.

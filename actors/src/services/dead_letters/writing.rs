@@ -117,10 +117,6 @@ impl Failed {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    lock(mutex)
-}
-
 impl Writing {
     pub(super) fn new(topics: Vec<String>, settings: WriteSettings, brokers: Arc<KnownBrokers>) -> Self {
         let status = Mutex::new(status::DeadLetters { topics, ..status::DeadLetters::default() });
@@ -128,7 +124,7 @@ impl Writing {
     }
 
     pub(super) fn describe(&self) -> status::DeadLetters {
-        locked(&self.status).clone()
+        lock(&self.status).clone()
     }
 
     /// Writes a letter, making up to [`TRIES`] attempts if errors are transient.
@@ -153,7 +149,7 @@ impl Writing {
                 packing = Some(smaller);
                 continue;
             }
-            locked(&self.leaders).remove(&topic);
+            lock(&self.leaders).remove(&topic);
             if retry == Retry::AtOnce {
                 continue;
             }
@@ -170,14 +166,14 @@ impl Writing {
     }
 
     fn written(&self) {
-        let mut status = locked(&self.status);
+        let mut status = lock(&self.status);
         status.written += 1;
         status.last_error.clear();
     }
 
     fn failed(&self, error: &DeadLetterError) {
         tracing::warn!(why = %error, "dead letter not written yet; retrying");
-        let mut status = locked(&self.status);
+        let mut status = lock(&self.status);
         status.failures += 1;
         status.last_error = error.to_string();
     }
@@ -185,7 +181,7 @@ impl Writing {
     /// Sends the letter in the form `packing`. The first try chooses it, by the broker's message format.
     async fn try_once(&self, letter: &Addressed, packing: &mut Option<Packing>) -> Result<Written, Failed> {
         let Destination { partition, broker } = self.leader(letter).await?;
-        let lane = Arc::clone(locked(&self.lanes).entry(broker.id).or_default());
+        let lane = Arc::clone(lock(&self.lanes).entry(broker.id).or_default());
         let mut lane = lane.lock().await;
         let kept = lane.take().filter(|kept| is_at(kept, &broker));
         let was_kept = kept.is_some();
@@ -232,7 +228,7 @@ impl Writing {
 
     /// Chooses the letter's partition and finds its leader.
     async fn leader(&self, letter: &Addressed) -> Result<Destination, Failed> {
-        let known = locked(&self.leaders).get(&letter.topic).cloned();
+        let known = lock(&self.leaders).get(&letter.topic).cloned();
         let leaders = match known {
             Some(leaders) => leaders,
             None => self.look_up(letter).await?,
@@ -263,7 +259,7 @@ impl Writing {
             return Err(Failed::of(problem));
         }
         let leaders = Arc::new(leaders);
-        locked(&self.leaders).insert(Arc::clone(&letter.topic), Arc::clone(&leaders));
+        lock(&self.leaders).insert(Arc::clone(&letter.topic), Arc::clone(&leaders));
         Ok(leaders)
     }
 }

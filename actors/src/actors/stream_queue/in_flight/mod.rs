@@ -1,4 +1,4 @@
-//! Drives a handler that has several records in flight ([`InFlight`]), from inside its own context. `driver.rs` is the
+//! Drives a handler that has several records in flight ([`InFlight`]), from inside its own context. `driver` is the
 //! simpler driver for one record at a time.
 //!
 //! - `windows.rs` decides which record starts next. `claims.rs` tracks each partition's acknowledgements and hold.
