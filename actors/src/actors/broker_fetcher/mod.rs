@@ -6,7 +6,7 @@
 //! records are decoded later, on the handler's thread.
 //!
 //! - *Mailbox*: requests [`AddPartitions`], [`NameNoReplica`], [`RemovePartitions`], [`Stop`]; event [`CreditGranted`].
-//! - *State*: the partitions (`rotation.rs`), the fetch session (`session.rs`), the idle connection, reserved bytes
+//! - *State*: the partitions (`rotation`), the fetch session (`session`), the idle connection, reserved bytes
 //!   (`budget.rs`), a longer wait for tiered storage (`slow_reads.rs`), and counters.
 //! - *Supervision*: a failed partition returns to the manager, as do all partitions when a request fails. The manager
 //!   backs off, finds the leader and assigns them again. A panic reaches the manager as `ChildExited`.

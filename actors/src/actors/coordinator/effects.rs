@@ -174,7 +174,7 @@ impl RebalanceCoordinator {
             let share = call.share_of_handlers(limit);
             let drained = join_all(owned.iter().map(|partition| drain(partition, share)));
             if stopped_by.bound(drained).await.is_none() {
-                tracing::warn!(why = "the end was brought forward", "stopped waiting for handlers");
+                tracing::warn!(why = "the shutdown deadline passed", "stopped waiting for handlers");
             }
             let end = stopped_by.get().map_or(end, |by| by.min(end));
             call.ask(&owned, why, end.saturating_duration_since(Instant::now())).await;

@@ -128,7 +128,7 @@ impl FetcherManager {
             tracing::warn!(%partition, why, "partition waits for a leader");
         }
         for (broker, partitions) in found.fetch {
-            self.hand_over(broker, partitions, false, ctx);
+            self.assign(broker, partitions, false, ctx);
         }
         for (broker, in_doubt) in found.resolve {
             self.resolve_positions(broker, in_doubt, ctx);
@@ -136,7 +136,7 @@ impl FetcherManager {
     }
 
     /// Distributes partitions among a broker's fetchers. `follows` means that the broker is not their leader.
-    pub(super) fn hand_over(
+    pub(super) fn assign(
         &mut self,
         broker: i32,
         partitions: Vec<Assigned>,
@@ -216,7 +216,7 @@ impl FetcherManager {
                     Outcome::Good | Outcome::Forbidden(_) => {}
                 }
                 if let Some(assigned) = self.placements.resolved(broker, &partition, Instant::now()) {
-                    self.hand_over(broker, vec![assigned], false, ctx);
+                    self.assign(broker, vec![assigned], false, ctx);
                 }
             }
             Err((disposition, why)) => {

@@ -7,7 +7,7 @@
 //! - *Mailbox*: requests [`StartFetching`], [`StopFetching`], [`SetBrokers`], [`Describe`], [`Stop`]; events
 //!   [`PartitionsFailed`], [`ReplicaPreferred`], [`TopicsRemade`], [`ChildExited`]. Internal: `Drive`, and the results
 //!   of leader lookups and position checks.
-//! - *State*: each partition's state (`placements.rs`), the brokers, and the running fetchers. After each change,
+//! - *State*: each partition's state (`placements`), the brokers, and the running fetchers. After each change,
 //!   `drive` starts the work that is due. `Drive` combines a burst of starts into one such call.
 //! - *Supervision*: a child of the consumer system. The partitions of a fetcher that exits restart from their
 //!   fetched offsets. The fetchers stop whenever the manager does.
@@ -291,7 +291,7 @@ impl Handler<ReplicaPreferred> for FetcherManager {
             if moved.is_new {
                 tracing::info!(partition = %partition.topic_partition, replica, why = "client.rack", "fetching from a replica");
             }
-            self.hand_over(replica, vec![moved.assigned], true, ctx);
+            self.assign(replica, vec![moved.assigned], true, ctx);
         }
         self.drive(ctx);
     }

@@ -112,7 +112,7 @@ impl CommitQueue {
         let _for_retries = self.stores.flush_until(until);
         let _guard = self.commit_lock().for_flush().await;
         // a failure is logged, and the uncommitted records are redelivered
-        let _ = self.commit_acknowledged(partitions, "the partitions are given up").await;
+        let _ = self.commit_acknowledged(partitions, "the partitions are revoked").await;
     }
 
     async fn commit_acknowledged(&self, partitions: Vec<Arc<OwnedPartition>>, why: &str) -> CommitOutcome {

@@ -52,8 +52,8 @@ impl Handler<CommitSeek> for OffsetCommitter {
             if registry.renew(&claim, Arc::clone(&sought)) {
                 return Ok(Some(sought));
             }
-            let is_given_up = registry.get(&claim.topic_partition).is_none();
-            if automatic && is_given_up {
+            let is_revoked = registry.get(&claim.topic_partition).is_none();
+            if automatic && is_revoked {
                 // the next owner resumes from the stored offset
                 sought.gate.close();
                 claim.commits.supersede();

@@ -34,14 +34,14 @@ pub(super) struct Endings {
 
 impl Endings {
     /// Notes that a handler was created, or that its factory panicked with this text.
-    pub(super) fn made(&mut self, handed_over: u64, panic: Option<String>) {
-        self.made = Some((Instant::now(), handed_over));
+    pub(super) fn made(&mut self, delivered: u64, panic: Option<String>) {
+        self.made = Some((Instant::now(), delivered));
         self.panicked = panic.map(|panic| format!("the handler factory panicked: {panic}"));
     }
 
     /// Notes that the handler ended with no record at fault.
-    pub(super) fn ended(&mut self, handed_over: u64) {
-        let did_well = |(at, before): (Instant, u64)| at.elapsed() >= GRACE || handed_over != before;
+    pub(super) fn ended(&mut self, delivered: u64) {
+        let did_well = |(at, before): (Instant, u64)| at.elapsed() >= GRACE || delivered != before;
         if self.made.take().is_some_and(did_well) {
             self.last = None;
         }
@@ -55,8 +55,8 @@ impl Endings {
     }
 
     /// The current restart loop, which is over once a handler survives for [`GRACE`] or handles a record.
-    pub(super) fn now(&self, handed_over: u64) -> Option<HandlerEnding> {
-        let is_well = self.made.is_some_and(|(at, before)| at.elapsed() >= GRACE || handed_over != before);
+    pub(super) fn now(&self, delivered: u64) -> Option<HandlerEnding> {
+        let is_well = self.made.is_some_and(|(at, before)| at.elapsed() >= GRACE || delivered != before);
         self.last.clone().filter(|_| !is_well)
     }
 }

@@ -207,7 +207,7 @@ impl StreamQueue {
 
     /// Refetches a partition from its acknowledged position, if no halt remains. Waits for the handler first, because
     /// rewinding while a record is being handled would deliver that record twice.
-    pub(super) fn go_on(&self, partition: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
+    pub(super) fn proceed(&self, partition: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
         let partition = Arc::clone(partition);
         let halted = Arc::clone(&partition);
         let idle = async move { halted.gate.idle().await };
@@ -297,7 +297,7 @@ impl Handler<HaltsChanged> for StreamQueue {
                 self.report.lock().status.stopped = None;
             }
             if partition.gate.is_halted() {
-                self.go_on(partition, ctx);
+                self.proceed(partition, ctx);
             }
         }
     }
@@ -322,8 +322,8 @@ impl Handler<HandlerGone> for StreamQueue {
             None => self.budget.next_delay().unwrap_or(Duration::from_secs(5)),
         };
         if ended_with.is_none() {
-            let handed_over = self.handed_over();
-            self.report.lock().endings.ended(handed_over);
+            let delivered = self.delivered();
+            self.report.lock().endings.ended(delivered);
         }
         let (at, failures) = ended_with.map(|it| (it.offset, it.failures)).unzip();
         let partition = ended_with.map(|it| it.partition.topic_partition.to_string());

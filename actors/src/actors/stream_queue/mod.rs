@@ -200,17 +200,17 @@ impl StreamQueue {
             && !self.stopped
         {
             self.known.clean();
-            let handed_over = self.handed_over();
+            let delivered = self.delivered();
             let running = Arc::default();
             self.report.lock().running = Arc::clone(&running);
             let (queue, parts, known) = (ctx.address(), &self.parts, self.known.clone());
             let panic = ending::panic_of(|| factory.launch(queue, parts, self.life, known, running));
-            self.report.lock().endings.made(handed_over, panic);
+            self.report.lock().endings.made(delivered, panic);
         }
     }
 
     /// The number of records handled from the stream's current partitions.
-    fn handed_over(&self) -> u64 {
+    fn delivered(&self) -> u64 {
         self.assigned_partitions().iter().map(|partition| self.parts.registry.counted_of(partition).0).sum()
     }
 
@@ -309,7 +309,7 @@ impl Handler<ChunkFailed> for StreamQueue {
         self.drop_stale();
         ctx.run_later(unreadable::pause_after(attempts), move |this, ctx| {
             partition.gate.retry_unreadable();
-            this.go_on(&partition, ctx);
+            this.proceed(&partition, ctx);
         });
     }
 }

@@ -76,17 +76,17 @@ impl StreamReport {
         owned: &[Arc<OwnedPartition>],
     ) -> StreamStatus {
         let partitions = || owned.iter().filter(|partition| Arc::ptr_eq(&partition.credit, credit));
-        let in_hand = partitions().filter(|partition| partition.gate.is_held()).count();
-        let handed_over = partitions().map(|partition| registry.counted_of(partition).0).sum();
+        let held = partitions().filter(|partition| partition.gate.is_held()).count();
+        let delivered = partitions().map(|partition| registry.counted_of(partition).0).sum();
         let (queued_chunks, queued_bytes) = credit.used();
         let mut reported = self.lock();
         StreamStatus {
             name: name.to_owned(),
             queued_chunks,
             queued_bytes,
-            in_flight: in_hand.max(reported.running.load(Relaxed) as usize),
+            in_flight: held.max(reported.running.load(Relaxed) as usize),
             unreadable: reported.unreadable.now(),
-            handler_ending: reported.endings.now(handed_over),
+            handler_ending: reported.endings.now(delivered),
             ..reported.status.clone()
         }
     }

@@ -1,6 +1,6 @@
 //! A TCP connection to a broker, with one request in flight at a time.
 //!
-//! API versions are negotiated per connection, so reconnecting detects an upgraded broker. `versions.rs` also
+//! API versions are negotiated per connection, so reconnecting detects an upgraded broker. `versions` also
 //! recognises Kafka 0.8 and 0.9, which lack ApiVersions. Requests use only versions that the broker supports.
 //!
 //! Every socket operation times out after `socket.timeout.ms`. After any error, requests and responses may be out of

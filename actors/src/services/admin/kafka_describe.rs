@@ -105,8 +105,8 @@ fn of_member(member: DescribedMember, is_consumer: bool) -> KafkaMember {
 }
 
 /// Java writes an address without a name as `/127.0.0.1`.
-fn host(told: &str) -> String {
-    told.trim_start_matches('/').to_owned()
+fn host(reported: &str) -> String {
+    reported.trim_start_matches('/').to_owned()
 }
 
 fn in_order(mut members: Vec<KafkaMember>) -> Vec<KafkaMember> {

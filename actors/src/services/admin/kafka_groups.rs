@@ -83,9 +83,9 @@ impl KafkaAdmin {
             self.retry(what, async || self.groups_at(broker).await).await
         }));
         let (mut groups, mut errors) = (BTreeMap::new(), Vec::new());
-        for told in asked.await {
-            match told {
-                Ok(told) => groups.extend(told.into_iter().map(|it| (it.name.clone(), it))),
+        for reported in asked.await {
+            match reported {
+                Ok(reported) => groups.extend(reported.into_iter().map(|it| (it.name.clone(), it))),
                 Err(error) => errors.push(error),
             }
         }
@@ -219,10 +219,10 @@ pub(super) async fn list(connection: &mut BrokerConnection) -> Result<Vec<KafkaG
 }
 
 fn listing(group: ListedGroup, is_classic: bool) -> KafkaGroupListing {
-    let told = group.group_type.map(|it| it.to_lowercase()).filter(|it| !it.is_empty());
+    let reported = group.group_type.map(|it| it.to_lowercase()).filter(|it| !it.is_empty());
     KafkaGroupListing {
         name: group.group.to_string(),
-        group_type: told.or(is_classic.then(|| CLASSIC.to_owned())),
+        group_type: reported.or(is_classic.then(|| CLASSIC.to_owned())),
         state: group.state.map(|state| state.to_string()),
         protocol_type: group.protocol_type.to_string(),
     }

@@ -45,16 +45,16 @@ impl KafkaAdmin {
 
     async fn ask_leaders(&self, keys: &[TopicPartition], question: Question) -> LogOffsets {
         let deadline = Instant::now() + self.limit;
-        let (mut told, mut open) = (LogOffsets::new(), keys.to_vec());
+        let (mut reported, mut open) = (LogOffsets::new(), keys.to_vec());
         loop {
             let first = self.first();
             let round = self.ask_round(&open, question, deadline).await;
-            told.extend(round.told);
+            reported.extend(round.reported);
             // these errors are the result unless a retry replaces them
-            told.extend(round.retriable.iter().map(|(key, why)| (key.clone(), Err(why.clone()))));
+            reported.extend(round.retriable.iter().map(|(key, why)| (key.clone(), Err(why.clone()))));
             open = round.retriable.into_keys().collect();
             if open.is_empty() || self.once || Instant::now() + BACKOFF >= deadline {
-                return told;
+                return reported;
             }
             self.back_off(first).await;
         }
@@ -109,7 +109,7 @@ fn missing(leaders: &Leaders, key: &TopicPartition) -> Option<String> {
             Some("there is no such topic".to_owned())
         }
         (Some(error), _) if error.disposition() == Disposition::Fatal => Some(error.to_string()),
-        (None, count) if !leaders.tells_of(key) => {
+        (None, count) if !leaders.includes(key) => {
             Some(format!("there is no such partition: the topic has {count}"))
         }
         _ => None,
@@ -119,7 +119,7 @@ fn missing(leaders: &Leaders, key: &TopicPartition) -> Option<String> {
 /// The results of one attempt.
 #[derive(Default)]
 struct Round {
-    told: LogOffsets,
+    reported: LogOffsets,
     retriable: BTreeMap<TopicPartition, String>,
 }
 
@@ -133,7 +133,7 @@ impl Round {
         let mut by_leader = BTreeMap::<_, Vec<_>>::new();
         for key in keys {
             match (missing(leaders, key), leaders.of(key)) {
-                (Some(why), _) => drop(self.told.insert(key.clone(), Err(why))),
+                (Some(why), _) => drop(self.reported.insert(key.clone(), Err(why))),
                 (None, Ok(led)) => by_leader.entry(led.broker).or_default().push(key.clone()),
                 (None, Err(why)) => drop(self.retriable.insert(key.clone(), why)),
             }
@@ -151,9 +151,9 @@ impl Round {
                 None => {
                     self.retriable.insert(key, "the partition is missing from the response".to_owned());
                 }
-                Some((ErrorCode::None, offset)) => drop(self.told.insert(key, Ok(offset))),
+                Some((ErrorCode::None, offset)) => drop(self.reported.insert(key, Ok(offset))),
                 Some((error, _)) if error.disposition() == Disposition::Fatal => {
-                    self.told.insert(key, Err(error.to_string()));
+                    self.reported.insert(key, Err(error.to_string()));
                 }
                 Some((error, _)) => drop(self.retriable.insert(key, error.to_string())),
             }

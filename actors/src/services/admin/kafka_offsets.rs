@@ -15,7 +15,7 @@ use super::{AdminError, KafkaAdmin};
 use crate::clients::brokers::hint;
 
 /// The first OffsetFetch version that can return all of a group's offsets.
-const TELLS_ALL: i16 = 2;
+const LISTS_ALL: i16 = 2;
 
 /// An offset committed to Kafka.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,10 +50,10 @@ impl KafkaAdmin {
         keys: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
         let Some(mut connection) = self.coordinator_if_any(group).await? else { return Ok(BTreeMap::new()) };
-        let tells_all = connection.version_of::<OffsetFetchRequest>()? >= TELLS_ALL;
+        let lists_all = connection.version_of::<OffsetFetchRequest>()? >= LISTS_ALL;
         let topics = match keys {
             Some(keys) => Some(by_topic(keys.iter().map(|key| (key, key.partition)))),
-            None if tells_all => None,
+            None if lists_all => None,
             None => Some(
                 self.picture().await?.topics.into_iter().map(|(name, it)| (name, it.partitions)).collect(),
             ),
@@ -98,12 +98,13 @@ impl KafkaAdmin {
             }
             self.send_commit(&request).await
         };
-        let mut told = self.retry_for_group(what, group, commit).await?;
+        let mut reported = self.retry_for_group(what, group, commit).await?;
         for (key, _) in offsets {
-            told.entry(key.clone())
+            reported
+                .entry(key.clone())
                 .or_insert_with(|| Err("the group coordinator did not confirm the commit".to_owned()));
         }
-        Ok(told)
+        Ok(reported)
     }
 
     /// Fails unless each stored offset is either ours or the one from before the first attempt.

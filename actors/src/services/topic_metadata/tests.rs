@@ -148,7 +148,7 @@ fn the_error_before_the_first_response_names_the_brokers() {
         );
         brokers.start(0);
         pass(POLL).await;
-        assert_eq!(take(&reported).len(), 1, "the first answer is told");
+        assert_eq!(take(&reported).len(), 1, "the first response is reported");
         metadata.do_send(Stop);
     });
 }
@@ -172,7 +172,7 @@ fn deleted_and_recreated_topics_are_reported() {
         brokers.create_topic("a", 1);
         pass(POLL).await;
         let changes = take(&reported);
-        assert!(!changes[0].topics && changes[0].partitions.contains("a"), "made again between two polls");
+        assert!(!changes[0].topics && changes[0].partitions.contains("a"), "recreated between two polls");
         assert_ne!(read(&metadata).await.expect("an answer").topics["a"].id, first);
         metadata.do_send(Stop);
     });

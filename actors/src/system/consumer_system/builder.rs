@@ -343,7 +343,7 @@ struct StartGuard(Option<Addr<ConsumerSystem>>);
 impl Drop for StartGuard {
     fn drop(&mut self) {
         if let Some(system) = &self.0 {
-            system.do_send(Shutdown { within: None, why: "its start was given up, or failed" });
+            system.do_send(Shutdown { within: None, why: "the start was cancelled or failed" });
         }
     }
 }

@@ -165,7 +165,7 @@ impl<D, T> Queue<D, T> {
     }
 
     /// Fails the jobs whose next retry is due after `until`.
-    pub(super) fn give_up_after(&mut self, until: Instant) {
+    pub(super) fn abandon_after(&mut self, until: Instant) {
         for mut job in self.0.extract_if(.., |job| job.failed > 0 && job.due > until) {
             let why = std::mem::take(&mut job.why);
             job.fail(why);

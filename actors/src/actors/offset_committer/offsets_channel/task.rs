@@ -76,7 +76,7 @@ impl Task {
             Command::Commit(commit) => self.commits.push(commit),
             Command::Flushing(until) => {
                 self.flush_deadlines.push(until);
-                self.commits.give_up_after(until);
+                self.commits.abandon_after(until);
             }
             Command::Flushed(until) => {
                 if let Some(at) = self.flush_deadlines.iter().position(|it| *it == until) {

@@ -68,7 +68,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
             self.queue.do_send(Skipped(Failure { offset: record.offset(), ..failure.clone() }));
         }
         self.failing = None;
-        self.go_on_at(next);
+        self.resume_at(next);
         self.tally.add_all(count);
     }
 
@@ -84,8 +84,8 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         if records.is_empty() {
             self.failing = None;
             // a resumed turn has delivered nothing yet, and finds out by itself why the records are missing
-            if self.reader.as_ref().is_some_and(|reader| reader.first_in_hand().is_some()) {
-                self.go_on_at(next);
+            if self.reader.as_ref().is_some_and(|reader| reader.first_held().is_some()) {
+                self.resume_at(next);
             }
             return;
         }

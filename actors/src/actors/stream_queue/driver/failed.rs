@@ -22,7 +22,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
             *topic == &*its.topic && *number == its.partition
         });
         let place = place.map(|(.., offset)| offset);
-        let (records, first) = (reader.records_in_hand(), reader.first_in_hand());
+        let (records, first) = (reader.records_held(), reader.first_held());
         let Some((offset, next)) = F::failed(reader, place) else { return };
         if let Some(first) = first.filter(|first| *first < offset) {
             let (handled, _) = reader.records_between(&mut self.decompressor, first, offset);
@@ -41,7 +41,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let partition = Arc::clone(reader.partition());
         let known = self.known.take(&partition);
         let failures = known.as_ref().map_or(1, |known| known.failures);
-        let records = reader.records_in_hand();
+        let records = reader.records_held();
         let Some((offset, next)) = F::failed(reader, None) else { return };
         let failed =
             FailedWith { partition, offset, next, records, failures, ended_handler: true, last: None };
@@ -70,9 +70,9 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         }
     }
 
-    pub(super) fn go_on_at(&mut self, offset: i64) {
+    pub(super) fn resume_at(&mut self, offset: i64) {
         if let Some(reader) = &mut self.reader {
-            F::go_on_at(reader, offset);
+            F::resume_at(reader, offset);
         }
     }
 
@@ -87,10 +87,10 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let reader = self.reader.as_ref()?;
         let partition = Arc::clone(reader.partition());
         let failing = self.failing.as_ref().filter(|it| Arc::ptr_eq(&it.partition, &partition));
-        let Some((offset, next)) = reader.first_in_hand().zip(reader.next_in_hand()) else {
+        let Some((offset, next)) = reader.first_held().zip(reader.next_held()) else {
             return failing.cloned();
         };
-        let records = reader.records_in_hand();
+        let records = reader.records_held();
         let failed =
             FailedWith { partition, offset, next, records, failures: 1, ended_handler: true, last: None };
         Some(failed.after(failing))

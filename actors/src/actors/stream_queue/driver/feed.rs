@@ -33,7 +33,7 @@ pub(in super::super) trait Feed: Clone + Unpin + 'static {
     fn failed(reader: &mut ChunkReader, place: Option<i64>) -> Option<(i64, i64)>;
 
     /// Continues at `offset` after a failure: skips the records before it, and redelivers the rest.
-    fn go_on_at(reader: &mut ChunkReader, offset: i64);
+    fn resume_at(reader: &mut ChunkReader, offset: i64);
 }
 
 /// Records, one by one.
@@ -72,11 +72,11 @@ impl<D: Decoder> Feed for OneByOne<D> {
     }
 
     fn failed(reader: &mut ChunkReader, _: Option<i64>) -> Option<(i64, i64)> {
-        reader.first_in_hand().map(|offset| (offset, offset + 1))
+        reader.first_held().map(|offset| (offset, offset + 1))
     }
 
-    fn go_on_at(reader: &mut ChunkReader, offset: i64) {
-        match reader.first_in_hand() {
+    fn resume_at(reader: &mut ChunkReader, offset: i64) {
+        match reader.first_held() {
             Some(failed) if failed < offset => reader.skip(),
             _ => reader.again(),
         }
@@ -124,7 +124,7 @@ impl<O: 'static> Feed for InBatches<O> {
         reader.portion_failed(place)
     }
 
-    fn go_on_at(reader: &mut ChunkReader, offset: i64) {
-        reader.go_on_at(offset);
+    fn resume_at(reader: &mut ChunkReader, offset: i64) {
+        reader.resume_at(offset);
     }
 }

@@ -281,7 +281,7 @@ where
             Err(error) => self.answered(taken, Err(error.into())),
             Ok(Answer::Now(result)) => self.answered(taken, result),
             Ok(Answer::Later(later)) => {
-                self.windows.handed_over(&taken);
+                self.windows.delivered(&taken);
                 self.wait(taken, Awaited::Answer(later));
                 None
             }
@@ -311,7 +311,7 @@ where
     }
 
     /// Starts the stream's next record, after waiting for the lease, the window or a chunk as needed.
-    fn go_on(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
+    fn proceed(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
         if let Some(fenced) = &mut self.fenced {
             ready!(fenced.as_mut().poll(task));
             self.fenced = None;
@@ -345,7 +345,7 @@ where
             self.poll_slot(slot, &waker, act, ctx);
             return Poll::Ready(Flow::GoOn);
         }
-        if self.windows.is_handler_full() { Poll::Pending } else { self.go_on(act, ctx, task) }
+        if self.windows.is_handler_full() { Poll::Pending } else { self.proceed(act, ctx, task) }
     }
 }
 

@@ -94,7 +94,7 @@ impl Windows {
     }
 
     /// The handler has the record, and will answer later.
-    pub(super) fn handed_over(&mut self, taken: &Taken) {
+    pub(super) fn delivered(&mut self, taken: &Taken) {
         if let Some(window) = self.windows.get_mut(taken.partition()) {
             window.unanswered += 1;
             self.unanswered += 1;

@@ -28,8 +28,8 @@ pub(super) struct ChunkReader {
     /// The first offset to deliver.
     from: i64,
     current: Option<(Arc<SharedBatch>, RecordCursor)>,
-    in_hand: Option<InHand>,
-    portion_in_hand: Option<PortionInHand>,
+    held: Option<InHand>,
+    held_portion: Option<PortionInHand>,
     /// A read error after the last delivered portion, which the next step reports.
     unread: Option<RecordsError>,
     /// The offset of a record whose earlier failures the policy must see before it is delivered.
@@ -82,8 +82,8 @@ impl ChunkReader {
             filter,
             from,
             current: None,
-            in_hand: None,
-            portion_in_hand: None,
+            held: None,
+            held_portion: None,
             unread: None,
             known: NO_OFFSET,
             known_batch: (NO_OFFSET, 0),
@@ -101,7 +101,7 @@ impl ChunkReader {
     /// The partition and offset of the current or next record, for debug output.
     pub(super) fn place(&self) -> String {
         let partition = &self.chunk.partition;
-        let offset = self.first_in_hand().unwrap_or_else(|| partition.positions.delivered());
+        let offset = self.first_held().unwrap_or_else(|| partition.positions.delivered());
         format!("{}@{offset}", partition.topic_partition)
     }
 
@@ -111,20 +111,20 @@ impl ChunkReader {
     }
 
     /// The number of records in the unacknowledged delivery.
-    pub(super) fn records_in_hand(&self) -> u32 {
-        self.portion_in_hand.as_ref().map_or(1, |portion| portion.records)
+    pub(super) fn records_held(&self) -> u32 {
+        self.held_portion.as_ref().map_or(1, |portion| portion.records)
     }
 
     /// The offset after the unacknowledged delivery.
-    pub(super) fn next_in_hand(&self) -> Option<i64> {
-        let record = self.in_hand.map(|record| record.offset + 1);
-        record.or_else(|| self.portion_in_hand.as_ref().map(|portion| portion.next))
+    pub(super) fn next_held(&self) -> Option<i64> {
+        let record = self.held.map(|record| record.offset + 1);
+        record.or_else(|| self.held_portion.as_ref().map(|portion| portion.next))
     }
 
     /// The first offset of the unacknowledged delivery.
-    pub(super) fn first_in_hand(&self) -> Option<i64> {
-        let record = self.in_hand.map(|record| record.offset);
-        record.or_else(|| self.portion_in_hand.as_ref().map(|portion| portion.first))
+    pub(super) fn first_held(&self) -> Option<i64> {
+        let record = self.held.map(|record| record.offset);
+        record.or_else(|| self.held_portion.as_ref().map(|portion| portion.first))
     }
 
     /// Passes the next record to `deliver`. The closure lets the record be built where the handler reads it.
@@ -156,7 +156,7 @@ impl ChunkReader {
                     },
                 };
                 if let Some(raw) = raw {
-                    self.in_hand = Some(InHand { offset: raw.offset, size: raw.size() });
+                    self.held = Some(InHand { offset: raw.offset, size: raw.size() });
                     self.chunk.partition.positions.advance_delivered(raw.offset + 1);
                     if raw.offset == self.known {
                         self.known = NO_OFFSET;
@@ -225,7 +225,7 @@ impl ChunkReader {
     /// Acknowledges the delivered record; returns whether there was one.
     #[inline]
     pub(super) fn handled(&mut self) -> bool {
-        let Some(record) = self.in_hand.take() else { return false };
+        let Some(record) = self.held.take() else { return false };
         self.chunk.partition.positions.ack(record.offset + 1);
         self.chunk.partition.positions.count(record.size);
         true
@@ -233,14 +233,14 @@ impl ChunkReader {
 
     /// Rewinds so that the delivered record is delivered again.
     pub(super) fn again(&mut self) {
-        if let (Some(record), Some((batch, cursor))) = (self.in_hand.take(), &mut self.current) {
+        if let (Some(record), Some((batch, cursor))) = (self.held.take(), &mut self.current) {
             *cursor = batch.batch.records().from(record.offset);
         }
     }
 
     /// Acknowledges the delivered record without counting it as handled.
     pub(super) fn skip(&mut self) {
-        if let Some(record) = self.in_hand.take() {
+        if let Some(record) = self.held.take() {
             self.pass(record.offset + 1);
         }
     }

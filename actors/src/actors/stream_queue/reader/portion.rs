@@ -61,7 +61,7 @@ impl ChunkReader {
         self.chunk.partition.positions.advance_delivered(next);
         let fault = Arc::new(OnceLock::new());
         let bytes = bytes as u64;
-        self.portion_in_hand = Some(PortionInHand { first, next, records, bytes, fault: Arc::clone(&fault) });
+        self.held_portion = Some(PortionInHand { first, next, records, bytes, fault: Arc::clone(&fault) });
         if first == self.known {
             self.known = NO_OFFSET;
             return Step::FailedBefore;
@@ -145,7 +145,7 @@ impl ChunkReader {
 
     /// Acknowledges the delivered portion up to any unreadable record, and returns its number of records.
     pub(in super::super) fn portion_handled(&mut self) -> u32 {
-        let Some(PortionInHand { next, records, bytes, fault, .. }) = self.portion_in_hand.take() else {
+        let Some(PortionInHand { next, records, bytes, fault, .. }) = self.held_portion.take() else {
             return 0;
         };
         match fault.get() {
@@ -166,7 +166,7 @@ impl ChunkReader {
     /// Returns the half-open offset range that failed: the whole portion, or only the record at `place`, in which case
     /// the records before it are acknowledged.
     pub(in super::super) fn portion_failed(&mut self, place: Option<i64>) -> Option<(i64, i64)> {
-        let PortionInHand { first, next, .. } = *self.portion_in_hand.as_ref()?;
+        let PortionInHand { first, next, .. } = *self.held_portion.as_ref()?;
         let Some(place) = place.filter(|place| (first..next).contains(place)) else {
             return Some((first, next));
         };
@@ -175,8 +175,8 @@ impl ChunkReader {
     }
 
     /// Acknowledges the records before `offset`, and redelivers from there.
-    pub(in super::super) fn go_on_at(&mut self, offset: i64) {
-        self.portion_in_hand = None;
+    pub(in super::super) fn resume_at(&mut self, offset: i64) {
+        self.held_portion = None;
         self.pass(offset);
         self.restart_at(offset);
     }

@@ -143,7 +143,7 @@ fn claim(offset: i64) -> (Arc<OwnedPartition>, Arc<Lease>) {
 /// Reads a chunk as a handler does, and returns the delivered offsets.
 fn read(log: &Log, chunk: FetchedChunk, options: &ReadOptions) -> Vec<i64> {
     let (partition, mut decompressor) = (Arc::clone(&chunk.partition), options.decompressor());
-    let (mut reader, mut handed_over) = (ChunkReader::new(chunk, options), Vec::new());
+    let (mut reader, mut delivered) = (ChunkReader::new(chunk, options), Vec::new());
     loop {
         match reader.step(&mut decompressor, |record| record.offset()) {
             Step::Delivered(offset) => {
@@ -151,10 +151,10 @@ fn read(log: &Log, chunk: FetchedChunk, options: &ReadOptions) -> Vec<i64> {
                     partition.positions.acked() >= log.base_of(offset),
                     "filtered batches must be acknowledged"
                 );
-                handed_over.push(offset);
+                delivered.push(offset);
                 reader.handled();
             }
-            Step::End => return handed_over,
+            Step::End => return delivered,
             _ => panic!("unexpected reader step"),
         }
     }

@@ -59,7 +59,7 @@ impl Leaders {
     }
 
     /// Whether the response lists the partition, with or without a leader.
-    pub(crate) fn tells_of(&self, key: &TopicPartition) -> bool {
+    pub(crate) fn includes(&self, key: &TopicPartition) -> bool {
         self.leaders.contains_key(key)
     }
 

@@ -39,7 +39,7 @@ impl Brokers {
         &self,
         keys: &[TopicPartition],
     ) -> (BTreeMap<TopicPartition, i64>, Vec<String>) {
-        told(self.admin().log_offsets(keys, LATEST).await)
+        reported(self.admin().log_offsets(keys, LATEST).await)
     }
 
     /// Returns the offsets that the group has committed to Kafka.
@@ -54,12 +54,12 @@ impl Brokers {
 }
 
 /// Separates offsets from errors, with one message for all partitions that share an error.
-pub(crate) fn told(offsets: LogOffsets) -> (BTreeMap<TopicPartition, i64>, Vec<String>) {
-    let mut told = BTreeMap::new();
+pub(crate) fn reported(offsets: LogOffsets) -> (BTreeMap<TopicPartition, i64>, Vec<String>) {
+    let mut reported = BTreeMap::new();
     let mut missing = BTreeMap::<String, BTreeSet<TopicPartition>>::new();
     for (key, offset) in offsets {
         match offset {
-            Ok(offset) => told.extend(offset.map(|offset| (key, offset))),
+            Ok(offset) => reported.extend(offset.map(|offset| (key, offset))),
             Err(why) => drop(missing.entry(why).or_default().insert(key)),
         }
     }
@@ -70,5 +70,5 @@ pub(crate) fn told(offsets: LogOffsets) -> (BTreeMap<TopicPartition, i64>, Vec<S
             more => format!("log ends of {first} and {} more: {why}", more - 1),
         }
     });
-    (told, reasons.collect())
+    (reported, reasons.collect())
 }

@@ -137,15 +137,15 @@ impl Reading {
         let is_filtered = found.members.iter().any(FoundMember::is_filtered);
         let source = match &self.topics_from {
             TopicsFrom::ZooKeeper => self.names(is_filtered).await.map(|names| (names, None)),
-            TopicsFrom::Metadata(metadata) => told_by(metadata).await.map(with_names),
+            TopicsFrom::Metadata(metadata) => reported_by(metadata).await.map(with_names),
             TopicsFrom::Told(topics) => Ok(with_names(topics.clone())),
         };
-        let (names, told) = source.unwrap_or_else(|why| {
+        let (names, reported) = source.unwrap_or_else(|why| {
             found.errors.push(why);
             (Vec::new(), None)
         });
         let wanted = self.wanted(&names, found);
-        match told {
+        match reported {
             Some(topics) => Known { topics, are_all: true, wanted },
             None if matches!(self.topics_from, TopicsFrom::Metadata(_)) => Known::default(),
             None => {
@@ -266,7 +266,7 @@ pub(crate) async fn partitions_below(nodes: &Nodes, path: &str) -> Listing {
     listing
 }
 
-async fn told_by(metadata: &Slot<TopicMetadata>) -> Result<Topics, String> {
+async fn reported_by(metadata: &Slot<TopicMetadata>) -> Result<Topics, String> {
     let picture = metadata.send(ReadTopics).await;
     let picture = picture.map_err(|_| "the topic metadata actor is not running".to_owned())??;
     Ok(picture.topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect())

@@ -16,7 +16,7 @@ pub enum PartitionReadError {
     /// The offset is before the log start or after the log end.
     #[error(
         "{partition} has no offset {offset}: its log goes from {log_start} to {log_end}; {}",
-        go_on(.partition, .offset, .log_start, .log_end)
+        remedy(.partition, .offset, .log_start, .log_end)
     )]
     OutOfRange {
         /// The affected partition.
@@ -112,7 +112,7 @@ impl PartitionReadError {
     }
 }
 
-fn go_on(partition: &TopicPartition, offset: &i64, log_start: &i64, log_end: &i64) -> String {
+fn remedy(partition: &TopicPartition, offset: &i64, log_start: &i64, log_end: &i64) -> String {
     let TopicPartition { topic, partition, .. } = partition;
     format!(
         "to resume at the nearest offset, call seek({topic:?}, {partition}, {})",

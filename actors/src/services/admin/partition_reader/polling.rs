@@ -225,7 +225,7 @@ fn led(
     options: &PartitionReadOptions,
 ) -> Result<(), Failed> {
     let leader = leaders.of(&reading.key).map_err(|why| {
-        let is_missing = !leaders.brokers.is_empty() && !leaders.tells_of(&reading.key);
+        let is_missing = !leaders.brokers.is_empty() && !leaders.includes(&reading.key);
         match leaders.refusal(&reading.key.topic) {
             Some(error) if error != ErrorCode::UnknownTopicOrPartition => reading.refused(error, options),
             _ if is_missing && !reading.is_begun() => {

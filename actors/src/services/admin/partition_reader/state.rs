@@ -171,7 +171,7 @@ impl PartitionState {
     /// Applies the log bounds. Under `read_committed` the end is the last stable offset, so a later offset is out of
     /// range only if a fetch was rejected too.
     pub(super) fn bounded(&mut self, bounds: Bounds, read_committed: bool) -> Result<(), Failed> {
-        let is_told = matches!(self.place, Place::Outside(_)) || !read_committed;
+        let is_reported = matches!(self.place, Place::Outside(_)) || !read_committed;
         self.unknown = 0;
         self.retry.reset();
         let Bounds { log_start, log_end, at_time } = bounds;
@@ -204,7 +204,7 @@ impl PartitionState {
         let progress = self.known.unwrap_or(ReadProgress { start: position, position, log_end });
         let progress = ReadProgress { position, ..progress };
         (self.place, self.known) = (Place::At(progress), Some(progress));
-        if position >= log_start && (position <= log_end || !is_told) {
+        if position >= log_start && (position <= log_end || !is_reported) {
             return Ok(());
         }
         self.stopped = true;

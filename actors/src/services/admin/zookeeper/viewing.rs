@@ -12,7 +12,7 @@ use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 use super::{AdminError, ZooKeeperAdmin};
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::assembled::{Found, Taking};
-use crate::services::admin::group::brokers::told;
+use crate::services::admin::group::brokers::reported;
 use crate::services::admin::group::reading::{Known, Reading, TopicsFrom, partitions_below};
 
 impl ZooKeeperAdmin {
@@ -125,7 +125,7 @@ async fn ask_logs(brokers: &KafkaAdmin, known: &Known, found: &mut Found) {
     if keys.is_empty() {
         return;
     }
-    let (ends, missing) = told(brokers.log_offsets(&keys, LATEST).await);
+    let (ends, missing) = reported(brokers.log_offsets(&keys, LATEST).await);
     found.log_ends = ends;
     found.errors.extend(missing);
     let has_none = |key: &&TopicPartition| {
@@ -134,6 +134,6 @@ async fn ask_logs(brokers: &KafkaAdmin, known: &Known, found: &mut Found) {
     let bare: Vec<_> = found.log_ends.keys().filter(has_none).cloned().collect();
     if !bare.is_empty() {
         // the lookup of the log ends has already reported any errors
-        found.log_starts = told(brokers.log_offsets(&bare, EARLIEST).await).0;
+        found.log_starts = reported(brokers.log_offsets(&bare, EARLIEST).await).0;
     }
 }
