@@ -20,6 +20,7 @@ mod seeking;
 mod spans;
 mod starting;
 mod stuck;
+mod testkit;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -353,7 +353,7 @@ fn what_waits_in_vain_says_where_and_what_is_missing() {
         cluster.produce("orders", TestRecord::value("a book").partition(1));
         cluster.group("billing").until_handled("orders").await;
     });
-    assert!(nobody.starts_with("tests/testkit.rs:"), "{nobody}");
+    assert!(nobody.starts_with(concat!(file!(), ":")), "{nobody}");
     let missing = "group billing:\n  orders-1: handled nothing of 1, committed nothing, owned by nobody";
     assert!(nobody.ends_with(missing), "{nobody}");
 
@@ -369,7 +369,7 @@ fn what_waits_in_vain_says_where_and_what_is_missing() {
     assert!(refused.contains(missing) && refused.contains("an order of nothing"), "{refused}");
 
     let own = panic_of(async |_| testkit::until("the moon is full", || false).await);
-    assert!(own.starts_with("tests/testkit.rs:") && own.ends_with("the moon is full"), "{own}");
+    assert!(own.starts_with(concat!(file!(), ":")) && own.ends_with("the moon is full"), "{own}");
 }
 
 #[test]
