@@ -1,4 +1,4 @@
-//! What the brokers answer.
+//! Dispatches requests, and responds to Fetch, ListOffsets, Metadata and ApiVersions.
 
 use std::io;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use tokio::time::{Instant, timeout_at};
 
 use super::connection::HungUp;
-use super::generation::{Generation, Take};
+use super::generation::{Generation, Reaction};
 use super::{MemoryBrokers, PORT, Partition, RequestSeen, State, host_of};
 
-/// A request that no broker takes: the connection ends.
+/// An invalid or unsupported request, which closes the connection.
 #[derive(Debug, thiserror::Error)]
 #[error("request of {bytes} bytes: {why}")]
 struct RequestFailed {
@@ -29,7 +29,7 @@ const LEADER_NOT_AVAILABLE: i16 = 5;
 const NOT_LEADER_FOR_PARTITION: i16 = 6;
 
 impl MemoryBrokers {
-    /// Correlation id and body of the answer; none to a request that is swallowed.
+    /// Returns the correlation id and body of the response, or `None` if the request gets no response.
     pub(super) async fn answer(
         &self,
         broker: i32,
@@ -41,10 +41,10 @@ impl MemoryBrokers {
         let header = header(&mut request).map_err(|error| failed(error.to_string()))?;
         let (api, version) = (header.request_api_key, header.request_api_version);
         let generation = self.saw(RequestSeen { broker, api, version, bytes });
-        let api = match generation.take(api, version) {
-            Take::Answer(api) => api,
-            Take::Swallow => return Ok(None),
-            Take::Close => return Err(failed(format!("api {api} version {version} is not spoken"))),
+        let api = match generation.reaction(api, version) {
+            Reaction::Answer(api) => api,
+            Reaction::Ignore => return Ok(None),
+            Reaction::Close => return Err(failed(format!("API {api} version {version} is not supported"))),
         };
         let mut out = BytesMut::new();
         bytes::BufMut::put_i32(&mut out, header.correlation_id);
@@ -95,7 +95,7 @@ impl MemoryBrokers {
         Ok(Some(out.freeze()))
     }
 
-    /// Waits for data as long as asked for, as a broker does.
+    /// Waits up to `max_wait_ms` for `min_bytes` of records.
     async fn fetch(&self, broker: i32, mut request: wire::FetchRequest, version: i16) -> wire::FetchResponse {
         let session = self.state().sessions.begin(broker, &mut request);
         let session = match session {
@@ -125,7 +125,7 @@ impl MemoryBrokers {
     }
 }
 
-/// Of the versions spoken here.
+/// Whether a request has tagged fields. Correct only for the supported versions.
 fn is_flexible(api: i16, version: i16) -> bool {
     api == ApiKey::Metadata.code() && version >= 9
 }
@@ -136,17 +136,17 @@ fn header(request: &mut Bytes) -> Result<wire::RequestHeader, impl std::fmt::Dis
     wire::RequestHeader::decode(request, version)
 }
 
-/// What a fetch is limited by.
+/// The size limits that apply to a fetch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Limit {
-    /// Each partition, which comes cut off there (below Fetch 3).
+    /// Before Fetch v3, each partition's data is truncated at its limit.
     Partition,
-    /// Also the whole; a first batch comes whole.
+    /// The whole response is limited too, but its first batch is always complete.
     Whole,
 }
 
 fn versions(generation: Generation) -> wire::ApiVersionsResponse {
-    let keys = generation.spoken().iter().map(|(api, low, high)| {
+    let keys = generation.supported().iter().map(|(api, low, high)| {
         wire::api_versions_response::ApiVersion::default()
             .with_api_key(api.code())
             .with_min_version(*low)
@@ -160,7 +160,7 @@ impl State {
         self.topics.get(topic.as_str())?.get(usize::try_from(index).ok()?)
     }
 
-    /// What `broker` leads, or the error that says why it does not.
+    /// Returns the partition if `broker` leads it, or else an error code.
     pub(super) fn led(&self, broker: i32, topic: &TopicName, index: i32) -> Result<&Partition, i16> {
         match self.partition(topic, index) {
             None => Err(UNKNOWN_TOPIC_OR_PARTITION),
@@ -257,7 +257,7 @@ impl State {
         if limit == Limit::Partition {
             return Ok((records.slice(..records.len().min(most)), log.end()));
         }
-        // only the first record set of an answer may be larger than there is room
+        // only the first record set of a response may exceed the limits
         let records = if is_first || records.len() <= most { records } else { Bytes::new() };
         Ok((records, log.end()))
     }
@@ -276,7 +276,7 @@ impl State {
                     match asked.timestamp {
                         EARLIEST => Some(partition.log.start()),
                         LATEST => Some(partition.log.end()),
-                        // all records have the time 0
+                        // treats every record's timestamp as 0
                         time => (time <= 0).then(|| partition.log.start()),
                     }
                 });
@@ -296,16 +296,17 @@ impl State {
     }
 
     fn metadata(&self, broker: i32, request: wire::MetadataRequest, version: i16) -> wire::MetadataResponse {
-        let unheard = self.unheard.as_ref().filter(|(its, _)| *its == broker).map(|(_, topic)| topic);
-        let heard = self.topics.keys().filter(|name| Some(*name) != unheard);
+        let hidden_topic =
+            self.hidden_topic.as_ref().filter(|(its, _)| *its == broker).map(|(_, topic)| topic);
+        let heard = self.topics.keys().filter(|name| Some(*name) != hidden_topic);
         let all = || heard.map(|name| StrBytes::from_string(name.to_string()));
         let names: Vec<StrBytes> = match request.topics {
-            // none is all of them, and so is an empty list in version 0
+            // a null list means all topics, as does an empty list in version 0
             None => all().collect(),
             Some(asked) if asked.is_empty() && version == 0 => all().collect(),
             Some(asked) => asked.into_iter().filter_map(|topic| topic.name.map(|name| name.0)).collect(),
         };
-        let brokers = self.up().filter(|_| self.lonely != Some(broker)).map(|id| {
+        let brokers = self.up().filter(|_| self.without_peers != Some(broker)).map(|id| {
             wire::metadata_response::MetadataResponseBroker::default()
                 .with_node_id(BrokerId(id))
                 .with_host(StrBytes::from_string(host_of(id)))
@@ -337,7 +338,7 @@ impl State {
                 .with_replica_nodes(replicas.clone())
                 .with_isr_nodes(self.up().map(BrokerId).collect())
         });
-        // a word that is an id, whatever its type is called
+        // parsing the id avoids a direct dependency on `uuid`
         let id = self.topic_ids.get(name.as_str()).map(|id| format!("{id:032x}")).unwrap_or_default();
         topic
             .with_partitions(partitions.collect())

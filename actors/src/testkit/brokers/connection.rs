@@ -1,4 +1,4 @@
-//! One connection: requests in, answers out, in turn.
+//! Serves the requests of one connection in order.
 
 use std::io;
 use std::pin::pin;
@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexS
 use super::super::pause_until;
 use super::MemoryBrokers;
 
-/// Whether the client has hung up, or was cut off; clones are the same.
+/// A shared flag that is set when the client disconnects or the connection is cut.
 #[derive(Clone, Default)]
 pub(super) struct HungUp(Arc<AtomicBool>);
 
@@ -21,18 +21,18 @@ impl HungUp {
     }
 }
 
-/// The connection's own, which ends with it.
-struct Ends(HungUp);
+/// Sets the flag when the connection's task ends.
+struct HangUpOnDrop(HungUp);
 
-impl Drop for Ends {
+impl Drop for HangUpOnDrop {
     fn drop(&mut self) {
         self.0.0.store(true, SeqCst);
     }
 }
 
-/// Answers until the client hangs up or sends what a broker does not take.
+/// Responds until the client disconnects or sends an unsupported request.
 pub(super) async fn serve(brokers: MemoryBrokers, broker: i32, stream: DuplexStream) -> io::Result<()> {
-    let (mut stream, connection) = (BufReader::new(stream), Ends(HungUp::default()));
+    let (mut stream, connection) = (BufReader::new(stream), HangUpOnDrop(HungUp::default()));
     loop {
         let size = stream.read_u32().await?;
         let mut request = BytesMut::zeroed(size as usize);

@@ -1,7 +1,7 @@
-//! The groups' coordinator: offsets stored in Kafka, and what goes wrong with them.
+//! The group coordinator: offsets stored in Kafka, and injected faults.
 //!
-//! One broker coordinates all groups, as if the offsets topic had one partition. What is stored outlives it. Version 0
-//! of commits and fetches, which means ZooKeeper, is not spoken.
+//! One broker coordinates all groups, as if `__consumer_offsets` had one partition. Offsets survive the loss of that
+//! broker. Version 0 of OffsetCommit and OffsetFetch, which uses ZooKeeper, is not supported.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,82 +23,80 @@ use super::{MemoryBrokers, PORT, State, host_of};
 const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
 const COORDINATOR_NOT_AVAILABLE: i16 = 15;
 const NOT_COORDINATOR: i16 = 16;
-/// What is answered where nothing is stored.
 const NO_OFFSET: i64 = -1;
 
 /// An offset that was stored in Kafka.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OffsetStored {
-    /// Whose.
+    /// The group id.
     pub group: Arc<str>,
-    /// Of which partition.
+    /// The partition that the offset belongs to.
     pub partition: TopicPartition,
-    /// As it was sent, also if it is negative.
+    /// The offset as sent, which may be negative.
     pub offset: i64,
-    /// Its client had hung up by then: who sent it does not wait for it any more.
+    /// Whether the client had already disconnected when the offset was stored.
     pub late: bool,
 }
 
-/// Told of each offset that is stored in Kafka, in order.
 type Observer = Arc<dyn Fn(&OffsetStored) + Send + Sync>;
 
-/// Something that goes wrong once with offsets stored in Kafka.
+/// A fault that affects one OffsetCommit or OffsetFetch request. See [`MemoryBrokers::spoil_offsets`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OffsetsFault {
-    /// The next commit is executed, and its connection ends instead of an answer.
+    /// The next commit is applied, but its connection closes before the response.
     CommitAnswerLost,
-    /// The next commit is executed, and not answered.
+    /// The next commit is applied, but gets no response.
     CommitUnanswered,
-    /// The next commit is executed so much later, whatever becomes of its connection.
+    /// The next commit is applied after this delay, even if its connection has closed.
     CommitLate(Duration),
-    /// The next commit of this partition is refused with a code; what else is in the request is stored.
+    /// The next commit of this partition fails with this error code. Other partitions in the request are stored.
     CommitRefused(TopicPartition, i16),
-    /// The next fetch of this partition's offset is answered with a code.
+    /// The next read of this partition's offset fails with this error code.
     FetchRefused(TopicPartition, i16),
 }
 
 #[derive(Default)]
 pub(super) struct Coordinator {
-    /// None while nobody leads the offsets.
+    /// `None` while there is no group coordinator.
     broker: Option<i32>,
-    /// What it answers instead, until then.
+    /// An error code to respond with, and until when.
     refuses: Option<(i16, Instant)>,
     stored: BTreeMap<(Arc<str>, TopicPartition), i64>,
-    /// Groups with members of Kafka's own protocol, and what they answer others.
+    /// Groups with members of Kafka's own group protocol, and the error code for commits by non-members.
     active: BTreeMap<Arc<str>, i16>,
     faults: Vec<OffsetsFault>,
     observer: Option<Observer>,
 }
 
 impl MemoryBrokers {
-    /// Has a broker coordinate the groups, or nobody, which look-ups then say (15). Whoever else is asked says that it
-    /// does not (16), and the new one that it is loading (14) for so long.
+    /// Moves the group coordinator. The new one responds with `COORDINATOR_LOAD_IN_PROGRESS` for `loading`, and other
+    /// brokers with `NOT_COORDINATOR`. With `None`, lookups fail with `COORDINATOR_NOT_AVAILABLE`.
     pub fn set_coordinator(&self, broker: Option<i32>, loading: Duration) {
         let mut state = self.state();
         state.coordinator.broker = broker;
         state.coordinator.refuses = Some((COORDINATOR_LOAD_IN_PROGRESS, Instant::now() + loading));
     }
 
-    /// The broker that coordinates the groups.
+    /// Returns the id of the group coordinator.
     pub fn coordinator(&self) -> Option<i32> {
         self.state().coordinator.broker
     }
 
-    /// For so long the coordinator answers commits and fetches of offsets with a code, also one that says it is none;
-    /// look-ups name it all the same.
+    /// Fails OffsetCommit and OffsetFetch requests with `code` for `time`. Lookups still return the group coordinator,
+    /// even if the code is `NOT_COORDINATOR`.
     pub fn refuse_offsets(&self, code: i16, time: Duration) {
         self.state().coordinator.refuses = Some((code, Instant::now() + time));
     }
 
-    /// Something goes wrong once; several wait for each other.
+    /// Queues a fault. Each fault occurs once, in the order queued.
     pub fn spoil_offsets(&self, fault: OffsetsFault) {
         self.state().coordinator.faults.push(fault);
     }
 
-    /// A group of this name has members of Kafka's own protocol, and answers commits of others with a code (25 or 22);
-    /// or has none any more.
+    /// Simulates members of Kafka's own group protocol in `group`: commits fail with `code`, which is 25
+    /// (`UNKNOWN_MEMBER_ID`) or 22 (`ILLEGAL_GENERATION`) on a real broker. `None` removes those members.
     pub fn set_active_group(&self, group: &str, code: Option<i16>) {
         let active = &mut self.state().coordinator.active;
         match code {
@@ -107,18 +105,18 @@ impl MemoryBrokers {
         };
     }
 
-    /// Nothing goes wrong with offsets any more.
+    /// Discards queued offset faults, and ends loading and [`refuse_offsets`](Self::refuse_offsets).
     pub fn heal_offsets(&self) {
         let coordinator = &mut self.state().coordinator;
         (coordinator.refuses, coordinator.faults) = (None, Vec::new());
     }
 
-    /// Shows every offset that is stored in Kafka to `observer`, in order.
+    /// Calls `observer` for each offset that is stored in Kafka, in order. Replaces the previous observer.
     pub fn observe_offsets(&self, observer: impl Fn(&OffsetStored) + Send + Sync + 'static) {
         self.state().coordinator.observer = Some(Arc::new(observer));
     }
 
-    /// The offset stored in Kafka, which may be negative.
+    /// Returns a group's offset in Kafka, which may be negative.
     pub fn stored_offset(&self, group: &str, partition: &TopicPartition) -> Option<i64> {
         let key = (group.into(), partition.clone());
         self.state().coordinator.stored.get(&key).copied()
@@ -127,11 +125,11 @@ impl MemoryBrokers {
     /// Stores an offset, as another member or a tool does.
     pub fn store_offset(&self, group: &str, partition: &TopicPartition, offset: i64) {
         let (group, partition) = (group.into(), partition.clone());
-        self.show_stored(vec![OffsetStored { group, partition, offset, late: false }]);
+        self.store_offsets(vec![OffsetStored { group, partition, offset, late: false }]);
     }
 
-    /// Stores them; the observer may ask the brokers.
-    fn show_stored(&self, stored: Vec<OffsetStored>) {
+    /// Stores offsets, then calls the observer without the lock, so that it can use the brokers.
+    fn store_offsets(&self, stored: Vec<OffsetStored>) {
         let mut state = self.state();
         stored.iter().for_each(|stored| state.coordinator.store(stored));
         let observer = state.coordinator.observer.clone();
@@ -149,11 +147,11 @@ impl MemoryBrokers {
         late: bool,
     ) -> wire::OffsetCommitResponse {
         let (answer, stored) = self.state().commit_offsets(broker, request, fault, late);
-        self.show_stored(stored);
+        self.store_offsets(stored);
         answer
     }
 
-    /// A commit with what goes wrong with it; none is left unanswered.
+    /// Applies a commit and its fault, if any. `None` means that no response is sent.
     pub(super) async fn commit_offsets(
         &self,
         broker: i32,
@@ -172,7 +170,7 @@ impl MemoryBrokers {
             pause_until(arrival + delay).await;
             brokers.execute(broker, &request, refused.as_ref(), client.is())
         };
-        // a task of its own: a client that hangs up does not take its request back
+        // a separate task, because disconnecting does not cancel a request
         let answer = tokio::spawn(executed).await.map_err(io::Error::other)?;
         match fault {
             Some(OffsetsFault::CommitAnswerLost) => Err(io::ErrorKind::ConnectionReset.into()),
@@ -190,7 +188,7 @@ fn names(request: &wire::OffsetCommitRequest, partition: &TopicPartition) -> boo
 }
 
 impl Coordinator {
-    /// Why a broker does not take what concerns offsets.
+    /// The error code with which `broker` currently rejects offset requests.
     fn refusal(&self, broker: i32) -> Option<i16> {
         if self.broker != Some(broker) {
             return Some(NOT_COORDINATOR);
@@ -207,19 +205,19 @@ impl Coordinator {
         self.stored.insert((Arc::clone(group), partition.clone()), *offset);
     }
 
-    /// A broker is down.
+    /// Handles the shutdown of a broker.
     pub(super) fn lose(&mut self, broker: i32) {
         if self.broker == Some(broker) {
             self.broker = None;
         }
     }
 
-    /// One that is up coordinates, if nobody does.
+    /// Makes `up` the group coordinator if there is none.
     pub(super) fn elect(&mut self, up: Option<i32>) {
         self.broker = self.broker.or(up);
     }
 
-    /// Its offsets go with a topic, but for old brokers (KAFKA-2000).
+    /// Deletes the offsets of a deleted topic. Old brokers keep them (KAFKA-2000).
     pub(super) fn forget_topic(&mut self, topic: &str, generations: &BTreeMap<i32, Generation>) {
         let generation = self.broker.and_then(|broker| generations.get(&broker));
         if !matches!(generation, Some(Generation::Kafka0_8_2 | Generation::Kafka0_9)) {
@@ -245,7 +243,7 @@ impl State {
         usize::try_from(partition).is_ok_and(|partition| partition < count)
     }
 
-    /// The answer, and what is to be stored.
+    /// Returns the response and the offsets to store.
     fn commit_offsets(
         &self,
         broker: i32,
@@ -255,9 +253,9 @@ impl State {
     ) -> (wire::OffsetCommitResponse, Vec<OffsetStored>) {
         use wire::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
         let group = request.group_id.as_str();
-        // -1 and no member: whoever commits is in no group of Kafka's own
+        // assumes a commit from outside Kafka's group protocol (generation -1, no member id)
         let refusal = self.coordinator.refusal(broker).or(self.coordinator.active.get(group).copied());
-        // 0.8.2 does not look whether there is such a topic, and says otherwise that it keeps no offsets
+        // 0.8.2 accepts unknown topics, and reports NOT_COORDINATOR as COORDINATOR_NOT_AVAILABLE
         let takes_all = self.generations.get(&broker) == Some(&Generation::Kafka0_8_2);
         let is_not_it = takes_all && refusal == Some(NOT_COORDINATOR);
         let refusal = if is_not_it { Some(COORDINATOR_NOT_AVAILABLE) } else { refusal };
@@ -287,7 +285,7 @@ impl State {
         (wire::OffsetCommitResponse::default().with_topics(topics), stored)
     }
 
-    /// From version 2 on what concerns the whole is said at the top, with an empty list.
+    /// From version 2, a group-level error is reported at the top level, with an empty topic list.
     pub(super) fn fetch_offsets(
         &mut self,
         broker: i32,
@@ -313,7 +311,7 @@ impl State {
 }
 
 impl Coordinator {
-    /// Who names no topics asks for all that the group has.
+    /// Expands a null topic list to all partitions for which the group has offsets.
     fn all_of(&self, group: &str) -> Vec<wire::offset_fetch_request::OffsetFetchRequestTopic> {
         use wire::offset_fetch_request::OffsetFetchRequestTopic;
         let stored = self.stored.keys().filter(|(of, _)| &**of == group);

@@ -9,7 +9,7 @@ const FENCED_LEADER_EPOCH: i16 = 74;
 const UNKNOWN_LEADER_EPOCH: i16 = 75;
 
 impl MemoryBrokers {
-    /// Has a partition's leader be of this epoch, and write its records in it; without, no epoch is told or looked at.
+    /// Sets a partition's leader epoch, which new batches carry. By default, epochs are neither reported nor checked.
     pub fn set_leader_epoch(&self, partition: &TopicPartition, epoch: i32) {
         self.with(partition, |it| it.epoch = Some(epoch));
         self.shared().changed.notify_waiters();
@@ -17,7 +17,7 @@ impl MemoryBrokers {
 }
 
 impl Partition {
-    /// Refuses a request of another epoch.
+    /// Rejects a request that names another leader epoch.
     pub(super) fn check_epoch(&self, asked: i32) -> Result<(), i16> {
         match self.epoch {
             Some(epoch) if asked > epoch => Err(UNKNOWN_LEADER_EPOCH),
@@ -28,7 +28,7 @@ impl Partition {
 }
 
 impl State {
-    /// As if all of a log were of its leader's epoch.
+    /// Responds to OffsetForLeaderEpoch as if the whole log belonged to the requested epoch.
     pub(super) fn epoch_ends(
         &self,
         broker: i32,

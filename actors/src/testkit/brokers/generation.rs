@@ -1,42 +1,42 @@
-//! What a broker speaks.
+//! The API versions that each Kafka release supports.
 
 use kafka_troupe_proto::kafka::frame::ApiKey;
 
-/// A generation of brokers, by what they speak and how they take ApiVersions.
+/// The Kafka release that a broker imitates. See [`set_generation`](super::MemoryBrokers::set_generation).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Generation {
-    /// Closes the connection on ApiVersions.
+    /// Kafka 0.8.2, which closes the connection on an ApiVersions request.
     Kafka0_8_2,
-    /// Swallows ApiVersions.
+    /// Kafka 0.9, which ignores ApiVersions requests.
     Kafka0_9,
-    /// Fetch 7: sessions.
+    /// Kafka 1.1, which adds fetch sessions (Fetch v7).
     Kafka1_1,
-    /// Leader epochs, and no topic ids yet.
+    /// Kafka 2.4, which has leader epochs but no topic ids.
     Kafka2_4,
-    /// The latest versions that this crate speaks.
+    /// A broker with the latest API versions that Troupe supports.
     #[default]
     Latest,
-    /// As the latest, without what 4.0 took out.
+    /// Like [`Latest`](Self::Latest), without the API versions that Kafka 4.0 removed.
     Kafka4,
-    /// No broker: answers nothing.
+    /// A peer that accepts connections but never responds.
     Silent,
-    /// No broker: closes the connection on whatever comes.
+    /// A peer that closes the connection on any request.
     HangsUp,
-    /// Leader epochs in metadata that may be stale.
+    /// Kafka 2.3, whose metadata may contain stale leader epochs.
     Kafka2_3,
 }
 
-/// How a broker takes a request.
-pub(super) enum Take {
+/// How a broker reacts to a request.
+pub(super) enum Reaction {
     Answer(ApiKey),
-    Swallow,
+    Ignore,
     Close,
 }
 
 impl Generation {
-    /// What is spoken, and in which versions.
-    pub(super) fn spoken(self) -> &'static [(ApiKey, i16, i16)] {
+    /// The supported APIs, each with its lowest and highest version.
+    pub(super) fn supported(self) -> &'static [(ApiKey, i16, i16)] {
         use ApiKey::{ApiVersions, Fetch, ListOffsets, Metadata, OffsetForLeaderEpoch};
         use ApiKey::{FindCoordinator, OffsetCommit, OffsetFetch, Produce};
         match self {
@@ -114,15 +114,15 @@ impl Generation {
         }
     }
 
-    pub(super) fn take(self, api: i16, version: i16) -> Take {
-        let is_it = |(spoken, low, high): &&(ApiKey, i16, i16)| {
-            spoken.code() == api && (*low..=*high).contains(&version)
+    pub(super) fn reaction(self, api: i16, version: i16) -> Reaction {
+        let is_it = |(supported, low, high): &&(ApiKey, i16, i16)| {
+            supported.code() == api && (*low..=*high).contains(&version)
         };
-        match self.spoken().iter().find(is_it) {
-            Some((api, ..)) => Take::Answer(*api),
-            None if self == Self::Kafka0_9 && api == ApiKey::ApiVersions.code() => Take::Swallow,
-            None if self == Self::Silent => Take::Swallow,
-            None => Take::Close,
+        match self.supported().iter().find(is_it) {
+            Some((api, ..)) => Reaction::Answer(*api),
+            None if self == Self::Kafka0_9 && api == ApiKey::ApiVersions.code() => Reaction::Ignore,
+            None if self == Self::Silent => Reaction::Ignore,
+            None => Reaction::Close,
         }
     }
 }

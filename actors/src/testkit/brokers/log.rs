@@ -5,26 +5,26 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
 
-/// Where a batch says how long the rest is, and of which format.
+/// Positions of the length field and the magic byte in a batch.
 pub(super) const SIZE: std::ops::Range<usize> = 8..12;
 pub(super) const MAGIC: usize = 16;
 
-/// Where a batch of magic 2 says how many offsets it takes, less one.
+/// Position of `lastOffsetDelta` in a batch of magic 2.
 const LAST_OFFSET_DELTA: std::ops::Range<usize> = 23..27;
 
-/// What is wrong with a batch, so that not even its extent can be told.
+/// A corruption of a batch header that keeps a reader from finding the end of the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Spoilt {
-    /// Its magic is 99.
+    /// The magic byte is 99.
     Format,
-    /// Its size is -1.
+    /// The length field is -1.
     Size,
 }
 
 #[derive(Clone, Default)]
 pub(super) struct Log {
-    /// Next offset after each, and its bytes.
+    /// The end offset (exclusive) and bytes of each batch.
     batches: VecDeque<(i64, Bytes)>,
     start: i64,
     end: i64,
@@ -39,7 +39,7 @@ impl Log {
         self.end
     }
 
-    /// Appends one batch of keys and values; gives the offset after it.
+    /// Appends one batch of keys and values. Returns the new log end offset.
     pub(super) fn append_keyed(&mut self, records: &[(Option<&str>, &str)], epoch: Option<i32>) -> i64 {
         let records: Vec<_> = records
             .iter()
@@ -52,7 +52,7 @@ impl Log {
         self.append_all(&records, epoch)
     }
 
-    /// Appends one batch; gives the offset after it.
+    /// Appends one batch. Returns the new log end offset.
     pub(super) fn append_all(&mut self, records: &[NewRecord<'_>], epoch: Option<i32>) -> i64 {
         let mut batch = RecordBatchWriter::new(self.end);
         records.iter().for_each(|record| batch.push(record));
@@ -64,7 +64,7 @@ impl Log {
         self.end
     }
 
-    /// Appends a batch, or a message, as a client sent it: it gets the next offset and the leader's epoch.
+    /// Appends a client's encoded batch or message, and assigns its offset and leader epoch.
     pub(super) fn append_entry(&mut self, entry: &[u8], epoch: Option<i32>) {
         let mut bytes = entry.to_vec();
         bytes[..SIZE.start].copy_from_slice(&self.end.to_be_bytes());
@@ -89,7 +89,7 @@ impl Log {
         }
     }
 
-    /// Makes the batch that holds `offset` one of a format that nobody knows, or of a size that cannot be.
+    /// Corrupts the header of the batch that holds `offset`.
     pub(super) fn spoil(&mut self, offset: i64, spoilt: Spoilt) {
         if let Some((_, batch)) = self.batches.iter_mut().find(|(end, _)| offset < *end) {
             let mut bytes = batch.to_vec();
@@ -108,7 +108,7 @@ impl Log {
         }
     }
 
-    /// The batches from the one that holds `offset`, at most `most` bytes but for a first one that is larger.
+    /// Reads up to `most` bytes of batches, starting with the one that holds `offset`, which may exceed the limit.
     pub(super) fn read(&self, offset: i64, most: usize) -> Bytes {
         let mut read = Vec::new();
         let first = self.batches.partition_point(|(end, _)| *end <= offset);
@@ -122,7 +122,7 @@ impl Log {
     }
 }
 
-/// What a leader writes into a batch, outside of what its checksum covers.
+/// Sets a batch's leader epoch, which the checksum does not cover.
 fn of_epoch(batch: &[u8], epoch: i32) -> Bytes {
     let mut batch = batch.to_vec();
     if let Some(place) = batch.get_mut(12..16) {

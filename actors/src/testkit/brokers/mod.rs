@@ -1,9 +1,8 @@
-//! Brokers in memory: logs, leaders, and who is up.
+//! An in-memory Kafka cluster.
 //!
-//! They answer what a consumer asks (ApiVersions, Metadata, ListOffsets, Fetch, for stored offsets FindCoordinator,
-//! OffsetCommit, OffsetFetch, and for dead letters Produce), in the encoding of the library `kafka-protocol`, over byte streams of
-//! this process. With [`register`](MemoryBrokers::register) they show themselves
-//! and their topics in a ZooKeeper in memory, as real ones do.
+//! The brokers serve ApiVersions, Metadata, ListOffsets, Fetch, OffsetForLeaderEpoch, FindCoordinator, OffsetCommit,
+//! OffsetFetch and Produce over in-process byte streams, encoded by the `kafka-protocol` crate. After
+//! [`register`](MemoryBrokers::register), they publish themselves and their topics in an in-memory ZooKeeper.
 
 mod answers;
 mod connection;
@@ -42,7 +41,7 @@ use sessions::Sessions;
 pub use stored::StoredRecord;
 use stored::{Members, Refused};
 
-/// Bytes under way between a client and a broker before its writer waits.
+/// The buffer size of a connection, per direction.
 const WINDOW: usize = 64 << 10;
 /// Every broker's port; their host names differ.
 const PORT: u16 = 9092;
@@ -56,23 +55,23 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// Whether each is up.
+    /// Whether each broker is running.
     brokers: BTreeMap<i32, bool>,
     topics: BTreeMap<Arc<str>, Vec<Partition>>,
-    /// Which topic each is; no two have the same.
+    /// Topic ids are never reused.
     topic_ids: BTreeMap<Arc<str>, u64>,
-    topics_made: u64,
-    /// A broker, and a topic that it has not heard of.
-    unheard: Option<(i32, Arc<str>)>,
-    /// It has not heard of any broker.
-    lonely: Option<i32>,
+    last_topic_id: u64,
+    /// A broker, and a topic that is missing from its topic list.
+    hidden_topic: Option<(i32, Arc<str>)>,
+    /// A broker whose metadata lists no brokers.
+    without_peers: Option<i32>,
     frozen: BTreeMap<i32, stale::Frozen>,
     zookeeper: Option<MemoryZooKeeper>,
     connections: Vec<Connection>,
-    /// How often somebody dialled, also in vain.
+    /// Connection attempts, including failed ones.
     dials: u64,
     pace: Option<Pace>,
-    /// Of brokers that are not of the latest.
+    /// Brokers without an entry are [`Generation::Latest`].
     generations: BTreeMap<i32, Generation>,
     /// The cluster id that each broker reports, if any.
     cluster_ids: BTreeMap<i32, String>,
@@ -81,13 +80,11 @@ struct State {
     coordinator: Coordinator,
     refused: Refused,
     members: Members,
-    /// Topics to which nothing is appended, and what is answered.
     not_written: produce::NotWritten,
-    /// By Produce requests.
     acks_seen: BTreeSet<i16>,
     produce_observer: Option<produce::Observer>,
     throttle_ms: i32,
-    /// Fetches are answered at once.
+    /// Whether fetches return without waiting for records.
     is_hasty: bool,
 }
 
@@ -95,17 +92,17 @@ struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RequestSeen {
-    /// Which broker.
+    /// The id of the broker.
     pub broker: i32,
-    /// The API's number.
+    /// The API key.
     pub api: i16,
-    /// Its version.
+    /// The API version.
     pub version: i16,
-    /// Of the whole, without the size.
+    /// The size of the request, without its length prefix.
     pub bytes: usize,
 }
 
-/// Told of each request before it is answered.
+/// A callback that sees each request before the broker handles it.
 pub type RequestWatch = Arc<dyn Fn(RequestSeen) + Send + Sync>;
 
 #[derive(Clone, Default)]
@@ -113,9 +110,9 @@ struct Partition {
     leader: Option<i32>,
     epoch: Option<i32>,
     log: Log,
-    /// How often it was fetched from.
+    /// The number of fetches that included this partition.
     fetches: u64,
-    /// How long a read of its records takes.
+    /// How long reading this partition's records takes.
     read_time: Duration,
 }
 
@@ -126,7 +123,7 @@ struct Connection {
 }
 
 impl MemoryBrokers {
-    /// A cluster of brokers `0..count`, all up.
+    /// Creates a cluster of running brokers with the ids `0..count`. Broker `n` has the address `broker-n:9092`.
     pub fn new(count: i32) -> Self {
         let brokers = Self::default();
         let mut state = brokers.state();
@@ -141,23 +138,23 @@ impl MemoryBrokers {
         self.shared().state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Shows brokers and topics in `zookeeper`, now and when they change.
+    /// Registers the brokers and topics in `zookeeper`, and keeps those znodes up to date.
     pub fn register(&self, zookeeper: &MemoryZooKeeper) {
         self.state().zookeeper = Some(zookeeper.clone());
-        self.show();
+        self.update_znodes();
     }
 
-    /// Has each dial and each answer take its time.
+    /// Sets the latency of each connection attempt and each response.
     pub fn set_pace(&self, pace: Pace) {
         self.state().pace = Some(pace);
     }
 
-    /// Has each request told.
+    /// Calls `watch` for each request. Replaces the previous callback.
     pub fn set_watch(&self, watch: RequestWatch) {
         self.state().watch = Some(watch);
     }
 
-    /// Makes a broker one of another generation, which ends its connections, as an upgrade in place does.
+    /// Sets the Kafka release that a broker imitates and closes its connections, as an in-place upgrade does.
     pub fn set_generation(&self, broker: i32, generation: Generation) {
         let mut state = self.state();
         state.generations.insert(broker, generation);
@@ -172,27 +169,27 @@ impl MemoryBrokers {
         state.cut(|connection| connection.broker == broker);
     }
 
-    /// Has each answer say that the client is throttled, which is then up to the client.
+    /// Sets the throttle time that responses report. Responses are not delayed; the client is expected to wait.
     pub fn set_throttle(&self, time: Duration) {
         self.state().throttle_ms = i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
     }
 
-    /// Has fetches answered at once, whatever they ask for.
+    /// Sets whether fetches return immediately, ignoring `fetch.min.bytes` and `fetch.wait.max.ms`.
     pub fn set_hasty(&self, is_hasty: bool) {
         self.state().is_hasty = is_hasty;
     }
 
-    /// Has a broker lose its fetch sessions.
+    /// Evicts all fetch sessions of a broker.
     pub fn forget_sessions(&self, broker: i32) {
         self.state().sessions.forget(broker);
     }
 
-    /// How often a partition was fetched from.
+    /// Returns the number of fetches that included a partition.
     pub fn fetches(&self, partition: &TopicPartition) -> u64 {
         self.with(partition, |it| it.fetches).unwrap_or_default()
     }
 
-    /// Tells of a request; says what the broker is that got it.
+    /// Reports a request to the watch callback, and returns the receiving broker's generation.
     fn saw(&self, seen: RequestSeen) -> Generation {
         let state = self.state();
         let (watch, generation) = (state.watch.clone(), state.generations.get(&seen.broker).copied());
@@ -203,13 +200,13 @@ impl MemoryBrokers {
         generation.unwrap_or_default()
     }
 
-    /// Creates a topic, or adds partitions until it has so many; brokers lead them in turn.
+    /// Creates a topic, or grows it to `partitions`. Leaders are assigned round-robin among the running brokers.
     pub fn create_topic(&self, name: &str, partitions: usize) {
         let mut state = self.state();
         let up: Vec<_> = state.up().collect();
         if !state.topics.contains_key(name) {
-            state.topics_made += 1;
-            let id = state.topics_made;
+            state.last_topic_id += 1;
+            let id = state.last_topic_id;
             state.topic_ids.insert(name.into(), id);
         }
         let topic = state.topics.entry(name.into()).or_default();
@@ -218,10 +215,10 @@ impl MemoryBrokers {
             topic.push(Partition { leader, ..Partition::default() });
         }
         drop(state);
-        self.show();
+        self.update_znodes();
     }
 
-    /// Deletes a topic with its records; one that is created by this name afterwards is another.
+    /// Deletes a topic and its records. If the topic is recreated, it gets a new topic id.
     pub fn delete_topic(&self, name: &str) {
         let mut state = self.state();
         state.topics.remove(name);
@@ -236,61 +233,61 @@ impl MemoryBrokers {
         self.shared().changed.notify_waiters();
     }
 
-    /// Until the next call a broker has not heard of a topic that the others know.
+    /// Omits `topic` when `broker` lists all topics. Replaces the effect of the previous call.
     pub fn keep_from(&self, broker: i32, topic: &str) {
-        self.state().unheard = Some((broker, topic.into()));
+        self.state().hidden_topic = Some((broker, topic.into()));
     }
 
-    /// Until the next call a broker has not heard of any broker, as one that has just started.
+    /// Makes `broker` report an empty broker list, as it would just after starting. `None` ends this.
     pub fn keep_brokers_from(&self, broker: Option<i32>) {
-        self.state().lonely = broker;
+        self.state().without_peers = broker;
     }
 
-    /// Topics and how many partitions each has.
+    /// Returns the partition count of each topic.
     pub fn topics(&self) -> BTreeMap<Arc<str>, usize> {
         self.state().topics.iter().map(|(name, partitions)| (Arc::clone(name), partitions.len())).collect()
     }
 
-    /// Appends a batch to a partition that exists; gives the offset after it.
+    /// Appends `values` as one batch. Returns the new log end offset, or 0 if the partition does not exist.
     pub fn append(&self, partition: &TopicPartition, values: &[&str]) -> i64 {
         let records: Vec<_> = values.iter().map(|value| (None, *value)).collect();
         self.append_keyed(partition, &records)
     }
 
-    /// The same, with the records' keys.
+    /// Like [`append`](Self::append), but takes `(key, value)` pairs.
     pub fn append_keyed(&self, partition: &TopicPartition, records: &[(Option<&str>, &str)]) -> i64 {
         let end = self.with(partition, |it| it.log.append_keyed(records, it.epoch)).unwrap_or_default();
         self.shared().changed.notify_waiters();
         end
     }
 
-    /// Deletes the records before `offset`, as far as they are whole batches.
+    /// Deletes the batches that lie entirely before `offset`, as retention does.
     pub fn delete_before(&self, partition: &TopicPartition, offset: i64) {
         self.with(partition, |it| it.log.delete_before(offset));
     }
 
-    /// Flips a bit in the last byte of the batch that holds `offset`; a second time, the batch is whole again.
+    /// Flips a bit in the last byte of the batch that holds `offset`. A second call repairs the batch.
     pub fn damage(&self, partition: &TopicPartition, offset: i64) {
         self.with(partition, |it| it.log.damage(offset));
     }
 
-    /// Spoils the head of the batch that holds `offset`, for good.
+    /// Permanently corrupts the header of the batch that holds `offset`.
     pub fn spoil(&self, partition: &TopicPartition, offset: i64, spoilt: Spoilt) {
         self.with(partition, |it| it.log.spoil(offset, spoilt));
     }
 
-    /// First and next offset.
+    /// Returns a partition's log start offset and log end offset, or `None` if it does not exist.
     pub fn range(&self, partition: &TopicPartition) -> Option<(i64, i64)> {
         self.with(partition, |it| (it.log.start(), it.log.end()))
     }
 
-    /// Makes a broker the leader, or nobody.
+    /// Sets a partition's leader. `None` leaves the partition without one.
     pub fn set_leader(&self, partition: &TopicPartition, leader: Option<i32>) {
         self.with(partition, |it| it.leader = leader);
         self.shared().changed.notify_waiters();
     }
 
-    /// Gives each partition without a leader to a broker that is up, and the groups a coordinator.
+    /// Elects running brokers for all leaderless partitions, and a group coordinator if there is none.
     pub fn elect(&self) {
         let mut state = self.state();
         let up: Vec<_> = state.up().collect();
@@ -301,13 +298,13 @@ impl MemoryBrokers {
         state.coordinator.elect(up.first().copied());
     }
 
-    /// Brokers that are up.
+    /// Returns the ids of the running brokers.
     pub fn up(&self) -> Vec<i32> {
         self.state().up().collect()
     }
 
-    /// Takes a broker down: its connections break, nobody leads its partitions, nor coordinates groups in its place,
-    /// and it is dialled in vain.
+    /// Stops a broker, which closes its connections and refuses new ones. No other broker takes over its partitions or
+    /// its role as group coordinator until you call [`elect`](Self::elect).
     pub fn stop(&self, broker: i32) {
         let mut state = self.state();
         state.brokers.insert(broker, false);
@@ -317,21 +314,21 @@ impl MemoryBrokers {
         let partitions = state.topics.values_mut().flatten();
         partitions.filter(|it| it.leader == Some(broker)).for_each(|it| it.leader = None);
         drop(state);
-        self.show();
+        self.update_znodes();
     }
 
-    /// Brings it up (again).
+    /// Starts a stopped or new broker.
     pub fn start(&self, broker: i32) {
         self.state().brokers.insert(broker, true);
-        self.show();
+        self.update_znodes();
     }
 
-    /// Breaks the connections of a client.
+    /// Closes all connections of a client.
     pub fn cut(&self, client: &str) {
         self.state().cut(|connection| connection.client == client);
     }
 
-    /// How often brokers were dialled, also in vain.
+    /// Returns the number of connection attempts, including failed ones.
     pub fn dials(&self) -> u64 {
         self.state().dials
     }
@@ -342,7 +339,6 @@ impl MemoryBrokers {
         topic.get_mut(usize::try_from(partition.partition).ok()?).map(what)
     }
 
-    /// Dials a broker.
     async fn dial(&self, host: &str, port: u16, client: &str) -> io::Result<DuplexStream> {
         let arrival = self.state().arrival();
         pause_until(arrival).await;
@@ -363,7 +359,7 @@ impl State {
         self.brokers.iter().filter(|(_, up)| **up).map(|(id, _)| *id)
     }
 
-    /// When what is sent now is there.
+    /// The time at which a message sent now arrives.
     fn arrival(&self) -> Instant {
         Instant::now() + self.pace.as_ref().map_or(Duration::ZERO, |pace| pace())
     }

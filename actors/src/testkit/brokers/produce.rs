@@ -1,4 +1,4 @@
-//! Records that clients append.
+//! Responds to Produce requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use super::answers::UNKNOWN_TOPIC_OR_PARTITION;
 use super::{MemoryBrokers, State};
 
 const CORRUPT_MESSAGE: i16 = 2;
-/// What a broker says of records in another format than the request's version has.
+/// The error for records whose format does not match the request version.
 const INVALID_RECORD: i16 = 87;
 
 impl MemoryBrokers {
-    /// Until the next call, whatever is produced to a topic is answered with this error, and not written.
+    /// Rejects all records produced to `topic` with `error`. `None` accepts them again.
     pub fn refuse_produce(&self, topic: &str, error: Option<ErrorCode>) {
         let mut state = self.state();
         match error {
@@ -26,18 +26,18 @@ impl MemoryBrokers {
         };
     }
 
-    /// Which `acks` clients have asked for; -1 is all in-sync replicas.
+    /// Returns the `acks` values of all Produce requests so far; -1 means all in-sync replicas.
     pub fn acks_seen(&self) -> BTreeSet<i16> {
         self.state().acks_seen.clone()
     }
 
-    /// Shows what clients append to `observer`, before they are answered: the partition, and the offset of the first
-    /// record. The observer may ask the brokers.
+    /// Calls `observer` with the partition and base offset of each produced record set, before the response is sent.
+    /// The observer may call methods of these brokers.
     pub fn observe_produced(&self, observer: impl Fn(&TopicPartition, i64) + Send + Sync + 'static) {
         self.state().produce_observer = Some(Arc::new(observer));
     }
 
-    /// Appends, and wakes fetches that wait for it; none is the answer to one that wants none (`acks=0`).
+    /// Appends the records and wakes waiting fetches. Returns `None` for `acks=0`, which gets no response.
     pub(super) fn produce(
         &self,
         broker: i32,
@@ -53,7 +53,7 @@ impl MemoryBrokers {
         drop(state);
         self.shared().changed.notify_waiters();
         if let Some(observer) = observer {
-            show(&topics, &*observer);
+            notify(&topics, &*observer);
         }
         let answer = wire::ProduceResponse::default().with_responses(topics).with_throttle_time_ms(throttle);
         (request.acks != 0).then_some(answer)
@@ -82,7 +82,7 @@ impl State {
             .with_partition_responses(partitions)
     }
 
-    /// The offset of the first record.
+    /// Returns the offset of the first appended record.
     fn append(
         &mut self,
         broker: i32,
@@ -110,8 +110,8 @@ impl State {
     }
 }
 
-/// Tells of each partition that was appended to.
-fn show(topics: &[wire::produce_response::TopicProduceResponse], observer: &dyn Fn(&TopicPartition, i64)) {
+/// Calls the observer for each successful append.
+fn notify(topics: &[wire::produce_response::TopicProduceResponse], observer: &dyn Fn(&TopicPartition, i64)) {
     for topic in topics {
         for appended in topic.partition_responses.iter().filter(|it| it.error_code == 0) {
             observer(&TopicPartition::new(topic.name.as_str(), appended.index), appended.base_offset);
@@ -119,7 +119,7 @@ fn show(topics: &[wire::produce_response::TopicProduceResponse], observer: &dyn 
     }
 }
 
-/// Who is told of the partition and the first offset.
+/// Receives the partition and base offset of an append.
 pub(super) type Observer = Arc<dyn Fn(&TopicPartition, i64) + Send + Sync>;
 
 /// Takes the next batch, or message, off a record set.
@@ -129,5 +129,5 @@ fn entry(records: &mut Bytes) -> Option<Bytes> {
     (super::log::MAGIC < size && size <= records.len()).then(|| records.split_to(size))
 }
 
-/// Topics to which nothing is written, and what is answered.
+/// Topics that reject Produce requests, with the error code.
 pub(super) type NotWritten = std::collections::BTreeMap<Arc<str>, i16>;

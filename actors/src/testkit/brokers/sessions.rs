@@ -1,4 +1,4 @@
-//! Fetch sessions (KIP-227), as brokers have them.
+//! The broker's side of fetch sessions (KIP-227).
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ const NO_SESSION_EPOCH: i32 = -1;
 const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
 const INVALID_FETCH_SESSION_EPOCH: i16 = 71;
 
-/// The sessions of all brokers; ids are never given twice.
+/// The sessions of all brokers. Session ids are never reused.
 #[derive(Default)]
 pub(super) struct Sessions {
     by_id: BTreeMap<i32, Session>,
@@ -20,21 +20,21 @@ pub(super) struct Sessions {
 
 struct Session {
     broker: i32,
-    /// Of the next request.
+    /// The epoch expected in the next request.
     epoch: i32,
-    /// In the order in which a response is filled: who got data is the last.
+    /// The order in which responses are filled. A partition that returns records moves to the end.
     partitions: Vec<Remembered>,
 }
 
 struct Remembered {
     topic: TopicName,
     asked: FetchPartition,
-    /// As told last.
+    /// The value last sent to the client.
     high_watermark: i64,
 }
 
 impl Sessions {
-    /// Names all partitions of its session in a request; says which session that is, and whether only news are told.
+    /// Expands a request to all partitions of its session. Returns the session id and whether it is incremental.
     pub(super) fn begin(&mut self, broker: i32, request: &mut FetchRequest) -> Result<(i32, bool), i16> {
         match request.session_epoch {
             NO_SESSION_EPOCH => Ok((NO_SESSION, false)),
@@ -61,21 +61,21 @@ impl Sessions {
         }
     }
 
-    /// Notes what was told, and leaves out what is no news.
-    pub(super) fn end(&mut self, (id, only_news): (i32, bool), answer: &mut FetchResponse) {
+    /// Records what the response reports, and removes unchanged partitions from an incremental response.
+    pub(super) fn end(&mut self, (id, is_incremental): (i32, bool), answer: &mut FetchResponse) {
         answer.session_id = id;
         let Some(session) = self.by_id.get_mut(&id) else { return };
-        // the answer has them in the session's order
+        // the response lists the partitions in the session's order
         let mut remembered = std::mem::take(&mut session.partitions).into_iter();
         let (mut stay, mut go_back) = (Vec::new(), Vec::new());
         for topic in &mut answer.responses {
-            topic.partitions.retain(|told| {
+            topic.partitions.retain(|sent| {
                 let Some(mut it) = remembered.next() else { return true };
-                debug_assert!(it.is(&topic.topic, told.partition_index));
-                let had = std::mem::replace(&mut it.high_watermark, told.high_watermark);
-                let has_records = told.records.as_ref().is_some_and(|records| !records.is_empty());
+                debug_assert!(it.is(&topic.topic, sent.partition_index));
+                let had = std::mem::replace(&mut it.high_watermark, sent.high_watermark);
+                let has_records = sent.records.as_ref().is_some_and(|records| !records.is_empty());
                 (if has_records { &mut go_back } else { &mut stay }).push(it);
-                !only_news || has_records || told.error_code != 0 || told.high_watermark != had
+                !is_incremental || has_records || sent.error_code != 0 || sent.high_watermark != had
             });
         }
         stay.append(&mut go_back);
@@ -83,7 +83,7 @@ impl Sessions {
         answer.responses.retain(|topic| !topic.partitions.is_empty());
     }
 
-    /// The broker is gone, or has no room for them any more.
+    /// Evicts all sessions of a broker.
     pub(super) fn forget(&mut self, broker: i32) {
         self.by_id.retain(|_, session| session.broker != broker);
     }

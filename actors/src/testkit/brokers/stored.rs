@@ -1,4 +1,4 @@
-//! Records as they stand in a partition, appended and read one by one, and fetches that fail.
+//! Access to individual records and to the members' partitions, and injected fetch errors.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,21 +16,21 @@ use prost::Message;
 use super::{MemoryBrokers, State};
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
-/// A record as it stands in a partition.
+/// A record in the log of an in-memory broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredRecord {
     /// The partition's number.
     pub partition: i32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
-    /// Milliseconds since 1970; 0 when its producer gave none.
+    /// Milliseconds since the Unix epoch, or 0 if the producer set no timestamp.
     pub timestamp: i64,
-    /// None for null.
+    /// The key, or `None` if it is null.
     pub key: Option<Bytes>,
-    /// None for null.
+    /// The value, or `None` if it is null.
     pub value: Option<Bytes>,
-    /// In order; a key may repeat, and a value be null.
+    /// The headers in order. Names may repeat, and values may be null.
     pub headers: Vec<(String, Option<Bytes>)>,
 }
 
@@ -48,33 +48,33 @@ impl StoredRecord {
         }
     }
 
-    /// The value as text; what is not UTF-8 is replaced, null is nothing.
+    /// Returns the value as text, with invalid UTF-8 replaced. A null value gives an empty string.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(self.value.as_deref().unwrap_or_default()).into_owned()
     }
 
-    /// The value as what a failure policy has written to a dead-letter topic; none if it is something else.
+    /// Decodes the value as a dead letter. Returns `None` if the value is null or cannot be decoded.
     pub fn dead_letter(&self) -> Option<DeadLetter> {
         self.value.clone().and_then(|value| DeadLetter::decode(value).ok())
     }
 
-    /// The first header of this name.
+    /// Returns the value of the first header called `name`, or `None` if it is missing or null.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
         let header = self.headers.iter().find(|(its, _)| its == name);
         header.and_then(|(_, value)| value.as_deref())
     }
 }
 
-/// Members whose brokers these are, with their groups.
+/// The group id and registry of each member that uses these brokers.
 #[derive(Default)]
 pub(super) struct Members(Vec<(String, Weak<TopicRegistry>)>);
 
-/// Fetches that are answered with an error: of which partition, with which, and how many more.
+/// Injected fetch errors: partition, error code and remaining count.
 #[derive(Default)]
 pub(super) struct Refused(Vec<(TopicPartition, i16, u32)>);
 
 impl Refused {
-    /// What the next fetch of this partition is answered with, if not with records.
+    /// Takes the error code for the next fetch of a partition, if any.
     pub(super) fn take(&mut self, topic: &str, partition: i32) -> Option<i16> {
         let is_its = |it: &TopicPartition| &*it.topic == topic && it.partition == partition;
         let (_, code, left) = self.0.iter_mut().find(|(its, _, left)| *left > 0 && is_its(its))?;
@@ -84,17 +84,17 @@ impl Refused {
 }
 
 impl MemoryBrokers {
-    /// Appends a record, as a batch of its own, to a partition that exists; gives its offset.
+    /// Appends a record in a batch of its own. Returns its offset, or `None` if the partition does not exist.
     pub fn append_record(&self, partition: &TopicPartition, record: &NewRecord<'_>) -> Option<i64> {
         let end = self.with(partition, |it| it.log.append_all(std::slice::from_ref(record), it.epoch));
         self.shared().changed.notify_waiters();
         end.map(|end| end - 1)
     }
 
-    /// The records that a partition holds, in order; none of one that does not exist.
+    /// Returns a partition's records in order. The list is empty if the partition does not exist.
     ///
     /// # Errors
-    /// [`RecordsError`]: one that was damaged.
+    /// Returns [`RecordsError`] if a batch is corrupt.
     pub fn records(&self, partition: &TopicPartition) -> Result<Vec<StoredRecord>, RecordsError> {
         let log = |it: &mut super::Partition| (it.log.start(), it.log.read(it.log.start(), usize::MAX));
         let (start, log) = self.with(partition, log).unwrap_or_default();
@@ -106,7 +106,7 @@ impl MemoryBrokers {
         Ok(records)
     }
 
-    /// The next `times` fetches of a partition from its leader are answered with an error.
+    /// Fails the next `times` fetches of a partition from its leader with `error`.
     pub fn refuse_fetches(&self, partition: &TopicPartition, error: ErrorCode, times: u32) {
         self.state().refused.0.push((partition.clone(), error.code(), times));
     }
@@ -117,14 +117,14 @@ impl MemoryBrokers {
         self.with(partition, |it| it.read_time = time);
     }
 
-    /// What the members of a group own, as they know it, in the order in which they started.
+    /// Returns the partitions that the members of `group` believe they own, in the order in which the members started.
     pub fn owned(&self, group: &str) -> Vec<Arc<OwnedPartition>> {
         let state = self.state();
         let members = state.members.0.iter().filter(|(its, _)| its == group);
         members.filter_map(|(_, registry)| registry.upgrade()).flat_map(|registry| registry.all()).collect()
     }
 
-    /// A member reads from these brokers.
+    /// Records that a member uses these brokers.
     pub(super) fn introduce(&self, group: &str, registry: &Arc<TopicRegistry>) {
         let State { members: Members(members), .. } = &mut *self.state();
         members.retain(|(_, registry)| registry.strong_count() > 0);

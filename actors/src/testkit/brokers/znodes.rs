@@ -1,4 +1,4 @@
-//! Brokers and topics as ZooKeeper shows them.
+//! Registers brokers and topics in ZooKeeper.
 
 use std::fmt::Write as _;
 
@@ -7,8 +7,8 @@ use kafka_troupe_proto::zk::paths;
 use super::{MemoryBrokers, PORT, host_of};
 
 impl MemoryBrokers {
-    /// Brings the nodes up to date.
-    pub(super) fn show(&self) {
+    /// Updates the znodes of all brokers and topics.
+    pub(super) fn update_znodes(&self) {
         let state = self.state();
         let Some(zookeeper) = state.zookeeper.clone() else { return };
         let brokers = state.brokers.clone();
