@@ -71,6 +71,9 @@ fn fetch(pom: &str, folder: &Path) -> Result<(), ClusterError> {
     fs::write(work.join("pom.xml"), pom).map_err(failed("write pom.xml in"))?;
     let mut maven = Command::new("mvn");
     maven.args(["-B", "dependency:copy-dependencies", "-DoutputDirectory=."]).current_dir(&work);
+    // the run is too short for the JVM's optimizing compiler to pay off
+    let options = env::var("MAVEN_OPTS").unwrap_or_default();
+    maven.env("MAVEN_OPTS", format!("-XX:TieredStopAtLevel=1 {options}"));
     run(&mut maven)?;
     fs::rename(&work, folder).map_err(failed("rename"))
 }
