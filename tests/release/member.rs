@@ -44,7 +44,7 @@ async fn main() -> anyhow::Result<()> {
         anyhow::bail!("usage: member ZOOKEEPER GROUP STORAGE TOPIC");
     };
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(zookeeper)
+        .zookeeper_connect(zookeeper.as_str())
         .group_id(group)
         .property("auto.offset.reset", "smallest")
         .property("offsets.storage", storage)
