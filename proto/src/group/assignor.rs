@@ -1,4 +1,4 @@
-//! Partition assignment: the same snapshot must give every member, ours or Scala's, the same answer (INV-5).
+//! Partition assignment. Troupe and Scala members must compute the same result from the same snapshot (INV-5).
 
 use std::collections::BTreeMap;
 
@@ -8,29 +8,25 @@ use crate::config::{AssignmentStrategy, ConsumerConfig, RoundRobinPeers};
 use crate::java::java_hash;
 use crate::zk::ConsumerThreadId;
 
-/// `partition.assignment.strategy`. It is not recorded in ZooKeeper: every member of a group must be
-/// configured alike, or they plan differently and never converge.
+/// `partition.assignment.strategy`. ZooKeeper does not record it, so configure all members alike; otherwise their
+/// assignments never converge. [`PeerCheck`](super::PeerCheck) reports members that disagree.
 ///
-/// # Where generations of the Scala consumer disagree
-/// - `range` is the same in all. So is the order of threads: as text, by UTF-16 code units.
-/// - `roundrobin` sorts partitions by the hash of a key that Kafka 1.0 changed, hence two variants;
-///   `troupe.roundrobin.peers` chooses.
-/// - Before 0.10.2 (KAFKA-2434) `roundrobin` wants the same threads on every topic: the same topics in each
-///   member, and in each the same number of streams on all of them. Otherwise, or without any topic at all,
-///   such a member throws in every attempt and gives up after `rebalance.max.retries`. It stays registered,
-///   and what falls to it is nobody's. We answer by the later rule, as 0.10.2 does.
-/// - Partitions whose keys have one hash (topics `Aa` and `BB`) are in no defined order in Scala: its hash
-///   maps decide. Ours are in the order of topic and partition.
-/// - To members before 0.11 a filter such as `.*` includes `__transaction_state` whatever
-///   `exclude.internal.topics` says; `troupe.internal.topics.peers` chooses. Where they mix with later members,
-///   with `range` only that topic is planned differently, with `roundrobin` all may be: use a filter there that
-///   keeps it out, such as the black list of its name.
-///
-/// A member that plans differently all the same, or has given up, is named by [`PeerCheck`](super::PeerCheck).
+/// # Differences between versions of the Scala consumer
+/// - `range` is the same in all versions. So is the order of thread ids: as text, by UTF-16 code units.
+/// - `roundrobin` sorts partitions by the hash of a key that Kafka 1.0 changed. `troupe.roundrobin.peers` selects the
+///   variant.
+/// - Before 0.10.2 (KAFKA-2434), `roundrobin` requires at least one topic, and the same threads on every topic.
+///   Otherwise the Scala member fails `rebalance.max.retries` times and stops trying. It stays registered, so nobody
+///   reads its partitions. Troupe follows the relaxed rule of 0.10.2.
+/// - Scala leaves the order of partitions with equal hashes (topics `Aa` and `BB`) undefined. Troupe orders them by
+///   topic and partition.
+/// - Before 0.11, a filter such as `.*` includes `__transaction_state` regardless of `exclude.internal.topics`;
+///   `troupe.internal.topics.peers` selects the behaviour. A group with both kinds of member disagrees on that topic
+///   under `range`, and possibly on all topics under `roundrobin`, so exclude it in the filter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Strategy {
-    /// `range` (default): per topic, consecutive runs to the threads in text order.
+    /// `range` (default): each thread gets consecutive partitions of each topic.
     #[default]
     Range,
     /// `roundrobin` with the key of Scala consumers before 1.0, `[topic,partition]`.
@@ -39,11 +35,11 @@ pub enum Strategy {
     RoundRobin,
 }
 
-/// Partition to the thread that is to own it, for the whole group.
+/// The thread that each partition is assigned to.
 pub type Plan = BTreeMap<TopicPartition, ConsumerThreadId>;
 
 impl Strategy {
-    /// The strategy that a configuration asks for.
+    /// Returns the strategy that `config` selects.
     pub fn configured(config: &ConsumerConfig) -> Self {
         match (config.partition_assignment_strategy, config.roundrobin_peers) {
             (AssignmentStrategy::Range, _) => Self::Range,
@@ -52,7 +48,7 @@ impl Strategy {
         }
     }
 
-    /// The plan for all members.
+    /// Computes the assignment of the whole group.
     pub fn assign(self, snapshot: &GroupSnapshot) -> Plan {
         match self {
             Self::Range => range(snapshot),
@@ -61,7 +57,7 @@ impl Strategy {
         }
     }
 
-    /// The part of the plan that falls to one member.
+    /// Computes one member's share of the assignment.
     pub fn assign_to(self, snapshot: &GroupSnapshot, consumer_id: &str) -> Plan {
         let mut plan = self.assign(snapshot);
         plan.retain(|_, thread| thread.consumer() == consumer_id);
@@ -85,8 +81,7 @@ fn range(snapshot: &GroupSnapshot) -> Plan {
     plan
 }
 
-/// The relaxed rule of 0.10.2 and later: one circular pointer over all threads, which skips those that are
-/// not subscribed to the topic at hand.
+/// The relaxed rule of 0.10.2 and later: cycles through all threads, skipping those not subscribed to the topic.
 fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String) -> Plan {
     let topics = snapshot.subscribed_topics();
     let subscribed: BTreeMap<_, _> = topics.iter().map(|topic| (topic, snapshot.threads(topic))).collect();
@@ -107,7 +102,7 @@ fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String
         .into_iter()
         .map(|tp| {
             let mine = &subscribed[&tp.topic];
-            // every topic here has a subscriber, so the circle comes round to one
+            // every topic here has a subscriber, so the search ends
             let thread = circle
                 .by_ref()
                 .find(|thread| mine.contains(**thread))

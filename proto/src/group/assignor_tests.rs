@@ -1,4 +1,4 @@
-//! The worked examples of the legacy consumer's specification, all produced by the real assignors.
+//! Readable examples, with results taken from the Scala assignors.
 
 use super::*;
 use crate::group::Member;
@@ -19,7 +19,7 @@ fn group(members: &[(&str, &[(&str, u32)])]) -> GroupSnapshot {
     }
 }
 
-/// `thread: topic-partition …` lines, threads in text order, to compare with the specification's table.
+/// Formats a plan as `thread: topic-partition …` lines, in thread order.
 fn lines(plan: &Plan) -> Vec<String> {
     let mut by_thread: BTreeMap<&ConsumerThreadId, Vec<String>> = BTreeMap::new();
     for (tp, thread) in plan {
@@ -29,13 +29,13 @@ fn lines(plan: &Plan) -> Vec<String> {
 }
 
 #[test]
-fn range_example_1() {
+fn range_gives_the_remainder_to_the_first_threads() {
     let plan = Strategy::Range.assign(&group(&[("C1", &[("t5", 2)]), ("C2", &[("t5", 2)])]));
     assert_eq!(lines(&plan), ["C1-0: t5-0 t5-1", "C1-1: t5-2", "C2-0: t5-3", "C2-1: t5-4"]);
 }
 
 #[test]
-fn range_example_2_sorts_threads_as_text() {
+fn range_sorts_threads_as_text() {
     let plan = Strategy::Range.assign(&group(&[("A", &[("t14", 12)])]));
     let expected = [
         "A-0: t14-0 t14-1",
@@ -55,13 +55,13 @@ fn range_example_2_sorts_threads_as_text() {
 }
 
 #[test]
-fn range_example_3_leaves_a_thread_without() {
+fn range_leaves_surplus_threads_idle() {
     let plan = Strategy::Range.assign(&group(&[("A", &[("t3", 2)]), ("B", &[("t3", 2)])]));
     assert_eq!(lines(&plan), ["A-0: t3-0", "A-1: t3-1", "B-0: t3-2"]);
 }
 
 #[test]
-fn range_example_4_several_topics() {
+fn range_assigns_each_topic_separately() {
     let members: &[(&str, &[(&str, u32)])] =
         &[("A", &[("t5", 1), ("t3", 1)]), ("B", &[("t5", 3)]), ("C", &[("t3", 2), ("t14", 1)])];
     let plan = Strategy::Range.assign(&group(members));
@@ -77,7 +77,7 @@ fn range_example_4_several_topics() {
 }
 
 #[test]
-fn range_example_6_members_interleave_by_character() {
+fn range_interleaves_members_whose_ids_share_a_prefix() {
     let plan = Strategy::Range.assign(&group(&[("x", &[("t14", 11)]), ("x-1", &[("t14", 2)])]));
     let expected = [
         "x-0: t14-0 t14-1",
@@ -98,13 +98,13 @@ fn range_example_6_members_interleave_by_character() {
 }
 
 #[test]
-fn range_example_8_absent_topic() {
+fn range_ignores_a_missing_topic() {
     let plan = Strategy::Range.assign(&group(&[("A", &[("nope", 1), ("t5", 1)]), ("B", &[("t5", 1)])]));
     assert_eq!(lines(&plan), ["A-0: t5-0 t5-1 t5-2", "B-0: t5-3 t5-4"]);
 }
 
 #[test]
-fn round_robin_example_9_is_alike_in_all_families() {
+fn round_robin_variants_can_agree() {
     let both: &[(&str, u32)] = &[("t5", 2), ("t3", 2)];
     let expected = ["A-0: t3-0 t5-1", "A-1: t3-1 t5-2", "B-0: t3-2 t5-3", "B-1: t5-0 t5-4"];
     for strategy in [Strategy::RoundRobinBefore1, Strategy::RoundRobin] {
@@ -113,7 +113,7 @@ fn round_robin_example_9_is_alike_in_all_families() {
 }
 
 #[test]
-fn round_robin_example_11_differs_between_families() {
+fn round_robin_variants_can_differ() {
     let snapshot = group(&[("A", &[("t14", 12)])]);
     let before = lines(&Strategy::RoundRobinBefore1.assign(&snapshot));
     assert_eq!(before[..4], ["A-0: t14-0 t14-12", "A-1: t14-1 t14-13", "A-10: t14-2", "A-11: t14-3"]);
@@ -125,14 +125,14 @@ fn round_robin_example_11_differs_between_families() {
 }
 
 #[test]
-fn round_robin_example_13_skips_threads_without_the_topic() {
+fn round_robin_skips_threads_without_the_topic() {
     let members: &[(&str, &[(&str, u32)])] =
         &[("A", &[("t5", 2), ("t3", 1)]), ("B", &[("t5", 1)]), ("C", &[("t3", 1), ("u2", 1)])];
     let expected = ["A-0: t3-0 t3-2 t5-2", "A-1: t5-0 t5-3", "B-0: t5-1 t5-4", "C-0: t3-1 u2-0 u2-1"];
     assert_eq!(lines(&Strategy::RoundRobin.assign(&group(members))), expected);
 }
 
-/// Undefined in Scala, so at least ours agree among themselves.
+/// Scala leaves this order undefined, but Troupe members must agree with each other.
 #[test]
 fn partitions_of_one_hash_are_in_the_order_of_topic_and_partition() {
     assert_eq!(java_hash("Aa-0"), java_hash("BB-0"));

@@ -1,29 +1,29 @@
-//! The rules by which an offset node in ZooKeeper may be written (rule 10: fenced commits).
+//! When an offset node in ZooKeeper may be written (rule 10).
 //!
-//! An offset is written only with the version that was read after the claim. When somebody else wrote
-//! meanwhile, the offset (value, version) is read first and the owner node THEN, and [`resolve`] decides.
+//! Each write is conditional on the last known version. On a conflict, the committer reads the offset first and the
+//! owner node second, and [`resolve`] decides.
 
 use super::Owner;
 use crate::group::SessionNumber;
 use crate::zk::ConsumerThreadId;
 
-/// What to do about an offset node that changed under us.
+/// The action after a version conflict on an offset node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resolution {
-    /// Still ours: write this value with this version (never lower than what is stored).
+    /// The member still owns the partition, and writes a value that is at least the stored one.
     Write {
         /// Next offset to consume.
         value: i64,
         /// Version of the node that was read before the owner.
         version: i32,
     },
-    /// The partition is somebody else's now: commit nothing, deliver nothing.
+    /// The partition is lost. The member must not commit or deliver it.
     Lost,
 }
 
-/// Decides on an offset node whose version is not the one we knew.
+/// Resolves a version conflict on an offset node.
 ///
-/// `stored` is its value and version, read *before* `owner`; `ours` is what we meant to commit.
+/// `stored` is the node's value and version, read *before* `owner`. `ours` is the offset to commit.
 pub fn resolve(
     stored: (Option<i64>, i32),
     owner: Option<&Owner>,
@@ -40,22 +40,21 @@ pub fn resolve(
     }
 }
 
-/// Why an offset that somebody asked for is not committed.
+/// The reason for rejecting an explicit commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Offsets begin at 0.
+    /// The offset is negative.
     Negative,
-    /// A larger one is stored.
+    /// The stored offset is larger.
     Backwards,
-    /// It would pass over records that were not handed over yet.
+    /// The offset would skip records that have not been delivered.
     NotDelivered,
 }
 
-/// Whether an offset that somebody asked for may be committed, where `stored` is stored and `delivered` is the next to
-/// hand over; either is negative when there is none.
+/// Validates an explicit commit. `delivered` is the next offset to deliver; it and `stored` are negative if absent.
 ///
 /// # Errors
-/// [`Refusal`]: why not.
+/// Returns a [`Refusal`] if `offset` is negative or outside `stored..=delivered`.
 pub fn may_commit(offset: i64, stored: i64, delivered: i64) -> Result<(), Refusal> {
     match offset {
         ..0 => Err(Refusal::Negative),
@@ -65,11 +64,11 @@ pub fn may_commit(offset: i64, stored: i64, delivered: i64) -> Result<(), Refusa
     }
 }
 
-/// What a commit of `offset` writes to an offset node that holds `stored` (negative when there is none): nothing when
-/// it is not ahead, unless the node may hold a seek that is to be taken back (`takes_back`); never less than `stored`.
+/// Returns the value that a commit writes, which is at least `stored` (negative if absent). Returns `None` if `offset`
+/// is not ahead, unless `takes_back` says that the node may contain a failed seek that must be undone.
 pub fn to_write(offset: i64, stored: i64, takes_back: bool) -> Option<i64> {
     let is_needed = offset >= 0 && (offset > stored || takes_back);
-    // an explicit commit may be ahead, and is not what is taken back
+    // undoing a seek must not undo an explicit commit that is ahead of `offset`
     is_needed.then(|| offset.max(stored))
 }
 
@@ -96,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_ahead_is_written_unless_a_seek_is_taken_back() {
+    fn only_a_larger_offset_is_written_unless_a_seek_is_undone() {
         for (offset, stored, takes_back, written) in [
             (-1, -1, false, None),
             (-1, 5, true, None),

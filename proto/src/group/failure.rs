@@ -1,34 +1,31 @@
-//! What becomes of a record that its handler could not handle, or that could not be decoded.
+//! What happens to a record that cannot be decoded or handled.
 //!
-//! ```text
-//! failed, for the n-th time ──▶ n <= retries: the same record again, after a pause that doubles
-//!                           └─▶ then: its partition stops, its stream stops, it is skipped, or a dead letter
-//! undecodable ─────────────────▶ `undecodable`, or `then`: a decoder would say the same again
-//! ```
+//! A handler failure is retried with exponential backoff, and then [`Then`] applies. A decode error is not retried,
+//! because the decoder would fail again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The pause before the first retry, where none is given.
+/// The default delay before the first retry.
 const FIRST: Duration = Duration::from_millis(100);
-/// The longest pause between two retries, where none is given.
+/// The default maximum delay between retries.
 const MOST: Duration = Duration::from_secs(10);
-/// How often a record is retried, where nothing else is said: about three quarters of a minute in all.
+/// The default number of retries, which take about 45 s in total.
 const RETRIES: u32 = 10;
 
-/// What becomes of a record when its retries are used up.
+/// The action after a record's last retry has failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Then {
-    /// Its partition is handed over no further; the others of its stream go on. It stays owned, nothing is
-    /// acknowledged, and the record comes again with a resume, a seek, or the next claim. The default.
+    /// Stop the record's partition (the default). The partition stays owned and the record unacknowledged, until a
+    /// resume, a seek or the next claim. The stream's other partitions continue.
     #[default]
     StopPartition,
-    /// The same, for all partitions of its stream, also for those that it is given later.
+    /// Stop all partitions of the record's stream, including those assigned later.
     StopStream,
-    /// It is counted and reported, and acknowledged: it is not handled again.
+    /// Count, report and acknowledge the record.
     Skip,
-    /// It is written to this topic, with its coordinates and the reason, and acknowledged once that is answered.
+    /// Write the record, its origin and the error to this topic, and acknowledge it once the broker has stored it.
     DeadLetter(Arc<str>),
 }
 
@@ -36,15 +33,15 @@ pub enum Then {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Decision {
-    /// The same record again, after this.
+    /// Retry the record after this delay.
     RetryAfter(Duration),
-    /// Nothing more of its partition.
+    /// Stop the record's partition.
     StopPartition,
-    /// Nothing more of its stream.
+    /// Stop all partitions of the record's stream.
     StopStream,
-    /// Report it and go on after it.
+    /// Report and skip the record.
     Skip,
-    /// Write it to this topic, then go on after it.
+    /// Dead-letter the record to this topic, then continue.
     DeadLetter(Arc<str>),
 }
 
@@ -59,13 +56,13 @@ impl From<&Then> for Decision {
     }
 }
 
-/// How often a record that failed is handled again, with which pauses, and what becomes of it then.
+/// How a failed record is retried, and what happens when the retries run out.
 ///
-/// The default retries 10 times, after 100 ms, doubling up to 10 s, and then stops the partition: no record is passed
-/// over unless the policy says so.
+/// The default retries 10 times, with a delay that doubles from 100 ms up to 10 s, and then stops the partition. No
+/// record is skipped unless the policy says so.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FailurePolicy {
-    /// None: without end.
+    /// `None` means unlimited.
     retries: Option<u32>,
     first: Duration,
     most: Duration,
@@ -80,37 +77,36 @@ impl Default for FailurePolicy {
 }
 
 impl FailurePolicy {
-    /// A record that failed is handled again up to so many times; with 0, `then` follows at once.
+    /// Retries a failed record up to `times` times. With 0, [`then`](Self::then) applies at once.
     pub fn retry(times: u32) -> Self {
         Self { retries: Some(times), first: FIRST, most: MOST, then: Then::default(), undecodable: None }
     }
 
-    /// A record that failed is handled again until it is done. One that cannot be decoded still falls under
-    /// [`undecodable`](Self::undecodable).
+    /// Retries a failed record until it succeeds. Decode errors still follow [`undecodable`](Self::undecodable).
     pub fn retry_forever() -> Self {
         Self { retries: None, ..Self::retry(0) }
     }
 
-    /// The pause before the first retry (100 ms), which doubles with each up to `most` (10 s). Without pauses, a record
-    /// that always fails keeps its thread busy.
+    /// Sets the retry delay, which doubles from `first` (default 100 ms) up to `most` (default 10 s). With no delay, a
+    /// record that always fails keeps its thread busy.
     pub fn backoff(mut self, first: Duration, most: Duration) -> Self {
         (self.first, self.most) = (first, most);
         self
     }
 
-    /// What becomes of a record when its retries are used up (its partition stops).
+    /// Sets the action after the last retry. The default stops the partition.
     pub fn then(mut self, then: Then) -> Self {
         self.then = then;
         self
     }
 
-    /// What becomes of a record that cannot be decoded, which is not retried (the same as [`then`](Self::then)).
+    /// Sets the action for a decode error, which is never retried. The default is that of [`then`](Self::then).
     pub fn undecodable(mut self, then: Then) -> Self {
         self.undecodable = Some(then);
         self
     }
 
-    /// What to do about a record that has failed so many times in a row, this one included.
+    /// Decides on a record after `failures` consecutive failures, including the current one.
     pub fn decide(&self, failures: u32, undecodable: bool) -> Decision {
         if undecodable {
             return self.undecodable.as_ref().unwrap_or(&self.then).into();
@@ -121,13 +117,13 @@ impl FailurePolicy {
         }
     }
 
-    /// The pause after the n-th failure in a row: also between two tries to write a dead letter.
+    /// The delay after `failures` consecutive failures to handle or dead-letter a record.
     pub fn pause_after(&self, failures: u32) -> Duration {
         let doubled = 2u32.saturating_pow(failures.saturating_sub(1));
         self.first.saturating_mul(doubled).min(self.most)
     }
 
-    /// The topics to which it may write dead letters; a topic may come twice.
+    /// The policy's dead-letter topics, possibly with duplicates.
     pub fn dead_letter_topics(&self) -> impl Iterator<Item = &Arc<str>> {
         [Some(&self.then), self.undecodable.as_ref()].into_iter().flatten().filter_map(|then| match then {
             Then::DeadLetter(topic) => Some(topic),
@@ -145,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_retried_as_often_as_said_with_pauses_that_double_and_are_bounded() {
+    fn retries_are_limited_and_back_off_exponentially() {
         let policy = FailurePolicy::retry(4)
             .backoff(Duration::from_millis(10), Duration::from_millis(45))
             .then(Then::Skip);
@@ -155,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn by_default_nothing_is_passed_over() {
+    fn the_default_policy_skips_nothing() {
         let policy = FailurePolicy::default();
         let pauses: Duration = (1..=10)
             .map(|failures| match policy.decide(failures, false) {
@@ -170,17 +166,17 @@ mod tests {
     }
 
     #[test]
-    fn without_end_is_without_end() {
+    fn retry_forever_never_runs_out() {
         let policy = FailurePolicy::retry_forever().then(Then::Skip);
         assert_eq!(policy.decide(u32::MAX, false), ms(10_000));
         let odd = policy.backoff(Duration::MAX, Duration::MAX);
         assert_eq!(odd.decide(u32::MAX, false), Decision::RetryAfter(Duration::MAX));
         assert_eq!(odd.pause_after(0), Duration::MAX);
-        assert_eq!(odd.decide(1, true), Decision::Skip, "the decoder would say the same again");
+        assert_eq!(odd.decide(1, true), Decision::Skip, "decode errors are not retried");
     }
 
     #[test]
-    fn what_cannot_be_decoded_is_not_retried_and_has_its_own_end() {
+    fn a_decode_error_is_not_retried_and_has_its_own_action() {
         let policy = FailurePolicy::retry(3).undecodable(Then::DeadLetter("dead".into()));
         assert_eq!(policy.decide(1, true), Decision::DeadLetter("dead".into()));
         assert_eq!(policy.decide(4, false), Decision::StopPartition);

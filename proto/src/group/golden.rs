@@ -1,5 +1,4 @@
-//! Our assignments against those of the real assignors: `tests/cluster/golden` asked them about each line of
-//! `golden/cases.jsonl`.
+//! Compares assignments with those of the Scala assignors, which `tests/cluster/golden` ran on `cases.jsonl`.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +13,7 @@ use crate::zk::topic_filter::TRANSACTION_STATE;
 
 mod peers;
 
-/// A release of Kafka and what its assignors answered, a line per case.
+/// A Kafka release and the output of its assignors, one line per case.
 struct Peer {
     answers: &'static str,
     round_robin: Strategy,
@@ -34,7 +33,7 @@ const V1_1: Peer = Peer {
     before_0_11: false,
 };
 
-/// Topic to the threads of its partitions, as the answers write them.
+/// The assigned threads of each topic, in the format of the recorded output.
 type Threads = BTreeMap<String, String>;
 
 struct Case {
@@ -76,7 +75,7 @@ impl Case {
         }
     }
 
-    /// What a member of ours is to be told to be in step with that generation.
+    /// The configuration that matches Scala members of that version.
     fn config(&self, before_0_11: bool) -> ConsumerConfig {
         let peers = if before_0_11 { InternalTopicsPeers::Before0_11 } else { InternalTopicsPeers::From0_11 };
         let config = ConsumerConfig::builder().zookeeper_connect("z").group_id("g");
@@ -84,7 +83,7 @@ impl Case {
         config.build().unwrap()
     }
 
-    /// A plan as the answers write it: members by their position, `.` for what is nobody's.
+    /// Formats a plan like the recorded output: members by position, and `.` for an unassigned partition.
     fn threads(&self, plan: &Plan) -> Threads {
         let name = |topic: &String, partition: &i32| {
             let Some(thread) = plan.get(&TopicPartition::new(topic.as_str(), *partition)) else {
@@ -129,7 +128,7 @@ impl Peer {
 }
 
 #[test]
-fn range_is_that_of_every_generation() {
+fn range_matches_every_scala_version() {
     for peer in [V0_8_2, V0_10_2, V1_1] {
         let mut cases = 0;
         for (case, answer) in peer.answers("range") {
@@ -142,7 +141,7 @@ fn range_is_that_of_every_generation() {
 }
 
 #[test]
-fn round_robin_is_that_of_the_relaxed_generations() {
+fn round_robin_matches_scala_from_0_10_2() {
     for peer in [V0_10_2, V1_1] {
         for (case, answer) in peer.answers("roundrobin") {
             assert!(answer.failed.is_empty(), "{}", case.name);
@@ -151,9 +150,9 @@ fn round_robin_is_that_of_the_relaxed_generations() {
     }
 }
 
-/// A strict member throws in every attempt, and gives up after the last; so do all others of its kind.
+/// Before 0.10.2, every member throws if the subscriptions differ.
 #[test]
-fn round_robin_is_that_of_the_strict_generations_where_they_have_one() {
+fn round_robin_matches_scala_0_8_2_where_that_accepts_the_group() {
     let mut refused = 0;
     for (case, answer) in V0_8_2.answers("roundrobin") {
         if assignor::refused_before_0_10_2(&case.snapshot(true)) {
@@ -168,18 +167,18 @@ fn round_robin_is_that_of_the_strict_generations_where_they_have_one() {
     assert!((150..300).contains(&refused), "{refused} cases refused");
 }
 
-/// So the cases tell the settings apart.
+/// Shows that the cases can distinguish the two variants.
 #[test]
-fn the_families_of_round_robin_disagree() {
+fn the_round_robin_variants_disagree() {
     let differ = |(case, _): &(Case, Answer)| {
         case.ours(Strategy::RoundRobin, false) != case.ours(Strategy::RoundRobinBefore1, false)
     };
     assert!(V1_1.answers("roundrobin").filter(differ).count() > 150);
 }
 
-/// To members before 0.11 `.*` includes `__transaction_state`. By range nothing else is touched by that.
+/// Before 0.11, `.*` includes `__transaction_state`.
 #[test]
-fn transaction_state_concerns_only_itself_by_range() {
+fn transaction_state_affects_no_other_topic_under_range() {
     let mut differ = 0;
     for (case, answer) in V0_8_2.answers("range") {
         let (mut ours, mut theirs) = (case.ours(Strategy::Range, false), answer.plan);

@@ -1,45 +1,38 @@
-//! Several records of a stream with its handler at once: how many, in which order, and what may be acknowledged
-//! meanwhile.
+//! Concurrent handling of a stream's records: the limit, the order, and the offset that may be acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use crate::TopicPartition;
 
-/// So many times the records in flight may wait behind others of their key. More would keep more of the handler busy
-/// where keys are not even; and have more come again that was done meanwhile, for these have not even begun when their
-/// partition is given up.
+/// How many records may wait for their key, as a multiple of the in-flight limit. A larger value keeps the handler
+/// busier when keys are skewed, but a revocation then repeats more of the records that overtook the waiting ones.
 const WAITING_PER_IN_FLIGHT: usize = 4;
 
 /// How many records the handler of one stream has at once; one by default. The same number limits the records of each
 /// partition that are *in flight*: with the handler, or waiting for a retry or a dead letter. A partition whose records
 /// all fail therefore waits, and the others keep the whole window.
 ///
-/// More than one is for handlers that wait for something (`ResponseFuture`, `ResponseActFuture`) and for actors that
-/// records are sent to: the next record begins while the ones before wait. A handler that answers at once is not made
-/// any faster.
+/// Concurrency helps asynchronous handlers and actors that receive records through a mailbox. It does not speed up a
+/// synchronous handler.
 ///
-/// | | begin | end | one that failed |
+/// | Mode | Records start | Records finish | A failed record is retried |
 /// |---|---|---|---|
-/// | [`one`](Self::one) | in order | in order | is handled again before the next begins |
-/// | [`window`](Self::window) | in order | in any order | is handled again while later ones go on |
-/// | [`by_key`](Self::by_key) | in order within a key | in order within a key | is handled again before the next of its key begins; those of other keys go on |
+/// | [`one`](Self::one) | in order | in order | before the next one starts |
+/// | [`window`](Self::window) | in order | in any order | while later ones continue |
+/// | [`by_key`](Self::by_key) | in order per key | in order per key | before the next one with its key starts |
 ///
-/// The order of a partition's records is thus kept by `one` only, that of the records of one partition and key also by
-/// `by_key`. Records of different partitions have no order in any of them.
+/// These orders apply within a partition. No mode orders the records of different partitions.
 ///
-/// What is acknowledged, and committed, is always the longest row of handled records without a gap. So after a crash, a
-/// handler that panics or a partition that is stopped, everything from the first record on that was not done comes
-/// again, **also records behind it that were done**. With `one` that is at most the record in hand (and what was done
-/// since the last commit). With more in flight it is whatever was done while the first of them took its time, for a
-/// record that hangs does not stop the others: give handlers a limit to their time.
+/// Offsets are acknowledged and committed only up to the first unfinished record. After a crash, a handler panic or a
+/// stopped partition, delivery resumes there and **repeats the later records that had finished**. A record that hangs
+/// does not block the others, so their number is unbounded: give your handler a timeout.
 ///
-/// A partition that moves away or is paused is waited for, as long as `troupe.drain.timeout.ms` allows: what its handler
-/// has may end, and counts. So with `window` nothing comes again then, but for what had failed and what took too long;
-/// with `by_key` also what waited for another of its key, with what was done behind it.
+/// When a partition is revoked or paused, running calls get `troupe.drain.timeout.ms` to finish. Delivery resumes at
+/// the first record that failed, took too long or, with `by_key`, was still waiting for its key.
 ///
-/// A chunk keeps its room in its partition's queue (`queued.max.message.chunks`) until the handler has answered all its
-/// records, so the queue should hold a few more chunks than records are expected to take long.
+/// A chunk counts towards `queued.max.message.chunks` until the handler has returned for all its records. Allow a few
+/// more chunks than the number of slow records that you expect at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InFlight {
     most: usize,
@@ -47,23 +40,23 @@ pub struct InFlight {
 }
 
 impl InFlight {
-    /// One record after the other: the default.
+    /// Handles one record at a time. This is the default.
     pub const fn one() -> Self {
         Self { most: 1, by_key: false }
     }
 
-    /// At most `n` at once (0 is taken for 1), which begin in order and end in any order.
+    /// Handles up to `n` records at once (0 counts as 1). They start in order and finish in any order.
     pub const fn window(n: usize) -> Self {
         Self { most: if n == 0 { 1 } else { n }, by_key: false }
     }
 
-    /// At most `n` at once (0 is taken for 1), but of those with the same key and partition one after the other, also
-    /// when one is handled again. Records without a key have no order.
+    /// Handles up to `n` records at once (0 counts as 1). Records with the same key and partition stay in order, even
+    /// across retries. Records without a key are unordered.
     pub const fn by_key(n: usize) -> Self {
         Self { by_key: n > 1, ..Self::window(n) }
     }
 
-    /// The most that are in flight at once; never 0.
+    /// The maximum number of records in flight, at least 1.
     pub const fn most(&self) -> usize {
         self.most
     }
@@ -78,8 +71,8 @@ impl InFlight {
         self.most == 1
     }
 
-    /// The lane of a record: those of the same lane are handled one after the other. None when it is free. Keys may share
-    /// a lane.
+    /// Returns a record's lane, or `None` if it is unordered. The records of a lane are handled one at a time.
+    /// Different keys may share a lane.
     pub fn lane(&self, partition: &TopicPartition, key: Option<&[u8]>) -> Option<u64> {
         let key = key.filter(|_| self.by_key)?;
         let mut lane = DefaultHasher::new();
@@ -94,7 +87,7 @@ impl Default for InFlight {
     }
 }
 
-/// How far one claim of a partition is handled, when its records are taken from the log in order and are done in any.
+/// Tracks the acknowledged offset of a partition whose records start in order and finish in any order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetTracker {
     reached: i64,
@@ -102,13 +95,13 @@ pub struct OffsetTracker {
 }
 
 impl OffsetTracker {
-    /// Everything before `position` is handled.
+    /// Creates a tracker in which all records before `position` count as handled.
     pub const fn new(position: i64) -> Self {
         Self { reached: position, unfinished: BTreeSet::new() }
     }
 
-    /// The record at this offset is taken from the log. Offsets between it and the ones before hold no record to be
-    /// handled. `false`, and of no effect, when it lies before what was [reached](Self::reached).
+    /// Marks `offset` as unfinished, and any gap before it as needing no handling. Does nothing and returns `false` if
+    /// `offset` is below [`reached`](Self::reached).
     pub fn take(&mut self, offset: i64) -> bool {
         let is_next = offset >= self.reached;
         if is_next {
@@ -118,17 +111,17 @@ impl OffsetTracker {
         is_next
     }
 
-    /// Nothing before `next` is still to be taken: control records, aborted ones, compacted gaps.
+    /// Advances to `next` over offsets that need no handling: control records, aborted records and compaction gaps.
     pub fn pass(&mut self, next: i64) {
         self.reached = self.reached.max(next);
     }
 
-    /// The record is done with; `false` when it was not in flight.
+    /// Marks a record as finished. Returns `false` if it was not in flight.
     pub fn finish(&mut self, offset: i64) -> bool {
         self.unfinished.remove(&offset)
     }
 
-    /// Everything before this offset is handled or needs no handling: the first that is unfinished, or what was reached.
+    /// The first unfinished offset, or [`reached`](Self::reached) if there is none.
     pub fn acked(&self) -> i64 {
         self.unfinished.first().copied().unwrap_or(self.reached)
     }
@@ -138,38 +131,37 @@ impl OffsetTracker {
         self.reached
     }
 
-    /// How many were taken and are not done.
+    /// The number of unfinished records.
     pub fn unfinished(&self) -> usize {
         self.unfinished.len()
     }
 }
 
-/// Which of the records taken from a stream begin: at most so many at once, and of the same lane one after the other.
+/// Decides when records start: up to a limit at once, and one at a time in each lane.
 ///
-/// A record is in flight from when it begins until it is [finished](Self::finish), however often it fails: so a retry
-/// keeps its lane, and a handler that fails on everything is given no more.
+/// A record stays in flight until it is [finished](Self::finish). A retry therefore keeps its lane, and a handler that
+/// always fails receives no more records.
 #[derive(Clone, Debug)]
 pub struct Lanes<R> {
     most: usize,
     in_flight: usize,
-    /// Of each lane that has a record in flight, those that wait for its end.
+    /// The waiting records of each lane that has a record in flight.
     busy: BTreeMap<u64, VecDeque<R>>,
     waiting: usize,
 }
 
 impl<R> Lanes<R> {
-    /// Nothing is in flight.
+    /// Creates empty lanes with the given limit.
     pub const fn new(limit: InFlight) -> Self {
         Self { most: limit.most, in_flight: 0, busy: BTreeMap::new(), waiting: 0 }
     }
 
-    /// Whether the next record is to be taken from the stream.
+    /// Whether another record may be [taken](Self::take).
     pub fn has_room(&self) -> bool {
         self.in_flight < self.most && self.waiting < self.most.saturating_mul(WAITING_PER_IN_FLIGHT)
     }
 
-    /// Takes the next record of the stream, while there [is room](Self::has_room): it is given back when it begins now,
-    /// else it waits for the end of those of its lane.
+    /// Returns `record` if it may start now, or else queues it in its lane. Check [`has_room`](Self::has_room) first.
     pub fn take(&mut self, lane: Option<u64>, record: R) -> Option<R> {
         if let Some(lane) = lane {
             if let Some(behind) = self.busy.get_mut(&lane) {
@@ -183,7 +175,7 @@ impl<R> Lanes<R> {
         Some(record)
     }
 
-    /// A record of this lane is done with; gives the one that begins in its place, older than any that is not taken yet.
+    /// Finishes a record of `lane`, and returns the waiting record that starts in its place.
     pub fn finish(&mut self, lane: Option<u64>) -> Option<R> {
         if let Some(lane) = lane {
             if let Some(next) = self.busy.get_mut(&lane).and_then(VecDeque::pop_front) {
@@ -201,12 +193,12 @@ impl<R> Lanes<R> {
         self.busy.get_mut(&lane).into_iter().flatten()
     }
 
-    /// How many are in flight.
+    /// The number of records in flight.
     pub const fn in_flight(&self) -> usize {
         self.in_flight
     }
 
-    /// How many were taken and wait for one of their lane.
+    /// The number of records that wait in a lane.
     pub const fn waiting(&self) -> usize {
         self.waiting
     }

@@ -1,13 +1,12 @@
-//! The machine in a small world of which every interleaving is checked (stateright).
+//! Model-checks the machine with stateright.
 //!
-//! A state is all machines, their drivers' deliveries, the requests and answers in flight, and one abstract
-//! ZooKeeper with its followers. Time is left out: a timer may ring whenever no request is under way, a handler may
-//! take any time (beside a Scala member: that of two of its backoffs), a session expires at any time after its lease.
-//! Faults, and timers that end a wait for another's node, are bounded by a budget, so that the space is finite. The
-//! seeded world beside it (`machine_tests`) has what is left out here: time, larger groups, many faults in one run.
+//! A state contains all machines, their deliveries, the requests and responses in flight, and an abstract ZooKeeper
+//! with followers. There is no clock: a timer may fire whenever no request is pending, a handler may take any time (up
+//! to two backoffs of a Scala member), and a session may expire at any point after its lease. A budget of faults and
+//! timeouts keeps the state space finite. `tests/simulation` covers timing and the real actors.
 //!
-//! What each scenario is about is said in `checking`, what must hold in `properties`, and `mutations` breaks each rule
-//! once and says which of them the machine decides and which only the model's driver has.
+//! `scenarios` searches small groups systematically, and `walks` samples long runs of larger ones. `properties` defines
+//! what must hold, and `mutations` breaks each rule to show that the checker notices.
 
 #[path = "machine_model/checking.rs"]
 mod checking;
@@ -42,27 +41,26 @@ use faults::Fault;
 use mutations::Mutation;
 use state::{Budget, Process, Server, Stage, State};
 
-/// One size of the model, and what its scenario is about.
+/// A scenario: the initial group and the faults that may occur.
 #[derive(Clone, Debug)]
 struct Group {
-    /// Streams of each member that is stable in the first state.
+    /// The stream count of each member that is stable in the initial state.
     settled: &'static [u32],
-    /// Streams of each that joins.
+    /// The stream count of each joining member.
     joining: &'static [u32],
-    /// What has happened since, in the first state.
+    /// Actions to apply before the search starts.
     begun: fn() -> Vec<Action>,
-    /// Which of all these are Scala members.
+    /// The indices of the Scala members.
     scala: &'static [usize],
     partitions: i32,
     budget: Budget,
-    /// Records of a partition.
+    /// The initial number of records in each partition.
     records: u8,
-    /// Each record is committed as it is handed over.
+    /// Whether each record is committed on delivery.
     commits_each: bool,
-    /// What becomes of a position that is not stored, or not in the log; without one it is the log's beginning,
-    /// and nothing is stored.
+    /// `auto.offset.reset`. With `None`, a partition without an offset starts at 0 and stores nothing.
     reset: Option<Reset>,
-    /// There is a registration that nobody can read.
+    /// Whether the group contains an unreadable registration.
     unreadable: bool,
     wanted: &'static [&'static str],
     mutation: Option<Mutation>,
@@ -78,21 +76,21 @@ enum Reset {
 enum Action {
     /// ZooKeeper executes the process's next request.
     Execute(usize),
-    /// The process takes what its client has for it next.
+    /// The process takes the next item from its inbox.
     Take(usize),
-    /// An answer of an ended session.
+    /// A result from an expired session arrives.
     Late(usize, usize),
     Ring(usize),
     Record(usize, TopicPartition),
     /// The last handler of a stopped partition is done.
     Drained(usize, TopicPartition),
-    /// Or it is cut off at the deadline.
+    /// A handler is cut off at the drain deadline.
     HandlerCut(usize, TopicPartition),
-    /// A position that is not stored or not in the log is made.
+    /// A broker resolves a missing or out-of-range offset.
     Resolve(usize, TopicPartition),
     Store(usize, TopicPartition),
     Append(TopicPartition),
-    /// A follower that lags is up to date.
+    /// A lagging follower catches up.
     CatchUp(usize),
     /// A Scala member's next request.
     Scala(usize),
@@ -107,7 +105,7 @@ impl Group {
         self.mutation == Some(mutation)
     }
 
-    /// The settled members join one after the other, undisturbed.
+    /// Builds the initial state. The settled members join one at a time, without faults.
     fn first(&self) -> State {
         let mut state = State {
             processes: Vec::new(),
@@ -121,7 +119,7 @@ impl Group {
             broken: BTreeSet::new(),
             faulty: false,
         };
-        // their watches and caches date from then; all other rules are broken later
+        // watches and caches are set up while joining, so only these mutations apply already
         let early = [Mutation::OwnersUnwatched, Mutation::CachedByName];
         let mutation = self.mutation.filter(|mutation| early.contains(mutation));
         let whole = Self { mutation, records: 0, ..self.clone() };
@@ -215,7 +213,7 @@ impl Group {
     fn act(&self, state: &mut State, action: Action) {
         match action {
             Action::Execute(name) => {
-                // nothing that a process does by itself can tell an answer just come from one not yet sent
+                // a process cannot observe a response in transit, so merging both steps loses no behaviour
                 let at_once = state.processes[name].inbox.is_empty();
                 state.execute_next(self, name);
                 if at_once {

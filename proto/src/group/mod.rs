@@ -1,16 +1,15 @@
-//! The group protocol itself: what every member must compute alike from the same znodes, and what one
-//! member does about it.
+//! The group protocol as pure functions: what all members compute from the same znodes, and how one member acts on it.
 //!
-//! - [`GroupSnapshot`]: what one read of the group's znodes said.
-//! - [`Strategy`]: the assignment rules, equal to the Scala consumer's answers (wire contract).
-//! - [`Machine`]: the rebalance, decided as data: inputs in, effects out, no I/O.
-//! - [`PeerCheck`]: which other members have given up or plan differently, by the owner nodes.
-//! - [`InFlight`]: how many records a handler has at once; [`OffsetTracker`]: what may be acknowledged meanwhile.
-//! - [`commit`]: the rules by which an offset node may be written.
-//! - [`verify`]: whether a group is as it should be, from two looks at it.
-//! - [`offsets_copy`]: what a group's offsets become in one store when they are copied there from the other.
-//! - [`reset`]: which offset a group is to begin at when somebody says so by hand.
-//! - [`FailurePolicy`]: what becomes of a record that could not be handled, or not decoded.
+//! - [`GroupSnapshot`]: one read of the group's znodes.
+//! - [`Strategy`]: partition assignment, identical to the Scala consumer's.
+//! - [`Machine`]: the rebalance state machine.
+//! - [`PeerCheck`]: detects members that do not follow the assignment.
+//! - [`InFlight`], [`OffsetTracker`]: concurrent handling, and the offset that it allows to be acknowledged.
+//! - [`FailurePolicy`]: what happens to a record that cannot be decoded or handled.
+//! - [`commit`]: when an offset may be written.
+//! - [`verify`], [`offsets_copy`], [`reset`]: the logic of the tools that check a group and copy or reset its offsets.
+//!
+#![doc = include_str!("rules.md")]
 
 pub mod assignor;
 pub mod commit;

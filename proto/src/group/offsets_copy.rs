@@ -1,10 +1,9 @@
-//! What a group's offsets become in one store when they are copied there from the other.
+//! Plans a copy of a group's offsets between ZooKeeper and Kafka.
 //!
-//! A stored offset is lowered only where that is allowed. While the group has members in ZooKeeper, what they own is
-//! theirs: they commit it, and copying beside them could take a commit of theirs back (nothing fences Kafka's). They
-//! only have holes filled: partitions that nobody owns and whose offset the other store lacks, which is what the walk
-//! from step 2 (both stores) to step 3 (Kafka alone) may find. And only when both stores are in use by them, for which
-//! it speaks that each partition that they own has an offset in both.
+//! An offset is lowered only on request. While the group has members, a copy could overwrite their commits, which Kafka
+//! does not fence. It then writes only unowned partitions that the target lacks, as a migration from dual commit to
+//! Kafka may require. It also requires the members to use both stores, which it infers from every owned partition
+//! having an offset in the target.
 
 use std::collections::BTreeMap;
 
@@ -13,41 +12,41 @@ use crate::TopicPartition;
 /// Offsets by partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// What stands in both stores, and who uses the group.
+/// The inputs of a copy.
 #[derive(Clone, Debug, Default)]
 pub struct Copying {
-    /// What is copied; offsets below 0 are none.
+    /// The offsets in the source store. Negative values count as absent.
     pub from: Offsets,
-    /// What stands where it is copied to.
+    /// The offsets in the target store.
     pub to: Offsets,
     /// Members in ZooKeeper.
     pub members: Vec<String>,
-    /// Partitions that have an owner there, with its thread.
+    /// The owning thread of each owned partition.
     pub owners: BTreeMap<TopicPartition, String>,
-    /// Offsets may go down.
+    /// Whether the copy may lower offsets.
     pub may_lower: bool,
 }
 
-/// What becomes of one partition.
+/// The action for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It is written.
+    /// Write the offset to the target.
     Write,
-    /// Both say the same already.
+    /// Skip: both stores have the same offset.
     Same,
-    /// The other store is further: kept.
+    /// Skip: the copy would lower the target's offset.
     Lower,
-    /// A thread owns it, and commits it: left alone.
+    /// Skip: this thread owns the partition and commits it.
     Owned(String),
-    /// There is an offset in both, and members in the group: left alone.
+    /// Skip: the target has an offset and the group has members.
     InUse,
 }
 
 impl Copying {
-    /// What becomes of each partition that has an offset to copy.
+    /// Chooses the action for each partition that has an offset in the source.
     ///
     /// # Errors
-    /// Partitions that members own and that have no offset where it is to be copied to: the members do not commit there.
+    /// Returns the owned partitions that have no offset in the target, which shows that members do not commit there.
     pub fn plan(&self) -> Result<BTreeMap<TopicPartition, Step>, Vec<TopicPartition>> {
         let from = || self.from.iter().filter(|(_, offset)| **offset >= 0);
         let is_behind = |key: &TopicPartition| self.owners.contains_key(key) && !self.to.contains_key(key);
@@ -99,7 +98,7 @@ mod tests {
 
     #[test]
     fn beside_members_that_commit_to_both_stores_only_holes_are_filled() {
-        // 0 and 1 are owned and committed to both; 2 and 3 are nobody's
+        // 0 and 1 are owned and committed to both stores; 2 and 3 are unowned
         let mut copying =
             Copying { from: offsets([9, 5, 7, 4]), to: offsets([8, 5, 6]), ..Copying::default() };
         copying.may_lower = true;
@@ -112,7 +111,7 @@ mod tests {
         let copying = Copying { from: offsets([9, 5, 7]), to: offsets([9]), ..Copying::default() };
         let refused = with_members(copying.clone(), &[0, 1]).plan();
         assert_eq!(refused, Err(vec![TopicPartition::new("t", 1)]));
-        // nobody owns anything, or owners that are left over: no member
+        // members without partitions and owner nodes without members do not prevent a copy
         assert!(with_members(copying.clone(), &[]).plan().is_ok());
         let left_over = Copying { members: Vec::new(), ..with_members(copying, &[1]) };
         assert_eq!(steps(&left_over), [Step::Same, Step::Write, Step::Write]);

@@ -1,4 +1,4 @@
-//! What one read of the group's znodes said.
+//! One read of the group's znodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,16 +12,17 @@ use crate::zk::topic_filter::TopicFilterError;
 pub struct Member {
     /// The consumer id: the name of its node under `ids`.
     pub id: String,
-    /// Topic to number of streams; every count is at least 1.
+    /// The number of streams for each topic, at least 1.
     pub topics: BTreeMap<Arc<str>, u32>,
 }
 
 impl Member {
-    /// A member with its subscription expanded, as every other member of the group must expand it.
+    /// Expands a member's subscription to topics, in the way that all members must.
     ///
-    /// Topics by name stay, whether they exist or not; a filter takes from `all`, the topics that exist,
-    /// but for `kept_out`, the internal topics that the *reader* keeps out
-    /// ([`kept_out_topics`](crate::config::ConsumerConfig::kept_out_topics)). An error if the filter cannot be used.
+    /// Named topics are kept even if they do not exist. A filter selects from `all`, the existing topics, except the
+    /// internal topics that the *caller* excludes
+    /// ([`kept_out_topics`](crate::config::ConsumerConfig::kept_out_topics)). Fails if the filter is invalid or
+    /// unsupported.
     pub fn expand(
         id: impl Into<String>,
         subscription: &Subscription,
@@ -49,9 +50,9 @@ impl Member {
 pub struct GroupSnapshot {
     /// The members that are registered, in any order.
     pub members: Vec<Member>,
-    /// Topic to its partition numbers, ascending; a topic that does not exist is absent or empty.
+    /// The partition numbers of each topic, ascending. A topic that does not exist is absent or empty.
     pub partitions: BTreeMap<Arc<str>, Vec<i32>>,
-    /// How many brokers are registered. At 0 a member keeps what it has and waits.
+    /// The number of registered brokers. At 0, a member keeps its partitions and waits.
     pub brokers: usize,
 }
 

@@ -1,4 +1,4 @@
-//! What goes wrong, one thing at a time, some of it at the same time.
+//! Faults of members, ZooKeeper and brokers. They start one at a time, but their effects overlap.
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -23,13 +23,12 @@ const CHILDREN: [&str; 7] = [
     "stream-queue/payments-0",
 ];
 
-/// Something that may happen.
 pub type Fault = fn(&Rc<World>);
 
-/// What may happen in a calm run.
+/// The events of a calm run.
 const CALM: [Fault; 6] = [join, leave, move_leader, add_partitions, create_topic, commit];
 
-/// What may happen else.
+/// The events of a run with failures.
 const TROUBLE: [Fault; 20] = [
     join,
     leave,
@@ -53,7 +52,7 @@ const TROUBLE: [Fault; 20] = [
     commit,
 ];
 
-/// What happens in one run: all of it, or only some, which then meets more often.
+/// Chooses the faults of a run: all of them, or a few, which then coincide more often.
 pub fn draw(chance: &Chance, plan: &Plan) -> Vec<Fault> {
     if plan.per_record.is_some() {
         return [&CALM[..], load::faults(chance), &[handling::pause]].concat();
@@ -78,16 +77,16 @@ pub fn draw(chance: &Chance, plan: &Plan) -> Vec<Fault> {
     faults
 }
 
-/// Something happens.
+/// Injects one random fault.
 pub fn strike(world: &Rc<World>) {
     if let Some(fault) = world.chance.one_of(&world.faults) {
         fault(world);
     }
 }
 
-/// Everything works again.
+/// Ends all faults.
 pub fn heal(world: &Rc<World>) {
-    world.tell(format_args!("everything works again"));
+    world.log(format_args!("everything works again"));
     world.steady.store(true, Ordering::SeqCst);
     world.pace.store(world.plan.pace, Ordering::SeqCst);
     for broker in 0..world.plan.brokers {
@@ -123,7 +122,7 @@ fn kill(world: &Rc<World>) {
     }
 }
 
-/// A session of a member that is there.
+/// Picks a session of a running member.
 fn a_session(world: &World) -> Option<i64> {
     let member = world.chance.one_of(&world.running())?;
     world.chance.one_of(&world.zookeeper.sessions_of(member.process()))
@@ -133,22 +132,22 @@ fn a_session(world: &World) -> Option<i64> {
 fn suspend(world: &Rc<World>) {
     let Some(id) = a_session(world) else { return };
     let time = world.chance.millis(10, world.plan.session_timeout * 2);
-    world.tell(format_args!("session {id} is disconnected for {time:?}"));
+    world.log(format_args!("session {id} is disconnected for {time:?}"));
     world.history.count("disconnects");
     world.zookeeper.suspend(id);
     world.after(time, move |world| {
         if !world.zookeeper.sessions().contains(&id) {
             world.history.count("expiries");
         }
-        world.tell(format_args!("session {id} is connected again"));
+        world.log(format_args!("session {id} is connected again"));
         world.zookeeper.reconnect(id);
     });
 }
 
-/// The ensemble is not to be reached.
+/// Makes the ensemble unreachable.
 fn suspend_all(world: &Rc<World>) {
     let time = world.chance.millis(10, world.plan.session_timeout);
-    world.tell(format_args!("nobody reaches ZooKeeper for {time:?}"));
+    world.log(format_args!("nobody reaches ZooKeeper for {time:?}"));
     world.history.count("ensemble away");
     for id in world.zookeeper.sessions() {
         world.zookeeper.suspend(id);
@@ -157,21 +156,21 @@ fn suspend_all(world: &Rc<World>) {
     }
 }
 
-/// An old consumer deletes an owner node without looking whose it is.
+/// Deletes an owner node without checking its owner, as a Scala member does.
 fn rob(world: &Rc<World>) {
     let Some(partition) = world.chance.one_of(&world.partitions()) else { return };
-    world.tell(format_args!("somebody deletes the owner node of {partition}"));
+    world.log(format_args!("somebody deletes the owner node of {partition}"));
     world.history.count("foreign deletions");
-    // its owner hears of it at the latest when its session has ended
+    // the owner notices at the latest when its session ends
     let notice = Duration::from_millis(world.plan.session_timeout * 2) + Duration::from_secs(10);
     world.history.rob(&partition, notice);
 }
 
-/// Its server is apart from the leader; then it drops its clients, or finds the leader again.
+/// Cuts a session's server off from the leader. Later the server drops its clients or rejoins.
 fn cut_off(world: &Rc<World>) {
     let Some(id) = a_session(world) else { return };
     let time = world.chance.millis(100, world.plan.session_timeout * 3 / 2);
-    world.tell(format_args!("session {id} is cut off from the leader for {time:?}"));
+    world.log(format_args!("session {id} is cut off from the leader for {time:?}"));
     world.history.count("cut off");
     world.zookeeper.cut_off(id);
     let drops = world.chance.once_in(2);
@@ -179,7 +178,7 @@ fn cut_off(world: &Rc<World>) {
         if !world.zookeeper.sessions().contains(&id) {
             world.history.count("expiries");
         }
-        world.tell(format_args!("session {id} is no longer cut off (dropped: {drops})"));
+        world.log(format_args!("session {id} is no longer cut off (dropped: {drops})"));
         if drops {
             world.zookeeper.suspend(id);
             world.zookeeper.reconnect(id);
@@ -192,7 +191,7 @@ fn cut_off(world: &Rc<World>) {
 fn lag(world: &Rc<World>) {
     let Some(id) = a_session(world) else { return };
     let time = world.chance.millis(10, 3_000);
-    world.tell(format_args!("the server of session {id} lags for {time:?}"));
+    world.log(format_args!("the server of session {id} lags for {time:?}"));
     world.history.count("lags");
     world.zookeeper.lag(id);
     world.after(time, move |world| world.zookeeper.catch_up(id));
@@ -200,7 +199,7 @@ fn lag(world: &Rc<World>) {
 
 fn lose_reply(world: &Rc<World>) {
     let Some(id) = a_session(world) else { return };
-    world.tell(format_args!("session {id} loses a reply"));
+    world.log(format_args!("session {id} loses a reply"));
     world.history.count("lost replies");
     world.zookeeper.lose_reply(id);
 }
@@ -208,7 +207,7 @@ fn lose_reply(world: &Rc<World>) {
 fn slow_network(world: &Rc<World>) {
     let longest = world.chance.draw(|rng| rng.u64(50..=1_500));
     let time = world.chance.millis(1_000, 8_000);
-    world.tell(format_args!("messages take up to {longest} ms for {time:?}"));
+    world.log(format_args!("messages take up to {longest} ms for {time:?}"));
     world.history.count("slow networks");
     world.pace.store(longest, Ordering::SeqCst);
     world.after(time, |world| world.pace.store(world.plan.pace, Ordering::SeqCst));
@@ -217,7 +216,7 @@ fn slow_network(world: &Rc<World>) {
 fn stop_broker(world: &Rc<World>) {
     let Some(broker) = world.chance.one_of(&world.brokers.up()) else { return };
     let (elected, back) = (world.chance.millis(10, 3_000), world.chance.millis(500, 10_000));
-    world.tell(format_args!("broker {broker} is down for {back:?}"));
+    world.log(format_args!("broker {broker} is down for {back:?}"));
     world.history.count("brokers down");
     world.brokers.stop(broker);
     world.after(elected, |world| world.brokers.elect());
@@ -232,7 +231,7 @@ fn move_leader(world: &Rc<World>) {
     let (Some(partition), Some(broker)) = (partition, world.chance.one_of(&world.brokers.up())) else {
         return;
     };
-    world.tell(format_args!("broker {broker} leads {partition}"));
+    world.log(format_args!("broker {broker} leads {partition}"));
     world.history.count("leader moves");
     world.brokers.set_leader(&partition, Some(broker));
 }
@@ -240,7 +239,7 @@ fn move_leader(world: &Rc<World>) {
 fn no_leader(world: &Rc<World>) {
     let Some(partition) = world.chance.one_of(&world.partitions()) else { return };
     let time = world.chance.millis(10, 5_000);
-    world.tell(format_args!("nobody leads {partition} for {time:?}"));
+    world.log(format_args!("nobody leads {partition} for {time:?}"));
     world.history.count("leaderless");
     world.brokers.set_leader(&partition, None);
     world.after(time, |world| world.brokers.elect());
@@ -248,7 +247,7 @@ fn no_leader(world: &Rc<World>) {
 
 fn cut_connections(world: &Rc<World>) {
     if let Some(member) = world.chance.one_of(&world.running()) {
-        world.tell(format_args!("{} loses its brokers' connections", member.name));
+        world.log(format_args!("{} loses its brokers' connections", member.name));
         world.history.count("cut connections");
         world.brokers.cut(&member.name);
     }
@@ -258,7 +257,7 @@ fn add_partitions(world: &Rc<World>) {
     let topics: Vec<_> = world.topics().into_iter().collect();
     if let Some((topic, partitions)) = world.chance.one_of(&topics).filter(|(_, count)| *count < 10) {
         let more = world.chance.draw(|rng| rng.usize(1..=2));
-        world.tell(format_args!("{topic} gets {more} partitions"));
+        world.log(format_args!("{topic} gets {more} partitions"));
         world.history.count("partitions added");
         world.brokers.create_topic(&topic, partitions + more);
     }
@@ -267,22 +266,22 @@ fn add_partitions(world: &Rc<World>) {
 fn create_topic(world: &Rc<World>) {
     if world.topics().len() < 4 {
         let topic = format!("topic-{}", world.topics().len());
-        world.tell(format_args!("{topic} is created"));
+        world.log(format_args!("{topic} is created"));
         world.history.count("topics created");
         world.brokers.create_topic(&topic, 2);
     }
 }
 
-/// Retention: what is old goes, handled or not.
+/// Deletes old records, handled or not, as retention does.
 fn delete_records(world: &Rc<World>) {
-    // a position in the place of one that is gone would be the end of the log: what is between is lost, as it should
+    // `largest` would skip to the end of the log by design, which the checks would report as a gap
     if world.plan.largest {
         return;
     }
     let Some(partition) = world.chance.one_of(&world.partitions()) else { return };
     let Some((start, end)) = world.brokers.range(&partition) else { return };
     let offset = world.chance.draw(|rng| rng.i64(start..=end));
-    world.tell(format_args!("{partition} has nothing before {offset} any more"));
+    world.log(format_args!("{partition} has nothing before {offset} any more"));
     world.history.count("deleted records");
     world.brokers.delete_before(&partition, offset);
 }
@@ -306,7 +305,7 @@ fn crash_two(world: &Rc<World>) {
     }
 }
 
-/// The application commits by itself.
+/// Commits explicitly.
 fn commit(world: &Rc<World>) {
     let Some(member) = world.chance.one_of(&world.running()) else { return };
     let Some(handle) = world.handle(&member) else { return };

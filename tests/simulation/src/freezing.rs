@@ -57,11 +57,11 @@ impl Freezes {
         self.last().as_ref().is_some_and(|last| Instant::now() < last.until + time)
     }
 
-    /// Reports `deed` as a violation if no session can hold a lease now.
-    pub fn check(&self, deed: std::fmt::Arguments<'_>) {
+    /// Reports `action` as a violation if no session can hold a lease now.
+    pub fn check(&self, action: std::fmt::Arguments<'_>) {
         let Some(fenced) = self.last().as_ref().and_then(|last| last.fenced.clone()) else { return };
         if self.zookeeper.sessions().iter().all(|session| fenced.contains(session)) {
-            self.history.violated(format!("beyond the lease: {deed} after a process pause"));
+            self.history.violated(format!("beyond the lease: {action} after a process pause"));
         }
     }
 }
@@ -80,7 +80,7 @@ pub fn freeze(world: &Rc<World>) {
         for _ in 0..SETTLING_TURNS {
             tokio::task::yield_now().await;
         }
-        world.tell(format_args!("all processes pause for {time:?}"));
+        world.log(format_args!("all processes pause for {time:?}"));
         let sessions = world.zookeeper.sessions();
         sessions.iter().for_each(|id| world.zookeeper.cut_off(*id));
         // lets the sessions' expiry timers start before the clock jumps

@@ -1,4 +1,4 @@
-//! How handlers are fed, what becomes of what they fail on, and pauses.
+//! The application's choices: concurrency, failure policy and pauses.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,20 +11,18 @@ use crate::chance::Chance;
 use crate::letters;
 use crate::world::World;
 
-/// How often somebody looks after partitions that a policy has stopped.
-const LOOK: Duration = Duration::from_secs(2);
+/// How often stopped partitions are resumed.
+const POLL: Duration = Duration::from_secs(2);
 
-/// What becomes of a record that a handler fails on.
+/// The failure policy of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GivingUp {
-    /// Nothing: it is tried until it is done.
-    Never,
-    /// It is skipped at once.
+pub enum OnFailure {
+    /// The default policy.
+    Retries,
     Skips,
-    /// Its partition is stopped at once, until somebody resumes it.
+    /// Stops the partition without a retry.
     Stops,
-    /// It is written to a dead-letter topic at once.
-    Buries,
+    DeadLetters,
 }
 
 pub fn draw_in_flight(chance: &Chance) -> InFlight {
@@ -33,34 +31,33 @@ pub fn draw_in_flight(chance: &Chance) -> InFlight {
     chance.one_of(&[one, one, InFlight::window(most), InFlight::by_key(most)]).unwrap_or(one)
 }
 
-pub fn draw_giving_up(chance: &Chance) -> GivingUp {
-    let never = GivingUp::Never;
-    chance.one_of(&[never, never, GivingUp::Skips, GivingUp::Stops]).unwrap_or(never)
+pub fn draw_on_failure(chance: &Chance) -> OnFailure {
+    let retries = OnFailure::Retries;
+    chance.one_of(&[retries, retries, OnFailure::Skips, OnFailure::Stops]).unwrap_or(retries)
 }
 
-impl GivingUp {
-    /// As a subscription says it.
+impl OnFailure {
     pub fn policy(self) -> FailurePolicy {
         match self {
-            Self::Never => FailurePolicy::default(),
+            Self::Retries => FailurePolicy::default(),
             Self::Skips => FailurePolicy::retry(0).then(Then::Skip),
             Self::Stops => FailurePolicy::retry(0),
-            Self::Buries => FailurePolicy::retry(0).then(Then::DeadLetter(letters::TOPIC.into())),
+            Self::DeadLetters => FailurePolicy::retry(0).then(Then::DeadLetter(letters::TOPIC.into())),
         }
     }
 }
 
-/// Who looks after the application has what was stopped tried again.
+/// Periodically resumes stopped partitions, as an operator would.
 pub async fn resume(world: Rc<World>) {
     loop {
-        sleep(LOOK).await;
+        sleep(POLL).await;
         for member in world.running() {
             let Some(handle) = world.handle(&member) else { continue };
             let Ok(status) = handle.metrics().await else { continue };
             let stopped = status.halted.into_iter().filter(|halted| halted.reason == "failed");
             let stopped: Vec<_> = stopped.map(|it| TopicPartition::new(it.topic, it.partition)).collect();
             world.history.add("stopped partitions", stopped.len() as u64);
-            // an error: it has moved away meanwhile, and is tried there
+            // fails if the partition has moved, and then its new owner retries the record
             let _ = handle.resume(stopped).await;
         }
     }
@@ -72,10 +69,10 @@ pub fn pause(world: &Rc<World>) {
     let Some(member) = world.chance.one_of(&world.running()) else { return };
     let (Some(topic), Some(handle)) = (world.chance.one_of(&topics), world.handle(&member)) else { return };
     let time = world.chance.millis(1, 4_000);
-    world.tell(format_args!("{} pauses {topic} for {time:?}", member.name));
+    world.log(format_args!("{} pauses {topic} for {time:?}", member.name));
     world.history.count("pauses");
     actix::spawn(async move {
-        // errors: the member has gone
+        // these fail only if the member has stopped
         let _ = handle.pause_topic(&*topic).await;
         sleep(time).await;
         let _ = handle.resume_topic(&*topic).await;

@@ -1,13 +1,12 @@
-//! What happened to each partition, and the rules that it is held against while it happens.
+//! Records what happens to each partition, and checks the safety rules at every event.
 //!
-//! Of stored offsets, as each store's readers see them:
+//! The rules for stored offsets are:
 //!
-//! - ZooKeeper's never goes back.
-//! - Kafka's is unfenced. What is written there in order does not go back either. It may go back to what was sent by
-//!   who has given up the commit since, because its answer did not come in time, and is carried out late; or by who does
-//!   not know yet that it has lost the partition, because its owner node was deleted by hand. So the *floor*, the least
-//!   that a reader may go on from, is the last one written in order, or the least of those others since.
-//! - Nothing is handed over again below the floor of the store that its owner reads; of both stores, the larger.
+//! - An offset in ZooKeeper never decreases.
+//! - An offset in Kafka may decrease only through an unfenced commit: one applied after its sender timed out, or one
+//!   from a member that has not yet noticed the deletion of its owner node. The *floor* is the last regular commit, or
+//!   the lowest unfenced commit since.
+//! - No record below the floor of its owner's store is delivered. With dual commit, the larger floor applies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,10 +26,10 @@ use crate::trace::Trace;
 /// The group of every run.
 pub const GROUP: &str = "sim";
 
-/// How often things happened, so that a run that shows nothing is seen as such.
+/// How often each kind of event occurred. Tests use the counts to detect runs that exercise nothing.
 pub type Counts = BTreeMap<&'static str, u64>;
 
-/// What happened in a run; clones are the same.
+/// A shared handle to the history of a run.
 #[derive(Clone)]
 pub struct History {
     inner: Arc<Mutex<Inner>>,
@@ -38,7 +37,7 @@ pub struct History {
     zookeeper: MemoryZooKeeper,
     brokers: MemoryBrokers,
     paths: GroupPaths,
-    /// Nothing is known where a partition begins: its first position says so.
+    /// With `auto.offset.reset=largest`, the first stored position defines where a partition starts.
     largest: bool,
 }
 
@@ -51,26 +50,25 @@ struct Inner {
 
 #[derive(Default)]
 struct Past {
-    /// All before this is handled.
+    /// The first offset that has not been handled.
     handled: i64,
-    /// Handled beyond it.
+    /// Offsets above `handled` that were handled out of order.
     ahead: BTreeSet<i64>,
     committed: i64,
-    /// The least that whoever reads Kafka alone may go on from.
     kafka_floor: i64,
-    /// Who got a record of it last.
+    /// The member that received the latest record.
     last: String,
-    /// When it was first committed or handed over.
+    /// The time of the first commit or delivery.
     begun: Option<Instant>,
-    /// Somebody deleted its owner node, whosever it was: until then its owner may not know.
+    /// After another client deleted the owner node, the time by which the owner must have noticed.
     robbed_until: Option<Instant>,
-    /// What was ever handed over, of what is not handled.
+    /// Offsets from `handled` on that have been delivered.
     given: BTreeSet<i64>,
-    /// Of what was produced.
+    /// The key of each record from `handled` on.
     keys: BTreeMap<i64, Option<&'static str>>,
 }
 
-/// Who is handed a record.
+/// The receiver of a record.
 #[derive(Clone, Copy)]
 pub struct Taker<'a> {
     pub member: &'a str,
@@ -84,8 +82,8 @@ impl Past {
         offset < self.handled || self.ahead.contains(&offset)
     }
 
-    /// What may not be handed over before these, all of which are before it: without a window any that is not done,
-    /// with one any that was not handed over, by key any of its key that is not done.
+    /// Finds a record in `from..offset` that forbids delivering `offset`: an unfinished one, an undelivered one (with a
+    /// window), or an unfinished one with the same key (by key).
     fn first_before(&self, offset: i64, from: i64, in_flight: InFlight) -> Option<i64> {
         let key = self.keys.get(&offset).copied().flatten();
         let is_early = |at: &i64| match () {
@@ -98,7 +96,7 @@ impl Past {
         (from..offset).find(is_early)
     }
 
-    /// The least that whoever reads these stores may go on from.
+    /// The lowest offset at which a reader of `storage` may start.
     fn floor(&self, storage: Storage) -> i64 {
         match storage {
             Storage::ZooKeeper => self.committed,
@@ -111,8 +109,8 @@ impl Past {
         self.begun.get_or_insert_with(Instant::now);
     }
 
-    /// Whether a position that is stored now may stand for the end of the log, where nothing was known: also one that
-    /// was sent before anybody else began, and is carried out late, for Kafka's store is unfenced.
+    /// Whether an offset stored now may be the initial `largest` position. Kafka can apply such a commit late, after
+    /// another member has started.
     fn is_first_position(&self, late: bool) -> bool {
         self.begun.is_none_or(|begun| late && begun.elapsed() <= LATEST)
     }
@@ -134,7 +132,7 @@ impl Past {
 }
 
 impl History {
-    /// An empty one that watches the offset nodes.
+    /// Creates an empty history that observes both offset stores.
     pub fn new(trace: Trace, zookeeper: &MemoryZooKeeper, brokers: &MemoryBrokers, largest: bool) -> Self {
         let history = Self {
             inner: Arc::default(),
@@ -155,12 +153,10 @@ impl History {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts something.
     pub fn count(&self, what: &'static str) {
         self.add(what, 1);
     }
 
-    /// Counts it so many times.
     pub fn add(&self, what: &'static str, times: u64) {
         *self.inner().counts.entry(what).or_default() += times;
     }
@@ -173,9 +169,9 @@ impl History {
         self.inner().counts.get(what).copied().unwrap_or_default()
     }
 
-    /// A rule is broken.
+    /// Records a violation.
     pub fn violated(&self, what: String) {
-        self.trace.tell(format_args!("VIOLATION {what}"));
+        self.trace.log(format_args!("VIOLATION {what}"));
         self.inner().violation.get_or_insert(what);
     }
 
@@ -194,7 +190,7 @@ impl History {
         self.inner().partitions.get(partition).map_or(0, |past| past.committed)
     }
 
-    /// What the offset node holds.
+    /// The value of the offset node.
     pub fn in_zookeeper(&self, partition: &TopicPartition) -> Option<i64> {
         let node = self.zookeeper.node(&self.paths.offset(partition))?;
         String::from_utf8_lossy(&node.data).parse().ok()
@@ -204,14 +200,14 @@ impl History {
         self.brokers.range(partition).map_or(0, |(start, _)| start)
     }
 
-    /// A foreign tool or an old consumer deletes the owner node, whosever it is.
+    /// Deletes the owner node, as a tool or a Scala member might. The owner has `notice` to stop delivering.
     pub fn rob(&self, partition: &TopicPartition, notice: Duration) {
         let until = Some(Instant::now() + notice);
         self.inner().partitions.entry(partition.clone()).or_default().robbed_until = until;
         self.zookeeper.remove(&self.paths.owner(partition));
     }
 
-    /// Whether a process owns a partition: the node names it and is of a session of its own.
+    /// Whether the owner node names `member` and belongs to a session of `process`.
     pub fn owns(&self, member: &str, process: &str, partition: &TopicPartition) -> bool {
         self.zookeeper.node(&self.paths.owner(partition)).is_some_and(|node| {
             String::from_utf8_lossy(&node.data).starts_with(&format!("{GROUP}_{member}-"))
@@ -219,11 +215,10 @@ impl History {
         })
     }
 
-    /// A record is handed to a handler of `member`. INV-1: its node is there and the process's. INV-6: nothing before it
-    /// was passed over.
-    pub fn handed_over(&self, taker: Taker<'_>, partition: &TopicPartition, offset: i64) {
+    /// Records a delivery, and checks that the receiver owns the partition (INV-1) and skipped nothing (INV-6).
+    pub fn delivered(&self, taker: Taker<'_>, partition: &TopicPartition, offset: i64) {
         let Taker { member, process, storage, in_flight } = taker;
-        self.trace.tell(format_args!("{member} gets {partition}@{offset}"));
+        self.trace.log(format_args!("{member} gets {partition}@{offset}"));
         let past = self.inner().partitions.get(partition).map(|past| (past.is_robbed(), past.floor(storage)));
         let (is_robbed, floor) = past.unwrap_or_default();
         if !is_robbed && !self.owns(member, process, partition) {
@@ -249,12 +244,12 @@ impl History {
         let again = offset < past.handled || past.ahead.contains(&offset);
         let moved = !past.last.is_empty() && past.last != member;
         past.last = member.to_owned();
-        for (what, happened) in [("records", true), ("again", again), ("moved", moved)] {
+        for (what, happened) in [("records", true), ("redelivered", again), ("moved", moved)] {
             *inner.counts.entry(what).or_default() += u64::from(happened);
         }
     }
 
-    /// Records with these keys were produced, the last of them before `end`.
+    /// Stores the keys of the records that were produced just before offset `end`.
     pub fn produced(
         &self,
         partition: &TopicPartition,
@@ -267,21 +262,21 @@ impl History {
         past.keys.extend((first..).zip(keys));
     }
 
-    /// Its handler is done with it.
+    /// Marks a record as handled.
     pub fn done(&self, member: &str, partition: &TopicPartition, offset: i64) {
-        self.trace.tell(format_args!("{member} did {partition}@{offset}"));
+        self.trace.log(format_args!("{member} handled {partition}@{offset}"));
         self.finished(partition, offset);
     }
 
-    /// It was given up, and stands among the dead letters: as good as handled.
-    pub fn buried(&self, partition: &TopicPartition, offset: i64) {
-        self.trace.tell(format_args!("{partition}@{offset} stands among the dead letters"));
+    /// Marks a record as dead-lettered, which counts as handled.
+    pub fn dead_lettered(&self, partition: &TopicPartition, offset: i64) {
+        self.trace.log(format_args!("{partition}@{offset} is dead-lettered"));
         let inner = self.inner();
         let past = inner.partitions.get(partition);
         let was_given = past.is_some_and(|past| past.given.contains(&offset) || past.is_done(offset));
         drop(inner);
         if !was_given {
-            self.violated(format!("a dead letter of {partition}@{offset}, which nobody was handed"));
+            self.violated(format!("{partition}@{offset} was dead-lettered but never delivered"));
         }
         self.count("dead letters");
         self.finished(partition, offset);
@@ -292,7 +287,7 @@ impl History {
         self.inner().partitions.entry(partition.clone()).or_default().handled(offset, start);
     }
 
-    /// A node changed. INV-4: an offset that is committed is handled, and never goes down.
+    /// Observes a change of a znode.
     fn changed(&self, path: &str, node: Option<&Znode>) {
         let data = node.map(|node| String::from_utf8_lossy(&node.data).into_owned());
         let session = node.map_or(0, |node| node.stat.ephemeral_owner);
@@ -302,22 +297,22 @@ impl History {
         } else if let Some(partition) = below(path, &self.paths.owners()) {
             match data {
                 Some(owner) => {
-                    self.trace.tell(format_args!("{partition} is owned by {owner} of session {session}"));
+                    self.trace.log(format_args!("{partition} is owned by {owner} of session {session}"));
                 }
-                None => self.trace.tell(format_args!("{partition} is owned by nobody")),
+                None => self.trace.log(format_args!("{partition} is owned by nobody")),
             }
             self.count(if node.is_some() { "claims" } else { "releases" });
         } else if let Some(id) = path.strip_prefix(&self.paths.ids()) {
             let id = id.trim_start_matches('/');
             match node {
-                Some(_) => self.trace.tell(format_args!("{id} is registered by session {session}")),
-                None => self.trace.tell(format_args!("{id} is not registered any more")),
+                Some(_) => self.trace.log(format_args!("{id} is registered by session {session}")),
+                None => self.trace.log(format_args!("{id} is not registered any more")),
             }
         }
     }
 
     fn stored(&self, partition: &TopicPartition, offset: i64) {
-        self.trace.tell(format_args!("{partition} committed at {offset}"));
+        self.trace.log(format_args!("{partition} committed at {offset}"));
         let before = self.committed(partition);
         self.judge(partition, offset, before, false);
         let mut inner = self.inner();
@@ -327,7 +322,7 @@ impl History {
 
     fn stored_in_kafka(&self, OffsetStored { partition, offset, late, .. }: &OffsetStored) {
         let (offset, how) = (*offset, if *late { ", late" } else { "" });
-        self.trace.tell(format_args!("{partition} committed in kafka at {offset}{how}"));
+        self.trace.log(format_args!("{partition} committed in kafka at {offset}{how}"));
         let past = self.inner().partitions.get(partition).map(|past| (past.is_robbed(), past.kafka_floor));
         let (is_robbed, floor) = past.unwrap_or_default();
         let is_unfenced = *late || is_robbed;
@@ -341,7 +336,7 @@ impl History {
         *inner.counts.entry("commits in kafka").or_default() += 1;
     }
 
-    /// INV-4: what is stored is handled, and not less than that.
+    /// Checks INV-4: a stored offset covers only handled records, and is not below `least`.
     fn judge(&self, partition: &TopicPartition, offset: i64, least: i64, late: bool) {
         if self.largest {
             let mut inner = self.inner();

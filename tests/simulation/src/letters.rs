@@ -1,4 +1,4 @@
-//! Dead letters: a record that is given up stands in their topic before it is acknowledged.
+//! Dead letters and their faults. A failed record counts as handled only once its letter is stored.
 
 use std::rc::Rc;
 
@@ -13,11 +13,11 @@ use crate::history::History;
 use crate::plan::Plan;
 use crate::world::World;
 
-/// Where they stand. No member subscribes to it.
+/// The dead-letter topic. No member subscribes to it.
 pub const TOPIC: &str = "dead-letters";
 const PARTITIONS: i32 = 2;
 
-/// What a broker refuses them with, for a while: nobody leads it here, too few replicas, an acl is missing.
+/// The errors with which a broker temporarily rejects dead letters.
 const REFUSALS: [ErrorCode; 4] = [
     ErrorCode::NotLeaderOrFollower,
     ErrorCode::NotEnoughReplicas,
@@ -27,12 +27,12 @@ const REFUSALS: [ErrorCode; 4] = [
 
 const TROUBLE: [Fault; 3] = [refuse, move_leader, end_writer];
 
-/// What may go wrong with them, where there are any.
+/// The dead-letter faults that apply to `plan`.
 pub fn faults(plan: &Plan) -> &'static [Fault] {
     if plan.writes_letters() && !plan.calm { &TROUBLE } else { &[] }
 }
 
-/// Creates their topic, and has each that is written noted.
+/// Creates the dead-letter topic and records each letter in `history`.
 pub fn prepare(brokers: &MemoryBrokers, history: &History) {
     brokers.create_topic(TOPIC, PARTITIONS as usize);
     let (read, history) = (brokers.clone(), history.clone());
@@ -40,16 +40,16 @@ pub fn prepare(brokers: &MemoryBrokers, history: &History) {
         let records = read.records(partition).unwrap_or_default();
         for record in records.into_iter().filter(|record| record.offset >= first) {
             match DeadLetter::decode(record.value.unwrap_or_default()) {
-                Ok(it) => history.buried(&TopicPartition::new(it.topic, it.partition), it.offset),
+                Ok(it) => history.dead_lettered(&TopicPartition::new(it.topic, it.partition), it.offset),
                 Err(error) => {
-                    history.violated(format!("what stands in {partition} is no dead letter: {error}"));
+                    history.violated(format!("{partition} contains an invalid dead letter: {error}"));
                 }
             }
         }
     });
 }
 
-/// They can be written again.
+/// Makes the brokers accept dead letters again.
 pub fn heal(brokers: &MemoryBrokers) {
     brokers.refuse_produce(TOPIC, None);
 }
@@ -57,7 +57,7 @@ pub fn heal(brokers: &MemoryBrokers) {
 fn refuse(world: &Rc<World>) {
     let Some(error) = world.chance.one_of(&REFUSALS) else { return };
     let time = world.chance.millis(10, 8_000);
-    world.tell(format_args!("dead letters are refused with {error:?} for {time:?}"));
+    world.log(format_args!("dead letters are refused with {error:?} for {time:?}"));
     world.history.count("refusals of dead letters");
     world.brokers.refuse_produce(TOPIC, Some(error));
     world.after(time, |world| heal(&world.brokers));
@@ -66,7 +66,7 @@ fn refuse(world: &Rc<World>) {
 fn move_leader(world: &Rc<World>) {
     let partition = TopicPartition::new(TOPIC, world.chance.draw(|rng| rng.i32(..PARTITIONS)));
     let Some(broker) = world.chance.one_of(&world.brokers.up()) else { return };
-    world.tell(format_args!("broker {broker} leads {partition}"));
+    world.log(format_args!("broker {broker} leads {partition}"));
     world.brokers.set_leader(&partition, Some(broker));
 }
 

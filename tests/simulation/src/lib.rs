@@ -1,22 +1,14 @@
-//! A group in a box: real members ([`ConsumerSystem`](kafka_troupe_actors::ConsumerSystem)) in one thread, over
-//! ZooKeeper and brokers in memory, with a paused clock. Everything that is left to chance (how long messages are under
-//! way, what handlers do, what goes wrong and when) is drawn from one seed, so a seed is a run.
+//! Simulates a whole group: real members ([`ConsumerSystem`](kafka_troupe_actors::ConsumerSystem)) run in one thread
+//! against in-memory ZooKeeper and brokers, on a paused clock. One seed determines all latencies, handler behaviour and
+//! faults, so a seed reproduces its run.
 //!
-//! - `run`: a run, from its seed to its verdict.
-//! - `chance`: what is drawn.
-//! - `plan`: the shape of a run.
-//! - `world`: the ensemble, the cluster and the members; how members come and go.
-//! - `worker`: the handler actors of the members.
-//! - `faults`: what goes wrong.
-//! - `letters`: dead letters, and what goes wrong with them.
-//! - `offsets_faults`: what goes wrong with offsets in Kafka.
-//! - `load`: runs with backlogs and slow handlers, and their faults.
-//! - `freezing`: process pauses, and what must not happen after one.
-//! - `progress`: the deadlines of loaded runs: turns, fresh lag, reported stalls.
-//! - `history`: what happened, and the rules it is held against while it happens.
-//! - `verdict`: what must hold when the faults are over.
-//! - `storage`: where offsets are stored, and how a running group moves them.
-//! - `trace`: what is told of a run.
+//! | Purpose | Modules |
+//! |---|---|
+//! | Setting up and driving a run | `run`, `plan`, `chance`, `world`, `storage`, `trace` |
+//! | The application | `worker`, `handling` |
+//! | Faults | `faults`, `offsets_faults`, `letters`, `load`, `freezing` |
+//! | Checks during the run | `history` (safety), `progress` (deadlines) |
+//! | Checks after the last fault | `verdict` |
 #![deny(missing_docs)]
 
 mod chance;

@@ -64,7 +64,7 @@ pub fn add_backlog(world: &World, partition: &TopicPartition) {
 
 fn burst(world: &Rc<World>) {
     if let Some(partition) = world.chance.one_of(&world.partitions()) {
-        world.tell(format_args!("{partition} gets a backlog"));
+        world.log(format_args!("{partition} gets a backlog"));
         add_backlog(world, &partition);
     }
 }
@@ -74,7 +74,7 @@ fn poison(world: &Rc<World>) {
     let partition = world.chance.one_of(&world.partitions());
     let Some(partition) = partition.filter(|_| world.load.targets().poisoned.is_none()) else { return };
     let time = world.chance.millis(15_000, 40_000);
-    world.tell(format_args!("the records of {partition} fail for {time:?}"));
+    world.log(format_args!("the records of {partition} fail for {time:?}"));
     world.history.count("poisoned partitions");
     world.load.targets().poisoned = Some(partition);
     world.brokers.refuse_produce(letters::TOPIC, Some(ErrorCode::NotEnoughReplicas));
@@ -91,7 +91,7 @@ fn withhold(world: &Rc<World>) {
         return;
     };
     let time = world.chance.millis(10_000, 60_000);
-    world.tell(format_args!("the records of {partition} are withheld for {time:?}"));
+    world.log(format_args!("the records of {partition} are withheld for {time:?}"));
     world.history.count("withheld partitions");
     world.brokers.set_read_time(&partition, Duration::from_secs(3600));
     world.after(time, move |world| {

@@ -1,24 +1,24 @@
-//! `cargo sim --seeds N [--from S]`: runs seeds until one fails, and tells what happened there.
-#![expect(clippy::print_stdout, reason = "it is what the program is for")]
+//! `cargo sim --seeds N [--from S]` runs seeds until one fails, and prints its event log.
+#![expect(clippy::print_stdout, reason = "the program prints its reports")]
 
 use std::process::ExitCode;
 
 use clap::Parser;
 use troupe_simulation::{fresh_seed, replay, run};
 
-/// Runs whole groups over ZooKeeper and brokers in memory, with faults drawn from a seed.
+/// Simulates whole groups on in-memory ZooKeeper and brokers, with seeded random faults.
 #[derive(Parser)]
 struct Args {
-    /// How many seeds.
+    /// The number of seeds to run.
     #[arg(long, default_value_t = 20)]
     seeds: u64,
-    /// The first; by default one that is new.
+    /// The first seed. By default it is derived from the current time.
     #[arg(long)]
     from: Option<u64>,
-    /// Tells what happens in every run.
+    /// Print the event log of every run.
     #[arg(long)]
     trace: bool,
-    /// Goes on after a failure.
+    /// Continue after a failure.
     #[arg(long)]
     keep_going: bool,
 }
@@ -44,6 +44,6 @@ fn main() -> ExitCode {
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }
-    println!("failed seeds: {failed:?}; see one again with: cargo sim --seeds 1 --from {}", failed[0]);
+    println!("failed seeds: {failed:?}; replay one with: cargo sim --seeds 1 --from {}", failed[0]);
     ExitCode::FAILURE
 }

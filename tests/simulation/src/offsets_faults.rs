@@ -1,4 +1,4 @@
-//! What goes wrong with offsets stored in Kafka.
+//! Faults of offset storage in Kafka.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::faults::Fault;
 use crate::plan::Plan;
 use crate::world::World;
 
-/// Nothing of it costs a duplicate.
+/// Faults that must not cause duplicates.
 const CALM: [Fault; 1] = [move_coordinator_at_once];
 
 const TROUBLE: [Fault; 8] = [
@@ -25,15 +25,15 @@ const TROUBLE: [Fault; 8] = [
     refuse_fetch,
 ];
 
-/// A commit is carried out so long after it was sent, at most.
+/// The longest delay before a broker applies a commit.
 pub const LATEST: Duration = Duration::from_secs(20);
 
-/// Codes that pass: a topic that the coordinator has not heard of, the coordinator's own troubles, a time-out.
-const PASSING: [i16; 6] = [-1, 3, 7, 14, 15, 16];
-/// An acl is missing.
+/// Transient errors: an unknown error or topic, a timeout, and a group coordinator that is loading, down or moved.
+const TRANSIENT: [i16; 6] = [-1, 3, 7, 14, 15, 16];
+/// Errors for a missing ACL.
 const FORBIDDEN: [i16; 2] = [29, 30];
 
-/// What happens in one run.
+/// Chooses the faults of a run.
 pub fn draw(chance: &Chance, plan: &Plan) -> Vec<Fault> {
     if !plan.storages.iter().any(|storage| storage.in_kafka()) {
         return Vec::new();
@@ -49,7 +49,7 @@ pub fn draw(chance: &Chance, plan: &Plan) -> Vec<Fault> {
 
 fn move_to_one(world: &World, loading: Duration) {
     let Some(broker) = world.chance.one_of(&world.brokers.up()) else { return };
-    world.tell(format_args!("broker {broker} coordinates the groups, once it has loaded for {loading:?}"));
+    world.log(format_args!("broker {broker} coordinates the groups, once it has loaded for {loading:?}"));
     world.history.count("coordinator moves");
     world.brokers.set_coordinator(Some(broker), loading);
 }
@@ -64,15 +64,15 @@ fn move_coordinator(world: &Rc<World>) {
 
 fn no_coordinator(world: &Rc<World>) {
     let time = world.chance.millis(10, 8_000);
-    world.tell(format_args!("nobody coordinates the groups for {time:?}"));
+    world.log(format_args!("nobody coordinates the groups for {time:?}"));
     world.history.count("without coordinator");
     world.brokers.set_coordinator(None, Duration::ZERO);
     world.after(time, |world| world.brokers.elect());
 }
 
 fn refuse(world: &Rc<World>) {
-    let (code, time) = (world.chance.one_of(&PASSING).unwrap_or(14), world.chance.millis(10, 6_000));
-    world.tell(format_args!("the coordinator answers {code} for {time:?}"));
+    let (code, time) = (world.chance.one_of(&TRANSIENT).unwrap_or(14), world.chance.millis(10, 6_000));
+    world.log(format_args!("the coordinator answers {code} for {time:?}"));
     world.history.count("coordinator refuses");
     world.brokers.refuse_offsets(code, time);
 }
@@ -99,7 +99,7 @@ fn refuse_commit(world: &Rc<World>) {
     }
 }
 
-/// Several times: an offset that is not there is looked for twice.
+/// Rejects several offset fetches, because a member asks twice for a missing offset.
 fn refuse_fetch(world: &Rc<World>) {
     let Some((partition, code)) = a_refusal(world) else { return };
     for _ in 0..world.chance.draw(|rng| rng.u32(1..=4)) {
@@ -110,11 +110,11 @@ fn refuse_fetch(world: &Rc<World>) {
 
 fn a_refusal(world: &World) -> Option<(TopicPartition, i16)> {
     let partition = world.chance.one_of(&world.partitions())?;
-    Some((partition, world.chance.one_of(&[&PASSING[..], &FORBIDDEN].concat())?))
+    Some((partition, world.chance.one_of(&[&TRANSIENT[..], &FORBIDDEN].concat())?))
 }
 
 fn spoil(world: &World, what: &'static str, fault: OffsetsFault) {
-    world.tell(format_args!("next: {fault:?}"));
+    world.log(format_args!("next: {fault:?}"));
     world.history.count(what);
     world.brokers.spoil_offsets(fault);
 }

@@ -1,4 +1,4 @@
-//! The shape of a run, from its seed.
+//! The parameters of a run, drawn from its seed.
 
 use std::time::Duration;
 
@@ -6,35 +6,32 @@ use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::InFlight;
 
 use crate::chance::Chance;
-use crate::handling::{self, GivingUp};
+use crate::handling::{self, OnFailure};
 use crate::history::GROUP;
 use crate::storage::{self, Storage};
 
 /// Seeds that are multiples of this number are loaded runs.
 const LOADED_EVERY: u64 = 5;
 
-/// The shape of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Members at the beginning.
+    /// The initial number of members.
     pub members: usize,
-    /// Most members at one time.
     pub most_members: usize,
-    /// Topics and their partitions.
+    /// Topic names and partition counts.
     pub topics: Vec<(String, usize)>,
-    /// Brokers.
     pub brokers: i32,
-    /// How long things go wrong.
+    /// How long faults are injected.
     pub troubled: Duration,
-    /// Only what must not cost a duplicate: members come and leave, leaders move, partitions are added.
+    /// Allows only events that must not cause duplicates, such as joins, leaves, leader moves and new partitions.
     pub calm: bool,
-    /// `auto.offset.reset`: the end of the log, where nothing is known of a partition; else its beginning.
+    /// `auto.offset.reset` is `largest` instead of `smallest`.
     pub largest: bool,
     /// `auto.commit.enable`.
     pub auto_commit: bool,
     /// `partition.assignment.strategy`: round-robin instead of range.
     pub round_robin: bool,
-    /// Handlers take long at times.
+    /// Handlers occasionally take seconds.
     pub slow_handlers: bool,
     /// `zookeeper.session.timeout.ms`.
     pub session_timeout: u64,
@@ -42,11 +39,11 @@ pub struct Plan {
     pub commit_interval: u64,
     /// `rebalance.backoff.ms`.
     pub backoff: u64,
-    /// Messages to and from ZooKeeper are under way for at most so many milliseconds, usually.
+    /// The normal maximum network latency, in milliseconds.
     pub pace: u64,
-    /// Between two faults, at most.
+    /// The longest time between two faults, in milliseconds.
     pub between_faults: u64,
-    /// Where offsets are stored; members are restarted one by one for each but the first.
+    /// The offset stores to use, in order. Each change is a rolling restart.
     pub storages: Vec<Storage>,
     /// `offsets.channel.backoff.ms`.
     pub channel_backoff: u64,
@@ -54,10 +51,8 @@ pub struct Plan {
     pub channel_timeout: u64,
     /// `num.consumer.fetchers`.
     pub fetchers: u32,
-    /// How many records of a stream are with its handler at once.
     pub in_flight: InFlight,
-    /// What becomes of records that a handler fails on.
-    pub giving_up: GivingUp,
+    pub on_failure: OnFailure,
     /// Members pause topics.
     pub pauses: bool,
     /// In a loaded run, the time that handlers take for every record.
@@ -65,12 +60,11 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Drawn from the seed.
     pub fn new(seed: u64) -> Self {
         let chance = Chance::new(seed, 0);
-        // of its own, so that it changes nothing else
+        // a separate random stream, so that it does not affect the other choices
         let how = Chance::new(seed, 4);
-        let buries = Chance::new(seed, 6).once_in(4);
+        let dead_letters = Chance::new(seed, 6).once_in(4);
         let largest = chance.once_in(4);
         let members = chance.draw(|rng| rng.usize(1..=3));
         let partitions = |most: usize| chance.draw(|rng| rng.usize(1..=most));
@@ -83,7 +77,7 @@ impl Plan {
             troubled: chance.millis(30_000, 80_000),
             calm: chance.once_in(5),
             largest,
-            // else nothing stands for where a partition began, and who comes next begins elsewhere
+            // `largest` must be committed, or the next owner resolves it to a later offset
             auto_commit: largest || !chance.once_in(6),
             round_robin: chance.once_in(4),
             slow_handlers: chance.once_in(3),
@@ -97,7 +91,7 @@ impl Plan {
             channel_timeout: chance.draw(|rng| rng.u64(500..=10_000)),
             fetchers: chance.one_of(&[1, 3, 1]).unwrap_or(1),
             in_flight: handling::draw_in_flight(&how),
-            giving_up: Some(handling::draw_giving_up(&how)).filter(|_| !buries).unwrap_or(GivingUp::Buries),
+            on_failure: Some(handling::draw_on_failure(&how)).filter(|_| !dead_letters).unwrap_or(OnFailure::DeadLetters),
             pauses: how.once_in(3),
             per_record: None,
         };
@@ -128,12 +122,12 @@ impl Plan {
         );
         match ConsumerConfig::from_properties(&properties) {
             Ok(parsed) => parsed.config,
-            Err(errors) => unreachable!("the properties are right: {errors:?}"),
+            Err(errors) => unreachable!("the plan has invalid properties: {errors:?}"),
         }
     }
 
-    /// Whether what is given up is written to a dead-letter topic.
+    /// Whether failed records are dead-lettered.
     pub fn writes_letters(&self) -> bool {
-        self.giving_up == GivingUp::Buries
+        self.on_failure == OnFailure::DeadLetters
     }
 }

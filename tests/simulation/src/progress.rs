@@ -26,7 +26,7 @@ const STALL: Duration = Duration::from_secs(25);
 /// What a partition is expected to do.
 #[derive(Clone, Copy, PartialEq)]
 enum Expected {
-    /// It is caught up, halted, failing or without a lease.
+    /// The partition is caught up, halted, failing or without a lease.
     Nothing,
     Delivery,
     StallReport,

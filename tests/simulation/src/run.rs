@@ -15,29 +15,28 @@ use crate::trace::Trace;
 use crate::world::{State, World};
 use crate::{faults, handling, load, progress, verdict, worker};
 
-/// Longest time until the group is well again after the last fault. A crash may take its session timeout, an actor
-/// that panics often 5 s, a handler that failed often 10 s, and all of it a few rebalances.
-const PATIENCE: Duration = Duration::from_secs(180);
-/// Longest time until a group has moved its offsets after that: each member starts four times.
-const WALK: Duration = Duration::from_secs(600);
-/// How often it is looked at.
-const LOOK: Duration = Duration::from_millis(500);
+/// The time allowed for recovery after the last fault. It covers a session timeout, an actor's restart backoff (5 s), a
+/// handler's retry backoff (10 s) and a few rebalances.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
+/// The time allowed for finishing the offset migration, which restarts each member four times.
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(600);
+const POLL: Duration = Duration::from_millis(500);
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Report {
-    /// Its seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// Nothing, or the first thing that was wrong.
+    /// The first violation, if any.
     pub wrong: Option<String>,
-    /// How often things happened.
+    /// How often each kind of event occurred.
     pub counts: Counts,
-    /// How long it was, by its own clock.
+    /// The simulated duration.
     pub lasted: Duration,
-    /// The same for two runs that went the same way.
+    /// A hash of all events, equal for identical runs.
     pub fingerprint: u64,
-    /// What happened, of a [`replay`].
+    /// The event log. Only [`replay`] fills it.
     pub trace: Vec<String>,
 }
 
@@ -46,12 +45,12 @@ pub fn run(seed: u64) -> Report {
     in_a_thread(seed, false)
 }
 
-/// Runs a seed, and tells what happened, with the members' own log.
+/// Runs a seed and keeps the event log, including the members' own logs.
 pub fn replay(seed: u64) -> Report {
     in_a_thread(seed, true)
 }
 
-/// A run has a thread of its own: nothing of it outlives it.
+/// Gives the run its own thread, so that no thread-local state outlives it.
 fn in_a_thread(seed: u64, traced: bool) -> Report {
     let thread = std::thread::Builder::new().name(format!("seed {seed}"));
     let running = thread.spawn(move || from_seed_to_verdict(seed, traced));
@@ -69,11 +68,11 @@ fn in_a_thread(seed: u64, traced: bool) -> Report {
 }
 
 thread_local! {
-    /// Panics of this thread's run, but for those that were meant.
+    /// The unexpected panics of this thread's run.
     static PANICS: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
-/// Has the panics of a run noted instead of printed.
+/// Records the panics of a run instead of printing them.
 fn note_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -82,7 +81,7 @@ fn note_panics() {
             let noted = PANICS.with_borrow_mut(|panics| {
                 let Some(panics) = panics else { return false };
                 let what = panic.to_string();
-                if !what.contains("was told to panic") && !what.contains(worker::MEANT) {
+                if !what.contains("was told to panic") && !what.contains(worker::INJECTED_PANIC) {
                     panics.push(what);
                 }
                 true
@@ -126,7 +125,7 @@ fn log_to(trace: Trace) -> tracing::subscriber::DefaultGuard {
     tracing::subscriber::set_default(subscriber)
 }
 
-/// Trouble, then time to recover, then all leave. Says what is wrong.
+/// Injects faults, waits for recovery and shuts all members down. Returns the first failure.
 async fn whole_run(world: &Rc<World>) -> Option<String> {
     if world.plan.per_record.is_some() {
         world.partitions().iter().for_each(|partition| load::add_backlog(world, partition));
@@ -135,12 +134,12 @@ async fn whole_run(world: &Rc<World>) -> Option<String> {
     for _ in 0..world.plan.members {
         world.join(false);
     }
-    actix::spawn(storage::walk(Rc::clone(world)));
+    actix::spawn(storage::migrate(Rc::clone(world)));
     actix::spawn(handling::resume(Rc::clone(world)));
     trouble(world).await;
     // healing would let ZooKeeper hear the members before their pause is over
-    while world.freezes.is_within(LOOK) {
-        sleep(LOOK).await;
+    while world.freezes.is_within(POLL) {
+        sleep(POLL).await;
     }
     faults::heal(world);
     if !someone_takes_all(world) {
@@ -149,15 +148,14 @@ async fn whole_run(world: &Rc<World>) -> Option<String> {
     if !world.plan.auto_commit {
         commit_by_hand(world);
     }
-    if let Some(wrong) = until_empty(world, "offsets are not moved", WALK, not_walked).await {
+    if let Some(wrong) = until_empty(world, "the offset migration is incomplete", MIGRATION_TIMEOUT, not_migrated).await {
         return Some(wrong);
     }
-    if let Some(wrong) = until_empty(world, "the group is not well", PATIENCE, verdict::missing).await {
+    if let Some(wrong) = until_empty(world, "the group has not recovered", RECOVERY_TIMEOUT, verdict::missing).await {
         return Some(wrong);
     }
-    let again = world.history.counted("again");
-    // by key, what waits behind another of its key is given up with the partition, and what was done behind it comes
-    // again
+    let again = world.history.counted("redelivered");
+    // by key, a revocation discards records that wait for their key, so later finished ones are redelivered
     let in_order = !world.plan.in_flight.is_by_key();
     if world.plan.calm && world.plan.auto_commit && in_order && again > 0 {
         return Some(format!("{again} records were handled again although nothing had failed"));
@@ -166,7 +164,7 @@ async fn whole_run(world: &Rc<World>) -> Option<String> {
     for member in world.running() {
         world.leave(&member);
     }
-    until_empty(world, "not all is given up", PATIENCE, |world| {
+    until_empty(world, "the shutdown is incomplete", RECOVERY_TIMEOUT, |world| {
         let there = world.members(&[State::Running, State::Leaving]);
         let mut left = verdict::left_behind(world);
         left.extend(there.iter().map(|member| format!("{} is still there", member.name)));
@@ -175,8 +173,8 @@ async fn whole_run(world: &Rc<World>) -> Option<String> {
     .await
 }
 
-/// Whether one member is of every topic: of those of the plan, for partitions of all to be owned. Offsets are moved by
-/// who owns the partition, so where they move also of topics that were created.
+/// Whether one member subscribes to all planned topics. Only a partition's owner migrates its offset, so a run with a
+/// migration needs the topics created later too.
 fn someone_takes_all(world: &World) -> bool {
     let all: Vec<_> = match world.plan.storages.len() {
         1 => world.plan.topics.iter().map(|(topic, _)| Arc::from(topic.as_str())).collect(),
@@ -186,31 +184,31 @@ fn someone_takes_all(world: &World) -> bool {
     there.iter().any(|member| all.iter().all(|topic| member.takes(topic)))
 }
 
-/// Where the walk through the storages is, if it is not over.
-fn not_walked(world: &World) -> Vec<String> {
-    match world.walked.get() {
+/// Describes the current step of an unfinished migration.
+fn not_migrated(world: &World) -> Vec<String> {
+    match world.migrated.get() {
         true => Vec::new(),
         false => vec![format!("members start with {:?}", world.storage.get())],
     }
 }
 
-/// The application commits, now and then.
+/// Commits periodically, as an application without automatic commits would.
 fn commit_by_hand(world: &Rc<World>) {
     let world = Rc::clone(world);
     actix::spawn(async move {
         loop {
             for member in world.running() {
                 if let Some(handle) = world.handle(&member) {
-                    // one that fails is followed by the next
+                    // the next round retries a failed commit
                     let _ = handle.commit().await;
                 }
             }
-            sleep(LOOK).await;
+            sleep(POLL).await;
         }
     });
 }
 
-/// What the members say of their rebalances, of those who are there at the end.
+/// Adds the rebalance metrics of the remaining members to the counts.
 async fn count_rebalances(world: &World) {
     for member in world.running() {
         let Some(handle) = world.handle(&member) else { continue };
@@ -224,11 +222,11 @@ async fn count_rebalances(world: &World) {
         }
         let restarts = snapshot.actors.iter().map(|actor| actor.restarts).sum();
         world.history.add("restarts", restarts);
-        world.history.add("handlers made anew", snapshot.streams.iter().map(|it| it.handler_restarts).sum());
+        world.history.add("handler restarts", snapshot.streams.iter().map(|it| it.handler_restarts).sum());
     }
 }
 
-/// Things go wrong while records are produced.
+/// Injects faults while records are produced.
 async fn trouble(world: &Rc<World>) {
     let end = Instant::now() + world.plan.troubled;
     let producing = Rc::clone(world);
@@ -250,7 +248,7 @@ fn produce(world: &World) {
     }
 }
 
-/// Waits until nothing is missing; says what is when that takes too long.
+/// Waits until `missing` is empty. On timeout, returns a message that lists its items.
 async fn until_empty(
     world: &Rc<World>,
     what: &str,
@@ -266,7 +264,7 @@ async fn until_empty(
         if Instant::now() >= end {
             return Some(format!("{what} after {patience:?}: {}", missing.join("; ")));
         }
-        sleep(LOOK).await;
+        sleep(POLL).await;
     }
 }
 
@@ -275,8 +273,8 @@ impl fmt::Display for Report {
         let counts: Vec<_> = self.counts.iter().map(|(what, count)| format!("{count} {what}")).collect();
         write!(f, "seed {}: ", self.seed)?;
         match &self.wrong {
-            Some(wrong) => write!(f, "WRONG: {wrong}")?,
-            None => write!(f, "well")?,
+            Some(wrong) => write!(f, "FAILED: {wrong}")?,
+            None => write!(f, "ok")?,
         }
         write!(f, " ({:.0} s; {})", self.lasted.as_secs_f64(), counts.join(", "))
     }

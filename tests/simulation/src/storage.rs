@@ -1,4 +1,4 @@
-//! Where the group stores its offsets, and how a running group goes from one storage to the next.
+//! The group's offset stores, and the migration of a running group between them.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,8 +10,7 @@ use crate::chance::Chance;
 use crate::history::GROUP;
 use crate::world::{State, World};
 
-/// How often a walk looks whether it may go on.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(500);
 
 /// `offsets.storage` and `dual.commit.enabled`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +38,7 @@ impl Storage {
     }
 }
 
-/// The storages of a run, one after the other: the same for all of it, or there and back again.
+/// Chooses one store for the whole run, or a migration to Kafka and back.
 pub fn draw(chance: &Chance) -> Vec<Storage> {
     use Storage::{Both, Kafka, ZooKeeper};
     match chance.draw(|rng| rng.u32(..4)) {
@@ -50,22 +49,21 @@ pub fn draw(chance: &Chance) -> Vec<Storage> {
     }
 }
 
-/// Goes through the storages. As the documentation says: members are restarted one by one, and the next storage comes
-/// when all run with the last one and both stores hold what the larger of them held then.
-pub async fn walk(world: Rc<World>) {
+/// Migrates as `docs/migration.md` describes: a rolling restart for each step, once the stores have caught up.
+pub async fn migrate(world: Rc<World>) {
     for storage in world.plan.storages.iter().skip(1).copied() {
         sleep(world.chance.millis(1_000, 8_000)).await;
         caught_up(&world).await;
-        world.tell(format_args!("from now on members start with {storage:?}"));
+        world.log(format_args!("from now on members start with {storage:?}"));
         world.storage.set(storage);
         restart_all(&world).await;
         world.history.count("storages changed");
     }
     caught_up(&world).await;
-    world.walked.set(true);
+    world.migrated.set(true);
 }
 
-/// All have the present storage.
+/// Restarts members one by one until all use the current store.
 async fn restart_all(world: &Rc<World>) {
     let all = [State::Starting, State::Running, State::Leaving];
     loop {
@@ -77,15 +75,15 @@ async fn restart_all(world: &Rc<World>) {
         if let Some(member) = old.iter().find(|member| member.state.get() == State::Running) {
             world.leave(member);
             while member.state.get() != State::Gone {
-                sleep(LOOK).await;
+                sleep(POLL).await;
             }
             world.join_again(member);
         }
-        sleep(LOOK).await;
+        sleep(POLL).await;
     }
 }
 
-/// Each store in use holds of each partition what the larger of both held at first.
+/// Waits until each store in use has reached the larger of each partition's two current offsets.
 async fn caught_up(world: &World) {
     let aims: Vec<_> = world.partitions().into_iter().map(|it| (held(world, &it), it)).collect();
     let storage = world.storage.get();
@@ -94,11 +92,11 @@ async fn caught_up(world: &World) {
         storage.in_zookeeper() && in_zookeeper < aim || storage.in_kafka() && in_kafka < aim
     };
     while aims.iter().any(is_behind) {
-        sleep(LOOK).await;
+        sleep(POLL).await;
     }
 }
 
-/// What ZooKeeper and Kafka hold of a partition; -1 is nothing.
+/// The partition's offsets in ZooKeeper and Kafka, or -1 for none.
 fn held(world: &World, partition: &TopicPartition) -> (i64, i64) {
     let in_zookeeper = world.history.in_zookeeper(partition);
     (in_zookeeper.unwrap_or(-1), world.brokers.stored_offset(GROUP, partition).unwrap_or(-1))

@@ -1,4 +1,4 @@
-//! What is told of a run: one line an event, with the time since its beginning.
+//! The event log of a run: one line per event, with the simulated time.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
-/// The lines of a run; clones are the same.
+/// A shared handle to the event log.
 #[derive(Clone)]
 pub struct Trace {
     began: Instant,
@@ -18,14 +18,13 @@ pub struct Trace {
 
 #[derive(Default)]
 struct Inner {
-    /// Of everything told so far: two runs with the same one went the same way.
     fingerprint: DefaultHasher,
     lines: Vec<String>,
     keeps: bool,
 }
 
 impl Trace {
-    /// Begins now. Lines are kept, with the members' own log, only if they are wanted.
+    /// Starts a log. Events are always hashed, but stored only if `keeps` is set.
     pub fn new(keeps: bool) -> Self {
         let inner = Inner { keeps, ..Inner::default() };
         Self { began: Instant::now(), inner: Arc::new(Mutex::new(inner)) }
@@ -40,8 +39,7 @@ impl Trace {
         self.began.elapsed().as_secs_f64()
     }
 
-    /// Tells an event.
-    pub fn tell(&self, event: fmt::Arguments<'_>) {
+    pub fn log(&self, event: fmt::Arguments<'_>) {
         let line = format!("{:9.3} {event}", self.seconds());
         let mut inner = self.inner();
         line.hash(&mut inner.fingerprint);
@@ -50,7 +48,7 @@ impl Trace {
         }
     }
 
-    /// Stands for the way that the run went.
+    /// A hash of all events so far.
     pub fn fingerprint(&self) -> u64 {
         self.inner().fingerprint.finish()
     }

@@ -1,4 +1,4 @@
-//! What must hold when the faults are over.
+//! The checks that follow the last fault.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -9,8 +9,8 @@ use kafka_troupe_proto::zk::paths::GroupPaths;
 use crate::history::GROUP;
 use crate::world::{Member, State, World};
 
-/// What is still missing until the group is well: all that somebody subscribes to is owned, handled and committed, and
-/// exactly those who are there are registered.
+/// Lists the unmet conditions for recovery: every subscribed partition is owned, handled and committed, and exactly the
+/// running members are registered.
 pub fn missing(world: &World) -> Vec<String> {
     let mut missing = Vec::new();
     let unsettled = world.members(&[State::Starting, State::Leaving]);
@@ -19,7 +19,7 @@ pub fn missing(world: &World) -> Vec<String> {
     let registered: BTreeSet<_> = world.zookeeper.children(&paths().ids()).into_iter().collect();
     let there: BTreeSet<_> = running.iter().map(|member| format!("{GROUP}_{}", member.name)).collect();
     if registered != there {
-        missing.push(format!("registered are {registered:?}, there are {there:?}"));
+        missing.push(format!("registered members: {registered:?}, running members: {there:?}"));
     }
     for partition in world.partitions() {
         let takers = running.iter().filter(|member| member.takes(&partition.topic));
@@ -52,7 +52,7 @@ fn not_handled(world: &World, partition: &TopicPartition) -> Option<String> {
     let in_kafka = world.brokers.stored_offset(GROUP, partition).filter(|_| storage.in_kafka());
     let is_stored = (!storage.in_zookeeper() || in_zookeeper == Some(end))
         && (!storage.in_kafka() || in_kafka == Some(end));
-    // what was deleted before anybody came for it is nobody's loss
+    // an empty log needs no commit
     (handled != end || !(is_stored || start == end)).then(|| {
         format!(
             "{partition} ends at {end}, handled {handled}, stored in ZooKeeper {in_zookeeper:?}, in Kafka {in_kafka:?}"
@@ -60,7 +60,7 @@ fn not_handled(world: &World, partition: &TopicPartition) -> Option<String> {
     })
 }
 
-/// What must hold when all have left as well.
+/// Lists the owner nodes and registrations that still exist.
 pub fn left_behind(world: &World) -> Vec<String> {
     let mut left = Vec::new();
     for partition in world.partitions() {

@@ -1,4 +1,4 @@
-//! The handler actors: they take their time, fail and panic as chance has it.
+//! Handlers that are slow, fail and panic at random.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,64 +12,63 @@ use kafka_troupe_proto::group::InFlight;
 
 use crate::chance::Chance;
 use crate::freezing::Freezes;
-use crate::handling::GivingUp;
+use crate::handling::OnFailure;
 use crate::history::{History, Taker};
 use crate::load::Load;
 use crate::storage::Storage;
 
-/// What a handler's panic says that is meant.
-pub const MEANT: &str = "a handler panics, as it was meant to";
+/// The message of a deliberate handler panic.
+pub const INJECTED_PANIC: &str = "injected handler panic";
 
-/// What all handlers of a member share.
-pub struct Bench {
+/// The state that all handlers of a member share.
+pub struct HandlerState {
     pub member: String,
-    /// Its name with how often it has come back: its sessions are known by this.
+    /// The member's name and start number, which identify its sessions.
     pub process: String,
-    /// Where it stores offsets.
     pub storage: Storage,
-    /// The process runs; what a killed one does is of no effect.
+    /// Cleared when the process is killed. Handlers have no effect after that.
     pub alive: AtomicBool,
     pub history: History,
     pub chance: Chance,
-    /// Nothing goes wrong here any more.
+    /// While set, handlers do not fail.
     pub steady: Arc<AtomicBool>,
-    /// Handlers take long at times.
+    /// Handlers occasionally take seconds.
     pub slow: bool,
     /// In a loaded run, the time for every record until the faults are over.
     pub per_record: Option<Duration>,
     pub load: Arc<Load>,
     pub freezes: Arc<Freezes>,
     pub in_flight: InFlight,
-    pub giving_up: GivingUp,
+    pub on_failure: OnFailure,
 }
 
 /// What a handler does with a record.
-enum Deed {
+enum Action {
     AtOnce,
     After(Duration),
     Fail,
     Panic,
 }
 
-impl Bench {
+impl HandlerState {
     fn is_alive(&self) -> bool {
         self.alive.load(Ordering::SeqCst)
     }
 
-    fn draw(&self, partition: &TopicPartition) -> Deed {
+    fn draw(&self, partition: &TopicPartition) -> Action {
         let steady = self.steady.load(Ordering::SeqCst);
         match self.per_record {
-            Some(_) if steady => return Deed::AtOnce,
-            Some(_) if self.load.targets().poisoned.as_ref() == Some(partition) => return Deed::Fail,
-            Some(time) => return Deed::After(time),
+            Some(_) if steady => return Action::AtOnce,
+            Some(_) if self.load.targets().poisoned.as_ref() == Some(partition) => return Action::Fail,
+            Some(time) => return Action::After(time),
             None => {}
         }
         match self.chance.draw(|rng| rng.u32(..400)) {
-            0 if !steady => Deed::Panic,
-            1..5 if !steady => Deed::Fail,
-            5..8 if self.slow => Deed::After(self.chance.millis(1_000, 8_000)),
-            8..40 => Deed::After(self.chance.millis(1, 300)),
-            _ => Deed::AtOnce,
+            0 if !steady => Action::Panic,
+            1..5 if !steady => Action::Fail,
+            5..8 if self.slow => Action::After(self.chance.millis(1_000, 8_000)),
+            8..40 => Action::After(self.chance.millis(1, 300)),
+            _ => Action::AtOnce,
         }
     }
 
@@ -77,39 +76,39 @@ impl Bench {
         let partition = TopicPartition::new(record.topic(), record.partition());
         let taker = Taker { member: &self.member, process: &self.process, storage: self.storage, in_flight };
         self.freezes.check(format_args!("{} got {partition}@{}", self.member, record.offset()));
-        self.history.handed_over(taker, &partition, record.offset());
+        self.history.delivered(taker, &partition, record.offset());
         partition
     }
 
-    /// The handler fails on the record, or ends with it: what is given up at once counts as done.
+    /// Notes a handler's error or panic. A skipped record counts as handled.
     fn fail(&self, partition: &TopicPartition, offset: i64) {
-        if self.giving_up == GivingUp::Skips {
+        if self.on_failure == OnFailure::Skips {
             self.history.count("skipped");
             self.history.done(&self.member, partition, offset);
         }
     }
 }
 
-/// Pulls a stream to its end. What asks for the next record has handled the last.
-pub async fn pull(bench: Arc<Bench>, mut stream: KafkaStream) {
+/// Pulls a stream to its end. Each pull acknowledges the previous record.
+pub async fn pull(shared: Arc<HandlerState>, mut stream: KafkaStream) {
     while let Some(pulled) = stream.next().await {
         let Ok(record) = pulled else { continue };
-        let partition = bench.take(&record, InFlight::one());
-        if let Deed::After(time) = bench.draw(&partition) {
+        let partition = shared.take(&record, InFlight::one());
+        if let Action::After(time) = shared.draw(&partition) {
             tokio::time::sleep(time).await;
         }
-        if !bench.is_alive() {
+        if !shared.is_alive() {
             return;
         }
-        bench.history.done(&bench.member, &partition, record.offset());
+        shared.history.done(&shared.member, &partition, record.offset());
     }
 }
 
-/// Answers at once.
-pub struct Quick(pub Arc<Bench>);
+/// A synchronous handler.
+pub struct Quick(pub Arc<HandlerState>);
 
-/// Answers when it is done.
-pub struct Patient(pub Arc<Bench>);
+/// An asynchronous handler.
+pub struct Patient(pub Arc<HandlerState>);
 
 impl Actor for Quick {
     type Context = Context<Self>;
@@ -123,19 +122,19 @@ impl Handler<Record> for Quick {
     type Result = HandlerResult;
 
     fn handle(&mut self, record: Record, _: &mut Self::Context) -> HandlerResult {
-        let bench = &self.0;
-        if !bench.is_alive() {
+        let shared = &self.0;
+        if !shared.is_alive() {
             return Ok(());
         }
-        let partition = bench.take(&record, bench.in_flight);
-        let deed = bench.draw(&partition);
-        if matches!(deed, Deed::Panic | Deed::Fail) {
-            bench.fail(&partition, record.offset());
+        let partition = shared.take(&record, shared.in_flight);
+        let action = shared.draw(&partition);
+        if matches!(action, Action::Panic | Action::Fail) {
+            shared.fail(&partition, record.offset());
         }
-        match deed {
-            Deed::Panic => panic!("{MEANT}"),
-            Deed::Fail => return Err("chance has it".into()),
-            Deed::AtOnce | Deed::After(_) => bench.history.done(&bench.member, &partition, record.offset()),
+        match action {
+            Action::Panic => panic!("{INJECTED_PANIC}"),
+            Action::Fail => return Err("injected handler error".into()),
+            Action::AtOnce | Action::After(_) => shared.history.done(&shared.member, &partition, record.offset()),
         }
         Ok(())
     }
@@ -145,26 +144,26 @@ impl Handler<Record> for Patient {
     type Result = ResponseFuture<HandlerResult>;
 
     fn handle(&mut self, record: Record, _: &mut Self::Context) -> Self::Result {
-        let bench = Arc::clone(&self.0);
-        if !bench.is_alive() {
+        let shared = Arc::clone(&self.0);
+        if !shared.is_alive() {
             return Box::pin(std::future::pending());
         }
-        let partition = bench.take(&record, bench.in_flight);
+        let partition = shared.take(&record, shared.in_flight);
         Box::pin(async move {
-            let deed = bench.draw(&partition);
-            if matches!(deed, Deed::Panic | Deed::Fail) {
-                bench.fail(&partition, record.offset());
+            let action = shared.draw(&partition);
+            if matches!(action, Action::Panic | Action::Fail) {
+                shared.fail(&partition, record.offset());
             }
-            match deed {
-                Deed::Panic => panic!("{MEANT}"),
-                Deed::Fail => return Err("chance has it".into()),
-                Deed::After(time) => tokio::time::sleep(time).await,
-                Deed::AtOnce => {}
+            match action {
+                Action::Panic => panic!("{INJECTED_PANIC}"),
+                Action::Fail => return Err("injected handler error".into()),
+                Action::After(time) => tokio::time::sleep(time).await,
+                Action::AtOnce => {}
             }
-            if !bench.is_alive() {
+            if !shared.is_alive() {
                 return std::future::pending().await;
             }
-            bench.history.done(&bench.member, &partition, record.offset());
+            shared.history.done(&shared.member, &partition, record.offset());
             Ok(())
         })
     }

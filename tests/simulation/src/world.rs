@@ -1,4 +1,4 @@
-//! The ensemble, the cluster and the members, and how members come and go.
+//! The simulated servers and members, and the members' life cycle.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -23,9 +23,8 @@ use crate::load::Load;
 use crate::plan::Plan;
 use crate::storage::Storage;
 use crate::trace::Trace;
-use crate::worker::{Bench, Patient, Quick, pull};
+use crate::worker::{HandlerState, Patient, Quick, pull};
 
-/// Everything that a run is made of.
 pub struct World {
     pub plan: Plan,
     pub zookeeper: MemoryZooKeeper,
@@ -33,27 +32,27 @@ pub struct World {
     pub history: History,
     pub load: Arc<Load>,
     pub freezes: Arc<Freezes>,
-    /// What may happen.
+    /// The faults enabled in this run.
     pub faults: Vec<Fault>,
-    /// Where members that start store offsets.
+    /// The offset store for members that start now.
     pub storage: Cell<Storage>,
-    /// It is the last storage.
-    pub walked: Cell<bool>,
-    /// What goes wrong and when.
+    /// Whether the offset migration has finished.
+    pub migrated: Cell<bool>,
+    /// Chooses faults and their timing.
     pub chance: Chance,
-    /// What handlers do.
+    /// Chooses handler behaviour.
     handling: Chance,
-    /// Keys of records.
+    /// Chooses record keys.
     pub keys: Chance,
-    /// Handlers do as they are told.
+    /// While set, handlers do not fail.
     pub steady: Arc<AtomicBool>,
-    /// Longest way of a message, in milliseconds.
+    /// The current maximum network latency, in milliseconds.
     pub pace: Arc<AtomicU64>,
     members: RefCell<Vec<Rc<Member>>>,
     started: Cell<usize>,
 }
 
-/// Once in so many starts a member that was killed comes back under its name.
+/// One start in this many reuses the name of a killed member.
 const COMES_BACK: u32 = 3;
 
 /// One process of the group.
@@ -62,10 +61,9 @@ pub struct Member {
     pub state: Cell<State>,
     subscribed: Subscribed,
     handle: RefCell<Option<ConsumerHandle>>,
-    bench: Arc<Bench>,
+    shared: Arc<HandlerState>,
 }
 
-/// Where a member stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     Starting,
@@ -74,20 +72,19 @@ pub enum State {
     Gone,
 }
 
-/// What a member subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Subscribed {
-    /// By name, with so many streams each; the last of them is pulled, if so.
+    /// Topic names and stream counts. With `pulls`, the last topic is pulled.
     Topics { topics: Vec<(String, u32)>, pulls: bool },
-    /// Every topic, with so many streams in all.
+    /// Every topic, on this many shared streams.
     All(u32),
 }
 
 impl World {
-    /// A cluster with topics, and nobody there yet.
+    /// Creates a cluster with topics and no members.
     pub fn new(seed: u64, trace: Trace) -> Rc<Self> {
         let plan = Plan::new(seed);
-        trace.tell(format_args!("{plan:?}"));
+        trace.log(format_args!("{plan:?}"));
         let (zookeeper, brokers) = (MemoryZooKeeper::default(), MemoryBrokers::new(plan.brokers));
         let pace = Arc::new(AtomicU64::new(plan.pace));
         let (under_way, longest) = (Chance::new(seed, 1), Arc::clone(&pace));
@@ -123,7 +120,7 @@ impl World {
             history,
             faults: faults::draw(&chance, &plan),
             storage: Cell::new(plan.storages[0]),
-            walked: Cell::new(false),
+            migrated: Cell::new(false),
             chance,
             handling: Chance::new(seed, 3),
             keys: Chance::new(seed, 5),
@@ -135,18 +132,17 @@ impl World {
         })
     }
 
-    pub fn tell(&self, event: std::fmt::Arguments<'_>) {
-        self.history.trace.tell(event);
+    pub fn log(&self, event: std::fmt::Arguments<'_>) {
+        self.history.trace.log(event);
     }
 
-    /// All topics, but for that of dead letters, and how many partitions each has.
+    /// The partition count of each topic except the dead-letter topic.
     pub fn topics(&self) -> BTreeMap<Arc<str>, usize> {
         let mut topics = self.brokers.topics();
         topics.remove(letters::TOPIC);
         topics
     }
 
-    /// All their partitions.
     pub fn partitions(&self) -> Vec<TopicPartition> {
         let topics = self.topics().into_iter();
         let partitions = |(topic, count): (Arc<str>, usize)| {
@@ -165,7 +161,7 @@ impl World {
         self.members(&[State::Running])
     }
 
-    /// A member that subscribes to everything, if `whole`, else to what chance has.
+    /// Starts a member that subscribes to all planned topics if `whole`, or else to a random selection.
     pub fn join(self: &Rc<Self>, whole: bool) {
         let killed = self.killed();
         let back = killed.filter(|_| self.chance.once_in(COMES_BACK));
@@ -173,7 +169,7 @@ impl World {
         self.join_as(name, self.draw_subscription(whole));
     }
 
-    /// One that has left comes back under its name.
+    /// Restarts a member that has left, under the same name.
     pub fn join_again(self: &Rc<Self>, member: &Member) {
         self.join_as(member.name.clone(), member.subscribed.clone());
     }
@@ -185,7 +181,7 @@ impl World {
             state: Cell::new(State::Starting),
             subscribed,
             handle: RefCell::default(),
-            bench: Arc::new(Bench {
+            shared: Arc::new(HandlerState {
                 member: name.clone(),
                 process: format!("{name}#{number}"),
                 storage: self.storage.get(),
@@ -198,11 +194,11 @@ impl World {
                 load: Arc::clone(&self.load),
                 freezes: Arc::clone(&self.freezes),
                 in_flight: self.plan.in_flight,
-                giving_up: self.plan.giving_up,
+                on_failure: self.plan.on_failure,
             }),
             name,
         });
-        self.tell(format_args!(
+        self.log(format_args!(
             "{} starts with {:?}, {:?}",
             member.name,
             member.subscribed,
@@ -213,13 +209,13 @@ impl World {
         actix::spawn(async move { world.start(&member).await });
     }
 
-    /// The name of one that was killed and is not there again.
+    /// Picks the name of a killed member that has not restarted.
     fn killed(&self) -> Option<String> {
         let members = self.members.borrow();
         let is_there = |name: &str| {
             members.iter().any(|member| member.name == name && member.state.get() != State::Gone)
         };
-        let killed = members.iter().filter(|member| !member.bench.alive.load(Ordering::SeqCst));
+        let killed = members.iter().filter(|member| !member.shared.alive.load(Ordering::SeqCst));
         let mut names: Vec<_> = killed.map(|member| member.name.clone()).collect();
         names.retain(|name| !is_there(name));
         self.chance.one_of(&names)
@@ -228,18 +224,18 @@ impl World {
     async fn start(&self, member: &Member) {
         match self.builder(member).start().await {
             Ok(handle) => {
-                self.tell(format_args!("{} runs", member.name));
+                self.log(format_args!("{} runs", member.name));
                 self.history.count("starts");
                 for (topic, _) in member.pulled() {
                     for stream in handle.streams(topic) {
-                        actix::spawn(pull(Arc::clone(&member.bench), stream));
+                        actix::spawn(pull(Arc::clone(&member.shared), stream));
                     }
                 }
                 member.handle.replace(Some(handle));
                 member.state.set(State::Running);
             }
             Err(error) => {
-                self.tell(format_args!("{} did not start: {error}", member.name));
+                self.log(format_args!("{} did not start: {error}", member.name));
                 self.history.count("failed starts");
                 member.state.set(State::Gone);
             }
@@ -262,16 +258,16 @@ impl World {
 
     fn builder(&self, member: &Member) -> Builder {
         let builder = ConsumerSystem::builder(self.plan.config(&member.name, member.storage()))
-            .connector(Arc::new(self.zookeeper.connector(&member.bench.process)))
+            .connector(Arc::new(self.zookeeper.connector(&member.shared.process)))
             .in_memory(self.brokers.clone());
-        let (quick, patient) = (Arc::clone(&member.bench), Arc::clone(&member.bench));
+        let (quick, patient) = (Arc::clone(&member.shared), Arc::clone(&member.shared));
         match &member.subscribed {
             Subscribed::All(streams) => match self.all_topics() {
                 Ok(all) => {
                     let subscription = self.as_planned(Subscription::matching(all), *streams);
                     builder.subscription(subscription.handle(move || Patient(Arc::clone(&patient))))
                 }
-                Err(error) => unreachable!("it is a filter: {error}"),
+                Err(error) => unreachable!("invalid topic filter: {error}"),
             },
             Subscribed::Topics { topics, pulls } => {
                 let last = topics.len() - 1;
@@ -296,48 +292,47 @@ impl World {
     }
 
     fn as_planned(&self, subscription: Subscription, streams: u32) -> Subscription {
-        let Plan { in_flight, giving_up, .. } = self.plan;
-        subscription.streams(streams).in_flight(in_flight).on_failure(giving_up.policy())
+        let Plan { in_flight, on_failure, .. } = self.plan;
+        subscription.streams(streams).in_flight(in_flight).on_failure(on_failure.policy())
     }
 
-    /// Leaves the group properly.
+    /// Shuts a member down cleanly.
     pub fn leave(self: &Rc<Self>, member: &Rc<Member>) {
         let Some(handle) = member.handle.take() else { return };
-        self.tell(format_args!("{} leaves", member.name));
+        self.log(format_args!("{} leaves", member.name));
         member.state.set(State::Leaving);
         let (world, member) = (Rc::clone(self), Rc::clone(member));
         actix::spawn(async move {
             handle.shutdown().await;
-            world.tell(format_args!("{} has left", member.name));
+            world.log(format_args!("{} has left", member.name));
             member.state.set(State::Gone);
         });
     }
 
-    /// Is killed: nothing of it runs on, nobody is told.
+    /// Kills a member without notifying ZooKeeper.
     pub fn kill(&self, member: &Member) {
         let Some(handle) = member.handle.take() else { return };
-        self.tell(format_args!("{} is killed", member.name));
-        member.bench.alive.store(false, Ordering::SeqCst);
-        self.zookeeper.vanish(&member.bench.process);
+        self.log(format_args!("{} is killed", member.name));
+        member.shared.alive.store(false, Ordering::SeqCst);
+        self.zookeeper.vanish(&member.shared.process);
         self.brokers.cut(&member.name);
         handle.address().do_send(Vanish);
         member.state.set(State::Gone);
     }
 
-    /// One of its actors panics.
+    /// Makes one of the member's actors panic.
     pub fn crash(&self, member: &Member, child: &str) {
         if let Some(handle) = &*member.handle.borrow() {
-            self.tell(format_args!("{}: {child} panics", member.name));
+            self.log(format_args!("{}: {child} panics", member.name));
             handle.address().do_send(CrashChild(child.to_owned()));
         }
     }
 
-    /// Its handle, while it runs.
+    /// The handle of a running member.
     pub fn handle(&self, member: &Member) -> Option<ConsumerHandle> {
         member.handle.borrow().clone()
     }
 
-    /// Runs `later` after a while.
     pub fn after(self: &Rc<Self>, delay: Duration, later: impl FnOnce(&Rc<Self>) + 'static) {
         let world = Rc::clone(self);
         actix::spawn(async move {
@@ -348,17 +343,16 @@ impl World {
 }
 
 impl Member {
-    /// Its sessions in ZooKeeper are known by this.
+    /// The name that identifies this process's ZooKeeper sessions.
     pub fn process(&self) -> &str {
-        &self.bench.process
+        &self.shared.process
     }
 
-    /// Where it stores offsets.
     pub fn storage(&self) -> Storage {
-        self.bench.storage
+        self.shared.storage
     }
 
-    /// Topics whose streams it pulls.
+    /// The topics whose streams the member pulls.
     fn pulled(&self) -> &[(String, u32)] {
         match &self.subscribed {
             Subscribed::Topics { topics, pulls: true } => &topics[topics.len() - 1..],
@@ -366,7 +360,7 @@ impl Member {
         }
     }
 
-    /// Whether it subscribes to a topic.
+    /// Whether the member subscribes to `topic`.
     pub fn takes(&self, topic: &str) -> bool {
         match &self.subscribed {
             Subscribed::Topics { topics, .. } => topics.iter().any(|(name, _)| name == topic),

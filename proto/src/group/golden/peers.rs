@@ -1,11 +1,11 @@
-//! Groups of one of ours (the first member) and real Scala members: their owner nodes are what their assignors answered.
+//! `PeerCheck` on mixed groups: the first member is Troupe, and the others own what the Scala assignors gave them.
 
 use super::*;
 use crate::group::peers::{Likely, Owners, Problem};
 use crate::group::{Owner, PeerCheck, SessionNumber, Settings};
 use crate::zk::ConsumerThreadId;
 
-/// What is reported after such a group has stood for long, and how many partitions it is about.
+/// Runs the check until it reports. Also returns the number of reported partitions.
 fn reported(case: &Case, ours: Strategy, before_0_11: bool, theirs: &Answer) -> (PeerCheck, usize) {
     let snapshot = case.snapshot(before_0_11);
     let own = case.members[0].0.clone();
@@ -30,7 +30,7 @@ fn owner(thread: &str) -> Owner {
     Owner { session: SessionNumber(1), thread: thread.to_owned() }
 }
 
-/// The owner nodes of the others.
+/// The owner nodes of the Scala members.
 fn nodes(case: &Case, answer: &Answer, own: &str) -> Owners {
     let mut found = Owners::new();
     for (topic, threads) in &answer.plan {
@@ -58,7 +58,6 @@ fn nobody_is_reported_where_the_settings_are_those_of_the_peers() {
     }
 }
 
-/// So many that nobody reads, or that one has and another should.
 #[test]
 fn every_partition_planned_differently_is_reported() {
     let mut groups = 0;
@@ -108,9 +107,9 @@ fn members_that_refuse_round_robin_are_all_named_with_the_reason() {
     assert!(named > 150, "{named}");
 }
 
-/// By range that topic is all that is told; `transaction_state_concerns_only_itself_by_range` says why.
+/// Under `range`, no other topic is affected.
 #[test]
-fn members_before_0_11_that_take_in_transaction_state_are_named_unless_the_setting_says_so() {
+fn members_that_consume_transaction_state_are_reported() {
     let mut named = 0;
     for (case, answer) in V0_8_2.answers("range") {
         let (check, _) = reported(&case, Strategy::Range, false, &answer);

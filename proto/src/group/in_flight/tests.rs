@@ -9,7 +9,7 @@ fn partition(number: i32) -> TopicPartition {
 }
 
 #[test]
-fn one_and_none_at_once_are_one_after_the_other() {
+fn a_limit_of_zero_or_one_is_sequential() {
     for one in [
         InFlight::default(),
         InFlight::window(0),
@@ -34,7 +34,7 @@ fn a_lane_belongs_to_a_key_of_a_partition_and_only_by_key() {
 }
 
 #[test]
-fn what_needs_no_handling_is_passed_over_with_the_records_around_it() {
+fn gaps_are_acknowledged_with_the_surrounding_records() {
     let mut tracker = OffsetTracker::new(5);
     assert!(tracker.take(5));
     // 6 to 8 were compacted away
@@ -50,7 +50,7 @@ fn what_needs_no_handling_is_passed_over_with_the_records_around_it() {
 }
 
 #[test]
-fn what_was_not_taken_is_not_finished_and_nothing_is_taken_twice() {
+fn an_offset_is_taken_and_finished_at_most_once() {
     let mut tracker = OffsetTracker::new(5);
     assert!(!tracker.finish(5) && !tracker.take(4));
     assert!(tracker.take(5) && !tracker.take(5));
@@ -58,7 +58,7 @@ fn what_was_not_taken_is_not_finished_and_nothing_is_taken_twice() {
     assert_eq!(tracker.acked(), 6);
 }
 
-/// A record of a made up log: after a gap of so many offsets, in one of a few keys or none.
+/// A generated record, which follows `gap` unused offsets.
 #[derive(Clone, Debug)]
 struct Logged {
     gap: i64,
@@ -71,7 +71,7 @@ fn a_log() -> impl Strategy<Value = Vec<Logged>> {
     prop::collection::vec(record.prop_map(|(gap, partition, key)| Logged { gap, partition, key }), 0..200)
 }
 
-/// A stream whose handler ends, or fails, in whatever order it is told.
+/// A stream whose records finish in the order that the test chooses.
 struct Stream {
     limit: InFlight,
     lanes: Lanes<(usize, i64)>,
@@ -79,7 +79,6 @@ struct Stream {
     log: std::vec::IntoIter<Logged>,
     keys: BTreeMap<(usize, i64), Option<u8>>,
     running: Vec<(usize, i64)>,
-    /// In the order in which they began, and in which they ended.
     begun: Vec<(usize, i64)>,
     ended: Vec<(usize, i64)>,
 }
@@ -130,7 +129,7 @@ impl Stream {
         }
     }
 
-    /// By definition: everything below it that was taken is done, and the next that was taken is not.
+    /// Checks that the acknowledged offset is the first unfinished one.
     fn check_acked(&self) {
         for (number, tracker) in self.trackers.iter().enumerate() {
             let taken = || self.keys.keys().filter(|place| place.0 == number).map(|place| place.1);
@@ -156,7 +155,7 @@ impl Stream {
 
 proptest! {
     #[test]
-    fn whatever_the_order_of_the_ends_the_prefix_the_lanes_and_the_limit_are_kept_and_all_is_handled(
+    fn any_completion_order_keeps_acknowledgements_lanes_and_the_limit(
         log in a_log(),
         most in 1..9_usize,
         by_key: bool,
@@ -168,7 +167,7 @@ proptest! {
         for which in ends {
             stream.fill();
             stream.check_running();
-            // it is as busy as it may be: only lanes that are taken keep a slot free
+            // a slot stays free only if the log is exhausted or the lanes are full
             let is_full = stream.running.len() == most;
             prop_assert!(is_full || stream.log.len() == 0 || stream.lanes.waiting() == WAITING_PER_IN_FLIGHT * most);
             if stream.running.is_empty() {

@@ -1,4 +1,4 @@
-//! Claiming what the plan gives us, waiting for others to let go, and noticing what was taken from us.
+//! Claims planned partitions, waits for their previous owners, and detects lost partitions.
 
 use super::{Asked, ClaimAnswer, Effect, Holding, Machine, Owner, Phase, Progress, Reason};
 use crate::TopicPartition;
@@ -30,7 +30,7 @@ impl Machine {
         out.push(Effect::Claim { session, partition, thread });
     }
 
-    /// A move between threads of ours: the node is set, never deleted and made again (rule 5).
+    /// Moves a partition between this member's threads by updating its node in place (rule 5).
     fn rethread(&mut self, partition: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
         let unsettled = Holding::Unsettled { thread: thread.clone(), asked: Asked::Write };
@@ -38,7 +38,7 @@ impl Machine {
         out.push(Effect::Rethread { session, partition, thread });
     }
 
-    /// Each partition starts by itself as soon as it is claimed (rule 1); its position is read now (rule 7).
+    /// Starts a partition as soon as it is claimed (rule 1). Only now is its offset read (rule 7).
     fn start(&mut self, partition: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
         let (generation, appeared) = (self.generation, self.appeared.contains(&partition));
@@ -68,7 +68,7 @@ impl Machine {
                 self.held.insert(tp.clone(), Holding::Unsettled { thread, asked: Asked::Read });
                 out.push(Effect::ReadOwner { session, partition: tp });
             }
-            // a create answered late may be a node that we hold (rule 3): read whose it is
+            // a late create may have succeeded (rule 3), so read the owner
             (None, ClaimAnswer::Created | ClaimAnswer::Unknown(_)) if !self.held.contains_key(&tp) => {
                 let Some(session) = self.session else { return };
                 out.push(Effect::ReadOwner { session, partition: tp });
@@ -77,7 +77,7 @@ impl Machine {
         }
     }
 
-    /// The node is ours. Whether it is still wanted, the current plan says, or the next.
+    /// Handles a node that is confirmed to be ours. The current or next plan decides whether to keep it.
     fn own(&mut self, now: u64, tp: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
         match self.phase {
@@ -94,7 +94,7 @@ impl Machine {
         self.settle_when_claimed(now, out);
     }
 
-    /// Somebody's node is there: ours from an earlier thread or a lost reply, or another member's.
+    /// Handles an existing node: another member's, or ours from an earlier thread or a lost response.
     fn occupied(&mut self, now: u64, tp: TopicPartition, owner: Owner, out: &mut Vec<Effect>) {
         if let Some(thread) = self.our_thread(&owner) {
             return self.own(now, tp, thread, out);
@@ -112,8 +112,8 @@ impl Machine {
         self.settle_when_claimed(now, out);
     }
 
-    /// Whom a node of our session names. It is ours whatever it says: another member's set that was planned in its
-    /// last session, or an operator, may have written that. Text that is no thread is none that a plan has.
+    /// Returns the thread that the node names, if the node belongs to our session. The session alone decides, because a
+    /// delayed write or an operator can change the data. Invalid data maps to a thread that no plan contains.
     pub(super) fn our_thread(&self, owner: &Owner) -> Option<ConsumerThreadId> {
         let no_thread = |_| ConsumerThreadId::new(&self.settings.consumer_id, u32::MAX);
         (Some(owner.session) == self.session)
@@ -131,7 +131,7 @@ impl Machine {
             Some(Holding::Unsettled { thread, asked: Asked::Read }) => {
                 self.settled_by_read(now, tp, thread, outcome, out);
             }
-            // the write in flight will say; a delete in flight needs no watch
+            // the pending write will settle the node, and a pending delete needs no watch
             Some(Holding::Unsettled { .. } | Holding::Releasing) => {}
             Some(holding) => self.check_ours(now, tp, &holding, outcome, out),
             None => self.check_others(now, tp, outcome, out),
@@ -155,7 +155,7 @@ impl Machine {
                 _ => self.occupied(now, tp, owner, out),
             },
             _ if self.phase == Phase::Leaving => self.forget(now, &tp, out),
-            // after the backoff, because whatever refused the create (an ACL, say) may refuse it again
+            // back off, because whatever rejected the create (such as an ACL) may reject it again
             Ok(None) => {
                 self.held.remove(&tp);
                 match self.phase {
@@ -165,12 +165,12 @@ impl Machine {
             }
             Err(why) => {
                 self.held.insert(tp.clone(), Holding::Unsettled { thread, asked: Asked::Nothing });
-                self.recover(now, format!("cannot tell who owns {tp}: {why}"), out);
+                self.recover(now, format!("cannot read the owner of {tp}: {why}"), out);
             }
         }
     }
 
-    /// A node that we hold: is it still ours (rule 4)?
+    /// Checks that a held node is still ours (rule 4).
     fn check_ours(
         &mut self,
         now: u64,
@@ -196,7 +196,7 @@ impl Machine {
         if self.phase == Phase::Leaving {
             return self.forget(now, &tp, out);
         }
-        // ours with another thread is a move answered late: a node that we hold
+        // a delayed move may have changed the thread, and then we still hold the node
         match outcome.ok().flatten().and_then(|owner| self.our_thread(&owner)) {
             Some(thread) => self.held.insert(tp, Holding::Stopped { thread }),
             None => self.held.remove(&tp),
@@ -205,7 +205,7 @@ impl Machine {
         self.claim_when_revoked(now, out);
     }
 
-    /// A node that we do not hold: it may be free now, or ours by a create answered late (rule 3).
+    /// Checks a node that we do not hold. It may be free now, or ours after a late create (rule 3).
     fn check_others(
         &mut self,
         now: u64,
@@ -234,7 +234,7 @@ impl Machine {
         }
     }
 
-    /// Stable when all that is planned is ours; else the timer bounds the wait for the others.
+    /// Becomes stable if all planned partitions are owned, or else sets a timer that bounds the wait.
     pub(super) fn settle_when_claimed(&mut self, now: u64, out: &mut Vec<Effect>) {
         if self.phase == Phase::Reading {
             return self.plan_when_settled(now, out);

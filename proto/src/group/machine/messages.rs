@@ -1,4 +1,4 @@
-//! What goes into the machine and what comes out of it.
+//! The inputs and effects of the machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,7 +7,7 @@ use crate::TopicPartition;
 use crate::group::GroupSnapshot;
 use crate::zk::ConsumerThreadId;
 
-/// A ZooKeeper session id, as it stands in `ephemeralOwner`.
+/// A ZooKeeper session id, as in a znode's `ephemeralOwner`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionNumber(pub i64);
 
@@ -17,7 +17,7 @@ impl fmt::Display for SessionNumber {
     }
 }
 
-/// Counts our rebalances; every asynchronous result carries the one it was asked in.
+/// A member's local rebalance counter, which identifies stale results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(pub u64);
 
@@ -27,7 +27,7 @@ impl fmt::Display for Generation {
     }
 }
 
-/// Who an owner node says it belongs to.
+/// The owner recorded in an owner node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Owner {
     /// The node's `ephemeralOwner`.
@@ -37,17 +37,17 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Whether this is that thread's claim, made in that session.
+    /// Whether the node names `thread` and belongs to `session`.
     pub fn is(&self, session: SessionNumber, thread: &ConsumerThreadId) -> bool {
         self.session == session && self.thread == thread.as_str()
     }
 }
 
-/// Why a rebalance is wanted. Triggers coalesce into one set of these.
+/// The cause of a rebalance. One rebalance can have several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Reason {
-    /// We registered (first, or after a session expiry).
+    /// The member registered, at startup or after losing its session or registration.
     Joined,
     /// The children of `ids` changed.
     ConsumersChanged,
@@ -57,15 +57,15 @@ pub enum Reason {
     TopicsChanged,
     /// The list of brokers changed.
     BrokersChanged,
-    /// The ZooKeeper connection came back: watches may have been missed.
+    /// The ZooKeeper connection was restored, and watch events may have been missed.
     Reconnected,
-    /// A partition of ours was taken or its owner node deleted.
+    /// Another client changed or deleted one of this member's owner nodes.
     PartitionsLost,
     /// A claim, release, read or position read failed.
     Failed,
-    /// A foreign owner node did not go away in time.
+    /// Another member did not release a partition in time.
     StillWaiting,
-    /// The coordinator was restarted after a panic.
+    /// The rebalance coordinator was restarted after a panic.
     Restarted,
 }
 
@@ -87,247 +87,246 @@ impl Reason {
     }
 }
 
-/// What creating an owner node came to.
+/// The result of creating or updating an owner node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ClaimAnswer {
-    /// The node is there and its `ephemeralOwner` is the session that planned it.
+    /// The node exists and belongs to the requesting session.
     Created,
-    /// Somebody's node is there.
+    /// A node with this owner already exists.
     Held(Owner),
-    /// Not known: the answer did not come, or was an error. (A node that was in the way but gone when it was to
-    /// be read is no error: create again.)
+    /// The response was lost or was an error. If a conflicting node disappears before it can be read, the driver
+    /// retries the create instead of returning this.
     Unknown(String),
 }
 
-/// What happened. Results name the generation (or session) in which they were asked for, and are told in the
-/// order in which ZooKeeper gave them: a read that was answered before a create is not told after it.
+/// An event for the machine. Each result carries the generation or session of its request. The driver must pass results
+/// for one node in the order in which ZooKeeper returned them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Input {
     /// A new ZooKeeper session is up.
     SessionStarted,
-    /// The same session is connected again.
+    /// The current session has reconnected.
     Reconnected,
-    /// The session is gone, and all its nodes with it.
+    /// The session has expired, which deletes its ephemeral nodes.
     SessionExpired,
-    /// Answer to [`Effect::Register`].
+    /// The result of [`Effect::Register`].
     Registered {
-        /// Asked in.
+        /// The generation of the request.
         generation: Generation,
-        /// The session that holds our `ids` node, or why there is none.
+        /// The session that holds the registration, or the error.
         outcome: Result<SessionNumber, String>,
     },
-    /// Our `ids` node is gone although the session lives.
+    /// The member's `ids` node was deleted although its session is alive.
     RegistrationMissing,
-    /// Something changed that the plan depends on.
+    /// An input of the assignment has changed.
     Trigger(Reason),
-    /// Answer to [`Effect::ReadGroup`].
+    /// The result of [`Effect::ReadGroup`].
     GroupRead {
-        /// Asked in.
+        /// The generation of the request.
         generation: Generation,
         /// The snapshot, or why it could not be read.
         outcome: Result<GroupSnapshot, String>,
     },
-    /// Answer to [`Effect::Stop`]: delivery has stopped, handlers are done or cut off, offsets flushed.
+    /// The result of [`Effect::Stop`]: handlers have finished or been cut off, and the final commit has ended.
     Stopped {
-        /// Asked in.
+        /// The generation of the request.
         generation: Generation,
         /// The partitions that were stopped.
         partitions: BTreeSet<TopicPartition>,
     },
-    /// Answer to [`Effect::Release`].
+    /// The result of [`Effect::Release`].
     Released {
         /// The session that held the node.
         session: SessionNumber,
         /// The partition.
         partition: TopicPartition,
-        /// `Err`: it is not known whether the node is gone.
+        /// After an error, the node may or may not still exist.
         outcome: Result<(), String>,
     },
-    /// Answer to [`Effect::Claim`] and [`Effect::Rethread`].
+    /// The result of [`Effect::Claim`] and [`Effect::Rethread`].
     Claimed {
-        /// The session in which it was asked for.
+        /// The session of the request.
         session: SessionNumber,
         /// The partition.
         partition: TopicPartition,
-        /// What it came to.
+        /// The result of the write.
         answer: ClaimAnswer,
     },
-    /// Answer to [`Effect::ReadOwner`], and what a watch on an owner node led to.
+    /// The result of [`Effect::ReadOwner`], or a new read after the node's watch fired.
     OwnerRead {
-        /// The session in which it was asked for.
+        /// The session of the request.
         session: SessionNumber,
         /// The partition.
         partition: TopicPartition,
-        /// Who holds it now, nobody, or not known.
+        /// The current owner, or `None` if the node does not exist.
         outcome: Result<Option<Owner>, String>,
     },
-    /// Answer to [`Effect::Start`] when the position could not be read.
+    /// The result of [`Effect::Start`] when the position could not be read.
     StartFailed {
-        /// Asked in.
+        /// The generation of the request.
         generation: Generation,
         /// The partition.
         partition: TopicPartition,
-        /// Why.
+        /// The error message.
         why: String,
     },
-    /// The timer of [`Effect::SetTimer`] rang.
+    /// The timer of [`Effect::SetTimer`] has expired.
     TimerRang {
-        /// Set in.
+        /// The generation that set the timer.
         generation: Generation,
     },
-    /// Give everything up and leave.
+    /// Release all partitions and leave the group.
     Shutdown,
 }
 
-/// What is to be done. The driver does these in order, and never waits for one before the next.
+/// An action for the driver, which starts effects in order without waiting for their results.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Effect {
     /// Create our `ids` node.
     Register {
-        /// To be named in the answer.
+        /// The generation to return with the result.
         generation: Generation,
     },
     /// Read members, topics and brokers, each read and watched in one operation.
     ReadGroup {
-        /// To be named in the answer.
+        /// The generation to return with the result.
         generation: Generation,
     },
-    /// Stop fetching, let handlers finish or cut them off at the deadline, flush offsets; then answer.
+    /// Stop fetching, wait for handlers until the deadline, commit, and then send [`Input::Stopped`].
     Stop {
-        /// To be named in the answer.
+        /// The generation to return with the result.
         generation: Generation,
-        /// Which.
+        /// The revoked partitions.
         partitions: BTreeSet<TopicPartition>,
         /// When handlers are cut off, in the driver's milliseconds.
         deadline: u64,
     },
-    /// Delete the owner node, if it is still of this session: read it, delete that version. A node that is
-    /// absent or another's counts as released.
+    /// Read the owner node and, if it belongs to this session, delete it by version. A node that is missing or belongs
+    /// to another session counts as released.
     Release {
-        /// Only in this session.
+        /// The only session in which the request may run.
         session: SessionNumber,
         /// The partition.
         partition: TopicPartition,
     },
     /// Create the owner node.
     Claim {
-        /// Only in this session.
+        /// The only session in which the request may run.
         session: SessionNumber,
         /// The partition.
         partition: TopicPartition,
         /// The node's data.
         thread: ConsumerThreadId,
     },
-    /// Set the owner node to another of our threads, if it is still of this session: read it, set that version.
+    /// Read the owner node and, if it belongs to this session, update it by version to name another thread.
     Rethread {
-        /// Only in this session.
+        /// The only session in which the request may run.
         session: SessionNumber,
         /// The partition.
         partition: TopicPartition,
         /// The node's new data.
         thread: ConsumerThreadId,
     },
-    /// Read the owner node and watch it, whether it is there or not; read it again when the watch fires and
-    /// after a reconnect. The first request on a new connection is one that passes the leader (the
-    /// heartbeat): else a lagging follower may hide a write of ours that got through.
+    /// Read and watch the owner node, even if it is missing. Read it again when the watch fires and after a reconnect.
+    /// A new connection must first send a heartbeat through the leader, or a lagging follower could hide a successful
+    /// write.
     ReadOwner {
-        /// Only in this session.
+        /// The only session in which the request may run.
         session: SessionNumber,
         /// The partition.
         partition: TopicPartition,
     },
     /// Read the position (now, after the claim), then start delivery.
     Start {
-        /// To be named in the answer.
+        /// The generation to return with the result.
         generation: Generation,
         /// The claiming session.
         session: SessionNumber,
         /// The partition.
         partition: TopicPartition,
-        /// Who consumes it.
+        /// The thread that consumes the partition.
         thread: ConsumerThreadId,
-        /// It appeared while the group was running (see `troupe.new.partitions.reset`).
+        /// Whether the partition was added while the member was running (see `troupe.new.partitions.reset`).
         appeared: bool,
     },
-    /// Stop delivery at once; commit nothing, delete nothing: they are not ours any more (INV-7). A stop of
-    /// theirs that is under way need not be answered.
+    /// Stop delivering lost partitions at once, without committing or deleting anything (INV-7). A pending
+    /// [`Effect::Stop`] for them needs no result.
     Drop {
-        /// Which.
+        /// The lost partitions.
         partitions: BTreeSet<TopicPartition>,
-        /// Why.
+        /// The cause of the loss.
         why: String,
     },
-    /// Answer [`Input::TimerRang`] then. A later one replaces it.
+    /// Send [`Input::TimerRang`] at the given time. This replaces any earlier timer.
     SetTimer {
-        /// To be named in the answer.
+        /// The generation to return with the result.
         generation: Generation,
-        /// When, in the driver's milliseconds.
+        /// The expiry time, in the driver's milliseconds.
         at: u64,
     },
-    /// For logs, metrics and listeners.
+    /// Publish progress to logs, metrics and listeners.
     Report(Progress),
-    /// Everything is given up: close the session. Said once; nothing follows.
+    /// Close the session. This is the machine's last effect.
     Leave,
 }
 
-/// How a rebalance goes, for logs, traces, metrics and listeners.
+/// A rebalance event for logs, traces, metrics and listeners.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Progress {
     /// A rebalance begins.
     Started {
-        /// Its number.
+        /// The generation of the rebalance.
         generation: Generation,
-        /// Why.
+        /// The triggers of the rebalance.
         reasons: BTreeSet<Reason>,
     },
     /// The new plan is known.
     Planned {
-        /// Its number.
+        /// The generation of the rebalance.
         generation: Generation,
-        /// Stay as they are and keep flowing.
+        /// The number of partitions that stay with their thread.
         kept: usize,
-        /// Go away from us.
+        /// The number of partitions to release.
         released: usize,
-        /// Come to us.
+        /// The number of partitions to claim.
         claimed: usize,
-        /// Move between threads of ours.
+        /// The number of partitions that move between this member's threads.
         moved: usize,
     },
-    /// All that is planned is owned.
+    /// All planned partitions are owned.
     Settled {
-        /// Its number.
+        /// The generation of the rebalance.
         generation: Generation,
         /// How many partitions we own now.
         owned: usize,
     },
-    /// Owner nodes of others are in the way.
+    /// Other members still own some planned partitions.
     Waiting {
-        /// Its number.
+        /// The generation of the rebalance.
         generation: Generation,
-        /// Partition to the thread that holds it.
+        /// The owning thread of each such partition.
         holders: BTreeMap<TopicPartition, String>,
     },
-    /// Whole ownership has not been reached for `rebalance.max.retries` x `rebalance.backoff.ms`.
-    /// It goes on trying.
+    /// The rebalance has lasted `rebalance.max.retries` x `rebalance.backoff.ms`. The member keeps trying.
     Failing {
-        /// Its number.
+        /// The generation of the rebalance.
         generation: Generation,
-        /// What is in the way.
+        /// What blocks the rebalance.
         why: String,
     },
-    /// Partitions were taken from us.
+    /// Partitions were lost without a final commit.
     Lost {
-        /// Which.
+        /// The lost partitions.
         partitions: BTreeSet<TopicPartition>,
-        /// Why.
+        /// The cause of the loss.
         why: String,
     },
-    /// A step failed and is settled by a read, or tried again after the backoff.
+    /// A step failed. The member reads its outcome, or retries it after the backoff.
     Retrying {
-        /// Its number.
+        /// The generation of the rebalance.
         generation: Generation,
         /// What failed.
         why: String,

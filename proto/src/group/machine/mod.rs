@@ -1,4 +1,4 @@
-//! The rebalance of one member, decided as data: [`Machine::step`] takes an [`Input`] and gives [`Effect`]s.
+//! One member's rebalance state machine: [`Machine::step`] takes an [`Input`] and returns [`Effect`]s.
 //!
 //! ```text
 //!          Registered            GroupRead            all stopped and released      all claimed
@@ -8,9 +8,9 @@
 //!   └── (any phase)      │ └─ TimerRang, or a trigger ── BackingOff ◀── something failed
 //! ```
 //!
-//! What a partition goes through is told by [`Holding`]; the phase only says what the whole waits for. The
-//! same function is run by the coordinator actor, a model checker and a simulation, so it has no clock
-//! (`now` is an argument, in milliseconds of the driver) and only ordered collections.
+//! [`Phase`] says what the member is waiting for, and [`Holding`] tracks each partition. The caller is the *driver*:
+//! the rebalance coordinator or the model checker. To stay deterministic, the machine takes the time as an argument and
+//! uses only ordered collections. The [parent module](super) defines the rules and invariants.
 
 mod claiming;
 mod messages;
@@ -27,46 +27,45 @@ use super::{GroupSnapshot, Strategy};
 use crate::TopicPartition;
 use crate::zk::ConsumerThreadId;
 
-/// What the machine must know of its configuration.
+/// The configuration of a [`Machine`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
-    /// Our consumer id: the name of our node under `ids`.
+    /// This member's consumer id, which names its node under `ids`.
     pub consumer_id: String,
     /// `partition.assignment.strategy`.
     pub strategy: Strategy,
     /// `rebalance.backoff.ms`.
     pub backoff: u64,
-    /// `rebalance.max.retries`: after so many backoffs without whole ownership, `failing` is reported.
+    /// `rebalance.max.retries`: the number of backoffs after which an unfinished rebalance is reported as failing.
     pub max_retries: u64,
-    /// How long handlers get to finish when a partition moves away, in ms (rule 6).
+    /// How long handlers may take to finish when a partition is revoked, in milliseconds (rule 6).
     pub drain: u64,
 }
 
-/// What the member as a whole is waiting for.
+/// The stage of a member's rebalance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Phase {
-    /// For a session, or to be registered in it.
+    /// Waiting for a session, or for the registration in it.
     Idle,
-    /// For the group's znodes to be read, and for claims still in flight to be answered.
+    /// Waiting for the group snapshot and for pending claims.
     Reading,
-    /// For delivery to stop and owner nodes to be deleted.
+    /// Waiting for revoked partitions to stop and be released.
     Revoking,
-    /// For owner nodes to be created, some after another member deleted its own.
+    /// Waiting for claims to succeed, which may require other members to release first.
     Claiming,
-    /// For a trigger.
+    /// All planned partitions are owned.
     Stable,
-    /// For the backoff to pass.
+    /// Waiting to retry after a failure.
     BackingOff,
-    /// For everything to be given up, for good.
+    /// Releasing all partitions in order to leave the group.
     Leaving,
 }
 
-/// What we know of one owner node that is ours or may be. Kept per session (rule 3): every outcome of a
-/// create updates it, whatever the generation.
+/// The state of an owner node that this session holds or may hold. It carries over between generations (rule 3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Holding {
-    /// It is not known whether the node is ours.
+    /// Whether the node is ours is unknown.
     Unsettled { thread: ConsumerThreadId, asked: Asked },
     /// The node is ours; delivery runs, or will as soon as the position is read.
     Running { thread: ConsumerThreadId, since: Generation },
@@ -78,55 +77,55 @@ enum Holding {
     Releasing,
 }
 
-/// Which answer will settle an [`Holding::Unsettled`] node. A read that was sent before the create must not.
+/// The request that will resolve a [`Holding::Unsettled`] node. A read sent before the write must not resolve it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Asked {
     /// A create or a move between threads is in flight.
     Write,
     /// A read, sent after the write, is in flight.
     Read,
-    /// Nothing: the last answer was an error. The next rebalance reads it.
+    /// The last request failed. The next rebalance reads the node.
     Nothing,
 }
 
-/// So many reads in a row may be overtaken by a trigger; the next is acted on all the same, or members that
-/// come and go faster than the group is read would keep everybody from ever giving up or claiming anything.
+/// How many consecutive snapshots may be discarded because of a newer trigger. Without a limit, members that join and
+/// leave faster than the group can be read would block all releases and claims.
 const OVERTAKEN_MAX: u32 = 4;
 
 /// One member's side of the group protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Machine {
     settings: Settings,
-    /// The session that holds our registration; `None` until registered, and once left.
+    /// The session that holds our registration; `None` before registering and after leaving.
     session: Option<SessionNumber>,
     phase: Phase,
     generation: Generation,
-    /// Triggers that came since the last read began: the coalesced dirty flag.
+    /// The triggers since the last read began.
     reasons: BTreeSet<Reason>,
     /// Owner nodes that are ours or may be, in this session.
     held: BTreeMap<TopicPartition, Holding>,
     /// Reads in a row that were overtaken by a trigger before their plan was claimed.
     overtaken: u32,
-    /// The latest read, while it waits for unsettled nodes.
+    /// The latest snapshot, kept until all nodes are settled.
     snapshot: Option<GroupSnapshot>,
-    /// What is to be ours.
+    /// This member's share of the assignment.
     plan: Plan,
-    /// Planned, but another's node is there: who it is.
+    /// Planned partitions that another session still owns, with the owning thread.
     waiting: BTreeMap<TopicPartition, String>,
-    /// Owner nodes of ours whose watch could not be set.
+    /// Held nodes whose watch could not be set.
     unwatched: BTreeSet<TopicPartition>,
     /// The partitions of our topics at the last plan; `None` before the first.
     known: Option<BTreeSet<TopicPartition>>,
-    /// Those that were not there at the first plan: they appeared under a running group.
+    /// Partitions that were added after the first plan.
     appeared: BTreeSet<TopicPartition>,
-    /// Since when whole ownership is missing; `None` when stable.
+    /// When the member stopped being stable; `None` while it is stable.
     unsettled_since: Option<u64>,
-    /// `Failing` was reported for this spell.
+    /// Whether `Failing` has been reported since the member was last stable.
     failing: bool,
 }
 
 impl Machine {
-    /// A member before its first session.
+    /// Creates the machine of a member that has no session yet.
     pub fn new(settings: Settings) -> Self {
         Self {
             settings,
@@ -147,9 +146,9 @@ impl Machine {
         }
     }
 
-    /// A member whose coordinator was restarted: it is registered in `session`, and these owner nodes were
-    /// found, by reads that watch, sent after everything that the old coordinator sent; those of another session are
-    /// left out. Nothing is delivered from them yet. It begins with the next trigger ([`Reason::Restarted`]).
+    /// Creates the machine of a restarted rebalance coordinator, which adopts those `nodes` that belong to `session`.
+    /// The driver must read and watch the nodes after all requests of the previous coordinator. Delivery resumes after
+    /// the next trigger ([`Reason::Restarted`]).
     pub fn adopt(
         settings: Settings,
         session: SessionNumber,
@@ -166,7 +165,7 @@ impl Machine {
         machine
     }
 
-    /// What the member as a whole is waiting for.
+    /// The stage of the current rebalance.
     pub fn phase(&self) -> Phase {
         self.phase
     }
@@ -189,7 +188,7 @@ impl Machine {
         })
     }
 
-    /// Whether the partition is planned, and another's owner node is waited for to go.
+    /// Whether the partition is planned but its previous owner has not released it yet.
     pub fn waits_for(&self, partition: &TopicPartition) -> bool {
         self.waiting.contains_key(partition)
     }
@@ -204,7 +203,7 @@ impl Machine {
         self.held.keys()
     }
 
-    /// Takes one input. `now` is in milliseconds of the driver's clock and never goes back.
+    /// Applies an input and returns the effects to perform. `now` is the driver's monotonic time in milliseconds.
     pub fn step(&mut self, now: u64, input: Input) -> Vec<Effect> {
         let mut out = Vec::new();
         match input {
@@ -281,7 +280,7 @@ impl Machine {
         }
     }
 
-    /// Nothing of the old session is trusted, deleted or flushed (INV-7).
+    /// Forgets the session's nodes without deleting or committing (INV-7). Returns whether there was a session.
     fn lose_session(&mut self, out: &mut Vec<Effect>) -> bool {
         let partitions: BTreeSet<_> = mem::take(&mut self.held).into_keys().collect();
         self.unwatched.clear();
@@ -299,11 +298,11 @@ impl Machine {
     fn trigger(&mut self, now: u64, reason: Reason, out: &mut Vec<Effect>) {
         self.reasons.insert(reason);
         match self.phase {
-            // waits on an old plan are given up at once (rule 2)
+            // never keep waiting on an old plan (rule 2)
             Phase::Stable | Phase::Claiming => self.read(now, out),
-            // what failed may succeed now
+            // the change may have removed the cause of the failure
             Phase::BackingOff if self.session.is_some() && reason != Reason::Failed => self.read(now, out),
-            // handlers take their time: what the new plan drops must not begin to stop only after them (rule 6)
+            // a second revocation must not queue behind the handlers of the first (rule 6)
             Phase::Revoking if self.is_stopping() => {
                 if self.is_overtaken() {
                     self.read(now, out);
@@ -313,7 +312,7 @@ impl Machine {
         }
     }
 
-    /// Whether to read again, because of what came since the last read, before acting on that.
+    /// Whether to discard the snapshot because of a newer trigger. Counts towards [`OVERTAKEN_MAX`].
     fn is_overtaken(&mut self) -> bool {
         let overtaken = !self.reasons.is_empty() && self.overtaken < OVERTAKEN_MAX;
         self.overtaken += u32::from(overtaken);
@@ -351,7 +350,7 @@ impl Machine {
         }
     }
 
-    /// Reports `Failing` once whole ownership has been missing for too long; never gives up.
+    /// Reports `Failing` once if the rebalance has taken too long.
     fn note_unsettled(&mut self, now: u64, why: String, out: &mut Vec<Effect>) {
         let since = *self.unsettled_since.get_or_insert(now);
         let limit = self.settings.max_retries * self.settings.backoff;
@@ -361,7 +360,7 @@ impl Machine {
         }
     }
 
-    /// What was asked for, and waited for, in the last generation counts no more.
+    /// Starts a new generation, which invalidates the results and waits of the previous one.
     fn bump(&mut self) {
         self.generation.0 += 1;
         self.waiting.clear();

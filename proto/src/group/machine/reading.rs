@@ -1,4 +1,4 @@
-//! Reading the group, and deciding what to keep, give up and claim.
+//! Reads the group and computes the plan.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -6,9 +6,9 @@ use std::mem;
 use super::{Asked, Effect, GroupSnapshot, Holding, Machine, Phase, Progress, Reason};
 use crate::TopicPartition;
 
-/// Only ZooKeeper tells of none: Metadata without brokers is no answer.
-const NO_BROKERS: &str = "no broker in /brokers/ids can be used: none is registered (those without ZooKeeper are named in \
-    bootstrap.servers), or none has a PLAINTEXT listener (see the warnings)";
+/// Only ZooKeeper can report zero brokers: a Metadata response without brokers counts as a failed read.
+const NO_BROKERS: &str = "no broker in /brokers/ids can be used: either none is registered (for a KRaft cluster, set \
+    bootstrap.servers) or none has a PLAINTEXT listener (see the warnings)";
 
 impl Machine {
     /// Begins a new generation. Claims still in flight are settled before its snapshot is acted on (rule 3).
@@ -124,8 +124,8 @@ impl Machine {
         }
     }
 
-    /// After a failed step on one partition: reads again, after the backoff. A revocation under way goes on
-    /// first, because others wait for what it gives up.
+    /// Schedules a new rebalance after a step failed for one partition. A running revocation finishes before the
+    /// backoff, because other members wait for it.
     pub(super) fn recover(&mut self, now: u64, why: String, out: &mut Vec<Effect>) {
         match self.phase {
             Phase::Stable | Phase::Claiming | Phase::Reading => self.back_off(now, why, out),

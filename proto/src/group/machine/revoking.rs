@@ -1,4 +1,4 @@
-//! Giving up what the plan drops, before anything is claimed (rule 2), and leaving for good.
+//! Stops and releases revoked partitions before any claim (rule 2), and leaves the group.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use super::{Asked, Effect, Generation, Holding, Machine, Phase, Reason, SessionN
 use crate::TopicPartition;
 
 impl Machine {
-    /// Stops what moves away or to another thread of ours; what stays is not touched (rule 1).
+    /// Stops only the partitions that move to another member or thread (rule 1).
     pub(super) fn revoke(&mut self, now: u64, out: &mut Vec<Effect>) {
         self.phase = Phase::Revoking;
         self.stop_unplanned(now, out);
@@ -56,7 +56,7 @@ impl Machine {
                 }
                 _ => continue,
             }
-            // whether or not the group is being read again, or could not be: others wait for it
+            // release in any phase, because another member is waiting
             if !self.plan.contains_key(tp) {
                 self.held.insert(tp.clone(), Holding::Releasing);
                 out.push(Effect::Release { session, partition: tp.clone() });
@@ -79,7 +79,7 @@ impl Machine {
         if let Err(why) = outcome
             && self.phase != Phase::Leaving
         {
-            // whether the node is still ours is read at the next rebalance; its data does not matter then
+            // the next rebalance reads the node, so this thread id is only a placeholder
             let thread = crate::zk::ConsumerThreadId::new(&self.settings.consumer_id, 0);
             self.held.insert(tp.clone(), Holding::Unsettled { thread, asked: Asked::Nothing });
             self.recover(now, format!("could not release {tp}: {why}"), out);
@@ -87,7 +87,7 @@ impl Machine {
         self.claim_when_revoked(now, out);
     }
 
-    /// Once everything is given up: claims, or reads again when a trigger came meanwhile (rule 2).
+    /// Once all revoked partitions are released, claims the new ones, or rereads the group after a trigger (rule 2).
     pub(super) fn claim_when_revoked(&mut self, now: u64, out: &mut Vec<Effect>) {
         let busy = |holding: &Holding| matches!(holding, Holding::Stopping { .. } | Holding::Releasing);
         match self.phase {
@@ -96,7 +96,7 @@ impl Machine {
             }
             Phase::Revoking if self.held.values().any(busy) => {}
             Phase::Revoking if self.reasons.contains(&Reason::Failed) => {
-                self.back_off(now, "not everything could be given up".to_owned(), out);
+                self.back_off(now, "a step failed while partitions were being revoked".to_owned(), out);
             }
             Phase::Revoking => match self.is_overtaken() {
                 true => self.read(now, out),
@@ -106,7 +106,7 @@ impl Machine {
         }
     }
 
-    /// Stops and releases everything; [`Effect::Leave`] when done.
+    /// Stops and releases all partitions, then emits [`Effect::Leave`].
     pub(super) fn leave(&mut self, now: u64, out: &mut Vec<Effect>) {
         if self.phase == Phase::Leaving {
             return;
@@ -123,13 +123,13 @@ impl Machine {
         self.claim_when_revoked(now, out);
     }
 
-    /// A node of ours that turned up while leaving.
+    /// Releases a node that turned out to be ours during shutdown.
     pub(super) fn give_back(&mut self, session: SessionNumber, tp: TopicPartition, out: &mut Vec<Effect>) {
         self.held.insert(tp.clone(), Holding::Releasing);
         out.push(Effect::Release { session, partition: tp });
     }
 
-    /// A node that is not ours after all, while leaving.
+    /// Forgets a node that turned out not to be ours during shutdown.
     pub(super) fn forget(&mut self, now: u64, tp: &TopicPartition, out: &mut Vec<Effect>) {
         self.held.remove(tp);
         self.claim_when_revoked(now, out);

@@ -1,4 +1,4 @@
-//! The sizes that are checked.
+//! The scenarios, each searched breadth first up to a limit on the number of states.
 
 use std::time::Instant;
 
@@ -41,13 +41,13 @@ pub const JOIN: Group = Group {
     mutation: None,
 };
 
-/// Two join at once.
+/// Two members join at once.
 pub const CROWD: Group = Group { joining: &[1, 1], partitions: 3, records: 0, wanted: &["conflict"], ..JOIN };
-/// Two streams; one that joins makes a partition go from one to the other.
+/// A join moves a partition between the two streams of a member.
 pub const MOVE: Group = Group { settled: &[2], partitions: 3, wanted: &["move", "record"], ..JOIN };
 pub const LEAVE: Group =
     Group { budget: Budget { leaves: 1, ..NOTHING }, records: 0, wanted: &["conflict", "takeover"], ..JOIN };
-/// One expires while it sets a node to another of its threads; the set is executed in its next session.
+/// A session expires during a move between threads, and the write is executed in the next session.
 pub const SET_IN_NEXT: Group = Group {
     settled: &[2],
     begun: || {
@@ -77,7 +77,7 @@ pub const SET_IN_NEXT: Group = Group {
 };
 pub const EXPIRY: Group =
     Group { budget: Budget { pauses: 1, ..NOTHING }, records: 0, wanted: &["new session"], ..JOIN };
-/// One leaves with a slow handler, and expires meanwhile; the other takes over.
+/// A member's session expires while it leaves with a slow handler, and the other member takes over.
 pub const COMMITS: Group = Group {
     settled: &[1, 1],
     joining: &[],
@@ -120,10 +120,10 @@ pub const THEFT: Group = Group {
     ..JOIN
 };
 
-/// A follower shows an older state of the tree than writes meet.
+/// A follower serves stale reads.
 pub const LAG: Group =
     Group { budget: Budget { lags: 1, ..NOTHING }, wanted: &["whole", "conflict", "stale read"], ..JOIN };
-/// A follower is cut off from the ensemble, and answers reads even of a session that has ended.
+/// A follower is cut off from the ensemble and keeps serving reads, even for an expired session.
 pub const PARTING: Group = Group {
     budget: Budget { partings: 1, ..NOTHING },
     records: 0,
@@ -139,17 +139,17 @@ pub const PANIC: Group = Group {
 pub const SCALA_JOINS: Group =
     Group { scala: &[1], wanted: &["whole", "overdue handler", "repeated by a Scala member"], ..JOIN };
 pub const SCALA_IS_JOINED: Group = Group { scala: &[0], wanted: &["whole", "conflict", "record"], ..JOIN };
-/// One of each joins at once, and no Scala member may give up.
+/// A Troupe member and a Scala member join at once. The Scala member must not run out of attempts.
 pub const SCALA_CROWD: Group =
     Group { scala: &[1], joining: &[1, 1], partitions: 3, records: 0, wanted: &["conflict"], ..JOIN };
-/// A Scala member goes on in its next session with what it was doing in the last.
+/// A Scala member continues an interrupted rebalance in its next session.
 pub const SCALA_EXPIRES: Group = Group {
     budget: Budget { pauses: 1, ..NOTHING },
     records: 0,
     wanted: &["whole", "blind delete"],
     ..SCALA_IS_JOINED
 };
-/// Two join a new group at the end of the log.
+/// Two members start a new group at the end of the log.
 pub const RESET: Group = Group {
     settled: &[],
     joining: &[1, 1],
@@ -167,7 +167,7 @@ pub const GROWTH: Group = Group {
     wanted: &["growth", "reset", "record"],
     ..RESET
 };
-/// The topic is made again: what is stored is not in the log.
+/// The topic is recreated, so the stored offset is out of range.
 pub const REMAKE: Group = Group {
     settled: &[1, 1],
     joining: &[],
@@ -197,7 +197,7 @@ pub const RETURN: Group = Group {
 };
 pub const UNREADABLE: Group = Group { unreadable: true, records: 0, wanted: &["whole"], ..JOIN };
 
-/// Each fault may strike, at any of three.
+/// Several kinds of fault hit any of three members.
 pub const TRIO: Group = Group {
     settled: &[1, 1, 1],
     joining: &[],
@@ -208,7 +208,7 @@ pub const TRIO: Group = Group {
     ..JOIN
 };
 
-/// The same with a Scala member among them, and a coordinator that panics.
+/// Three members, including a Scala member, with follower faults and a coordinator panic.
 pub const MIXED: Group = Group {
     scala: &[1],
     budget: Budget { crashes: 1, pauses: 1, cuts: 1, panics: 1, lags: 1, partings: 1, ..NOTHING },

@@ -1,4 +1,4 @@
-//! The driver of one machine: inputs in, effects to requests and deliveries, as its contract says.
+//! The model's driver, which turns a machine's effects into requests and deliveries.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::TopicPartition;
 use crate::group::{ClaimAnswer, Effect, Generation, Input, Phase};
 
 impl State {
-    /// The next thing that the client has for this process.
+    /// Handles the next item in a process's inbox.
     pub fn take(&mut self, group: &Group, name: usize) {
         match self.processes[name].inbox.pop_front() {
             Some(Note::Input(Input::StartFailed { generation, partition, why })) => {
@@ -23,7 +23,7 @@ impl State {
                 }
             }
             Some(Note::Input(input)) => self.input(group, name, input),
-            // what is listed is read again when it is adopted
+            // adoption rereads the listed nodes
             Some(Note::OwnerChanged(_)) if self.processes[name].listing.is_some() => {}
             Some(Note::OwnerChanged(partition)) => {
                 let session = self.processes[name].session;
@@ -53,7 +53,7 @@ impl State {
         }
     }
 
-    /// The input as a broken driver tells it.
+    /// Applies the mutation, if any, to an input.
     fn bent(&self, group: &Group, name: usize, input: Input) -> Option<Input> {
         let machine = &self.processes[name].machine;
         match (group.mutation, input) {
@@ -113,7 +113,7 @@ impl State {
         self.refuse(name);
     }
 
-    /// What is asked for in a session that the client has no more is not sent.
+    /// Fails the requests for an expired session without sending them.
     fn refuse(&mut self, name: usize) {
         let process = &mut self.processes[name];
         let session = process.session;
@@ -164,7 +164,7 @@ impl State {
         }
     }
 
-    /// The handler is done: its position is flushed, by the fence of rule 10, and then the stop is answered.
+    /// Makes the final commit (rule 10) after the last handler has finished, and confirms the stop.
     pub fn drained(&mut self, group: &Group, name: usize, tp: &TopicPartition) {
         let Some(delivery) = self.processes[name].deliveries.remove(tp) else { return };
         let Stage::Draining(generation) = delivery.stage else { return };
@@ -183,7 +183,7 @@ impl State {
         self.rest(name);
     }
 
-    /// Nothing of a dead process is left to tell states apart.
+    /// Clears a dead process, so that its history does not multiply the states.
     pub fn rest(&mut self, name: usize) {
         let process = &mut self.processes[name];
         process.calls.clear();

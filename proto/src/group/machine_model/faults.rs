@@ -1,4 +1,4 @@
-//! What may go wrong: each costs of the budget, or follows from what did.
+//! The faults. Each one uses up budget or follows from one that did.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,35 +12,33 @@ use crate::group::{ClaimAnswer, Effect, Input, Phase, SessionNumber};
 pub enum Fault {
     /// The process ends; its session lives on until it expires.
     Crash(usize),
-    /// Paused or cut off for longer than the lease,
-    /// after so many of the requests in flight were executed.
+    /// The process is paused or disconnected beyond its lease, after this many pending requests were executed.
     LeaseEnds(usize, usize),
-    /// Its follower has answered no heartbeat for so long, though it answers reads.
+    /// The lease ends because an isolated follower answers no heartbeats.
     LeaseRunsOut(usize),
-    /// Within the session after all: connected again.
+    /// The process reconnects within its session.
     Return(usize),
     /// The server ends the session.
     Expire(usize),
-    /// The client learns it, and has a new session. A write of the old one may still be executed in it: of a
-    /// create the driver sees whose node it is, and deletes it; a delete or a set meets whatever node is there.
+    /// The client replaces its expired session. If the flag is set, a pending write is executed in the new one. The
+    /// driver undoes such a create, but a delete or an update hits whichever node exists.
     NewSession(usize, bool),
-    /// The connection breaks after so many of the requests in flight were executed; all answers are lost.
+    /// The connection breaks after this many pending requests were executed. All responses are lost.
     Cut(usize, usize),
-    /// Its follower falls behind.
+    /// The process's follower falls behind.
     Lag(usize),
-    /// Its follower loses the leader.
+    /// The process's follower loses the leader.
     Part(usize),
-    /// Its follower finds the leader again, within the session.
+    /// The process's follower rejoins the leader within the session.
     Rejoin(usize),
     /// The coordinator panics and is restarted.
     Panic(usize),
     /// Somebody else (a Scala member, a tool) deletes an owner node.
     Theft(TopicPartition),
     Leave(usize),
-    /// It comes back with the same id and one stream more.
+    /// The member restarts with the same id and one more stream.
     ComeBack(usize),
     Grow,
-    /// The topic is deleted and made again.
     Remake(TopicPartition),
     /// A tool sets the committed offset to the end of the log.
     Seek(TopicPartition),
@@ -211,9 +209,8 @@ impl State {
         }
     }
 
-    /// Some requests were executed, none is answered; watches are gone; then the same session goes on, on a
-    /// server that is not behind: the first request there is a heartbeat. Owner nodes are read again and the
-    /// machine is told to read the group again.
+    /// Executes `executed` requests, loses all responses and watches, and resumes the session. The new server is up to
+    /// date, because the first request is a heartbeat. The driver rereads the owner nodes and the group.
     fn reconnect(&mut self, group: &Group, name: usize, executed: usize) {
         let calls = std::mem::take(&mut self.processes[name].calls);
         for call in calls.iter().take(executed) {
@@ -237,8 +234,8 @@ impl State {
         }
     }
 
-    /// A write of the session before: a delete or a set has read its node and knows only the version, which is that
-    /// of any new node. Answers the node that was created.
+    /// Executes a write of the previous session. A delete or an update checks only the version, which also matches any
+    /// new node. Returns the partition if a node was created.
     fn execute_in(&mut self, session: SessionNumber, write: Effect) -> Option<TopicPartition> {
         match write {
             Effect::Claim { partition, thread, .. } => {
@@ -284,7 +281,7 @@ impl State {
     }
 }
 
-/// What may be executed in the next session.
+/// The first pending write, which may be executed in the next session.
 fn late_write(process: &Process) -> Option<Effect> {
     let mut sent = process.calls.iter().skip(process.orphans);
     let is_write = |call: &&Effect| {
@@ -308,7 +305,7 @@ pub fn session_of(call: &Effect) -> Option<SessionNumber> {
     }
 }
 
-/// What the driver answers when it gets no answer.
+/// The input that the driver produces when a response is lost.
 pub fn lost(call: Effect) -> Option<Input> {
     let why = || "no answer".to_owned();
     Some(match call {

@@ -1,8 +1,8 @@
-//! Followers that lag: reads are answered from an older state of the tree than writes meet.
+//! Lagging followers, which serve reads from an older state of the tree.
 //!
-//! A view never goes back, and holds the session's own answered writes: each brings it to that moment. What
-//! fires a watch is told when the follower learns of it. One that has lost the leader executes no write, and
-//! so no heartbeat, but goes on answering reads, even of a session that the ensemble has ended since.
+//! A view never goes backwards, and each of the session's own writes brings it up to date. A watch fires when the
+//! follower learns of the change. A follower without a leader executes no writes or heartbeats, but keeps serving
+//! reads, even for an expired session.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +12,9 @@ use crate::group::{Effect, Input, Reason};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct View {
     tree: Tree,
-    /// What has changed since.
+    /// The paths that the leader has changed since.
     changed: BTreeSet<Path>,
-    /// What fires when the follower learns of that.
+    /// The watch events to send on catching up.
     held: Vec<Note>,
 }
 
@@ -37,7 +37,7 @@ impl State {
         self.processes[name].view = Some(Box::new(view));
     }
 
-    /// The follower is where the leader is now, and may fall behind again.
+    /// Updates the follower's view to the leader's current state. The follower keeps lagging afterwards.
     pub fn see(&mut self, name: usize) {
         let process = &mut self.processes[name];
         if let Some(view) = &mut process.view {
@@ -52,7 +52,7 @@ impl State {
         self.processes[name].view = None;
     }
 
-    /// What this process reads.
+    /// The tree as this process reads it.
     pub fn look(&self, name: usize) -> &Tree {
         self.processes[name].view.as_ref().map_or(&self.server.tree, |view| &view.tree)
     }

@@ -1,10 +1,8 @@
-//! A Scala member, which is one blocking thread: each request is a step. It stops the world and releases all
-//! at each rebalance, reads its positions before it claims, claims blindly, gives back all on any conflict, and
-//! gives up after its fourth attempt. It deletes without looking whose node it is, takes a node with its own
-//! thread id for its own whatever the session, and goes on in the next session with what it was doing.
+//! A Scala member, with one blocking request per step. Each rebalance releases all partitions, reads the offsets and
+//! then claims. Any conflict undoes all claims, and the fourth attempt is the last. The member deletes nodes without
+//! checking the owner, accepts any node with its thread id as its own, and continues across sessions.
 //!
-//! Left out: its lost replies (its client asks again by itself), a crash in the middle of its claims (its
-//! session ends then, as after any crash), and that it goes on consuming for a while after an expiry.
+//! Not modelled: lost responses, which its client retries, and the records that it consumes just after an expiry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,9 +33,9 @@ pub struct Scala {
     pub dirty: bool,
     pub gave_up: bool,
     attempt: u8,
-    /// What it thinks it owns.
+    /// The partitions that the member believes it owns.
     registry: Plan,
-    /// What it consumes: the next record.
+    /// The next offset of each partition that the member consumes.
     pub serving: BTreeMap<TopicPartition, u8>,
     plan: Plan,
     positions: BTreeMap<TopicPartition, u8>,
@@ -52,7 +50,7 @@ impl Scala {
         self.dirty |= watches;
     }
 
-    /// One that gave up is none of it: its user has to see to it.
+    /// A member that has run out of attempts is not settled.
     pub fn is_settled(&self) -> bool {
         self.stage == Stage::Idle && !self.dirty && !self.gave_up
     }
@@ -112,7 +110,7 @@ impl State {
         }
     }
 
-    /// Its commit is unconditional; then what it thinks it owns is released, one by one.
+    /// Starts an attempt: commits unconditionally, then releases the partitions one by one.
     fn scala_attempts(&mut self, name: usize) {
         let scala = self.scala(name);
         scala.attempt += 1;
@@ -182,15 +180,15 @@ impl State {
         scala.stage = Stage::Sleeping;
         if scala.attempt == ATTEMPTS {
             (scala.stage, scala.gave_up) = (Stage::Idle, true);
-            // else it begins anew at once: each of two stops in a row may take as long as rule 6 lets it, but the
-            // second one's reason was told to this member as well
+            // Two consecutive revocations may outlast all attempts. But the second one's trigger also set `dirty`, so
+            // the member starts over.
             if !faulty && !scala.dirty {
                 self.broken.insert("rule 6");
             }
         }
     }
 
-    /// Its backoff has passed: so have two seconds of each handler that was asked to finish.
+    /// Ends the member's backoff. The same time has passed for every draining handler.
     pub fn scala_wakes(&mut self, name: usize) {
         for process in &mut self.processes {
             for delivery in process.deliveries.values_mut() {
@@ -214,7 +212,7 @@ impl State {
         }
     }
 
-    /// Its registry is forgotten without commit or delete; what was under way goes on in the new session.
+    /// Forgets all partitions without a commit or delete. A running rebalance continues in the new session.
     pub fn scala_session_replaced(&mut self, name: usize) {
         let session = self.new_session();
         self.processes[name].session = session;
@@ -228,7 +226,7 @@ impl State {
     }
 }
 
-/// What one may do now.
+/// Adds the actions that a Scala member can take now.
 pub fn actions(group: &Group, state: &State, name: usize, busy: bool, actions: &mut Vec<super::Action>) {
     let process = &state.processes[name];
     let Some(scala) = process.scala.as_ref() else { return };

@@ -1,11 +1,9 @@
-//! Each rule broken once. The driver is what is broken, not the machine: the machine has no seam for tests,
-//! and what it is told and what becomes of its effects is where each rule shows.
+//! Breaks each rule and checks that a property fails. A mutation changes the machine's inputs or effects in the driver,
+//! so the machine needs no test hooks.
 //!
-//! What rules 6, 8, 11 and 12 (and half of 9 and 10) decide lives in actors, not in the machine. Of these the
-//! model has the small protocol only, in `offsets`, `follower`, `legacy` and `server`: so these show that the rule is
-//! needed, and that it suffices together with the machine; that the actors keep it is shown by their own tests, by
-//! the simulation and on real servers. Not checked here: how long anything takes, the `failing` report of rule 2, reading
-//! the offset before the owner (rule 10), stores in Kafka (rules 10, 12), filters (rule 11).
+//! The actors implement rules 6 and 8 to 12, and the model has only an abstraction of them. It shows that these rules
+//! are necessary and, with the machine, sufficient; the actors' tests and the simulation check the implementation. The
+//! model omits durations, the order of reads in rule 10, offsets in Kafka and topic filters.
 
 use std::collections::BTreeSet;
 
@@ -19,25 +17,25 @@ use super::checking::{
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
-    /// Rule 1: delivery starts with the claim, not with its answer.
+    /// Rule 1: delivery starts before the claim is confirmed.
     DeliverBeforeClaim,
-    /// Rule 1: a stop stops everything.
+    /// Rule 1: a revocation stops all partitions.
     StopEverything,
-    /// INV-2: a stop is answered at once while delivery goes on.
+    /// INV-2: a stop is confirmed while delivery continues.
     ReleaseWithoutStop,
-    /// INV-3: a stop is answered without the flush.
+    /// INV-3: a stop is confirmed without the final commit.
     FlushForgotten,
-    /// Rule 2: a trigger during a wait is not told.
+    /// Rule 2: a trigger during a wait is dropped.
     WaitOnOldPlan,
-    /// Rule 3: a create answered in a later generation is not told.
+    /// Rule 3: a create that is confirmed in a later generation is dropped.
     LateCreateForgotten,
     /// Rule 3, INV-7: an answer of the old session counts in the new one.
     OldSessionCounts,
     /// Rule 3: a create that was executed in the next session is not deleted.
     NextSessionCreateKept,
-    /// Rule 3: a restarted coordinator does not ask what it holds.
+    /// Rule 3: a restarted coordinator adopts no nodes.
     RestartForgets,
-    /// Rule 3: it asks before what the old one sent is executed.
+    /// Rule 3: a restarted coordinator lists its nodes before earlier requests have been executed.
     AdoptsWhatIsSeenAtOnce,
     /// Rule 4: no watch on owner nodes.
     OwnersUnwatched,
@@ -45,35 +43,35 @@ pub enum Mutation {
     MoveByDelete,
     /// Rule 6: nothing bounds how long handlers get when a partition moves away.
     UnboundedRevoke,
-    /// Rule 6: a record that is cut off is committed all the same.
+    /// Rule 6: the record of a handler that was cut off is committed.
     CutIsAcked,
     /// Rule 7: the position is read when the claim is sent.
     PositionBeforeClaim,
-    /// Rule 8: records are delivered from a position that a reset made, and that is not stored.
+    /// Rule 8: delivery starts from a reset position that is not stored.
     ResetNotStored,
     /// Rule 8: a partition that appears under a running group starts at its end.
     AppearedAtEnd,
-    /// Rule 9: what a follower answers to a read extends the lease.
+    /// Rule 9: a follower's read responses extend the lease.
     ReadsExtendLease,
     /// Rule 9: the server may expire a session whose lease has not ended.
     ExpiryWithinLease,
-    /// Rule 10: a commit is written whoever owns the partition.
+    /// Rule 10: a commit is written regardless of the owner.
     UnfencedCommit,
     /// Rule 11: registrations are cached by the name of their node alone.
     CachedByName,
-    /// Rule 11: one that cannot be read stops everybody.
+    /// Rule 11: an unreadable registration fails every rebalance.
     UnreadableStops,
     /// Rule 12: an explicit reset does not lower what is stored.
     ResetNeverLowers,
-    /// Rule 12: any commit may.
+    /// Rule 12: an ordinary commit may lower the offset.
     CommitLowers,
     /// INV-8: after a reconnect nothing is read again.
     ReconnectUntold,
-    /// INV-9: a trigger that comes while something is given up is not told.
+    /// INV-9: a trigger during a revocation is dropped.
     TriggerWhileRevokingForgotten,
 }
 
-/// The property that finds it, and in which scenario.
+/// The property and scenario that detect a mutation.
 fn found_by(mutation: Mutation) -> (&'static str, Group) {
     match mutation {
         Mutation::DeliverBeforeClaim => ("INV-1", JOIN),

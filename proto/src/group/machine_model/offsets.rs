@@ -1,9 +1,7 @@
-//! Positions, records and commits, as stream, committer and fetchers have them: the machine knows nothing of
-//! these, so this small protocol is what rules 6, 7, 8, 10 and 12 are checked in. A commit is one atomic
-//! step here (that it is set-if-version, and reads the offset before the owner, is left to the seeded world and
-//! to the tests of the committer); making a position is two, asking a broker and storing the answer.
+//! An abstraction of streams, fetchers and the committer, for rules 6, 7, 8, 10 and 12. A commit is one atomic step;
+//! the committer's tests cover its individual requests. A reset is two steps: asking a broker and storing the offset.
 //!
-//! A record that was handed over counts as handled, but for the last one of a delivery that is cut off.
+//! A delivered record counts as handled, unless its handler is cut off.
 
 use super::state::{Delivery, Stage, State};
 use super::{Group, Mutation, Reset};
@@ -39,14 +37,13 @@ impl State {
         self.check_begins(group, tp, next);
     }
 
-    /// Where the next record is due. A group that begins at the end of a log begins there; nothing of what is
-    /// added later may be passed over.
+    /// The offset that must be delivered next. With `largest`, an initial partition may start anywhere.
     fn due(&self, group: &Group, tp: &TopicPartition, next: u8) -> u8 {
         let anywhere = group.reset == Some(Reset::Largest) && tp.partition < group.partitions;
         self.delivered.get(tp).copied().unwrap_or(if anywhere { next } else { 0 })
     }
 
-    /// Nothing that was not handled may be passed over; but a position that is not in the log will be seen to.
+    /// Checks that starting at `next` skips nothing. In a recreated log, a reset will correct the position.
     fn check_begins(&mut self, group: &Group, tp: &TopicPartition, next: u8) {
         if next > self.due(group, tp, next) && !self.remade.contains(tp) {
             self.broken.insert("INV-6: gap");
@@ -100,7 +97,7 @@ impl State {
         self.reset(group, name, tp, next);
     }
 
-    /// One record is handed over.
+    /// Delivers one record.
     pub fn record(&mut self, group: &Group, name: usize, tp: &TopicPartition) {
         let Some(next) = self.processes[name].deliveries.get(tp).map(|delivery| delivery.next) else {
             return;
@@ -125,7 +122,7 @@ impl State {
         }
     }
 
-    /// The deadline of its stop: the record in the handler's hand is to be handled again (rule 6).
+    /// Cuts a handler off at the drain deadline. Its record must be redelivered (rule 6).
     pub fn cut_handler(&mut self, group: &Group, name: usize, tp: &TopicPartition) {
         let Some(delivery) = self.processes[name].deliveries.get_mut(tp) else { return };
         if let Some(delivered) = self.delivered.get_mut(tp).filter(|it| **it == delivery.next) {

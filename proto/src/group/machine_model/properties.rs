@@ -1,4 +1,4 @@
-//! What must hold, by the names of design.md, and what must happen at all.
+//! The properties to check, named as in `rules.md`.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::state::{Path, Process, Stage, State};
 use crate::TopicPartition;
 use crate::group::{Effect, Owner, Phase, SessionNumber, Strategy};
 
-/// Every `always` property: `broken` holds what only a transition shows.
+/// The properties that must hold in every state.
 pub fn properties() -> Vec<Property<Group>> {
     vec![
         Property::always("INV-1", |_, state: &State| state.only_owners_deliver()),
@@ -31,7 +31,7 @@ pub fn properties() -> Vec<Property<Group>> {
     ]
 }
 
-/// What a scenario is about must happen in it, or its `always` properties say nothing.
+/// A situation that a scenario must reach, so that it cannot pass vacuously.
 pub fn wanted(what: &'static str) -> Property<Group> {
     let condition: fn(&Group, &State) -> bool = match what {
         "takeover" => |_, state| {
@@ -128,8 +128,8 @@ impl State {
         })
     }
 
-    /// Nothing is under way but, after a fault, a backoff, or a wait whose watch could not be set. Without a fault
-    /// nothing may need its timer.
+    /// Whether the group has nothing left to do. A timer counts as pending work only after a fault, for a backoff or an
+    /// unwatched wait. Without a fault, the group must converge without timers.
     pub fn is_quiet(&self) -> bool {
         let draining = |stage: Stage| stage != Stage::Delivering;
         self.processes.iter().enumerate().all(|(name, process)| {
@@ -149,7 +149,7 @@ impl State {
         })
     }
 
-    /// All that exists is owned and delivered as planned.
+    /// Whether every partition is owned and delivered as assigned.
     pub fn is_whole(&self) -> bool {
         let mut delivered: BTreeMap<_, _> = self
             .processes
@@ -176,7 +176,7 @@ impl State {
             .all(|(tp, owner)| plan.get(tp).is_some_and(|thread| thread.as_str() == owner.thread))
     }
 
-    /// Before an effect is performed.
+    /// Checks an effect before it is performed.
     pub fn check_effect(&mut self, name: usize, before: Phase, effect: &Effect) {
         let process = &self.processes[name];
         let machine = &process.machine;
@@ -199,7 +199,7 @@ impl State {
             {
                 "rule 2"
             }
-            // what started it was no answer of this session (a thief may have come between)
+            // the session must own the node, unless another client has just deleted it
             Effect::Start { session, partition, thread, .. }
                 if self.server.sessions.contains(session)
                     && !self
@@ -227,7 +227,7 @@ impl State {
         self.broken.insert(wrong);
     }
 
-    /// A node is deleted by its owner only to give it up.
+    /// Checks that an owner deletes its node only to release the partition.
     pub fn check_released(&mut self, name: usize, session: SessionNumber, tp: &TopicPartition) {
         let machine = &self.processes[name].machine;
         let asked = self.processes[name].orphans == 0 && machine.session() == Some(session);

@@ -1,7 +1,7 @@
-//! The coordinator panics and is restarted, while the ZooKeeper client lives on.
+//! The rebalance coordinator panics and restarts, while the ZooKeeper session survives.
 //!
-//! Its streams stop; what it sent is executed, but its answers are nobody's; then its owner nodes are listed by
-//! reads that watch, and those of the client's session adopted. A listing that is not complete begins again.
+//! Delivery stops. Pending requests are executed, but their responses are discarded. The new coordinator reads and
+//! watches all owner nodes, retrying until it has them all, and adopts those of its session.
 
 use super::super::{Machine, Phase};
 use super::state::{Process, State, settings};
@@ -17,7 +17,7 @@ pub struct Listing {
     nodes: Vec<(TopicPartition, Owner)>,
 }
 
-/// Before it is registered there is nothing to adopt: it begins anew. While it leaves it is not restarted.
+/// An unregistered member has nothing to adopt, and a leaving one is not restarted, so neither is modelled.
 pub fn may_panic(process: &Process) -> bool {
     let machine = &process.machine;
     machine.session() == Some(process.session)
@@ -55,8 +55,7 @@ impl State {
         }
     }
 
-    /// Meanwhile only the end of the session counts: nothing is left to adopt then. Triggers are made up for by
-    /// the read that follows.
+    /// Handles an input during the listing. Triggers can be ignored, because a read of the group follows.
     pub fn told_while_listing(&mut self, group: &Group, name: usize, input: Input) {
         let process = &mut self.processes[name];
         let Some(listing) = &mut process.listing else { return };

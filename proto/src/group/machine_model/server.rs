@@ -8,7 +8,7 @@ use crate::group::{ClaimAnswer, Effect, GroupSnapshot, Input, Owner, SessionNumb
 use crate::zk::ConsumerThreadId;
 
 impl State {
-    /// Executes one request of a process; the answer is `None` when it answers nothing.
+    /// Executes one request of a process, and returns the response if there is one.
     pub fn execute(&mut self, group: &Group, name: usize, call: Effect) -> Option<Note> {
         if is_read(&call) {
             return self.read(group, name, call);
@@ -67,7 +67,7 @@ impl State {
         })
     }
 
-    /// A record that cannot be read is passed over (rule 11).
+    /// Reads the group, skipping an unreadable registration (rule 11).
     fn read_group(&mut self, group: &Group, name: usize) -> Result<GroupSnapshot, String> {
         if group.unreadable && group.breaks(Mutation::UnreadableStops) {
             return Err("a registration cannot be read".to_owned());
@@ -132,7 +132,7 @@ impl State {
         self.fire(&Path::Owner(tp.clone()));
     }
 
-    /// By somebody else, who does not look whose it is.
+    /// Deletes a node without checking its owner.
     pub fn delete_blindly(&mut self, by: Option<SessionNumber>, tp: &TopicPartition) {
         let Some(session) = self.server.tree.owners.get(tp).map(|owner| owner.session) else { return };
         if by != Some(session) {

@@ -1,4 +1,4 @@
-//! What the model consists of: members with their machines, and one abstract ZooKeeper.
+//! The model's state: the members and an abstract ZooKeeper.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,20 +12,19 @@ use crate::zk::ConsumerThreadId;
 
 pub const TOPIC: &str = "t";
 
-/// Backoffs of a Scala member that a stop may outlast (rule 6): it fails for good at its fourth attempt, and
-/// so sleeps three times; the third ends after ours.
+/// How many backoffs of a Scala member a revocation may last (rule 6). Its fourth and last attempt follows the third.
 pub const PATIENCE: u8 = 2;
 
-/// What happens to a delivery, in this order.
+/// The stages of a delivery, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
     Positioning,
-    /// No position is stored, or one that is not in the log: a broker is asked for one.
+    /// The offset is missing or out of range, so a broker is asked for one.
     Resolving,
-    /// That one is being stored (rule 8).
+    /// The resolved offset is being stored (rule 8).
     Storing(u8),
     Delivering,
-    /// Asked to stop: a handler still runs.
+    /// The partition is revoked, and a handler is still running.
     Draining(Generation),
 }
 
@@ -35,21 +34,21 @@ pub struct Delivery {
     pub thread: ConsumerThreadId,
     pub stage: Stage,
     pub next: u8,
-    /// Of a partition that appeared under a running group.
+    /// Whether the partition was added under a running group.
     pub appeared: bool,
-    /// A record was handed over: there is something to commit.
+    /// Whether a record has been delivered, so that there is something to commit.
     pub handed: bool,
-    /// Backoffs of a Scala member that its stop may still outlast.
+    /// The remainder of [`PATIENCE`].
     pub patience: u8,
 }
 
-/// What the client has for the machine's driver, in ZooKeeper's order.
+/// A response or watch event for the driver, queued in ZooKeeper's order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Note {
     Input(Input),
     /// The watch on an owner node fired: it is read again.
     OwnerChanged(TopicPartition),
-    /// The position that a start asked for; none is stored at first.
+    /// The stored offset of a starting partition.
     Position {
         session: SessionNumber,
         partition: TopicPartition,
@@ -63,31 +62,31 @@ pub struct Process {
     pub alive: bool,
     pub streams: u32,
     pub machine: Machine,
-    /// Of the client; the machine learns it when it registers.
+    /// The client's session. The machine learns it by registering.
     pub session: SessionNumber,
-    /// The fence of rule 9; while it is closed the client is cut off too, unless its follower is.
+    /// Whether the lease is valid (rule 9). Without it the client is disconnected, unless `cut_off` is set.
     pub lease: bool,
-    /// What its follower shows, when that lags.
+    /// The state of the process's follower, while that lags.
     pub view: Option<Box<View>>,
-    /// Its follower has lost the leader, and answers reads only.
+    /// Whether the follower has lost the leader and serves only reads.
     pub cut_off: bool,
-    /// Sent, and not executed yet.
+    /// Requests that were sent but not yet executed.
     pub calls: VecDeque<Effect>,
-    /// So many of these were sent by a coordinator that panicked: nobody waits for their answers.
+    /// How many of `calls` were sent before a coordinator panic. Their responses are discarded.
     pub orphans: usize,
     pub listing: Option<Listing>,
     pub inbox: VecDeque<Note>,
-    /// Answers of an ended session, told at any later time.
+    /// Results from an expired session, which may arrive at any time.
     pub late: Vec<Input>,
     pub deliveries: BTreeMap<TopicPartition, Delivery>,
     pub timer: Option<Generation>,
     /// Owner nodes that the driver wants watched.
     pub watched: BTreeSet<TopicPartition>,
-    /// Positions read before the claim: only by a broken driver.
+    /// Offsets read before the claim. Only a mutation uses these.
     pub early: BTreeMap<TopicPartition, u8>,
-    /// Streams by name alone: only by a broken driver.
+    /// Stream counts cached by member name. Only a mutation uses these.
     pub cached: BTreeMap<usize, u32>,
-    /// What it is instead of a machine, its driver and client.
+    /// The state of a Scala member, which replaces the machine and its driver.
     pub scala: Option<Box<Scala>>,
 }
 
@@ -105,7 +104,7 @@ pub struct Tree {
     pub partitions: i32,
 }
 
-/// What can be watched.
+/// A watchable znode.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Path {
     Ids,
@@ -116,7 +115,7 @@ pub enum Path {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Server {
     pub sessions: BTreeSet<SessionNumber>,
-    /// As the leader has it.
+    /// The leader's state.
     pub tree: Tree,
     pub watches: BTreeSet<(usize, Path)>,
     pub last_session: i64,
@@ -126,8 +125,7 @@ pub struct Server {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
     pub crashes: u8,
-    /// The lease ends: what follows is an expiry or a return within the session. A Scala member, which has no
-    /// lease, expires.
+    /// A lease ends, followed by an expiry or a reconnect. A Scala member has no lease and simply expires.
     pub pauses: u8,
     /// A connection breaks: requests in flight are executed or not, watches are lost.
     pub cuts: u8,
@@ -135,9 +133,9 @@ pub struct Budget {
     pub thefts: u8,
     /// A wait for another's node is ended by its timer.
     pub rings: u8,
-    /// A member leaves as it should.
+    /// A member shuts down cleanly.
     pub leaves: u8,
-    /// One that left comes back with the same id and one stream more.
+    /// A member restarts with the same id and one more stream.
     pub returns: u8,
     /// A follower falls behind.
     pub lags: u8,
@@ -149,7 +147,7 @@ pub struct Budget {
     pub appends: u8,
     /// A partition is added.
     pub growths: u8,
-    /// The topic is deleted and made again, empty.
+    /// The topic is recreated, empty.
     pub remakes: u8,
     /// A tool sets a committed offset to the end of the log.
     pub seeks: u8,
@@ -160,17 +158,17 @@ pub struct State {
     pub processes: Vec<Process>,
     pub server: Server,
     pub budget: Budget,
-    /// Where logs end that do not end where they all began.
+    /// The log ends that have changed since the initial state.
     pub ends: BTreeMap<TopicPartition, u8>,
-    /// Logs that were made again, which no consumer has noticed.
+    /// Recreated logs that no member has noticed yet.
     pub remade: BTreeSet<TopicPartition>,
-    /// The end of what was ever handled.
+    /// The offset after the highest handled record of each partition.
     pub delivered: BTreeMap<TopicPartition, u8>,
-    /// Nodes of a live session that somebody else deleted: its owner cannot know at once.
+    /// Nodes of live sessions that another client deleted. Their owners notice only later.
     pub stolen: BTreeSet<(SessionNumber, TopicPartition)>,
-    /// A Scala member took these over at a position that it had read before others went on.
+    /// Partitions that a Scala member started at an offset that it read too early.
     pub repeated: BTreeSet<TopicPartition>,
-    /// What a transition did that no state shows.
+    /// Violations that show in a transition but not in a state.
     pub broken: BTreeSet<&'static str>,
     pub faulty: bool,
 }
@@ -214,7 +212,7 @@ impl Process {
         Self { scala, inbox: VecDeque::new(), ..Self::new(name, streams, session) }
     }
 
-    /// Records of it may be handed over now, or still are in a handler.
+    /// Whether records of `delivery` may be delivered now or are still being handled.
     pub fn serves(&self, delivery: &Delivery) -> bool {
         let placed = matches!(delivery.stage, Stage::Delivering | Stage::Draining(_));
         self.alive && self.lease && delivery.session == self.session && placed

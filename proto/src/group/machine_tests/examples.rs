@@ -1,4 +1,4 @@
-//! What one member does, told step by step. `g_b` is the member; its effects are written in short words.
+//! The machine's normal behaviour, step by step. The member under test is `g_b`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,13 +52,13 @@ fn a_partition_that_appears_later_is_marked() {
 }
 
 #[test]
-fn a_conflict_is_waited_for_until_the_other_lets_go() {
+fn a_claim_waits_for_the_previous_owner() {
     let mut b = Story::new();
     b.told(Input::SessionStarted);
     b.registered(SESSION);
     b.group(&[("g_b", 1)], 2);
     assert_eq!(b.occupied("a-1", OTHER, "g_c-0"), ["read owner a-1"]);
-    // nothing else waits for it
+    // the conflict does not delay a-0
     assert_eq!(b.created("a-0"), ["read owner a-0", "start a-0 for g_b-0", "wake at 2000"]);
     assert_eq!(b.owner_is("a-1", Some((OTHER, "g_c-0"))), NOTHING);
     // the watch fires, and is read again
@@ -67,21 +67,21 @@ fn a_conflict_is_waited_for_until_the_other_lets_go() {
     assert_eq!(b.machine.phase(), Phase::Stable);
 }
 
-/// Else two members whose snapshots differ in age wait for each other.
+/// Otherwise two members with different snapshots could wait for each other.
 #[test]
-fn a_trigger_aborts_the_wait_and_what_the_new_plan_drops_is_given_up() {
+fn a_trigger_aborts_the_wait_for_another_owner() {
     let mut b = Story::owner_of_two();
     b.triggered(Reason::PartitionsChanged);
     b.group(&[("g_b", 1)], 3);
     b.occupied("a-2", OTHER, "g_c-0");
     assert_eq!(b.triggered(Reason::ConsumersChanged), ["read group"]);
-    // the old wait is over: that the node is free leads to nothing
+    // the wait has ended, so the free node is not claimed
     assert_eq!(b.owner_is("a-2", None), NOTHING);
     assert_eq!(b.group(&[("g_a", 1), ("g_b", 1), ("g_c", 1)], 3), ["stop a-0"]);
 }
 
 #[test]
-fn a_wait_never_ends_in_idleness() {
+fn a_long_wait_is_reported_and_retried() {
     let mut b = Story::new();
     b.told(Input::SessionStarted);
     b.registered(SESSION);
@@ -97,7 +97,7 @@ fn a_wait_never_ends_in_idleness() {
     assert_eq!(b.created("a-0"), ["read owner a-0", "start a-0 for g_b-0"]);
 }
 
-/// After an expiry our own node of the older session is in the way like any other's.
+/// A node from the member's own expired session blocks a claim like any other.
 #[test]
 fn a_node_with_our_thread_but_of_another_session_is_not_ours() {
     let mut b = Story::new();
@@ -112,7 +112,7 @@ fn a_partition_moves_between_threads_of_one_member() {
     let mut b = Story::owner_of_two();
     b.triggered(Reason::ConsumersChanged);
     assert_eq!(b.group(&[("g_b", 2)], 2), ["stop a-1"]);
-    // set, never deleted and made again; a-0 flows on
+    // the node is updated in place, and a-0 keeps running
     assert_eq!(b.stopped("a-1"), ["move a-1 to g_b-1"]);
     assert_eq!(b.created("a-1"), ["read owner a-1", "start a-1 for g_b-1"]);
     assert_eq!(b.machine.phase(), Phase::Stable);
@@ -127,7 +127,7 @@ fn a_create_answered_late_is_settled_before_the_next_plan() {
     b.created("a-0");
     assert_eq!(b.triggered(Reason::ConsumersChanged), ["read group"]);
     assert_eq!(b.group(&[("g_b", 1), ("g_c", 1)], 2), NOTHING);
-    // only now is it known that a-1 is ours, and that it is to be given up
+    // only now is a-1 known to be held, so it can be released
     assert_eq!(b.created("a-1"), ["release a-1"]);
     assert_eq!(b.released("a-1"), NOTHING);
     assert_eq!(b.machine.phase(), Phase::Stable);
@@ -155,7 +155,7 @@ fn a_lost_reply_is_settled_by_reading() {
 }
 
 #[test]
-fn the_session_expires_while_partitions_are_given_up() {
+fn an_expiry_during_a_revocation_drops_all_partitions() {
     let mut b = Story::owner_of_two();
     b.triggered(Reason::ConsumersChanged);
     b.group(&[("g_a", 2), ("g_b", 1)], 2);
@@ -172,18 +172,17 @@ fn the_session_expires_while_partitions_are_given_up() {
 }
 
 #[test]
-fn somebody_deletes_our_owner_node() {
+fn a_deleted_owner_node_loses_only_its_partition() {
     let mut b = Story::owner_of_two();
-    // delivery stops at once, without a flush; a-0 flows on
+    // a-1 stops without a commit, and a-0 keeps running
     assert_eq!(b.owner_is("a-1", None), ["drop a-1", "read group"]);
     assert_eq!(b.group(&[("g_b", 1)], 2), ["claim a-1 for g_b-0"]);
     assert_eq!(b.occupied("a-1", OTHER, "g_c-0"), ["read owner a-1", "wake at 2000"]);
 }
 
-/// A partition is stopped, then taken from us and claimed again: that the first stop ended says nothing of
-/// the second delivery.
+/// A partition is revoked, lost and claimed again. The end of the first stop says nothing about the second claim.
 #[test]
-fn the_answer_to_an_older_stop_counts_no_more() {
+fn the_result_of_an_older_stop_is_ignored() {
     let mut b = Story::owner_of_two();
     b.triggered(Reason::ConsumersChanged);
     assert_eq!(b.group(&[("g_b", 1), ("g_c", 1)], 2), ["stop a-1"]);
@@ -199,7 +198,7 @@ fn the_answer_to_an_older_stop_counts_no_more() {
 }
 
 #[test]
-fn shutdown_in_the_midst_of_claiming() {
+fn a_shutdown_releases_pending_claims() {
     let mut b = Story::new();
     b.told(Input::SessionStarted);
     b.registered(SESSION);
@@ -218,7 +217,7 @@ fn a_restarted_coordinator_adopts_its_nodes() {
     let Story { machine, .. } = Story::owner_of_two();
     let node = |name, session, thread: &str| (tp(name), Owner { session, thread: thread.to_owned() });
     let another = SessionNumber(SESSION.0 + 1);
-    // a node of our session is ours whatever it says
+    // the session decides ownership, regardless of the node's data
     let nodes =
         [node("a-0", SESSION, "g_b-0"), node("a-1", SESSION, "scribble"), node("a-2", another, "g_b-0")];
     let generation = Generation(machine.generation().0 + 1);
@@ -244,7 +243,7 @@ fn any_number_of_triggers_lead_to_one_more_read() {
 }
 
 #[test]
-fn without_brokers_it_keeps_what_it_has() {
+fn a_member_keeps_its_partitions_while_there_are_no_brokers() {
     let mut b = Story::owner_of_two();
     b.triggered(Reason::BrokersChanged);
     let generation = b.generation();
@@ -252,7 +251,7 @@ fn without_brokers_it_keeps_what_it_has() {
     let snapshot = GroupSnapshot { members, ..GroupSnapshot::default() };
     assert_eq!(b.told(Input::GroupRead { generation, outcome: Ok(snapshot) }), ["wake at 2000"]);
     assert_eq!(names(b.machine.running().map(|(tp, _)| tp)), "a-0 a-1");
-    // a broker comes: the backoff is not waited for
+    // a new broker ends the backoff early
     assert_eq!(b.triggered(Reason::BrokersChanged), ["read group"]);
 }
 

@@ -1,4 +1,4 @@
-//! One machine without a world, for examples.
+//! Drives a single machine step by step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub fn names<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> St
     partitions.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// The effect in short; reports only where a test looks at them.
+/// Summarises an effect. All reports except `Failing` are omitted.
 fn say(effect: &Effect) -> Option<String> {
     Some(match effect {
         Effect::Register { .. } => "register".to_owned(),
@@ -86,7 +86,7 @@ impl Story {
         self.told(Input::Registered { generation, outcome: Ok(session) })
     }
 
-    /// The group is read: its members and their threads, and how many partitions topic `a` has.
+    /// Supplies a snapshot with these members and stream counts, and this many partitions of topic `a`.
     pub fn group(&mut self, members: &[(&str, u32)], partitions: i32) -> Vec<String> {
         let member = |(id, threads): &(&str, u32)| Member {
             id: (*id).to_owned(),

@@ -1,4 +1,4 @@
-//! What owner nodes say against the plan, and how to tell a person.
+//! Compares owner nodes with the assignment, and explains the differences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,44 +10,41 @@ use crate::group::{GroupSnapshot, Owner, Strategy};
 use crate::zk::ConsumerThreadId;
 use crate::zk::topic_filter::TRANSACTION_STATE;
 
-/// So many partitions are named in a sentence.
+/// The maximum number of partitions that a message lists.
 const NAMED: usize = 8;
 
-/// A partition that is not owned by whom it falls to.
+/// A partition whose owner is not the assigned member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Wrong {
-    /// The member that it falls to.
     pub(super) planned: Option<String>,
-    /// The member that owns it.
     pub(super) owner: Option<String>,
 }
 
-/// A member that does not do what our plan says, although it has had the time.
+/// A member that still does not follow the assignment after the time allowed for a rebalance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PeerFault {
-    /// Its consumer id: the name of its node below `ids`.
+    /// The member's consumer id, which names its node under `ids`.
     pub member: String,
-    /// What it does instead.
+    /// How the member deviates.
     pub problem: Problem,
     /// The partitions concerned.
     pub partitions: BTreeSet<TopicPartition>,
-    /// Why, as far as can be told.
+    /// The likely cause, if known.
     pub likely: Option<Likely>,
 }
 
-/// What a member does against our plan.
+/// How a member deviates from the assignment.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Problem {
-    /// It owns nothing of what falls to it, and nobody else does: these partitions are read by nobody. So it is with a
-    /// Scala member after its last attempt.
+    /// The member owns nothing, and nobody reads its partitions. A Scala member does this after its last attempt.
     GaveUp,
-    /// Some of what falls to it is owned by nobody, and read by nobody.
+    /// The member has claimed only some of its partitions, and nobody reads the rest.
     Unclaimed,
-    /// It owns what falls to another, or to nobody.
+    /// The member owns partitions that are not assigned to it.
     Holds {
-        /// The member that it falls to by our plan.
+        /// The member that the partitions are assigned to, if any.
         planned: Option<String>,
     },
 }
@@ -63,22 +60,21 @@ impl Problem {
     }
 }
 
-/// What explains a fault.
+/// The likely cause of a [`PeerFault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Likely {
     /// Scala members before 0.10.2 refuse `roundrobin` where topics or stream counts differ (KAFKA-2434).
     RefusesUnequalSubscriptions,
-    /// What it owns is what falls to it by another strategy.
+    /// The member's partitions match this other strategy.
     PlansBy(Strategy),
-    /// To members before 0.11 `__transaction_state` is not internal.
+    /// Members before 0.11 do not treat `__transaction_state` as internal.
     TakesInTransactionState,
-    /// The owner is no member that is planned for: not registered, or its record cannot be read.
+    /// The owner is not registered, or its registration is unreadable.
     NotRegistered,
 }
 
-/// Partitions of others, and what is wrong with them. What falls to us, or is ours, is the machine's to settle; but
-/// who holds what falls to us is told.
+/// Finds partitions with the wrong owner, except those that the member `own` will release or claim by itself.
 pub(super) fn wrong(plan: &Plan, owners: &Owners, own: &str) -> BTreeMap<TopicPartition, Wrong> {
     let all: BTreeSet<_> = plan.keys().chain(owners.keys()).collect();
     let mut found = BTreeMap::new();
@@ -93,13 +89,13 @@ pub(super) fn wrong(plan: &Plan, owners: &Owners, own: &str) -> BTreeMap<TopicPa
     found
 }
 
-/// The member that a thread belongs to; what is no thread id is told as it is.
+/// Extracts the consumer id from a thread id. An invalid id is returned unchanged.
 fn member_of(thread: &str) -> &str {
     let dash = ConsumerThreadId::parse(thread).ok().map(|id| id.consumer().len());
     &thread[..dash.unwrap_or(thread.len())]
 }
 
-/// By member, what is to be reported.
+/// Groups the mismatches by member and problem.
 pub(super) fn faults(
     wrong: &BTreeMap<TopicPartition, Wrong>,
     owners: &Owners,
@@ -129,7 +125,7 @@ pub(super) fn faults(
     found.into_iter().map(fault).collect()
 }
 
-/// What a cause is looked for in.
+/// The evidence from which a cause is inferred.
 struct Cause<'a> {
     owners: &'a Owners,
     snapshot: &'a GroupSnapshot,
@@ -154,8 +150,7 @@ impl Cause<'_> {
         }
     }
 
-    /// The strategy by which all that the member owns falls to it, if it does not by ours and that can be told and
-    /// only one fits.
+    /// Returns the only strategy that explains all partitions that `member` owns, if that is not our strategy.
     fn other_strategy(&self, member: &str) -> Option<Strategy> {
         let known = |topic| self.snapshot.partitions.contains_key(topic);
         if !self.snapshot.subscribed_topics().iter().all(known) {
@@ -175,7 +170,7 @@ impl Cause<'_> {
     }
 }
 
-/// A sentence for logs: who, what, and what to do.
+/// Formats the fault and its remedy for a log.
 impl fmt::Display for PeerFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { member, problem, partitions, likely } = self;
@@ -183,18 +178,18 @@ impl fmt::Display for PeerFault {
         match problem {
             Problem::GaveUp => write!(
                 f,
-                "member {member} owns nothing although {partitions} fall to it, so nobody reads them: it has given up, as a Scala consumer does after rebalance.max.retries; restart it, and if that does not last compare partition.assignment.strategy, troupe.roundrobin.peers and versions"
+                "member {member} owns nothing although it is assigned {partitions}, which nobody reads; it has stopped rebalancing, as a Scala consumer does after rebalance.max.retries; restart it, and if this recurs, compare partition.assignment.strategy, troupe.roundrobin.peers and the versions of all members"
             )?,
             Problem::Unclaimed => write!(
                 f,
-                "member {member} does not own {partitions}, which fall to it, so nobody reads them: it plans differently, or cannot claim; see its log"
+                "member {member} is assigned but does not own {partitions}, which nobody reads; it computes a different assignment or its claims fail; see its log"
             )?,
             Problem::Holds { planned: Some(planned) } => write!(
                 f,
-                "member {member} owns {partitions}, which fall to member {planned}: they plan differently; compare partition.assignment.strategy, troupe.roundrobin.peers and the versions of all members"
+                "member {member} owns {partitions}, assigned to member {planned}; the members compute different assignments; compare partition.assignment.strategy, troupe.roundrobin.peers and the versions of all members"
             )?,
             Problem::Holds { planned: None } => {
-                write!(f, "member {member} owns {partitions}, which by our plan fall to nobody")?;
+                write!(f, "member {member} owns {partitions}, assigned to no member")?;
             }
         }
         match likely {
@@ -208,19 +203,19 @@ impl fmt::Display for Likely {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::RefusesUnequalSubscriptions => {
-                "a Scala consumer before 0.10.2 refuses roundrobin where topics or stream counts differ between topics: subscribe all members alike, or use range in all"
+                "a Scala consumer before 0.10.2 refuses roundrobin if subscriptions or stream counts differ between topics: give all members the same subscription, or use range"
             }
-            Self::PlansBy(Strategy::Range) => "it plans by range: set partition.assignment.strategy alike in all",
+            Self::PlansBy(Strategy::Range) => "it uses range: set the same partition.assignment.strategy on all members",
             Self::PlansBy(Strategy::RoundRobinBefore1) => {
-                "it plans by the roundrobin of Kafka before 1.0: set troupe.roundrobin.peers=before-1.0, if all Scala members are that old"
+                "it uses the roundrobin of Kafka before 1.0: set troupe.roundrobin.peers=before-1.0 if all Scala members are older than 1.0"
             }
             Self::PlansBy(Strategy::RoundRobin) => {
-                "it plans by the roundrobin of Kafka 1.0: set troupe.roundrobin.peers=1.0, if all Scala members are that new"
+                "it uses the roundrobin of Kafka 1.0: set troupe.roundrobin.peers=1.0 if all Scala members are 1.0 or later"
             }
             Self::TakesInTransactionState => {
-                "to a Scala consumer before 0.11 that topic is not internal: set troupe.internal.topics.peers=before-0.11, or keep the topic out of its filter"
+                "a Scala consumer before 0.11 does not treat that topic as internal: set troupe.internal.topics.peers=before-0.11, or exclude the topic from its filter"
             }
-            Self::NotRegistered => "no registration of it can be read: its owner node was left behind or made by hand, or its record is broken",
+            Self::NotRegistered => "it has no readable registration: its owner node is left over or was created manually, or its registration is corrupt",
         })
     }
 }

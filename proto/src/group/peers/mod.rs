@@ -1,14 +1,13 @@
-//! Whether the others do what the plan says.
+//! Detects other members that do not follow the assignment.
 //!
-//! A Scala member gives up after its last failed attempt: it stays registered, so partitions fall to it, and nobody
-//! reads them. A member that plans differently (another strategy, another generation of it) holds what falls to
-//! others. Neither need be in our way, and no watch of ours would tell. So once the group has looked the same for
-//! `rebalance.max.retries` x `rebalance.backoff.ms`, and for as long as others may learn of it
-//! [late](PeerCheck::learning_late), the owner nodes are read and held against the plan.
+//! After its last failed attempt, a Scala member stays registered, so nobody reads its partitions. A member with
+//! another strategy owns partitions that are assigned to others. Neither has to cause a conflict or fire a watch here.
+//! [`PeerCheck`] therefore compares the owner nodes with the assignment once the snapshot has been unchanged for
+//! `rebalance.max.retries` x `rebalance.backoff.ms`, plus the peers' [metadata delay](PeerCheck::learning_late). A
+//! rebalance that changes nothing does not restart that time, because topic filters cause many of those.
 //!
-//! [`PeerCheck`] decides when to look and what to make of it; as the [`Machine`](super::Machine) it has no clock and
-//! does no I/O. A healthy group is looked at once after each change of it. What is wrong is looked at again every
-//! `rebalance.backoff.ms`, and only that.
+//! A healthy group is checked once after each change. Mismatches are rechecked every `rebalance.backoff.ms`, and
+//! reported when seen twice. Like the [`Machine`](super::Machine), the check has no clock and does no I/O.
 
 mod faults;
 
@@ -22,19 +21,19 @@ use super::{GroupSnapshot, Owner, Settings};
 use crate::TopicPartition;
 use faults::{Wrong, faults};
 
-/// Partition to what its owner node says, for those that have one.
+/// The owner of each partition that has an owner node.
 pub type Owners = BTreeMap<TopicPartition, Owner>;
 
 /// Owner nodes to be read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Look {
-    /// Of all topics that have any and that [`PeerCheck::concerns`] us.
+    /// The nodes of every topic for which [`PeerCheck::concerns`] is true.
     All,
-    /// Of these partitions.
+    /// The nodes of these partitions.
     These(BTreeSet<TopicPartition>),
 }
 
-/// Finds members that have given up or plan differently. See the [module](self).
+/// Detects members that do not follow the assignment. See the [module](self).
 #[derive(Clone, Debug)]
 pub struct PeerCheck {
     settings: Settings,
@@ -42,22 +41,20 @@ pub struct PeerCheck {
     late: u64,
     /// The group as it was last read.
     snapshot: GroupSnapshot,
-    /// The plan for it, of all members.
+    /// The whole group's assignment for `snapshot`.
     plan: Arc<Plan>,
-    /// When to look next.
     due: Option<u64>,
-    /// When the look that is under way was asked for.
+    /// When the pending read of owner nodes was requested.
     asked: Option<u64>,
-    /// What the last look found.
+    /// The mismatches of the last read.
     suspected: BTreeMap<TopicPartition, Wrong>,
-    /// What two looks found alike, and so is reported.
+    /// The mismatches seen in two reads, which are reported.
     lasting: BTreeMap<TopicPartition, Wrong>,
-    /// The report.
     faults: Vec<PeerFault>,
 }
 
 impl PeerCheck {
-    /// Nothing is known yet.
+    /// Creates a check that has not seen the group yet.
     pub fn new(settings: Settings) -> Self {
         Self {
             settings,
@@ -72,19 +69,19 @@ impl PeerCheck {
         }
     }
 
-    /// The others may learn so much later than we of what changed, in ms: members that poll for topics
-    /// (`metadata.max.age.ms`) rather than be told. They get that time on top; 0 unless set.
+    /// Allows other members `late` more milliseconds (default 0) to notice a change. A member that polls for topics
+    /// lags by up to `metadata.max.age.ms`, and must not be reported for that.
     #[must_use]
     pub fn learning_late(self, late: u64) -> Self {
         Self { late, ..self }
     }
 
-    /// Members that do not do what the plan says, and how.
+    /// The currently reported faults.
     pub fn faults(&self) -> &[PeerFault] {
         &self.faults
     }
 
-    /// What the whole group is to own, as it was last read.
+    /// The whole group's assignment for the last snapshot.
     pub fn plan(&self) -> &Arc<Plan> {
         &self.plan
     }
@@ -94,12 +91,11 @@ impl PeerCheck {
         self.due
     }
 
-    /// The group was read. One that looks different gets its time to settle before it is looked at; a member that
-    /// is gone is no fault any more.
+    /// Takes a new snapshot. A change restarts the waiting time and clears the faults of members that have left.
     pub fn group_read(&mut self, now: u64, snapshot: &GroupSnapshot) {
         let settled = now + self.late + self.settings.max_retries * self.settings.backoff;
         if self.snapshot == *snapshot {
-            // it was read for a reason, and that may have upset a peer
+            // the trigger of this read may have made a peer's rebalance fail
             self.due = self.due.or(self.asked.is_none().then_some(settled));
             return;
         }
@@ -112,7 +108,7 @@ impl PeerCheck {
         self.due = (snapshot.brokers > 0).then_some(settled);
     }
 
-    /// What to read now, if it is time.
+    /// If a check is due, returns its timestamp and the nodes to read.
     pub fn look(&mut self, now: u64) -> Option<(u64, Look)> {
         if self.due.is_none_or(|due| due > now) {
             return None;
@@ -123,7 +119,7 @@ impl PeerCheck {
         Some((now, look))
     }
 
-    /// Whether the owner nodes of a topic say anything to us: its partitions are known, or nobody is to own any.
+    /// Whether a topic's owner nodes can be checked: its partitions are known, or no member subscribes to it.
     pub fn concerns(&self, topic: &str) -> bool {
         !self.snapshot.partitions_of(topic).is_empty() || !self.is_subscribed(topic)
     }
@@ -132,11 +128,10 @@ impl PeerCheck {
         self.snapshot.members.iter().any(|member| member.topics.contains_key(topic))
     }
 
-    /// The answer to the [`look`](Self::look) that was asked for at `asked`; an error if the nodes could not be read.
-    /// Whether [`faults`](Self::faults) are others now.
+    /// Takes the result of the [`look`](Self::look) at `asked`. Returns whether [`faults`](Self::faults) changed.
     pub fn owners_read<E>(&mut self, now: u64, asked: u64, outcome: Result<Owners, E>) -> bool {
         if self.asked != Some(asked) {
-            // of a group that has changed since
+            // the group has changed since the request
             return false;
         }
         self.asked = None;
@@ -160,18 +155,18 @@ impl PeerCheck {
 
     fn wrong(&self, owners: &Owners) -> BTreeMap<TopicPartition, Wrong> {
         let mut found = faults::wrong(&self.plan, owners, &self.settings.consumer_id);
-        // nodes of a topic that was deleted stay with members who name it
+        // members that subscribe to a deleted topic by name keep its nodes
         found.retain(|tp, _| self.plan.contains_key(tp) || !self.is_subscribed(&tp.topic));
         if !self.suspected.is_empty() {
-            // no others were read
+            // only these nodes were read
             let suspects = self.suspects();
             found.retain(|tp, _| suspects.contains(tp));
         }
         found
     }
 
-    /// What is wrong, and what else falls to the members concerned: to tell who holds nothing at all, and by what they
-    /// plan.
+    /// The mismatched partitions, plus all others assigned to the members involved. The latter show whether a member
+    /// owns nothing, and which strategy it uses.
     fn suspects(&self) -> BTreeSet<TopicPartition> {
         let of = |wrong: &Wrong| [wrong.planned.clone(), wrong.owner.clone()];
         let members: BTreeSet<String> = self.suspected.values().flat_map(of).flatten().collect();

@@ -16,7 +16,7 @@ fn snapshot(members: &[(&str, &[(&str, u32)])], topics: &[(&str, i32)]) -> Group
     }
 }
 
-/// Members a, b and c of topic t with as many partitions.
+/// Members a, b and c on topic t, which has three partitions.
 fn three() -> GroupSnapshot {
     snapshot(&[("a", &[("t", 1)]), ("b", &[("t", 1)]), ("c", &[("t", 1)])], &[("t", 3)])
 }
@@ -40,7 +40,7 @@ fn names(partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
     partitions.iter().map(TopicPartition::to_string).collect()
 }
 
-/// Looks when it is due, and finds these nodes; what was to be read, and whether the report changed.
+/// Runs the check that is due against `nodes`. Returns the requested nodes and whether the report changed.
 #[track_caller]
 fn look(check: &mut PeerCheck, at: u64, nodes: &[(&str, &str)]) -> (Look, bool) {
     assert_eq!(check.due(), Some(at));
@@ -54,7 +54,7 @@ fn look(check: &mut PeerCheck, at: u64, nodes: &[(&str, &str)]) -> (Look, bool) 
     (look, check.owners_read::<()>(at, asked, Ok(owners)))
 }
 
-/// The report after a group has stood like this for long.
+/// The faults after two checks of an unchanged group.
 #[track_caller]
 fn report(strategy: Strategy, snapshot: &GroupSnapshot, nodes: &[(&str, &str)]) -> Vec<PeerFault> {
     let mut check = check(strategy);
@@ -65,7 +65,7 @@ fn report(strategy: Strategy, snapshot: &GroupSnapshot, nodes: &[(&str, &str)]) 
 }
 
 #[test]
-fn a_healthy_group_is_looked_at_once() {
+fn a_healthy_group_is_checked_once() {
     let mut check = check(Strategy::Range);
     check.group_read(5, &three());
     let nodes = [("t-0", "a-0"), ("t-1", "b-0"), ("t-2", "c-0")];
@@ -73,7 +73,7 @@ fn a_healthy_group_is_looked_at_once() {
     assert_eq!((check.due(), check.faults()), (None, &[][..]));
 }
 
-/// b plans with the one partition that it knows until it polls, 60 s later.
+/// Member b uses the old partition count until it polls, 60 s later.
 #[test]
 fn members_that_poll_for_topics_get_the_time_to_learn_of_partitions() {
     const LATE: u64 = 60_000;
@@ -89,7 +89,7 @@ fn members_that_poll_for_topics_get_the_time_to_learn_of_partitions() {
 }
 
 #[test]
-fn a_member_that_has_given_up_is_named_once_until_it_owns_again() {
+fn an_idle_member_is_reported_once_until_it_recovers() {
     let mut check = check(Strategy::Range);
     check.group_read(0, &three());
     let nodes = [("t-0", "a-0"), ("t-1", "b-0")];
@@ -103,17 +103,17 @@ fn a_member_that_has_given_up_is_named_once_until_it_owns_again() {
     assert_eq!(names(&fault.partitions), ["t-2"]);
     let text = fault.to_string();
     assert!(
-        text.contains("member c owns nothing although t-2 fall") && text.contains("restart it"),
+        text.contains("member c owns nothing although it is assigned t-2,") && text.contains("restart it"),
         "{text}"
     );
 
-    assert!(!look(&mut check, at + BACKOFF, &nodes).1, "said once");
+    assert!(!look(&mut check, at + BACKOFF, &nodes).1, "reported once");
     assert!(look(&mut check, at + 2 * BACKOFF, &whole).1);
     assert_eq!((check.due(), check.faults()), (None, &[][..]));
 }
 
 #[test]
-fn a_member_that_leaves_is_no_fault_any_more() {
+fn a_fault_is_cleared_when_its_member_leaves() {
     let mut check = check(Strategy::Range);
     check.group_read(0, &three());
     let nodes = [("t-0", "a-0"), ("t-1", "b-0")];
@@ -142,7 +142,7 @@ fn another_change_of_the_group_neither_clears_nor_repeats_a_report() {
 }
 
 #[test]
-fn a_group_that_changes_gets_its_time_anew_and_one_that_does_not_keeps_it() {
+fn only_a_changed_snapshot_restarts_the_waiting_time() {
     let mut check = check(Strategy::Range);
     check.group_read(0, &three());
     check.group_read(100, &three());
@@ -151,19 +151,19 @@ fn a_group_that_changes_gets_its_time_anew_and_one_that_does_not_keeps_it() {
     let mut other = three();
     other.members.pop();
     check.group_read(LIMIT, &other);
-    assert!(!check.owners_read::<()>(LIMIT, asked, Ok(Owners::new())), "of the group as it was");
+    assert!(!check.owners_read::<()>(LIMIT, asked, Ok(Owners::new())), "the result is stale");
     assert_eq!(check.due(), Some(2 * LIMIT));
     assert_eq!(look(&mut check, 2 * LIMIT, &[("t-0", "a-0"), ("t-1", "a-0"), ("t-2", "b-0")]).0, Look::All);
     assert_eq!(check.due(), None);
     check.group_read(50_000, &other);
-    assert_eq!(check.due(), Some(50_000 + LIMIT), "it was read for a reason");
+    assert_eq!(check.due(), Some(50_000 + LIMIT), "any read schedules a check");
     other.brokers = 0;
     check.group_read(60_000, &other);
     assert_eq!(check.due(), None, "nobody acts on a plan without brokers");
 }
 
 #[test]
-fn a_look_that_fails_is_taken_again_after_the_backoff() {
+fn a_failed_read_is_retried_after_the_backoff() {
     let mut check = check(Strategy::Range);
     check.group_read(0, &three());
     let (asked, _) = check.look(LIMIT).unwrap();
@@ -172,7 +172,7 @@ fn a_look_that_fails_is_taken_again_after_the_backoff() {
 }
 
 #[test]
-fn a_member_that_owns_what_falls_to_others_is_named_with_them() {
+fn a_wrong_owner_is_reported_with_the_assigned_member() {
     let nodes = [("t-0", "b-0"), ("t-1", "b-0"), ("t-2", "b-0")];
     let faults = report(Strategy::Range, &three(), &nodes);
     let found: Vec<_> = faults
@@ -181,11 +181,11 @@ fn a_member_that_owns_what_falls_to_others_is_named_with_them() {
         .collect();
     let holds = |planned: &str| Problem::Holds { planned: Some(planned.to_owned()) };
     assert_eq!(found, [("b", &holds("a"), vec!["t-0".into()]), ("b", &holds("c"), vec!["t-2".into()])]);
-    assert!(faults[1].to_string().contains("member b owns t-2, which fall to member c"), "{}", faults[1]);
+    assert!(faults[1].to_string().contains("member b owns t-2, assigned to member c"), "{}", faults[1]);
 }
 
 #[test]
-fn a_member_that_claims_only_some_is_not_said_to_have_given_up() {
+fn a_partial_claim_is_reported_as_unclaimed() {
     let group = snapshot(&[("a", &[("t", 1)]), ("b", &[("t", 1)])], &[("t", 4)]);
     let faults = report(Strategy::Range, &group, &[("t-0", "a-0"), ("t-1", "a-0"), ("t-2", "b-0")]);
     assert_eq!(
@@ -195,7 +195,7 @@ fn a_member_that_claims_only_some_is_not_said_to_have_given_up() {
 }
 
 #[test]
-fn what_is_ours_to_settle_is_no_fault_of_others() {
+fn the_members_own_pending_work_is_not_reported() {
     let faults = report(Strategy::Range, &three(), &[("t-1", "b-0"), ("t-2", "x-0")]);
     let [fault] = &faults[..] else { panic!("{faults:?}") };
     assert_eq!(
@@ -206,7 +206,7 @@ fn what_is_ours_to_settle_is_no_fault_of_others() {
     let mut check = check(Strategy::Range);
     check.group_read(0, &three());
     look(&mut check, LIMIT, &[("t-0", "a-0"), ("t-1", "b-0"), ("t-2", "a-0")]);
-    assert_eq!(check.due(), None, "we let go of t-2 by ourselves");
+    assert_eq!(check.due(), None, "this member releases t-2 itself");
 }
 
 #[test]
@@ -221,14 +221,13 @@ fn a_refusal_of_round_robin_before_0_10_2_is_given_as_the_reason() {
     assert_eq!((fault.member.as_str(), &fault.problem), ("b", &Problem::GaveUp));
     assert_eq!(fault.likely, Some(Likely::RefusesUnequalSubscriptions));
     assert!(fault.to_string().contains("before 0.10.2 refuses roundrobin"), "{fault}");
-    // range knows no such rule
+    // range has no such restriction
     let faults = report(Strategy::Range, &group, &[("t-0", "a-0"), ("u-0", "a-0")]);
     assert_eq!((&faults[0].problem, faults[0].likely), (&Problem::GaveUp, None));
 }
 
-/// Each member of one family, against each other strategy: what it owns tells by what it plans, if only one fits.
 #[test]
-fn the_strategy_of_a_member_that_plans_differently_is_told_where_it_shows() {
+fn a_peers_strategy_is_inferred_from_its_partitions() {
     let group = snapshot(&[("a", &[("t14", 1)]), ("b", &[("t14", 1)]), ("c", &[("t14", 1)])], &[("t14", 14)]);
     let all = [Strategy::Range, Strategy::RoundRobinBefore1, Strategy::RoundRobin];
     for ours in all {
@@ -250,7 +249,7 @@ fn the_strategy_of_a_member_that_plans_differently_is_told_where_it_shows() {
 }
 
 #[test]
-fn nodes_of_a_topic_that_nobody_wants_are_told_and_those_of_a_deleted_one_are_not() {
+fn owners_of_unsubscribed_topics_are_reported_but_not_of_deleted_ones() {
     let mut group = three();
     group.partitions.insert("gone".into(), Vec::new());
     group.members[1].topics.insert("gone".into(), 1);
@@ -274,5 +273,5 @@ fn nodes_of_a_topic_that_nobody_wants_are_told_and_those_of_a_deleted_one_are_no
 fn many_partitions_are_counted_not_listed() {
     let partitions = (0..20).map(|partition| TopicPartition::new("t", partition)).collect();
     let fault = PeerFault { member: "m".into(), problem: Problem::GaveUp, partitions, likely: None };
-    assert!(fault.to_string().contains("t-6, t-7 and 12 more fall to it"), "{fault}");
+    assert!(fault.to_string().contains("t-6, t-7 and 12 more, which"), "{fault}");
 }

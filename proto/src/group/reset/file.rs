@@ -1,7 +1,7 @@
 //! Rows of a reset in a file, as `kafka-consumer-groups --reset-offsets --export` prints and `--from-file` reads them:
 //! `topic,partition,offset` (0.11 on), or `group,topic,partition,offset` (2.2 on, for several groups).
 //!
-//! Releases from 2.2 on put quotes around names that are long or odd; so they are read here, and written where needed.
+//! From 2.2, Kafka quotes long or unusual names. This module reads quotes, and writes them where needed.
 //!
 //! The reader also takes the file as a spreadsheet saves it: with other separators, a title, empty rows and columns, or
 //! a header row, which then decides the order of the columns.
@@ -11,17 +11,17 @@ use std::fmt;
 use crate::TopicPartition;
 use crate::offset_lines::{self, Line, LineErrors, OffsetRows};
 
-/// In the order in which they are tried.
+/// The field separators, in the order in which they are tried.
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 
-/// One row.
+/// One row of a reset file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ResetRow {
-    /// The group; none in a file of one group.
+    /// The group, or `None` in a file without a group column.
     pub group: Option<String>,
     /// The partition.
     pub key: TopicPartition,
-    /// The offset it is to have.
+    /// The new offset.
     pub offset: i64,
 }
 
@@ -41,7 +41,7 @@ fn quoted(name: &str) -> String {
     }
 }
 
-/// Reads a file; empty lines mean nothing. Rows come sorted, each partition of a group once.
+/// Parses a file, ignoring empty lines. Returns the rows sorted and without duplicates.
 ///
 /// # Errors
 /// The first lines that are invalid, differ from the first row in their columns, or contradict an earlier line.
@@ -56,7 +56,7 @@ pub fn read(text: &str) -> Result<OffsetRows<ResetRow>, LineErrors> {
         Ok(row) if *has_groups.get_or_insert(row.group.is_some()) == row.group.is_some() => {
             Ok(Line::Row((row.group, row.key), row.offset))
         }
-        Ok(_) => Err("has not as many fields as the lines before".to_owned()),
+        Ok(_) => Err("has a different number of fields than the previous rows".to_owned()),
         Err(why) => {
             header = Some(Columns::named(&widest(line)?)?.ok_or(why)?);
             Ok(Line::Header)
@@ -180,14 +180,14 @@ fn fields(line: &str, separator: char) -> Result<Vec<String>, String> {
         match after.strip_prefix(separator) {
             Some(next) => rest = next,
             None if after.is_empty() => break,
-            None => return Err("has text behind a quote".to_owned()),
+            None => return Err("has text after a closing quote".to_owned()),
         }
     }
     while fields.pop_if(|field| field.is_empty()).is_some() {}
     Ok(fields)
 }
 
-/// What stands up to the closing quote, in which two quotes are one, and what follows.
+/// Splits at the closing quote into the field and the rest. A doubled quote is an escaped quote.
 fn quoted_field(mut rest: &str) -> Result<(String, &str), String> {
     let mut field = String::new();
     loop {
@@ -227,20 +227,20 @@ mod tests {
     }
 
     #[test]
-    fn every_bad_row_is_told_with_its_number() {
+    fn every_invalid_row_is_reported_with_its_line_number() {
         let text = "t,0,5\ng,t,0,5\nt,0\nt,x,5\nt,-1,5\nt,0,\n,0,5\n\"t,0,5\n\"t\"x,0,5\nt,0,6\nt,0,5\n";
         let errors: Vec<String> = parse(text).unwrap_err().iter().map(ToString::to_string).collect();
         assert_eq!(
             errors,
             [
-                r#"line 2: "g,t,0,5" has not as many fields as the lines before"#,
+                r#"line 2: "g,t,0,5" has a different number of fields than the previous rows"#,
                 r#"line 3: "t,0" is neither topic,partition,offset nor group,topic,partition,offset"#,
                 r#"line 4: "t,x,5" has "x" where a partition should be"#,
                 r#"line 5: "t,-1,5" has "-1" where a partition should be"#,
                 r#"line 6: "t,0," is neither topic,partition,offset nor group,topic,partition,offset"#,
                 r#"line 7: ",0,5" has an empty name"#,
                 r#"line 8: "\"t,0,5" has a quote that is not closed"#,
-                r#"line 9: "\"t\"x,0,5" has text behind a quote"#,
+                r#"line 9: "\"t\"x,0,5" has text after a closing quote"#,
                 r#"line 10: "t,0,6" says otherwise than line 1"#,
             ]
         );
@@ -283,7 +283,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_again(
+        fn rows_round_trip(
             rows in proptest::collection::btree_map(
                 ("[^\r\n]{1,9}", "[a-zA-Z0-9._-]{1,9}", 0..=i32::MAX), any::<i64>(), 0..20,
             ),

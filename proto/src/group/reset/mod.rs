@@ -1,11 +1,8 @@
-//! Resets: which offset a group is to begin at, when somebody says so by hand.
+//! Computes the new offsets of a manual reset.
 //!
-//! The rules are those of Kafka's own `kafka-consumer-groups --reset-offsets` (0.11 to 4.x), so that both make the same
-//! of the same target; what it only warns of in its log is a [`Mark`] here.
-//!
-//! - [`ResetTarget::plan`]: the new offset of one partition.
-//! - [`StoredOffsets`]: what a group has stored, in ZooKeeper and in Kafka; [`Stores`]: where a reset must write.
-//! - [`file`](mod@file): rows of `--export` and `--from-file`.
+//! [`ResetTarget::plan`] gives the same results as `kafka-consumer-groups --reset-offsets` (0.11 to 4.x), and returns a
+//! [`Mark`] where that tool logs a warning. [`Stores`] selects the stores to write, and [`file`](mod@file) is the
+//! format of `--export` and `--from-file`.
 
 pub mod file;
 #[cfg(test)]
@@ -15,73 +12,73 @@ use std::fmt;
 
 use thiserror::Error;
 
-/// Where a group is to begin.
+/// The position to reset a group to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ResetTarget {
-    /// At the log's start.
+    /// The start of the log.
     Earliest,
-    /// At the log's end.
+    /// The end of the log.
     Latest,
-    /// Where it is; at the log's end where nothing is committed.
+    /// The committed offset, or the end of the log if there is none.
     Current,
-    /// At this offset.
+    /// The given offset.
     Offset(i64),
-    /// So many records further, or back.
+    /// The committed offset plus this number, which may be negative.
     Shift(i64),
-    /// At the first record that is not older than this, in epoch milliseconds; at the log's end where there is none.
+    /// The first record at or after this time in epoch milliseconds, or the end of the log if there is none.
     Time(i64),
 }
 
-/// What a log holds.
+/// The offset range of a partition's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRange {
-    /// The offset of its first record.
+    /// The offset of the first record.
     pub start: i64,
-    /// The offset of the next record to come.
+    /// The offset that the next record will get.
     pub end: i64,
 }
 
-/// The offset that a partition is to have.
+/// A partition's new offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedOffset {
     /// The next offset to consume.
     pub offset: i64,
-    /// Why it is another than one might think.
+    /// A warning, if the offset may be unexpected.
     pub mark: Option<Mark>,
 }
 
-/// What is said of a planned offset.
+/// A warning about a planned offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mark {
-    /// This was asked for, and the log starts later: its start.
+    /// This requested offset is below the log start, which is used instead.
     BelowStart(i64),
-    /// This was asked for, and the log ends earlier: its end.
+    /// This requested offset is beyond the log end, which is used instead.
     BeyondEnd(i64),
-    /// Nothing was committed: the log's end.
+    /// No offset was committed, so the log end is used.
     NothingCommitted,
-    /// There is no record that is so late: the log's end.
+    /// No record is at or after the requested time, so the log end is used.
     NoRecordSince,
-    /// It stays outside of what the log holds.
+    /// The committed offset is kept although it is outside this range.
     OutsideLog(LogRange),
 }
 
-/// Why no offset can be told.
+/// The reason why a new offset cannot be computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Unplanned {
-    /// Nothing is committed that could be shifted.
-    #[error("nothing is committed that could be shifted")]
+    /// The partition has no committed offset to shift.
+    #[error("no committed offset to shift from")]
     NothingToShift,
 }
 
 impl ResetTarget {
-    /// The new offset of a partition: `at_time` is the offset of the first record that is not older than the target's
-    /// time, looked at for [`Time`](Self::Time) only.
+    /// Computes a partition's new offset. Only [`Time`](Self::Time) uses `at_time`, the offset of the first record at
+    /// or after that time.
     ///
     /// # Errors
-    /// [`Unplanned`]: why it cannot be told.
+    /// Returns [`Unplanned`] for a shift without a committed offset.
     pub fn plan(
         self,
         committed: Option<i64>,
@@ -130,13 +127,12 @@ impl PlannedOffset {
 }
 
 impl fmt::Display for Mark {
-    /// For people.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::BelowStart(asked) => write!(f, "{asked} is below the log's start"),
             Self::BeyondEnd(asked) => write!(f, "{asked} is beyond the log's end"),
-            Self::NothingCommitted => f.write_str("nothing was committed: the log's end"),
-            Self::NoRecordSince => f.write_str("no record is so late: the log's end"),
+            Self::NothingCommitted => f.write_str("no committed offset; using the log's end"),
+            Self::NoRecordSince => f.write_str("no record at or after that time; using the log's end"),
             Self::OutsideLog(log) => write!(f, "outside the log, which holds {} to {}", log.start, log.end),
         }
     }
@@ -145,31 +141,30 @@ impl fmt::Display for Mark {
 /// What a group has committed for one partition, in each store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoredOffsets {
-    /// In ZooKeeper; absent where no position is stored.
+    /// The offset in ZooKeeper, if any.
     pub zookeeper: Option<i64>,
-    /// In Kafka; absent where no position is stored.
+    /// The offset in Kafka, if any.
     pub kafka: Option<i64>,
 }
 
 impl StoredOffsets {
-    /// The position: the larger of both, as the old consumer with `dual.commit.enabled` reads it.
+    /// The larger of the two offsets, where a member with `dual.commit.enabled` starts.
     pub fn position(self) -> Option<i64> {
         self.zookeeper.max(self.kafka)
     }
 }
 
-/// The stores that a ZooKeeper group's offsets are in. A reset writes both where both are used: the larger wins when
-/// they are read, so an offset that only one of them lowers would stay.
+/// The stores that contain a group's offsets. A reset must write all of them, because the larger offset wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stores {
-    /// ZooKeeper.
+    /// Whether ZooKeeper is in use.
     pub zookeeper: bool,
-    /// Kafka.
+    /// Whether Kafka is in use.
     pub kafka: bool,
 }
 
 impl Stores {
-    /// The stores that hold any of the group's offsets; ZooKeeper where none does.
+    /// Returns the stores that contain any of these offsets, or ZooKeeper if neither does.
     pub fn of<'a>(committed: impl IntoIterator<Item = &'a StoredOffsets>) -> Self {
         let none = Self { zookeeper: false, kafka: false };
         let used = committed.into_iter().fold(none, |used, it| Self {

@@ -13,13 +13,13 @@ fn planned(target: ResetTarget, committed: Option<i64>, at_time: Option<i64>) ->
 }
 
 #[test]
-fn each_target_is_what_kafkas_own_tool_makes_of_it() {
+fn each_target_matches_kafkas_tool() {
     for (target, committed, at_time, outcome) in [
         (ResetTarget::Earliest, Some(7), None, "5"),
         (ResetTarget::Latest, Some(7), None, "10"),
         (ResetTarget::Latest, None, None, "10"),
         (ResetTarget::Current, Some(7), None, "7"),
-        (ResetTarget::Current, None, None, "10 (nothing was committed: the log's end)"),
+        (ResetTarget::Current, None, None, "10 (no committed offset; using the log's end)"),
         (ResetTarget::Current, Some(3), None, "3 (outside the log, which holds 5 to 10)"),
         (ResetTarget::Current, Some(11), None, "11 (outside the log, which holds 5 to 10)"),
         (ResetTarget::Offset(8), None, None, "8"),
@@ -33,9 +33,9 @@ fn each_target_is_what_kafkas_own_tool_makes_of_it() {
         (ResetTarget::Shift(-3), Some(7), None, "5 (4 is below the log's start)"),
         (ResetTarget::Shift(4), Some(7), None, "10 (11 is beyond the log's end)"),
         (ResetTarget::Shift(i64::MAX), Some(7), None, "10 (9223372036854775807 is beyond the log's end)"),
-        (ResetTarget::Shift(1), None, None, "nothing is committed that could be shifted"),
+        (ResetTarget::Shift(1), None, None, "no committed offset to shift from"),
         (ResetTarget::Time(99), Some(7), Some(6), "6"),
-        (ResetTarget::Time(99), Some(7), None, "10 (no record is so late: the log's end)"),
+        (ResetTarget::Time(99), Some(7), None, "10 (no record at or after that time; using the log's end)"),
     ] {
         assert_eq!(planned(target, committed, at_time), outcome, "{target:?} of {committed:?}");
     }
@@ -69,7 +69,7 @@ fn target() -> impl Strategy<Value = ResetTarget> {
 
 proptest! {
     #[test]
-    fn what_is_planned_is_in_the_log_or_marked(
+    fn a_planned_offset_is_in_the_log_or_marked(
         target in target(),
         committed in proptest::option::of(0..i64::MAX),
         (start, length, place) in (0..i64::MAX / 2, 0..i64::MAX / 2, proptest::option::of(0.0..1.0_f64)),
@@ -82,7 +82,7 @@ proptest! {
                 prop_assert!(offset >= 0);
                 prop_assert_eq!(log.holds(offset), !is_outside);
                 prop_assert!(!is_outside || target == ResetTarget::Current && Some(offset) == committed);
-                // what is marked as asked for was not to be had
+                // only an offset outside the log is clamped
                 if let Some(Mark::BelowStart(asked) | Mark::BeyondEnd(asked)) = mark {
                     prop_assert!(!log.holds(asked));
                 }

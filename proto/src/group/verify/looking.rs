@@ -1,4 +1,4 @@
-//! Looking at a group again and again, until it is as it should be or has had its time.
+//! Verifies a group repeatedly, until it is healthy or the time runs out.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,29 +6,27 @@ use std::time::Duration;
 use super::{Reason, ReasonKind, Verdict, verify};
 use crate::schemas::group::v1::GroupView;
 
-/// What looks at a group have shown so far. The time of each look is that since the first.
+/// The state of a repeated verification. Times are measured from the first view.
 #[derive(Clone, Debug)]
 pub struct Looking {
-    /// How long members and owners may be wrong at a stretch: a rebalance.
     structure: Duration,
-    /// How long it may take until each offset has moved that is behind, from the first look.
     offsets: Duration,
-    /// The first look that told everything, else the last one.
+    /// The first complete view, or the latest view until there is one.
     first: Option<GroupView>,
-    /// Partitions that nothing was behind, or whose offset has moved, at one look at least: who gets new records later has
-    /// not had its time to commit them.
+    /// Partitions that have been caught up or advancing in some view. Records that arrive later must not make them
+    /// count as stuck, because their commit may not be due yet.
     read: BTreeSet<(String, i32)>,
     wrong_since: Option<Duration>,
 }
 
 impl Looking {
-    /// `structure`: how long members and owners may be wrong at a stretch; `offsets`: how long it may take from the first
-    /// look until each offset has moved that is behind (longer than `auto.commit.interval.ms`).
+    /// Creates a verification. `structure` limits how long members and owners may be continuously wrong. `offsets`
+    /// limits the time until every lagging offset has advanced, and should exceed `auto.commit.interval.ms`.
     pub fn new(structure: Duration, offsets: Duration) -> Self {
         Self { structure, offsets, first: None, read: BTreeSet::new(), wrong_since: None }
     }
 
-    /// What is wrong `now`, and how much longer to look for it to be mended; none when the verdict is the last.
+    /// Returns the verdict on `view` and the time left for the group to recover, or `None` if the verdict is final.
     pub fn judge(&mut self, view: &GroupView, now: Duration) -> (Verdict, Option<Duration>) {
         if self.first.as_ref().is_none_or(|first| !first.errors.is_empty()) {
             self.first = Some(view.clone());

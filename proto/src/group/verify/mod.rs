@@ -1,8 +1,7 @@
-//! Whether a group is as it should be: every partition owned once, by a registered member, under a live session, with a
-//! moving offset. What `VerifyConsumerRebalance` looked at (an owner that is a registered thread), and more.
+//! Verifies that every partition is owned by a registered member with a live session, and that its offset advances.
+//! This extends Kafka's `VerifyConsumerRebalance`, which only checks that each owner is a registered thread.
 //!
-//! That a partition is owned once is what its node says: there is one. That a session lives is so too: nodes that a
-//! session holds go with it, and the registration of a member is such a node.
+//! A partition has one owner node, so it cannot have two owners. An ephemeral node proves that its session is alive.
 
 mod looking;
 mod reason;
@@ -20,40 +19,39 @@ use crate::zk::topic_filter::INTERNAL_TOPICS;
 pub use looking::Looking;
 pub use reason::{Reason, ReasonKind};
 
-/// What two looks at a group say.
+/// The result of verifying a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Verdict {
-    /// Why the group is not as it should be; none where it is.
+    /// The problems found; empty for a healthy group.
     pub reasons: Vec<Reason>,
-    /// What could not be told: without it the group is not known to be as it should be.
+    /// Errors that prevented a complete verification.
     pub unknown: Vec<String>,
 }
 
 impl Verdict {
-    /// Nothing is wrong, and all could be told.
+    /// Whether the verification was complete and found no problem.
     pub fn is_good(&self) -> bool {
         self.reasons.is_empty() && self.unknown.is_empty()
     }
 
-    /// All could be told, and nothing is wrong but what only commits can mend: members and owners are as they should be.
+    /// Whether the verification was complete and found only problems that a commit can resolve.
     pub fn is_settled(&self) -> bool {
         self.unknown.is_empty() && self.reasons.iter().all(|reason| reason.kind.waits_for_commit())
     }
 }
 
-/// The group as it was a while ago, against which it is judged.
+/// The two views that are compared.
 struct Judged<'a> {
     before: BTreeMap<(&'a str, i32), &'a GroupPartition>,
     now: &'a GroupView,
     paths: GroupPaths,
 }
 
-/// Judges a group by two views of it, taken some time apart; the same one twice will do where nothing is behind.
+/// Verifies a group from two views taken some time apart. For a group without lag, they may be the same view.
 ///
-/// Ownership and sessions are judged by the later one. An offset moves when nothing is behind it, or when more was
-/// committed in the later view than in the earlier: in either store, for which of them members read is not told, and one
-/// that they do not use any more may hold anything.
+/// Ownership and sessions are checked in `later`. An offset passes if it is at the log end or has advanced since
+/// `earlier`. Either store counts, because the members' store is unknown and an unused one may contain anything.
 pub fn verify(earlier: &GroupView, later: &GroupView) -> Verdict {
     let before = earlier.partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
     let judged = Judged { before, now: later, paths: GroupPaths::new(&later.group) };
@@ -62,7 +60,7 @@ pub fn verify(earlier: &GroupView, later: &GroupView) -> Verdict {
         verdict.reasons.extend(judged.ownership(shown));
         match judged.progress(shown) {
             Ok(reason) => verdict.reasons.extend(reason),
-            // the reason is among the errors as a rule, once for all that lack the same
+            // the view's errors usually give the cause once for all affected partitions
             Err(why) if verdict.unknown.is_empty() => verdict.unknown.push(why),
             Err(_) => {}
         }
@@ -81,10 +79,10 @@ impl Judged<'_> {
 
     fn member(&self, member: &GroupMember) -> Option<Reason> {
         let (kind, why) = if !member.error.is_empty() {
-            let why = format!("what {} subscribes to cannot be told: {}", member.id, member.error);
+            let why = format!("cannot read the subscription of {}: {}", member.id, member.error);
             (ReasonKind::MemberUnreadable, why)
         } else if member.session_id == 0 {
-            let why = format!("no session holds the registration of {}: it never goes by itself", member.id);
+            let why = format!("the registration of {} is not ephemeral and will never expire", member.id);
             (ReasonKind::MemberWithoutSession, why)
         } else {
             return None;
@@ -93,30 +91,30 @@ impl Judged<'_> {
         Some(Reason { member: Some(member.id.clone()), ..reason })
     }
 
-    /// One reason at most: the first that explains the rest.
+    /// Returns only the first problem, which explains any others.
     fn ownership(&self, shown: &GroupPartition) -> Option<Reason> {
         let about = |kind, why| Some(self.about_owner(shown, kind, why));
         let Some(thread) = &shown.owner_thread else {
             return match shown.error.as_str() {
-                "" => about(ReasonKind::NotOwned, "nobody owns it".to_owned()),
-                why => about(ReasonKind::NotOwned, format!("no owner can be told: {why}")),
+                "" => about(ReasonKind::NotOwned, "the partition has no owner".to_owned()),
+                why => about(ReasonKind::NotOwned, format!("cannot read the owner: {why}")),
             };
         };
         let member =
             self.now.members.iter().find(|it| !shown.owner_is_missing && it.id == shown.owner_member);
         let Some(member) = member else {
             let forever =
-                if shown.session_id == 0 { ", and no session holds the node: delete it" } else { "" };
-            let why = format!("its owner {thread} is a thread of no registered member{forever}");
+                if shown.session_id == 0 { ", and the node is not ephemeral: delete it" } else { "" };
+            let why = format!("its owner {thread} is not a registered member{forever}");
             return about(ReasonKind::OwnerGone, why);
         };
         if shown.session_id == 0 {
-            let why = format!("no session holds the node of its owner {thread}: it never goes by itself");
+            let why = format!("the node of its owner {thread} is not ephemeral and will never expire");
             return about(ReasonKind::OwnerWithoutSession, why);
         }
         if shown.session_differs {
             let why = format!(
-                "its owner {thread} holds it by session 0x{:x}, but is registered by 0x{:x}",
+                "its owner {thread} claimed it in session 0x{:x}, but is registered in 0x{:x}",
                 shown.session_id, member.session_id
             );
             return about(ReasonKind::OtherSession, why);
@@ -128,18 +126,18 @@ impl Judged<'_> {
         let index = ConsumerThreadId::parse(thread).map_or(0, |id| id.index());
         match streams_for(member, &shown.topic)? {
             0 => {
-                let why = format!("its owner {thread} does not subscribe to it");
+                let why = format!("its owner {thread} does not subscribe to the topic");
                 Some(self.about_owner(shown, ReasonKind::OwnerNotSubscribed, why))
             }
             streams if index >= streams => {
-                let why = format!("its owner {thread} has {streams} streams for it, from 0");
+                let why = format!("its owner {thread} is not among the member's {streams} streams for the topic");
                 Some(self.about_owner(shown, ReasonKind::NoSuchStream, why))
             }
             _ => None,
         }
     }
 
-    /// An error where it cannot be told.
+    /// Checks the partition's offset. Fails if the log end is unknown.
     fn progress(&self, shown: &GroupPartition) -> Result<Option<Reason>, String> {
         let about = |kind, why| Ok(Some(self.about_offset(shown, kind, why)));
         if shown.owner_thread.is_some() && !shown.error.is_empty() {
@@ -160,7 +158,7 @@ impl Judged<'_> {
             }
             Some(now) => {
                 let why = format!(
-                    "it is {} behind, and the offset {now} that is committed does not move",
+                    "the lag is {}, and the committed offset {now} is not advancing",
                     end - now
                 );
                 about(ReasonKind::OffsetStuck, why)
@@ -168,7 +166,7 @@ impl Judged<'_> {
         }
     }
 
-    /// Whether one of its offsets is at the end of the log, or gets on towards it.
+    /// Whether the offset in either store is at the log end or advancing.
     fn is_read(&self, shown: &GroupPartition, end: i64) -> bool {
         let before = self.before.get(&(shown.topic.as_str(), shown.partition));
         let stores: [fn(&GroupPartition) -> Option<i64>; 2] =
@@ -200,12 +198,12 @@ fn key(shown: &GroupPartition) -> TopicPartition {
     TopicPartition::new(shown.topic.as_str(), shown.partition)
 }
 
-/// The larger one counts, as for who reads on from there.
+/// The larger of the stored offsets, as a member with dual commit reads it.
 fn committed(shown: &GroupPartition) -> Option<i64> {
     shown.committed_zookeeper.max(shown.committed_kafka)
 }
 
-/// How many streams the member has for a topic that exists; none where that cannot be told.
+/// The member's stream count for an existing topic, or `None` if its subscription is unreadable.
 fn streams_for(member: &GroupMember, topic: &str) -> Option<u32> {
     let (filter, streams) = (member.subscription.clone(), member.streams);
     let filtered = match member.pattern.as_str() {
@@ -216,7 +214,7 @@ fn streams_for(member: &GroupMember, topic: &str) -> Option<u32> {
         "black_list" => Subscription::BlackList { filter, streams },
         _ => return None,
     };
-    // a member may have taken in Kafka's own topics, which others keep out of their filters
+    // the member may have `exclude.internal.topics=false`
     let kept_out: &[&str] = if INTERNAL_TOPICS.contains(&topic) { &[] } else { INTERNAL_TOPICS };
     let expanded = Member::expand(member.id.as_str(), &filtered, &[topic.to_owned()], kept_out).ok()?;
     Some(expanded.topics.get(topic).copied().unwrap_or(0))

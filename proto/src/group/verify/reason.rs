@@ -1,59 +1,59 @@
-//! Why a group is not as it should be.
+//! The problems that a verification can find.
 
 use std::fmt;
 
-/// One thing that is wrong.
+/// One problem of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reason {
-    /// What is wrong.
+    /// The kind of problem.
     pub kind: ReasonKind,
-    /// The topic; none where it is about a member or the group.
+    /// The topic, or `None` for a problem of a member or the whole group.
     pub topic: Option<String>,
     /// The partition's number.
     pub partition: Option<i32>,
-    /// The node that shows it, relative to the chroot.
+    /// The affected znode, relative to the chroot.
     pub path: String,
-    /// The member: the owner, as its node names it, or the one that it is about.
+    /// The affected member, or the partition's owner.
     pub member: Option<String>,
-    /// In words, without topic, partition and path.
+    /// A description that omits the topic, partition and path.
     pub why: String,
 }
 
-/// What can be wrong.
+/// The kind of a [`Reason`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum ReasonKind {
-    /// Nobody is registered.
+    /// The group has no registered member.
     NoMember,
-    /// A member's record or filter cannot be used.
+    /// A member's registration or topic filter is invalid.
     MemberUnreadable,
-    /// A registration that no session holds.
+    /// A registration is not ephemeral.
     MemberWithoutSession,
-    /// A partition that nobody owns.
+    /// A partition has no owner.
     NotOwned,
-    /// An owner that is no thread of a registered member.
+    /// The owner is not a registered member.
     OwnerGone,
-    /// An owner node that no session holds.
+    /// The owner node is not ephemeral.
     OwnerWithoutSession,
-    /// An owner node of another session than its member's registration.
+    /// The owner node and the owner's registration belong to different sessions.
     OtherSession,
-    /// An owner that does not subscribe to the topic.
+    /// The owner does not subscribe to the topic.
     OwnerNotSubscribed,
-    /// An owner's thread beyond its number of streams.
+    /// The owner node names a stream that the member does not have.
     NoSuchStream,
-    /// An offset node that holds no number.
+    /// The offset node does not contain a number.
     OffsetUnreadable,
-    /// Records, and no offset.
+    /// The partition has records but no committed offset.
     NoOffset,
-    /// An offset beyond the end of the log.
+    /// The committed offset is beyond the end of the log.
     OffsetBeyondEnd,
-    /// Records that nobody gets on with.
+    /// The partition has lag, and its committed offset does not advance.
     OffsetStuck,
 }
 
 impl ReasonKind {
-    /// Its name for programs, in snake case.
+    /// The machine-readable name, in snake case.
     pub fn name(self) -> &'static str {
         match self {
             Self::NoMember => "no_member",
@@ -72,8 +72,7 @@ impl ReasonKind {
         }
     }
 
-    /// Whether only a commit can mend it, which a healthy group may not be due to make for a whole
-    /// `auto.commit.interval.ms`.
+    /// Whether only a commit can resolve the problem. A healthy group may take `auto.commit.interval.ms` to make one.
     pub fn waits_for_commit(self) -> bool {
         matches!(self, Self::OffsetUnreadable | Self::NoOffset | Self::OffsetBeyondEnd | Self::OffsetStuck)
     }

@@ -35,7 +35,7 @@ fn healthy() -> GroupView {
     }
 }
 
-/// What is wrong with the healthy group once it is damaged, and where that shows.
+/// Damages the healthy group and returns the single resulting problem.
 #[track_caller]
 fn found(damage: impl FnOnce(&mut GroupView)) -> (ReasonKind, String) {
     let (healthy, mut damaged) = (healthy(), healthy());
@@ -53,30 +53,30 @@ fn a_group_whose_partitions_are_owned_and_read_is_good() {
 }
 
 #[test]
-fn each_damage_of_an_owner_is_told_with_its_place() {
+fn each_ownership_problem_is_reported_with_its_path() {
     let of = |damage: fn(&mut GroupPartition)| found(|view| damage(&mut view.partitions[1]));
     let at = "(/consumers/g/owners/t/1)";
     for (damage, kind, why) in [
-        ((|it| it.owner_thread = None) as fn(&mut GroupPartition), ReasonKind::NotOwned, "nobody owns it"),
+        ((|it| it.owner_thread = None) as fn(&mut GroupPartition), ReasonKind::NotOwned, "the partition has no owner"),
         (
             |it| (it.owner_is_missing, it.owner_thread) = (true, Some("g_gone-0".to_owned())),
             ReasonKind::OwnerGone,
-            "its owner g_gone-0 is a thread of no registered member",
+            "its owner g_gone-0 is not a registered member",
         ),
         (
             |it| it.session_id = 0,
             ReasonKind::OwnerWithoutSession,
-            "no session holds the node of its owner g_a-1: it never goes by itself",
+            "the node of its owner g_a-1 is not ephemeral and will never expire",
         ),
         (
             |it| (it.session_id, it.session_differs) = (6, true),
             ReasonKind::OtherSession,
-            "its owner g_a-1 holds it by session 0x6, but is registered by 0x7",
+            "its owner g_a-1 claimed it in session 0x6, but is registered in 0x7",
         ),
         (
             |it| it.owner_thread = Some("g_a-2".to_owned()),
             ReasonKind::NoSuchStream,
-            "its owner g_a-2 has 2 streams for it, from 0",
+            "its owner g_a-2 is not among the member's 2 streams for the topic",
         ),
     ] {
         assert_eq!(of(damage), (kind, format!("t-1: {why} {at}")));
@@ -100,11 +100,11 @@ fn an_owner_must_subscribe_by_name_or_by_its_filter() {
 }
 
 #[test]
-fn an_offset_moves_when_nothing_is_behind_or_more_is_committed_than_before() {
+fn an_offset_must_be_at_the_end_or_advancing() {
     let behind = |it: &mut GroupPartition| it.log_end = Some(9);
     let stuck = found(|view| behind(&mut view.partitions[0]));
     let said =
-        "t-0: it is 4 behind, and the offset 5 that is committed does not move (/consumers/g/offsets/t/0)";
+        "t-0: the lag is 4, and the committed offset 5 is not advancing (/consumers/g/offsets/t/0)";
     assert_eq!(stuck, (ReasonKind::OffsetStuck, said.to_owned()));
     let mut moved = healthy();
     behind(&mut moved.partitions[0]);
@@ -115,7 +115,7 @@ fn an_offset_moves_when_nothing_is_behind_or_more_is_committed_than_before() {
     first.partitions[0].committed_zookeeper = None;
     let mut second = healthy();
     behind(&mut second.partitions[0]);
-    assert!(verify(&first, &second).is_good(), "the first commit is one");
+    assert!(verify(&first, &second).is_good(), "the first commit is progress");
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_partition_with_records_must_have_an_offset_within_its_log() {
 }
 
 #[test]
-fn members_must_be_there_readable_and_held_by_a_session() {
+fn registrations_must_exist_and_be_readable_and_ephemeral() {
     let mut nobody = healthy();
     nobody.members.clear();
     nobody.partitions.clear();
@@ -148,7 +148,7 @@ fn members_must_be_there_readable_and_held_by_a_session() {
 }
 
 #[test]
-fn what_cannot_be_told_is_neither_good_nor_wrong() {
+fn an_incomplete_view_gives_an_unknown_verdict() {
     let mut dark = healthy();
     dark.errors.push("ends of t-0 and 1 more: broker 0 is silent".to_owned());
     dark.partitions.iter_mut().for_each(|it| it.log_end = None);
@@ -160,7 +160,7 @@ fn what_cannot_be_told_is_neither_good_nor_wrong() {
 }
 
 #[test]
-fn partitions_that_nobody_subscribes_to_or_that_are_gone_are_no_concern() {
+fn unsubscribed_and_deleted_partitions_are_ignored() {
     let mut view = healthy();
     let left = GroupPartition { topic: "u".to_owned(), exists: Some(true), ..GroupPartition::default() };
     let gone = GroupPartition { topic: "t".to_owned(), partition: 9, exists: Some(false), ..left.clone() };
@@ -170,14 +170,14 @@ fn partitions_that_nobody_subscribes_to_or_that_are_gone_are_no_concern() {
 
 #[test]
 fn a_store_that_is_not_used_any_more_does_not_hide_the_one_that_moves() {
-    // offsets.storage=kafka without dual.commit.enabled, since something far ahead was left in ZooKeeper
+    // only Kafka is in use, and ZooKeeper has a stale offset that is far ahead
     let mut before = healthy();
     (before.partitions[0].committed_zookeeper, before.partitions[0].committed_kafka) = (Some(900), Some(3));
     before.partitions[0].log_end = Some(1000);
     let mut moved = before.clone();
     moved.partitions[0].committed_kafka = Some(7);
     assert!(verify(&before, &moved).is_good());
-    // a topic that was made again since
+    // the topic has been recreated
     (moved.partitions[0].committed_kafka, moved.partitions[0].log_end) = (Some(9), Some(9));
     assert!(verify(&before, &moved).is_good(), "all read");
     moved.partitions[0].log_end = Some(10);
@@ -186,7 +186,7 @@ fn a_store_that_is_not_used_any_more_does_not_hide_the_one_that_moves() {
     assert_eq!(kinds, [ReasonKind::OffsetBeyondEnd]);
 }
 
-/// So many seconds for members and owners, and for offsets.
+/// Allows 10 s for members and owners, and 65 s for offsets.
 fn looking() -> Looking {
     Looking::new(Duration::from_secs(10), Duration::from_secs(65))
 }
@@ -198,27 +198,27 @@ fn left(looking: &mut Looking, view: &GroupView, at: u64) -> (Vec<ReasonKind>, O
 }
 
 #[test]
-fn an_offset_has_the_time_of_a_commit_to_move_and_a_member_that_of_a_rebalance() {
+fn offsets_and_ownership_have_separate_time_limits() {
     let mut behind = healthy();
     behind.partitions[0].log_end = Some(9);
     let mut looking = looking();
     let stuck = vec![ReasonKind::OffsetStuck];
     assert_eq!(left(&mut looking, &behind, 0), (stuck.clone(), Some(65)));
     assert_eq!(left(&mut looking, &behind, 60), (stuck.clone(), Some(5)));
-    // a rebalance meanwhile has a time of its own
+    // a rebalance has its own time limit
     let mut rebalance = behind.clone();
     rebalance.partitions[1].owner_thread = None;
     let both = vec![ReasonKind::OffsetStuck, ReasonKind::NotOwned];
     assert_eq!(left(&mut looking, &rebalance, 64), (both.clone(), Some(10)));
     assert_eq!(left(&mut looking, &rebalance, 73), (both.clone(), Some(1)));
     assert_eq!(left(&mut looking.clone(), &rebalance, 74), (both, None), "it stays");
-    assert_eq!(left(&mut looking.clone(), &behind, 74), (stuck, None), "it had its time");
+    assert_eq!(left(&mut looking.clone(), &behind, 74), (stuck, None), "the time limit has passed");
     behind.partitions[0].committed_zookeeper = Some(6);
     assert_eq!(left(&mut looking, &behind, 74), (vec![], None), "it has moved at last");
 }
 
 #[test]
-fn what_is_wrong_with_members_or_owners_does_not_wait_for_a_commit() {
+fn an_ownership_problem_does_not_wait_for_a_commit() {
     let mut nobody = healthy();
     nobody.partitions.iter_mut().for_each(|it| (it.owner_thread, it.log_end) = (None, Some(9)));
     let mut at_nobody = looking();
@@ -232,7 +232,7 @@ fn what_is_wrong_with_members_or_owners_does_not_wait_for_a_commit() {
 }
 
 #[test]
-fn records_that_come_late_to_who_had_read_all_are_no_reason() {
+fn late_records_do_not_make_a_caught_up_partition_stuck() {
     let mut looking = looking();
     let mut behind = healthy();
     behind.partitions[0].log_end = Some(9);
@@ -243,7 +243,7 @@ fn records_that_come_late_to_who_had_read_all_are_no_reason() {
 }
 
 #[test]
-fn an_offset_that_could_not_be_read_at_first_has_not_moved_when_it_is() {
+fn an_offset_that_becomes_readable_has_not_advanced() {
     let mut behind = healthy();
     behind.partitions[0].log_end = Some(9);
     let mut dark = behind.clone();
