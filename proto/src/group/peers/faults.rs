@@ -1,5 +1,6 @@
 //! Compares owner nodes with the assignment, and explains the differences.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -115,7 +116,7 @@ pub(super) fn faults(
         };
         found.entry(fault).or_default().insert(tp.clone());
     }
-    let cause = Cause { owners, snapshot, strategy };
+    let cause = Cause { owners, snapshot, strategy, plans: OnceCell::new() };
     let fault = |((member, problem), partitions): ((&str, Problem), BTreeSet<TopicPartition>)| PeerFault {
         likely: cause.of(member, &problem, &partitions),
         member: member.to_owned(),
@@ -130,6 +131,8 @@ struct Cause<'a> {
     owners: &'a Owners,
     snapshot: &'a GroupSnapshot,
     strategy: Strategy,
+    /// The assignment under each strategy, computed once for all faults.
+    plans: OnceCell<[(Strategy, Plan); 3]>,
 }
 
 impl Cause<'_> {
@@ -158,13 +161,13 @@ impl Cause<'_> {
         }
         let its = |owner: &Owner| member_of(&owner.thread) == member;
         let owned: Vec<_> = self.owners.iter().filter(|(_, owner)| its(owner)).map(|(tp, _)| tp).collect();
-        let fits = |strategy: &Strategy| {
-            let plan = strategy.assign_to(self.snapshot, member);
-            owned.iter().all(|tp| plan.contains_key(*tp))
+        let fits = |(_, plan): &&(Strategy, Plan)| {
+            owned.iter().all(|tp| plan.get(*tp).is_some_and(|thread| thread.consumer() == member))
         };
         let all = [Strategy::Range, Strategy::RoundRobinBefore1, Strategy::RoundRobin];
-        match all.into_iter().filter(fits).collect::<Vec<_>>()[..] {
-            [strategy] if strategy != self.strategy => Some(strategy),
+        let plans = self.plans.get_or_init(|| all.map(|strategy| (strategy, strategy.assign(self.snapshot))));
+        match plans.iter().filter(fits).collect::<Vec<_>>()[..] {
+            [&(strategy, _)] if strategy != self.strategy => Some(strategy),
             _ => None,
         }
     }
