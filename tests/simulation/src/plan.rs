@@ -91,7 +91,9 @@ impl Plan {
             channel_timeout: chance.draw(|rng| rng.u64(500..=10_000)),
             fetchers: chance.one_of(&[1, 3, 1]).unwrap_or(1),
             in_flight: handling::draw_in_flight(&how),
-            on_failure: Some(handling::draw_on_failure(&how)).filter(|_| !dead_letters).unwrap_or(OnFailure::DeadLetters),
+            on_failure: Some(handling::draw_on_failure(&how))
+                .filter(|_| !dead_letters)
+                .unwrap_or(OnFailure::DeadLetters),
             pauses: how.once_in(3),
             per_record: None,
         };

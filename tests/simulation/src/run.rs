@@ -148,10 +148,14 @@ async fn whole_run(world: &Rc<World>) -> Option<String> {
     if !world.plan.auto_commit {
         commit_by_hand(world);
     }
-    if let Some(wrong) = until_empty(world, "the offset migration is incomplete", MIGRATION_TIMEOUT, not_migrated).await {
+    if let Some(wrong) =
+        until_empty(world, "the offset migration is incomplete", MIGRATION_TIMEOUT, not_migrated).await
+    {
         return Some(wrong);
     }
-    if let Some(wrong) = until_empty(world, "the group has not recovered", RECOVERY_TIMEOUT, verdict::missing).await {
+    if let Some(wrong) =
+        until_empty(world, "the group has not recovered", RECOVERY_TIMEOUT, verdict::missing).await
+    {
         return Some(wrong);
     }
     let again = world.history.counted("redelivered");

@@ -134,7 +134,9 @@ impl Handler<Record> for Quick {
         match action {
             Action::Panic => panic!("{INJECTED_PANIC}"),
             Action::Fail => return Err("injected handler error".into()),
-            Action::AtOnce | Action::After(_) => shared.history.done(&shared.member, &partition, record.offset()),
+            Action::AtOnce | Action::After(_) => {
+                shared.history.done(&shared.member, &partition, record.offset())
+            }
         }
         Ok(())
     }

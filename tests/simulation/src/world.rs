@@ -198,12 +198,7 @@ impl World {
             }),
             name,
         });
-        self.log(format_args!(
-            "{} starts with {:?}, {:?}",
-            member.name,
-            member.subscribed,
-            member.storage()
-        ));
+        self.log(format_args!("{} starts with {:?}, {:?}", member.name, member.subscribed, member.storage()));
         self.members.borrow_mut().push(Rc::clone(&member));
         let world = Rc::clone(self);
         actix::spawn(async move { world.start(&member).await });

@@ -1,21 +1,20 @@
-//! Seeds that are always run, and some that nobody has run yet.
-
-use std::time::{Duration, Instant};
+//! Runs the simulation on fixed seeds and on new ones.
 
 use troupe_simulation::{Counts, Report, fresh_seed, replay, run};
 
-/// How long fresh seeds are tried, on a machine that is slow or not.
-const FRESH: Duration = Duration::from_secs(10);
+/// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
+/// `cargo sim --from 1`, which prints the counts of each seed.
+const FIXED: [u64; 14] = [2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 17, 19, 20];
 
-/// The run is well, or all of it is told.
-fn expect_well(seed: u64) -> Report {
+/// Runs a seed. On failure, panics with the end of its event log.
+fn check(seed: u64) -> Report {
     let report = run(seed);
     if report.wrong.is_some() {
         let replayed = replay(seed);
-        let told = replayed.trace.len().saturating_sub(200);
+        let tail = replayed.trace.len().saturating_sub(200);
         panic!(
-            "{}\n{replayed}\nsee all of it with: cargo sim --seeds 1 --from {seed}",
-            replayed.trace[told..].join("\n")
+            "{}\n{replayed}\nfor the full log, run: cargo sim --seeds 1 --from {seed}",
+            replayed.trace[tail..].join("\n")
         );
     }
     report
@@ -30,8 +29,8 @@ fn sum(reports: impl IntoIterator<Item = Report>) -> Counts {
 }
 
 #[test]
-fn fixed_seeds_are_well_and_show_what_they_are_to_show() {
-    let counts = sum((1..=30).map(expect_well));
+fn fixed_seeds_pass_and_cover_every_kind_of_event() {
+    let counts = sum(FIXED.map(check));
     for what in [
         "calm runs",
         "troubled runs",
@@ -92,26 +91,29 @@ fn fixed_seeds_are_well_and_show_what_they_are_to_show() {
     }
 }
 
-/// It panicked while the flush of a partition waited for its turn; the next one read where the partition stopped before
-/// that was stored.
+/// The coordinator panics while a final commit is queued. Its replacement must read the offset after that commit.
 #[test]
-fn a_restarted_coordinator_waits_for_the_flush_of_the_last() {
-    expect_well(3041);
+fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
+    check(3041);
 }
 
 #[test]
-fn fresh_seeds_are_well() {
-    let first = fresh_seed();
-    let (began, mut seed) = (Instant::now(), first);
-    while began.elapsed() < FRESH {
-        expect_well(seed);
-        seed += 1;
+fn fresh_seeds_pass() {
+    for seed in (fresh_seed()..).take(3) {
+        check(seed);
     }
-    println!("{} fresh seeds from {first} are well", seed - first);
 }
 
 #[test]
-fn the_same_seed_goes_the_same_way() {
+#[ignore = "long run"]
+fn many_more_seeds_pass() {
+    for seed in (1..=30).filter(|seed| !FIXED.contains(seed)).chain((fresh_seed()..).take(30)) {
+        check(seed);
+    }
+}
+
+#[test]
+fn a_seed_reproduces_its_run() {
     for seed in [3, 55] {
         let (first, second) = (run(seed), replay(seed));
         assert_eq!(first.fingerprint, second.fingerprint, "{first}\n{second}");
