@@ -135,7 +135,7 @@ impl Handler<Record> for Quick {
             Action::Panic => panic!("{INJECTED_PANIC}"),
             Action::Fail => return Err("injected handler error".into()),
             Action::AtOnce | Action::After(_) => {
-                shared.history.done(&shared.member, &partition, record.offset())
+                shared.history.done(&shared.member, &partition, record.offset());
             }
         }
         Ok(())

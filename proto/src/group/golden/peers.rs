@@ -10,12 +10,12 @@ fn reported(case: &Case, ours: Strategy, before_0_11: bool, theirs: &Answer) -> 
     let snapshot = case.snapshot(before_0_11);
     let own = case.members[0].0.clone();
     let mut owners = nodes(case, theirs, &own);
-    for (tp, thread) in ours.assign_to(&snapshot, &own) {
+    for (tp, thread) in ours.assign_to(snapshot, &own) {
         owners.entry(tp).or_insert_with(|| owner(thread.as_str()));
     }
     let settings = Settings { consumer_id: own, strategy: ours, backoff: 1, max_retries: 4, drain: 0 };
     let mut check = PeerCheck::new(settings);
-    check.group_read(0, &snapshot);
+    check.group_read(0, snapshot);
     for _ in 0..2 {
         let due = check.due().unwrap_or_default();
         if let Some((asked, _)) = check.look(due) {
@@ -51,7 +51,7 @@ fn nobody_is_reported_where_the_settings_are_those_of_the_peers() {
     for peer in [V0_8_2, V0_10_2, V1_1] {
         for (strategy, ours) in [("range", Strategy::Range), ("roundrobin", peer.round_robin)] {
             for (case, answer) in peer.answers(strategy).filter(|(_, answer)| answer.failed.is_empty()) {
-                let (check, _) = reported(&case, ours, peer.before_0_11, &answer);
+                let (check, _) = reported(case, ours, peer.before_0_11, &answer);
                 assert_eq!(check.faults(), [], "{}", case.name);
             }
         }
@@ -64,8 +64,8 @@ fn every_partition_planned_differently_is_reported() {
     for (peer, ours) in [(V1_1, Strategy::RoundRobinBefore1), (V0_10_2, Strategy::RoundRobin)] {
         for (case, answer) in peer.answers("roundrobin") {
             let own = &case.members[0].0;
-            let theirs = nodes(&case, &answer, own);
-            let plan = ours.assign(&case.snapshot(peer.before_0_11));
+            let theirs = nodes(case, &answer, own);
+            let plan = ours.assign(case.snapshot(peer.before_0_11));
             let differs = plan.iter().filter(|(tp, thread)| match theirs.get(tp) {
                 Some(owner) => {
                     ConsumerThreadId::parse(&owner.thread).unwrap().consumer() != thread.consumer()
@@ -73,7 +73,7 @@ fn every_partition_planned_differently_is_reported() {
                 None => thread.consumer() != own,
             });
             let differs = differs.count();
-            let (check, about) = reported(&case, ours, peer.before_0_11, &answer);
+            let (check, about) = reported(case, ours, peer.before_0_11, &answer);
             assert_eq!(about, differs, "{}: {:?}", case.name, check.faults());
             groups += usize::from(differs > 0);
         }
@@ -85,8 +85,8 @@ fn every_partition_planned_differently_is_reported() {
 fn members_that_refuse_round_robin_are_all_named_with_the_reason() {
     let mut named = 0;
     for (case, answer) in V0_8_2.answers("roundrobin").filter(|(_, answer)| !answer.failed.is_empty()) {
-        let (check, _) = reported(&case, Strategy::RoundRobinBefore1, true, &answer);
-        let plan = Strategy::RoundRobinBefore1.assign(&case.snapshot(true));
+        let (check, _) = reported(case, Strategy::RoundRobinBefore1, true, &answer);
+        let plan = Strategy::RoundRobinBefore1.assign(case.snapshot(true));
         let mut theirs: Vec<_> = plan.values().map(|thread| thread.consumer().to_owned()).collect();
         theirs.retain(|member| *member != case.members[0].0);
         theirs.sort();
@@ -112,7 +112,7 @@ fn members_that_refuse_round_robin_are_all_named_with_the_reason() {
 fn members_that_consume_transaction_state_are_reported() {
     let mut named = 0;
     for (case, answer) in V0_8_2.answers("range") {
-        let (check, _) = reported(&case, Strategy::Range, false, &answer);
+        let (check, _) = reported(case, Strategy::Range, false, &answer);
         for fault in check.faults() {
             assert!(fault.partitions.iter().all(|tp| &*tp.topic == TRANSACTION_STATE), "{}", case.name);
             named += 1;

@@ -78,6 +78,7 @@ struct Stream {
     trackers: Vec<OffsetTracker>,
     log: std::vec::IntoIter<Logged>,
     keys: BTreeMap<(usize, i64), Option<u8>>,
+    unfinished: BTreeSet<(usize, i64)>,
     running: Vec<(usize, i64)>,
     begun: Vec<(usize, i64)>,
     ended: Vec<(usize, i64)>,
@@ -91,6 +92,7 @@ impl Stream {
             trackers: vec![OffsetTracker::new(0); 3],
             log: log.into_iter(),
             keys: BTreeMap::new(),
+            unfinished: BTreeSet::new(),
             running: Vec::new(),
             begun: Vec::new(),
             ended: Vec::new(),
@@ -113,6 +115,7 @@ impl Stream {
             let tracker = &mut self.trackers[record.partition];
             let place = (record.partition, tracker.reached() + record.gap);
             assert!(tracker.take(place.1));
+            self.unfinished.insert(place);
             self.keys.insert(place, record.key);
             if let Some(place) = self.lanes.take(self.lane(place), place) {
                 self.begin(place);
@@ -123,6 +126,7 @@ impl Stream {
     fn end(&mut self, which: usize) {
         let place = self.running.remove(which % self.running.len());
         assert!(self.trackers[place.0].finish(place.1));
+        self.unfinished.remove(&place);
         self.ended.push(place);
         if let Some(next) = self.lanes.finish(self.lane(place)) {
             self.begin(next);
@@ -132,10 +136,10 @@ impl Stream {
     /// Checks that the acknowledged offset is the first unfinished one.
     fn check_acked(&self) {
         for (number, tracker) in self.trackers.iter().enumerate() {
-            let taken = || self.keys.keys().filter(|place| place.0 == number).map(|place| place.1);
-            let expected = taken().find(|at| !self.ended.contains(&(number, *at)));
+            let places = (number, 0)..(number + 1, 0);
+            let expected = self.unfinished.range(places.clone()).next().map(|place| place.1);
             assert_eq!(tracker.acked(), expected.unwrap_or(tracker.reached()));
-            assert!(taken().all(|at| at < tracker.reached()));
+            assert!(self.keys.range(places).next_back().is_none_or(|(place, _)| place.1 < tracker.reached()));
         }
     }
 

@@ -381,9 +381,7 @@ impl Machine {
 }
 
 #[cfg(test)]
-#[path = "../machine_tests.rs"]
 mod tests;
 
 #[cfg(test)]
-#[path = "../machine_model.rs"]
 mod model;

@@ -241,7 +241,7 @@ mod tests {
                 r#"line 7: ",0,5" has an empty name"#,
                 r#"line 8: "\"t,0,5" has a quote that is not closed"#,
                 r#"line 9: "\"t\"x,0,5" has text after a closing quote"#,
-                r#"line 10: "t,0,6" says otherwise than line 1"#,
+                r#"line 10: "t,0,6" conflicts with line 1"#,
             ]
         );
     }

@@ -130,7 +130,8 @@ impl Judged<'_> {
                 Some(self.about_owner(shown, ReasonKind::OwnerNotSubscribed, why))
             }
             streams if index >= streams => {
-                let why = format!("its owner {thread} is not among the member's {streams} streams for the topic");
+                let why =
+                    format!("its owner {thread} is not among the member's {streams} streams for the topic");
                 Some(self.about_owner(shown, ReasonKind::NoSuchStream, why))
             }
             _ => None,
@@ -157,10 +158,8 @@ impl Judged<'_> {
                 about(ReasonKind::OffsetBeyondEnd, why)
             }
             Some(now) => {
-                let why = format!(
-                    "the lag is {}, and the committed offset {now} is not advancing",
-                    end - now
-                );
+                let why =
+                    format!("the lag is {}, and the committed offset {now} is not advancing", end - now);
                 about(ReasonKind::OffsetStuck, why)
             }
         }

@@ -57,7 +57,11 @@ fn each_ownership_problem_is_reported_with_its_path() {
     let of = |damage: fn(&mut GroupPartition)| found(|view| damage(&mut view.partitions[1]));
     let at = "(/consumers/g/owners/t/1)";
     for (damage, kind, why) in [
-        ((|it| it.owner_thread = None) as fn(&mut GroupPartition), ReasonKind::NotOwned, "the partition has no owner"),
+        (
+            (|it| it.owner_thread = None) as fn(&mut GroupPartition),
+            ReasonKind::NotOwned,
+            "the partition has no owner",
+        ),
         (
             |it| (it.owner_is_missing, it.owner_thread) = (true, Some("g_gone-0".to_owned())),
             ReasonKind::OwnerGone,
@@ -103,8 +107,7 @@ fn an_owner_must_subscribe_by_name_or_by_its_filter() {
 fn an_offset_must_be_at_the_end_or_advancing() {
     let behind = |it: &mut GroupPartition| it.log_end = Some(9);
     let stuck = found(|view| behind(&mut view.partitions[0]));
-    let said =
-        "t-0: the lag is 4, and the committed offset 5 is not advancing (/consumers/g/offsets/t/0)";
+    let said = "t-0: the lag is 4, and the committed offset 5 is not advancing (/consumers/g/offsets/t/0)";
     assert_eq!(stuck, (ReasonKind::OffsetStuck, said.to_owned()));
     let mut moved = healthy();
     behind(&mut moved.partitions[0]);

@@ -43,16 +43,16 @@ fn continuous_triggers_do_not_block_a_rebalance() {
     let mut b = Story::owner_of_two();
     b.triggered(Reason::ConsumersChanged);
     let mut reads = 0;
-    let heard = loop {
+    let effects = loop {
         b.triggered(Reason::ConsumersChanged);
-        let heard = b.group(&[("g_b", 1), ("g_c", 1)], 2);
-        if heard != ["read group"] {
-            break heard;
+        let effects = b.group(&[("g_b", 1), ("g_c", 1)], 2);
+        if effects != ["read group"] {
+            break effects;
         }
         reads += 1;
         assert!(reads < 10);
     };
-    assert_eq!(heard, ["stop a-1"]);
+    assert_eq!(effects, ["stop a-1"]);
     b.stopped("a-1");
     // the triggers that arrived meanwhile still cause a read
     assert_eq!(b.released("a-1"), ["read group"]);
@@ -64,21 +64,21 @@ fn continuous_triggers_do_not_block_a_rebalance() {
 #[test]
 fn a_member_leaves_only_once() {
     let mut b = Story::owner_of_two();
-    assert_eq!(b.told(Input::Shutdown), ["stop a-0 a-1"]);
+    assert_eq!(b.step(Input::Shutdown), ["stop a-0 a-1"]);
     b.stopped("a-0");
     b.stopped("a-1");
     b.released("a-0");
     assert_eq!(b.released("a-1"), ["leave"]);
     assert_eq!(b.owner_is("a-0", Some((SESSION, "g_b-0"))), NOTHING);
-    assert_eq!(b.told(Input::SessionExpired), NOTHING);
-    assert_eq!(Story::new().told(Input::Shutdown), ["leave"]);
+    assert_eq!(b.step(Input::SessionExpired), NOTHING);
+    assert_eq!(Story::new().step(Input::Shutdown), ["leave"]);
 }
 
 /// Even if the expiry event is lost, the old session's nodes must not count as held.
 #[test]
 fn another_session_means_that_the_old_one_is_gone() {
     let mut b = Story::owner_of_two();
-    assert_eq!(b.told(Input::SessionStarted), ["register"]);
+    assert_eq!(b.step(Input::SessionStarted), ["register"]);
     assert_eq!(b.registered(OTHER), ["drop a-0 a-1", "read group"]);
 }
 
@@ -100,7 +100,7 @@ fn a_second_revocation_does_not_wait_for_the_first() {
     assert_eq!(b.triggered(Reason::ConsumersChanged), ["read group"]);
     // a release does not wait for the read
     let partitions = BTreeSet::from([tp("a-1")]);
-    assert_eq!(b.told(Input::Stopped { generation: before, partitions }), ["release a-1"]);
+    assert_eq!(b.step(Input::Stopped { generation: before, partitions }), ["release a-1"]);
     assert_eq!(b.group(&[("g_a", 1), ("g_b", 1), ("g_c", 1)], 2), ["stop a-0"]);
     assert_eq!(b.released("a-1"), NOTHING);
     assert_eq!(b.stopped("a-0"), ["release a-0"]);
@@ -127,13 +127,13 @@ fn a_node_of_our_session_is_ours_whatever_it_says() {
 #[test]
 fn a_rejected_claim_is_retried_after_the_backoff() {
     let mut b = Story::new();
-    b.told(Input::SessionStarted);
+    b.step(Input::SessionStarted);
     b.registered(SESSION);
     for _ in 0..4 {
         assert_eq!(b.group(&[("g_b", 1)], 1), ["claim a-0 for g_b-0"]);
         assert_eq!(b.unknown("a-0"), ["read owner a-0"]);
-        let heard = b.owner_is("a-0", None);
-        assert_eq!(heard, [format!("wake at {}", b.now + 2_000)]);
+        let effects = b.owner_is("a-0", None);
+        assert_eq!(effects, [format!("wake at {}", b.now + 2_000)]);
         assert_eq!(b.rings(2_000), ["read group"]);
     }
     b.group(&[("g_b", 1)], 1);

@@ -1,6 +1,7 @@
 //! Compares assignments with those of the Scala assignors, which `tests/cluster/golden` ran on `cases.jsonl`.
 
 use std::collections::BTreeMap;
+use std::sync::{LazyLock, OnceLock};
 
 use serde_json::Value;
 
@@ -22,25 +23,27 @@ struct Peer {
 }
 
 const V0_8_2: Peer = Peer {
-    answers: include_str!("golden/0.8.2.2.jsonl"),
+    answers: include_str!("0.8.2.2.jsonl"),
     round_robin: Strategy::RoundRobinBefore1,
     before_0_11: true,
 };
-const V0_10_2: Peer = Peer { answers: include_str!("golden/0.10.2.2.jsonl"), ..V0_8_2 };
-const V1_1: Peer = Peer {
-    answers: include_str!("golden/1.1.1.jsonl"),
-    round_robin: Strategy::RoundRobin,
-    before_0_11: false,
-};
+const V0_10_2: Peer = Peer { answers: include_str!("0.10.2.2.jsonl"), ..V0_8_2 };
+const V1_1: Peer =
+    Peer { answers: include_str!("1.1.1.jsonl"), round_robin: Strategy::RoundRobin, before_0_11: false };
 
 /// The assigned threads of each topic, in the format of the recorded output.
 type Threads = BTreeMap<String, String>;
+
+static CASES: LazyLock<Vec<Case>> =
+    LazyLock::new(|| include_str!("cases.jsonl").lines().map(Case::parse).collect());
 
 struct Case {
     name: String,
     exclude_internal: bool,
     topics: BTreeMap<String, Vec<i32>>,
     members: Vec<(String, Registration)>,
+    /// Cached, because compiling the topic filters is slow.
+    snapshots: [OnceLock<GroupSnapshot>; 2],
 }
 
 impl Case {
@@ -51,6 +54,7 @@ impl Case {
         members.sort_by_cached_key(|(id, _)| line.find(&format!("{}:{{", Value::from(id.as_str()))).unwrap());
         Self {
             name: format!("case {}: {}", case["case"], case["about"]),
+            snapshots: Default::default(),
             exclude_internal: case["exclude_internal"].as_bool().unwrap(),
             topics: serde_json::from_value(case["topics"].clone()).unwrap(),
             members: members
@@ -62,7 +66,11 @@ impl Case {
         }
     }
 
-    fn snapshot(&self, before_0_11: bool) -> GroupSnapshot {
+    fn snapshot(&self, before_0_11: bool) -> &GroupSnapshot {
+        self.snapshots[usize::from(before_0_11)].get_or_init(|| self.expand(before_0_11))
+    }
+
+    fn expand(&self, before_0_11: bool) -> GroupSnapshot {
         let all: Vec<_> = self.topics.keys().cloned().collect();
         let kept_out = self.config(before_0_11).kept_out_topics();
         let expand = |(id, record): &(String, Registration)| {
@@ -102,7 +110,7 @@ impl Case {
     }
 
     fn ours(&self, strategy: Strategy, before_0_11: bool) -> Threads {
-        self.threads(&strategy.assign(&self.snapshot(before_0_11)))
+        self.threads(&strategy.assign(self.snapshot(before_0_11)))
     }
 }
 
@@ -112,9 +120,8 @@ struct Answer {
 }
 
 impl Peer {
-    fn answers(&self, strategy: &str) -> impl Iterator<Item = (Case, Answer)> {
-        let cases = include_str!("golden/cases.jsonl").lines();
-        assert_eq!(cases.clone().count(), self.answers.lines().count());
+    fn answers(&self, strategy: &str) -> impl Iterator<Item = (&'static Case, Answer)> {
+        assert_eq!(CASES.len(), self.answers.lines().count());
         let answers = self.answers.lines().map(move |line| {
             let mut line: Value = serde_json::from_str(line).unwrap();
             let answer = &mut line[strategy];
@@ -123,7 +130,7 @@ impl Peer {
                 failed: serde_json::from_value(answer["failed"].take()).unwrap_or_default(),
             }
         });
-        cases.map(Case::parse).zip(answers)
+        CASES.iter().zip(answers)
     }
 }
 
@@ -155,7 +162,7 @@ fn round_robin_matches_scala_from_0_10_2() {
 fn round_robin_matches_scala_0_8_2_where_that_accepts_the_group() {
     let mut refused = 0;
     for (case, answer) in V0_8_2.answers("roundrobin") {
-        if assignor::refused_before_0_10_2(&case.snapshot(true)) {
+        if assignor::refused_before_0_10_2(case.snapshot(true)) {
             assert_eq!(answer.failed.len(), case.members.len(), "{}", case.name);
             assert!(answer.plan.is_empty(), "{}", case.name);
             refused += 1;
@@ -170,7 +177,7 @@ fn round_robin_matches_scala_0_8_2_where_that_accepts_the_group() {
 /// Shows that the cases can distinguish the two variants.
 #[test]
 fn the_round_robin_variants_disagree() {
-    let differ = |(case, _): &(Case, Answer)| {
+    let differ = |(case, _): &(&Case, Answer)| {
         case.ours(Strategy::RoundRobin, false) != case.ours(Strategy::RoundRobinBefore1, false)
     };
     assert!(V1_1.answers("roundrobin").filter(differ).count() > 150);

@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use stateright::{Checker, HasDiscoveries, Model};
 
 use super::Group;
-use super::checking::{
-    COMMITS, CUT, EXPIRY, GROWTH, JOIN, LEAVE, MOVE, NEXT_SESSION, PANIC, PARTING, REMAKE, RESET, RETURN,
-    SCALA_JOINS, SEEK, THEFT, UNREADABLE,
+use super::scenarios::{
+    COMMITS, CUT, EXPIRY, GROWTH, ISOLATION, JOIN, LEAVE, MOVE, NEXT_SESSION, PANIC, RECREATION, RESET,
+    RETURN, SCALA_JOINS, SEEK, THEFT, UNREADABLE,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub enum Mutation {
     /// Rule 12: an ordinary commit may lower the offset.
     CommitLowers,
     /// INV-8: after a reconnect nothing is read again.
-    ReconnectUntold,
+    ReconnectIgnored,
     /// INV-9: a trigger during a revocation is dropped.
     TriggerWhileRevokingForgotten,
 }
@@ -91,12 +91,12 @@ fn found_by(mutation: Mutation) -> (&'static str, Group) {
         Mutation::CutIsAcked => ("INV-4", SCALA_JOINS),
         Mutation::ResetNotStored => ("INV-6: gap", RESET),
         Mutation::AppearedAtEnd => ("INV-6: gap", GROWTH),
-        Mutation::ReadsExtendLease => ("INV-1", PARTING),
+        Mutation::ReadsExtendLease => ("INV-1", ISOLATION),
         Mutation::CachedByName => ("INV-6, INV-8, INV-9", RETURN),
         Mutation::UnreadableStops => ("INV-6, INV-8, INV-9", UNREADABLE),
-        Mutation::ResetNeverLowers => ("INV-6: gap", REMAKE),
+        Mutation::ResetNeverLowers => ("INV-6: gap", RECREATION),
         Mutation::CommitLowers => ("INV-4", SEEK),
-        Mutation::ReconnectUntold => ("INV-6, INV-8, INV-9", CUT),
+        Mutation::ReconnectIgnored => ("INV-6, INV-8, INV-9", CUT),
         Mutation::TriggerWhileRevokingForgotten => ("INV-6, INV-8, INV-9", LEAVE),
     }
 }
@@ -121,30 +121,30 @@ macro_rules! is_found {
 }
 
 is_found! {
-    rule_1_each_starts_when_it_is_claimed: DeliverBeforeClaim,
-    rule_1_what_stays_flows_on: StopEverything,
-    rule_2_no_wait_on_an_old_plan: WaitOnOldPlan,
-    rule_3_a_late_create_counts: LateCreateForgotten,
-    rule_3_an_old_session_does_not_count: OldSessionCounts,
-    rule_4_owned_nodes_are_watched: OwnersUnwatched,
-    rule_5_a_move_is_no_delete: MoveByDelete,
-    rule_7_the_position_is_read_after_the_claim: PositionBeforeClaim,
-    rule_9_the_lease_ends_before_the_session: ExpiryWithinLease,
-    rule_10_commits_are_fenced: UnfencedCommit,
-    rule_3_a_create_of_the_next_session_is_deleted: NextSessionCreateKept,
-    rule_3_a_restart_adopts_what_is_held: RestartForgets,
-    rule_3_a_restart_asks_after_all_that_was_sent: AdoptsWhatIsSeenAtOnce,
-    rule_6_a_revocation_is_bounded: UnboundedRevoke,
-    rule_6_what_is_cut_off_is_handled_again: CutIsAcked,
-    rule_8_a_position_made_is_stored_first: ResetNotStored,
-    rule_8_what_appears_begins_at_its_beginning: AppearedAtEnd,
-    rule_9_reads_do_not_extend_the_lease: ReadsExtendLease,
-    rule_11_a_name_may_come_back_with_other_streams: CachedByName,
-    rule_11_an_unreadable_record_stops_nobody: UnreadableStops,
-    rule_12_an_explicit_reset_lowers: ResetNeverLowers,
-    rule_12_nothing_else_lowers: CommitLowers,
-    inv_8_a_reconnect_reads_again: ReconnectUntold,
-    inv_9_a_trigger_during_a_revocation_counts: TriggerWhileRevokingForgotten,
-    inv_2_delivery_stops_before_the_release: ReleaseWithoutStop,
-    inv_3_the_flush_comes_before_the_release: FlushForgotten,
+    delivery_must_wait_for_the_claim: DeliverBeforeClaim,
+    kept_partitions_must_keep_running: StopEverything,
+    a_trigger_must_end_a_wait: WaitOnOldPlan,
+    a_late_create_counts: LateCreateForgotten,
+    an_old_session_does_not_count: OldSessionCounts,
+    owned_nodes_are_watched: OwnersUnwatched,
+    a_move_must_keep_the_node: MoveByDelete,
+    the_position_is_read_after_the_claim: PositionBeforeClaim,
+    the_lease_ends_before_the_session: ExpiryWithinLease,
+    commits_are_fenced: UnfencedCommit,
+    a_create_of_the_next_session_is_deleted: NextSessionCreateKept,
+    a_restart_adopts_what_is_held: RestartForgets,
+    a_restart_waits_for_pending_requests: AdoptsWhatIsSeenAtOnce,
+    a_revocation_is_bounded: UnboundedRevoke,
+    an_interrupted_record_is_redelivered: CutIsAcked,
+    a_reset_position_is_stored_first: ResetNotStored,
+    an_added_partition_starts_at_its_beginning: AppearedAtEnd,
+    reads_do_not_extend_the_lease: ReadsExtendLease,
+    a_name_may_come_back_with_other_streams: CachedByName,
+    an_unreadable_registration_is_skipped: UnreadableStops,
+    a_reset_lowers_the_offset: ResetNeverLowers,
+    a_commit_never_lowers_the_offset: CommitLowers,
+    a_reconnect_reads_again: ReconnectIgnored,
+    a_trigger_during_a_revocation_counts: TriggerWhileRevokingForgotten,
+    delivery_stops_before_the_release: ReleaseWithoutStop,
+    the_flush_comes_before_the_release: FlushForgotten,
 }

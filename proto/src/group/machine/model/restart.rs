@@ -4,7 +4,7 @@
 //! watches all owner nodes, retrying until it has them all, and adopts those of its session.
 
 use super::super::{Machine, Phase};
-use super::state::{Process, State, settings};
+use super::state::{Process, State, TOPIC, settings};
 use super::{Group, Mutation};
 use crate::TopicPartition;
 use crate::group::{Effect, Generation, Input, Owner, Reason};
@@ -28,8 +28,8 @@ pub fn may_panic(process: &Process) -> bool {
 impl State {
     pub fn panic(&mut self, group: &Group, name: usize) {
         let generation = Generation(self.processes[name].machine.generation().0 + 1);
-        let process = &mut self.processes[name];
-        process.machine = Machine::adopt(settings(name), process.session, generation, []);
+        let process = &mut *self.processes[name];
+        process.machine = Machine::adopt(settings(name), process.session, generation, []).into();
         process.deliveries.clear();
         process.timer = None;
         process.inbox.clear();
@@ -45,8 +45,10 @@ impl State {
     }
 
     pub fn list(&mut self, name: usize) {
-        let partitions: Vec<_> = self.server.tree.partitions().collect();
-        let process = &mut self.processes[name];
+        let partitions: Vec<_> = (0..self.server.tree.partitions + self.removed)
+            .map(|number| TopicPartition::new(TOPIC, number))
+            .collect();
+        let process = &mut *self.processes[name];
         process.listing = Some(Listing { left: partitions.len(), complete: true, nodes: Vec::new() });
         let session = process.session;
         for partition in partitions {
@@ -56,13 +58,13 @@ impl State {
     }
 
     /// Handles an input during the listing. Triggers can be ignored, because a read of the group follows.
-    pub fn told_while_listing(&mut self, group: &Group, name: usize, input: Input) {
-        let process = &mut self.processes[name];
+    pub fn input_while_listing(&mut self, group: &Group, name: usize, input: Input) {
+        let process = &mut *self.processes[name];
         let Some(listing) = &mut process.listing else { return };
         match input {
             Input::SessionExpired => {
                 process.listing = None;
-                process.machine = Machine::new(settings(name));
+                process.machine = Machine::new(settings(name)).into();
                 return;
             }
             Input::OwnerRead { partition, outcome, .. } => {
@@ -88,10 +90,10 @@ impl State {
     }
 
     fn adopt(&mut self, group: &Group, name: usize, nodes: Vec<(TopicPartition, Owner)>) {
-        let process = &mut self.processes[name];
+        let process = &mut *self.processes[name];
         let nodes = if group.breaks(Mutation::RestartForgets) { Vec::new() } else { nodes };
         let generation = process.machine.generation();
-        process.machine = Machine::adopt(settings(name), process.session, generation, nodes);
+        process.machine = Machine::adopt(settings(name), process.session, generation, nodes).into();
         self.input(group, name, Input::Trigger(Reason::Restarted));
     }
 }

@@ -1,16 +1,19 @@
 //! The machine's normal behaviour, step by step. The member under test is `g_b`.
 
+mod regressions;
+mod story;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::super::{Generation, Input, Machine, Phase, Reason};
-use super::story::{NOTHING, OTHER, SESSION, Story, names, tp};
+use self::story::{NOTHING, OTHER, SESSION, Story, names, tp};
+use super::{Effect, Generation, Input, Machine, Phase, Reason};
 use crate::group::{GroupSnapshot, Member, Owner, SessionNumber};
 
 #[test]
 fn a_member_joins_alone() {
     let mut b = Story::new();
-    assert_eq!(b.told(Input::SessionStarted), ["register"]);
+    assert_eq!(b.step(Input::SessionStarted), ["register"]);
     assert_eq!(b.registered(SESSION), ["read group"]);
     assert_eq!(b.group(&[("g_b", 1)], 2), ["claim a-0 for g_b-0", "claim a-1 for g_b-0"]);
     // each partition starts by itself; its owner node is watched from then on
@@ -54,7 +57,7 @@ fn a_partition_that_appears_later_is_marked() {
 #[test]
 fn a_claim_waits_for_the_previous_owner() {
     let mut b = Story::new();
-    b.told(Input::SessionStarted);
+    b.step(Input::SessionStarted);
     b.registered(SESSION);
     b.group(&[("g_b", 1)], 2);
     assert_eq!(b.occupied("a-1", OTHER, "g_c-0"), ["read owner a-1"]);
@@ -83,15 +86,15 @@ fn a_trigger_aborts_the_wait_for_another_owner() {
 #[test]
 fn a_long_wait_is_reported_and_retried() {
     let mut b = Story::new();
-    b.told(Input::SessionStarted);
+    b.step(Input::SessionStarted);
     b.registered(SESSION);
     for _ in 0..4 {
         b.group(&[("g_b", 1)], 1);
         b.occupied("a-0", OTHER, "g_c-0");
         assert_eq!(b.machine.phase(), Phase::Claiming);
-        let heard = b.rings(2_000);
-        assert_eq!(heard.last().map(String::as_str), Some("read group"));
-        assert_eq!(heard.len() == 2, b.now == 8_000, "{heard:?}");
+        let effects = b.rings(2_000);
+        assert_eq!(effects.last().map(String::as_str), Some("read group"));
+        assert_eq!(effects.len() == 2, b.now == 8_000, "{effects:?}");
     }
     b.group(&[("g_b", 1)], 1);
     assert_eq!(b.created("a-0"), ["read owner a-0", "start a-0 for g_b-0"]);
@@ -101,7 +104,7 @@ fn a_long_wait_is_reported_and_retried() {
 #[test]
 fn a_node_with_our_thread_but_of_another_session_is_not_ours() {
     let mut b = Story::new();
-    b.told(Input::SessionStarted);
+    b.step(Input::SessionStarted);
     b.registered(SESSION);
     b.group(&[("g_b", 1)], 1);
     assert_eq!(b.occupied("a-0", OTHER, "g_b-0"), ["read owner a-0", "wake at 2000"]);
@@ -121,7 +124,7 @@ fn a_partition_moves_between_threads_of_one_member() {
 #[test]
 fn a_create_answered_late_is_settled_before_the_next_plan() {
     let mut b = Story::new();
-    b.told(Input::SessionStarted);
+    b.step(Input::SessionStarted);
     b.registered(SESSION);
     b.group(&[("g_b", 1)], 2);
     b.created("a-0");
@@ -137,7 +140,7 @@ fn a_create_answered_late_is_settled_before_the_next_plan() {
 fn a_lost_reply_is_settled_by_reading() {
     let claiming = || {
         let mut b = Story::new();
-        b.told(Input::SessionStarted);
+        b.step(Input::SessionStarted);
         b.registered(SESSION);
         b.group(&[("g_b", 1)], 1);
         assert_eq!(b.unknown("a-0"), ["read owner a-0"]);
@@ -161,13 +164,13 @@ fn an_expiry_during_a_revocation_drops_all_partitions() {
     b.group(&[("g_a", 2), ("g_b", 1)], 2);
     let generation = b.generation();
     b.stopped("a-0");
-    assert_eq!(b.told(Input::SessionExpired), ["drop a-0 a-1"]);
+    assert_eq!(b.step(Input::SessionExpired), ["drop a-0 a-1"]);
     // late results of the old session change nothing
     let partitions = BTreeSet::from([tp("a-1")]);
-    assert_eq!(b.told(Input::Stopped { generation, partitions }), NOTHING);
+    assert_eq!(b.step(Input::Stopped { generation, partitions }), NOTHING);
     assert_eq!(b.released("a-0"), NOTHING);
     assert_eq!(b.created("a-1"), NOTHING);
-    assert_eq!(b.told(Input::SessionStarted), ["register"]);
+    assert_eq!(b.step(Input::SessionStarted), ["register"]);
     assert_eq!(b.registered(OTHER), ["read group"]);
 }
 
@@ -193,18 +196,18 @@ fn the_result_of_an_older_stop_is_ignored() {
     b.triggered(Reason::ConsumersChanged);
     assert_eq!(b.group(&[("g_b", 1), ("g_c", 1)], 2), ["stop a-1"]);
     let partitions = BTreeSet::from([tp("a-1")]);
-    assert_eq!(b.told(Input::Stopped { generation: first, partitions }), NOTHING);
+    assert_eq!(b.step(Input::Stopped { generation: first, partitions }), NOTHING);
     assert_eq!(b.stopped("a-1"), ["release a-1"]);
 }
 
 #[test]
 fn a_shutdown_releases_pending_claims() {
     let mut b = Story::new();
-    b.told(Input::SessionStarted);
+    b.step(Input::SessionStarted);
     b.registered(SESSION);
     b.group(&[("g_b", 1)], 3);
     b.created("a-0");
-    assert_eq!(b.told(Input::Shutdown), ["stop a-0"]);
+    assert_eq!(b.step(Input::Shutdown), ["stop a-0"]);
     assert_eq!(b.created("a-1"), ["release a-1"]);
     assert_eq!(b.occupied("a-2", OTHER, "g_c-0"), NOTHING);
     assert_eq!(b.stopped("a-0"), ["release a-0"]);
@@ -224,8 +227,8 @@ fn a_restarted_coordinator_adopts_its_nodes() {
     let machine = Machine::adopt(machine.settings, SESSION, generation, nodes);
     let mut b = Story { machine, now: 0 };
     assert_eq!(b.triggered(Reason::Restarted), ["read group"]);
-    let heard = b.group(&[("g_b", 1), ("g_c", 1)], 2);
-    assert_eq!(heard, ["release a-1"]);
+    let effects = b.group(&[("g_b", 1), ("g_c", 1)], 2);
+    assert_eq!(effects, ["release a-1"]);
     assert_eq!(b.released("a-1"), ["read owner a-0", "start a-0 for g_b-0"]);
     assert_eq!(b.machine.phase(), Phase::Stable);
 }
@@ -249,7 +252,7 @@ fn a_member_keeps_its_partitions_while_there_are_no_brokers() {
     let generation = b.generation();
     let members = vec![Member { id: "g_b".to_owned(), topics: BTreeMap::from([(Arc::from("a"), 1)]) }];
     let snapshot = GroupSnapshot { members, ..GroupSnapshot::default() };
-    assert_eq!(b.told(Input::GroupRead { generation, outcome: Ok(snapshot) }), ["wake at 2000"]);
+    assert_eq!(b.step(Input::GroupRead { generation, outcome: Ok(snapshot) }), ["wake at 2000"]);
     assert_eq!(names(b.machine.running().map(|(tp, _)| tp)), "a-0 a-1");
     // a new broker ends the backoff early
     assert_eq!(b.triggered(Reason::BrokersChanged), ["read group"]);
@@ -260,7 +263,36 @@ fn a_position_that_cannot_be_read_is_tried_again_after_the_backoff() {
     let mut b = Story::owner_of_two();
     let (generation, why) = (Generation(2), "no leader".to_owned());
     let failed = Input::StartFailed { generation, partition: tp("a-1"), why };
-    assert_eq!(b.told(failed), ["wake at 2000"]);
+    assert_eq!(b.step(failed), ["wake at 2000"]);
     assert_eq!(b.rings(2_000), ["read group"]);
     assert_eq!(b.group(&[("g_b", 1)], 2), ["read owner a-1", "start a-1 for g_b-0"]);
+}
+
+#[test]
+fn a_stop_carries_the_drain_deadline() {
+    let effects = Story::owner_of_two().machine.step(500, Input::Shutdown);
+    assert!(matches!(effects[..], [Effect::Stop { deadline: 4_500, .. }]), "{effects:?}");
+}
+
+#[test]
+fn time_spent_stable_does_not_count_towards_failing() {
+    let mut b = Story::owner_of_two();
+    b.now = 60_000;
+    b.triggered(Reason::PartitionsChanged);
+    b.group(&[("g_b", 1)], 3);
+    b.occupied("a-2", OTHER, "g_c-0");
+    assert_eq!(b.rings(2_000), ["read group"]);
+}
+
+/// The member has abandoned a session that is still alive and holds its registration.
+#[test]
+fn a_blocked_registration_is_retried_after_the_backoff() {
+    let mut b = Story::owner_of_two();
+    b.step(Input::SessionExpired);
+    b.step(Input::SessionStarted);
+    let blocked = Input::Registered { generation: b.generation(), outcome: Err("node exists".to_owned()) };
+    assert_eq!(b.step(blocked), ["wake at 2000"]);
+    assert_eq!(b.triggered(Reason::ConsumersChanged), NOTHING);
+    assert_eq!(b.rings(2_000), ["register"]);
+    assert_eq!(b.registered(OTHER), ["read group"]);
 }

@@ -137,6 +137,7 @@ impl State {
         let Some(session) = self.server.tree.owners.get(tp).map(|owner| owner.session) else { return };
         if by != Some(session) {
             self.stolen.insert((session, tp.clone()));
+            self.restart_scala(|process, _| process.session == session);
         }
         self.delete(tp);
     }
@@ -144,7 +145,9 @@ impl State {
     pub fn set_blindly(&mut self, tp: &TopicPartition, thread: &ConsumerThreadId) {
         let Some(owner) = self.server.tree.owners.get_mut(tp) else { return };
         thread.as_str().clone_into(&mut owner.thread);
-        self.stolen.insert((owner.session, tp.clone()));
+        let session = owner.session;
+        self.stolen.insert((session, tp.clone()));
+        self.restart_scala(|process, _| process.session == session);
         self.fire(&Path::Owner(tp.clone()));
     }
 

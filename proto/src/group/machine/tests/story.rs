@@ -22,7 +22,7 @@ pub fn names<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> St
 }
 
 /// Summarises an effect. All reports except `Failing` are omitted.
-fn say(effect: &Effect) -> Option<String> {
+fn summary(effect: &Effect) -> Option<String> {
     Some(match effect {
         Effect::Register { .. } => "register".to_owned(),
         Effect::ReadGroup { .. } => "read group".to_owned(),
@@ -64,7 +64,7 @@ impl Story {
     /// Registered, alone with one thread, and the owner of `a-0` and `a-1`.
     pub fn owner_of_two() -> Self {
         let mut b = Self::new();
-        b.told(Input::SessionStarted);
+        b.step(Input::SessionStarted);
         b.registered(SESSION);
         b.group(&[("g_b", 1)], 2);
         b.created("a-0");
@@ -73,8 +73,8 @@ impl Story {
         b
     }
 
-    pub fn told(&mut self, input: Input) -> Vec<String> {
-        self.machine.step(self.now, input).iter().filter_map(say).collect()
+    pub fn step(&mut self, input: Input) -> Vec<String> {
+        self.machine.step(self.now, input).iter().filter_map(summary).collect()
     }
 
     pub fn generation(&self) -> Generation {
@@ -83,7 +83,7 @@ impl Story {
 
     pub fn registered(&mut self, session: SessionNumber) -> Vec<String> {
         let generation = self.generation();
-        self.told(Input::Registered { generation, outcome: Ok(session) })
+        self.step(Input::Registered { generation, outcome: Ok(session) })
     }
 
     /// Supplies a snapshot with these members and stream counts, and this many partitions of topic `a`.
@@ -98,15 +98,15 @@ impl Story {
             brokers: 1,
         };
         let generation = self.generation();
-        self.told(Input::GroupRead { generation, outcome: Ok(snapshot) })
+        self.step(Input::GroupRead { generation, outcome: Ok(snapshot) })
     }
 
     pub fn triggered(&mut self, reason: Reason) -> Vec<String> {
-        self.told(Input::Trigger(reason))
+        self.step(Input::Trigger(reason))
     }
 
     pub fn claimed(&mut self, partition: &str, answer: ClaimAnswer) -> Vec<String> {
-        self.told(Input::Claimed { session: SESSION, partition: tp(partition), answer })
+        self.step(Input::Claimed { session: SESSION, partition: tp(partition), answer })
     }
 
     pub fn created(&mut self, partition: &str) -> Vec<String> {
@@ -123,31 +123,31 @@ impl Story {
 
     pub fn owner_is(&mut self, partition: &str, owner: Option<(SessionNumber, &str)>) -> Vec<String> {
         let outcome = Ok(owner.map(|(session, thread)| Owner { session, thread: thread.to_owned() }));
-        self.told(Input::OwnerRead { session: SESSION, partition: tp(partition), outcome })
+        self.step(Input::OwnerRead { session: SESSION, partition: tp(partition), outcome })
     }
 
     pub fn owner_unknown(&mut self, partition: &str) -> Vec<String> {
         let outcome = Err("connection loss".to_owned());
-        self.told(Input::OwnerRead { session: SESSION, partition: tp(partition), outcome })
+        self.step(Input::OwnerRead { session: SESSION, partition: tp(partition), outcome })
     }
 
     pub fn stopped(&mut self, partition: &str) -> Vec<String> {
         let generation = self.generation();
-        self.told(Input::Stopped { generation, partitions: BTreeSet::from([tp(partition)]) })
+        self.step(Input::Stopped { generation, partitions: BTreeSet::from([tp(partition)]) })
     }
 
     pub fn released(&mut self, partition: &str) -> Vec<String> {
-        self.told(Input::Released { session: SESSION, partition: tp(partition), outcome: Ok(()) })
+        self.step(Input::Released { session: SESSION, partition: tp(partition), outcome: Ok(()) })
     }
 
     pub fn not_released(&mut self, partition: &str) -> Vec<String> {
         let outcome = Err("connection loss".to_owned());
-        self.told(Input::Released { session: SESSION, partition: tp(partition), outcome })
+        self.step(Input::Released { session: SESSION, partition: tp(partition), outcome })
     }
 
     pub fn rings(&mut self, later: u64) -> Vec<String> {
         self.now += later;
         let generation = self.generation();
-        self.told(Input::TimerRang { generation })
+        self.step(Input::TimerRang { generation })
     }
 }

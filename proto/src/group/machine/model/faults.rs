@@ -1,7 +1,8 @@
 //! The faults. Each one uses up budget or follows from one that did.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use super::follower::is_read;
 use super::restart::may_panic;
 use super::state::{Note, Path, Process, State};
 use super::{Action, Group, Mutation};
@@ -28,7 +29,7 @@ pub enum Fault {
     /// The process's follower falls behind.
     Lag(usize),
     /// The process's follower loses the leader.
-    Part(usize),
+    Isolate(usize),
     /// The process's follower rejoins the leader within the session.
     Rejoin(usize),
     /// The coordinator panics and is restarted.
@@ -39,7 +40,14 @@ pub enum Fault {
     /// The member restarts with the same id and one more stream.
     ComeBack(usize),
     Grow,
-    Remake(TopicPartition),
+    Shrink,
+    /// The next request fails, after being executed if the flag is set.
+    Timeout(usize, bool),
+    /// The member's registration is deleted. If the flag is set, its client notices that before the watch on `ids`.
+    Deregister(usize, bool),
+    /// All brokers go down, or come back.
+    BrokersDown(bool),
+    Recreate(TopicPartition),
     /// A tool sets the committed offset to the end of the log.
     Seek(TopicPartition),
 }
@@ -61,10 +69,13 @@ impl Group {
         };
         for tp in state.server.tree.owners.keys() {
             push(budget.thefts > 0, Fault::Theft(tp.clone()));
-            push(budget.remakes > 0, Fault::Remake(tp.clone()));
+            push(budget.recreations > 0, Fault::Recreate(tp.clone()));
             push(budget.seeks > 0, Fault::Seek(tp.clone()));
         }
         push(budget.growths > 0, Fault::Grow);
+        push(budget.shrinks > 0 && state.server.tree.partitions > 0, Fault::Shrink);
+        let down = state.server.tree.brokers_down;
+        push(budget.outages > 0 || down, Fault::BrokersDown(!down));
     }
 
     fn faults_of(&self, state: &State, name: usize, process: &Process, actions: &mut Vec<Action>) {
@@ -99,12 +110,18 @@ impl Group {
         push(process.alive && process.lease && process.cut_off && !reads_count, Fault::LeaseRunsOut(name));
         push(process.alive && !session && late_write(process).is_some(), Fault::NewSession(name, true));
         let sent = process.calls.len();
-        for executed in BTreeSet::from([0, sent.min(1), sent]) {
+        let times_out = live && budget.timeouts > 0 && sent > 0 && process.orphans == 0;
+        push(times_out, Fault::Timeout(name, false));
+        push(times_out && !process.cut_off && !is_read(&process.calls[0]), Fault::Timeout(name, true));
+        let deregisters = live && budget.deregistrations > 0 && state.server.tree.ids.contains_key(&name);
+        push(deregisters, Fault::Deregister(name, false));
+        push(deregisters, Fault::Deregister(name, true));
+        for &executed in &[0, 1, sent][..=sent.min(2)] {
             push(live && !process.cut_off && budget.pauses > 0, Fault::LeaseEnds(name, executed));
             push(live && !process.cut_off && budget.cuts > 0, Fault::Cut(name, executed));
         }
         push(live && process.view.is_none() && budget.lags > 0, Fault::Lag(name));
-        push(live && process.view.is_none() && budget.partings > 0, Fault::Part(name));
+        push(live && process.view.is_none() && budget.isolations > 0, Fault::Isolate(name));
         push(live && budget.panics > 0 && may_panic(process), Fault::Panic(name));
         let leaving = process.machine.phase() == Phase::Leaving;
         push(live && !leaving && process.listing.is_none() && budget.leaves > 0, Fault::Leave(name));
@@ -121,7 +138,7 @@ impl State {
             Fault::ComeBack(name) => {
                 self.budget.returns -= 1;
                 let session = self.new_session();
-                self.processes[name] = Process::new(name, self.processes[name].streams + 1, session);
+                self.processes[name] = Process::new(name, self.processes[name].streams + 1, session).into();
                 return;
             }
             Fault::Lag(name) => {
@@ -133,15 +150,26 @@ impl State {
                 self.server.tree.partitions += 1;
                 return self.fire(&Path::Topics);
             }
+            Fault::Shrink => {
+                self.budget.shrinks -= 1;
+                self.removed += 1;
+                self.server.tree.partitions -= 1;
+                return self.fire(&Path::Topics);
+            }
+            Fault::BrokersDown(down) => {
+                self.budget.outages -= u8::from(down);
+                self.server.tree.brokers_down = down;
+                self.fire(&Path::Topics);
+            }
             Fault::Theft(tp) => {
                 self.budget.thefts -= 1;
                 self.delete_blindly(None, &tp);
             }
-            Fault::Remake(tp) => {
-                self.budget.remakes -= 1;
+            Fault::Recreate(tp) => {
+                self.budget.recreations -= 1;
                 self.ends.insert(tp.clone(), 0);
                 self.delivered.remove(&tp);
-                self.remade.insert(tp);
+                self.recreated.insert(tp);
             }
             Fault::Seek(tp) => {
                 self.budget.seeks -= 1;
@@ -160,7 +188,7 @@ impl State {
                 self.budget.crashes -= 1;
                 self.processes[name].alive = false;
                 self.lose_watches(name);
-                self.rest(name);
+                self.clear_process(name);
             }
             Fault::LeaseEnds(name, executed) => {
                 self.budget.pauses -= 1;
@@ -170,8 +198,8 @@ impl State {
                 self.processes[name].lease = false;
             }
             Fault::LeaseRunsOut(name) => self.processes[name].lease = false,
-            Fault::Part(name) => {
-                self.budget.partings -= 1;
+            Fault::Isolate(name) => {
+                self.budget.isolations -= 1;
                 self.fall_behind(name);
                 self.processes[name].cut_off = true;
             }
@@ -201,6 +229,20 @@ impl State {
                 self.budget.cuts -= 1;
                 self.reconnect(group, name, executed);
             }
+            Fault::Timeout(name, executed) => {
+                self.budget.timeouts -= 1;
+                let call = self.processes[name].calls.pop_front().expect("a pending request");
+                if executed {
+                    self.execute(group, name, call.clone());
+                }
+                self.processes[name].inbox.extend(lost(call).map(Note::Input));
+            }
+            Fault::Deregister(name, noticed) => {
+                self.budget.deregistrations -= 1;
+                self.server.tree.ids.remove(&name);
+                self.processes[name].inbox.extend(noticed.then_some(Note::Input(Input::RegistrationMissing)));
+                self.fire(&Path::Ids);
+            }
             Fault::Panic(name) => {
                 self.budget.panics -= 1;
                 self.panic(group, name);
@@ -217,7 +259,7 @@ impl State {
             let _ = self.execute(group, name, call.clone());
         }
         self.lose_watches(name);
-        let process = &mut self.processes[name];
+        let process = &mut *self.processes[name];
         process.view = None;
         process.cut_off = false;
         let orphans = std::mem::take(&mut process.orphans);
@@ -229,7 +271,7 @@ impl State {
         process.inbox.push_back(Note::Input(Input::Reconnected));
         let session = process.session;
         let reads = process.watched.iter().map(|tp| Effect::ReadOwner { session, partition: tp.clone() });
-        if !group.breaks(Mutation::ReconnectUntold) {
+        if !group.breaks(Mutation::ReconnectIgnored) {
             process.calls = reads.collect();
         }
     }
@@ -256,7 +298,7 @@ impl State {
         let orphans = self.processes[name].orphans;
         let write = late_write(&self.processes[name]).filter(|_| late);
         let made = write.and_then(|write| self.execute_in(session, write));
-        let process = &mut self.processes[name];
+        let process = &mut *self.processes[name];
         process.session = session;
         process.lease = true;
         process.view = None;
@@ -292,6 +334,7 @@ fn late_write(process: &Process) -> Option<Effect> {
 
 fn is_answer(input: &Input) -> bool {
     !matches!(input, Input::Trigger(_) | Input::SessionStarted | Input::SessionExpired | Input::Reconnected)
+        && *input != Input::RegistrationMissing
 }
 
 pub fn session_of(call: &Effect) -> Option<SessionNumber> {

@@ -45,7 +45,7 @@ impl State {
 
     /// Checks that starting at `next` skips nothing. In a recreated log, a reset will correct the position.
     fn check_begins(&mut self, group: &Group, tp: &TopicPartition, next: u8) {
-        if next > self.due(group, tp, next) && !self.remade.contains(tp) {
+        if next > self.due(group, tp, next) && !self.recreated.contains(tp) {
             self.broken.insert("INV-6: gap");
         }
     }
@@ -73,7 +73,7 @@ impl State {
     }
 
     fn reset(&mut self, group: &Group, name: usize, tp: &TopicPartition, next: u8) {
-        self.remade.remove(tp);
+        self.recreated.remove(tp);
         if let Some(delivery) = self.processes[name].deliveries.get_mut(tp) {
             delivery.next = next;
             delivery.stage = Stage::Delivering;
@@ -150,7 +150,7 @@ impl State {
             Resolution::Lost if unfenced => delivery.next,
             Resolution::Lost => return,
         };
-        let beyond = value > self.delivered.get(tp).copied().unwrap_or(0) && !self.remade.contains(tp);
+        let beyond = value > self.delivered.get(tp).copied().unwrap_or(0) && !self.recreated.contains(tp);
         if stored.is_some_and(|stored| value < stored) || beyond {
             self.broken.insert("INV-4");
         }

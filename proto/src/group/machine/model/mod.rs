@@ -8,28 +8,19 @@
 //! `scenarios` searches small groups systematically, and `walks` samples long runs of larger ones. `properties` defines
 //! what must hold, and `mutations` breaks each rule to show that the checker notices.
 
-#[path = "machine_model/checking.rs"]
-mod checking;
-#[path = "machine_model/driver.rs"]
 mod driver;
-#[path = "machine_model/faults.rs"]
 mod faults;
-#[path = "machine_model/follower.rs"]
 mod follower;
-#[path = "machine_model/legacy.rs"]
-mod legacy;
-#[path = "machine_model/mutations.rs"]
 mod mutations;
-#[path = "machine_model/offsets.rs"]
 mod offsets;
-#[path = "machine_model/properties.rs"]
 mod properties;
-#[path = "machine_model/restart.rs"]
 mod restart;
-#[path = "machine_model/server.rs"]
+mod scala;
+mod scenarios;
 mod server;
-#[path = "machine_model/state.rs"]
+mod shared;
 mod state;
+mod walks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,6 +30,7 @@ use crate::TopicPartition;
 use crate::group::Phase;
 use faults::Fault;
 use mutations::Mutation;
+use shared::Shared;
 use state::{Budget, Process, Server, Stage, State};
 
 /// A scenario: the initial group and the faults that may occur.
@@ -109,14 +101,15 @@ impl Group {
     fn first(&self) -> State {
         let mut state = State {
             processes: Vec::new(),
-            server: Server::default(),
+            server: Server::default().into(),
             budget: Budget::default(),
             ends: BTreeMap::new(),
-            remade: BTreeSet::new(),
+            recreated: BTreeSet::new(),
             repeated: BTreeSet::new(),
             delivered: BTreeMap::new(),
             stolen: BTreeSet::new(),
             broken: BTreeSet::new(),
+            removed: 0,
             faulty: false,
         };
         // watches and caches are set up while joining, so only these mutations apply already
@@ -156,7 +149,7 @@ impl Group {
         let busy = calls || steps;
         for (name, process) in state.processes.iter().enumerate().filter(|(_, process)| process.alive) {
             if process.scala.is_some() {
-                legacy::actions(self, state, name, busy, actions);
+                scala::actions(self, state, name, busy, actions);
                 continue;
             }
             let next = process.calls.front();
@@ -182,7 +175,7 @@ impl Group {
             self.moves_of_deliveries(state, name, actions);
         }
         if state.budget.appends > 0 {
-            let known = |tp: &TopicPartition| !state.remade.contains(tp);
+            let known = |tp: &TopicPartition| !state.recreated.contains(tp);
             actions.extend(state.server.tree.partitions().filter(known).map(Action::Append));
         }
     }
@@ -255,15 +248,15 @@ impl State {
     fn join(&mut self, group: &Group, streams: u32) {
         let (session, name) = (self.new_session(), self.processes.len());
         self.processes.push(match group.scala.contains(&name) {
-            true => Process::scala(name, streams, session),
-            false => Process::new(name, streams, session),
+            true => Process::scala(name, streams, session).into(),
+            false => Process::new(name, streams, session).into(),
         });
     }
 
     fn execute_next(&mut self, group: &Group, name: usize) {
         let Some(call) = self.processes[name].calls.pop_front() else { return };
         let answer = self.execute(group, name, call);
-        let process = &mut self.processes[name];
+        let process = &mut *self.processes[name];
         if process.orphans > 0 {
             process.orphans -= 1;
         } else {
@@ -273,19 +266,19 @@ impl State {
 }
 
 impl Model for Group {
-    type State = State;
+    type State = Shared<State>;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<State> {
-        vec![self.first()]
+    fn init_states(&self) -> Vec<Self::State> {
+        vec![self.first().into()]
     }
 
-    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+    fn actions(&self, state: &Self::State, actions: &mut Vec<Action>) {
         self.moves(state, actions);
         self.faults(state, actions);
     }
 
-    fn next_state(&self, last: &State, action: Action) -> Option<State> {
+    fn next_state(&self, last: &Self::State, action: Action) -> Option<Self::State> {
         let mut state = last.clone();
         self.act(&mut state, action);
         Some(state)

@@ -122,5 +122,4 @@ pub(super) fn refused_before_0_10_2(snapshot: &GroupSnapshot) -> bool {
 }
 
 #[cfg(test)]
-#[path = "assignor_tests.rs"]
 mod tests;

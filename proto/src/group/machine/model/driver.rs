@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::super::Machine;
-use super::super::tests::checks::is_stale;
 use super::faults::{lost, session_of};
-use super::legacy::Scala;
+use super::properties::is_stale;
+use super::scala::Scala;
 use super::state::{Delivery, Note, PATIENCE, Stage, State, settings};
 use super::{Group, Mutation};
 use crate::TopicPartition;
@@ -15,13 +15,6 @@ impl State {
     /// Handles the next item in a process's inbox.
     pub fn take(&mut self, group: &Group, name: usize) {
         match self.processes[name].inbox.pop_front() {
-            Some(Note::Input(Input::StartFailed { generation, partition, why })) => {
-                let deliveries = &mut self.processes[name].deliveries;
-                if deliveries.get(&partition).is_some_and(|it| it.stage == Stage::Positioning) {
-                    deliveries.remove(&partition);
-                    self.input(group, name, Input::StartFailed { generation, partition, why });
-                }
-            }
             Some(Note::Input(input)) => self.input(group, name, input),
             // adoption rereads the listed nodes
             Some(Note::OwnerChanged(_)) if self.processes[name].listing.is_some() => {}
@@ -38,23 +31,28 @@ impl State {
 
     pub fn input(&mut self, group: &Group, name: usize, input: Input) {
         if self.processes[name].listing.is_some() {
-            return self.told_while_listing(group, name, input);
+            return self.input_while_listing(group, name, input);
         }
-        let Some(input) = self.bent(group, name, input) else { return };
-        let before = self.processes[name].machine.clone();
-        let effects = self.processes[name].machine.step(0, input.clone());
-        let machine = &self.processes[name].machine;
-        if is_stale(&input, &before) && (*machine != before || !effects.is_empty()) {
+        let Some(input) = self.mutated(group, name, input) else { return };
+        let process = &mut *self.processes[name];
+        let phase = process.machine.phase();
+        let unchanged = is_stale(&input, &process.machine).then(|| process.machine.clone());
+        if let (Input::StartFailed { partition, .. }, None) = (&input, &unchanged) {
+            process.deliveries.remove(partition);
+        }
+        let effects = process.machine.step(0, input);
+        if unchanged.is_some_and(|before| process.machine != before || !effects.is_empty()) {
             self.broken.insert("INV-10");
         }
         for effect in effects {
-            self.check_effect(name, before.phase(), &effect);
+            self.check_effect(name, phase, &effect);
             self.perform(group, name, effect);
         }
+        self.check_running(name);
     }
 
     /// Applies the mutation, if any, to an input.
-    fn bent(&self, group: &Group, name: usize, input: Input) -> Option<Input> {
+    fn mutated(&self, group: &Group, name: usize, input: Input) -> Option<Input> {
         let machine = &self.processes[name].machine;
         match (group.mutation, input) {
             (Some(Mutation::WaitOnOldPlan), Input::Trigger(_)) if machine.phase() == Phase::Claiming => None,
@@ -63,7 +61,7 @@ impl State {
             {
                 None
             }
-            (Some(Mutation::ReconnectUntold), Input::Reconnected) => None,
+            (Some(Mutation::ReconnectIgnored), Input::Reconnected) => None,
             (Some(Mutation::LateCreateForgotten), Input::Claimed { answer: ClaimAnswer::Created, .. })
                 if machine.phase() != Phase::Claiming =>
             {
@@ -78,7 +76,7 @@ impl State {
     }
 
     fn perform(&mut self, group: &Group, name: usize, effect: Effect) {
-        let process = &mut self.processes[name];
+        let process = &mut *self.processes[name];
         match effect {
             Effect::Stop { generation, partitions, .. } => {
                 for tp in partitions {
@@ -115,7 +113,7 @@ impl State {
 
     /// Fails the requests for an expired session without sending them.
     fn refuse(&mut self, name: usize) {
-        let process = &mut self.processes[name];
+        let process = &mut *self.processes[name];
         let session = process.session;
         let ended = |call: &Effect| session_of(call).is_some_and(|it| it != session);
         while process.calls.back().is_some_and(ended) {
@@ -124,7 +122,7 @@ impl State {
     }
 
     fn request(&mut self, group: &Group, name: usize, effect: Effect) {
-        let process = &mut self.processes[name];
+        let process = &mut *self.processes[name];
         match &effect {
             Effect::Claim { session, partition, thread } if group.breaks(Mutation::DeliverBeforeClaim) => {
                 let delivery = Delivery::new(*session, thread.clone(), Stage::Delivering);
@@ -180,12 +178,12 @@ impl State {
         let session = self.processes[name].session;
         self.lose_watches(name);
         self.end_session(session);
-        self.rest(name);
+        self.clear_process(name);
     }
 
     /// Clears a dead process, so that its history does not multiply the states.
-    pub fn rest(&mut self, name: usize) {
-        let process = &mut self.processes[name];
+    pub fn clear_process(&mut self, name: usize) {
+        let process = &mut *self.processes[name];
         process.calls.clear();
         process.inbox.clear();
         process.late.clear();
@@ -198,7 +196,7 @@ impl State {
         process.timer = None;
         process.early.clear();
         process.cached.clear();
-        process.machine = Machine::new(settings(name));
+        process.machine = Machine::new(settings(name)).into();
         if let Some(scala) = &mut process.scala {
             **scala = Scala::default();
         }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Group;
-use super::state::{Path, Stage as DeliveryStage, State, id};
+use super::state::{Path, Process, Stage as DeliveryStage, State, id};
 use crate::TopicPartition;
 use crate::group::ClaimAnswer;
 use crate::group::assignor::Plan;
@@ -45,7 +45,7 @@ pub struct Scala {
 }
 
 impl Scala {
-    pub fn is_told(&mut self, path: &Path) {
+    pub fn notify(&mut self, path: &Path) {
         let watches = self.stage != Stage::Registering && matches!(path, Path::Ids | Path::Topics);
         self.dirty |= watches;
     }
@@ -70,6 +70,18 @@ impl Scala {
 impl State {
     fn scala(&mut self, name: usize) -> &mut Scala {
         self.processes[name].scala.as_mut().expect("a Scala member")
+    }
+
+    /// Makes a matching member rebalance, and returns whether there is one. This stands for the operator: a Scala member
+    /// neither notices a changed owner node nor recovers after its last attempt.
+    pub fn restart_scala(&mut self, matches: impl Fn(&Process, &Scala) -> bool) -> bool {
+        let mut processes = self.processes.iter();
+        let found =
+            processes.position(|it| it.alive && it.scala.as_ref().is_some_and(|scala| matches(it, scala)));
+        if let Some(name) = found {
+            self.scala(name).dirty = true;
+        }
+        found.is_some()
     }
 
     pub fn scala_steps(&mut self, name: usize) {

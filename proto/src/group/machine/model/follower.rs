@@ -39,7 +39,7 @@ impl State {
 
     /// Updates the follower's view to the leader's current state. The follower keeps lagging afterwards.
     pub fn see(&mut self, name: usize) {
-        let process = &mut self.processes[name];
+        let process = &mut *self.processes[name];
         if let Some(view) = &mut process.view {
             view.tree.clone_from(&self.server.tree);
             view.changed.clear();
@@ -73,13 +73,19 @@ impl State {
 
     pub fn fire(&mut self, path: &Path) {
         for (name, process) in self.processes.iter_mut().enumerate() {
+            let watches = self.server.watches.remove(&(name, path.clone()));
+            // leaves an unaffected process shared
+            if !watches && process.view.is_none() && process.scala.is_none() {
+                continue;
+            }
+            let process = &mut **process;
             if let Some(view) = &mut process.view {
                 view.changed.insert(path.clone());
             }
             if let Some(scala) = process.scala.as_mut().filter(|_| process.alive) {
-                scala.is_told(path);
+                scala.notify(path);
             }
-            if !self.server.watches.remove(&(name, path.clone())) {
+            if !watches {
                 continue;
             }
             match &mut process.view {

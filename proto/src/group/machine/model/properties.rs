@@ -4,45 +4,48 @@ use std::collections::BTreeMap;
 
 use stateright::Property;
 
-use super::super::Holding;
+use super::super::{Holding, Machine};
 use super::Group;
+use super::shared::Shared;
 use super::state::{Path, Process, Stage, State};
 use crate::TopicPartition;
-use crate::group::{Effect, Owner, Phase, SessionNumber, Strategy};
+use crate::group::{Effect, Input, Owner, Phase, SessionNumber, Strategy};
 
 /// The properties that must hold in every state.
 pub fn properties() -> Vec<Property<Group>> {
     vec![
-        Property::always("INV-1", |_, state: &State| state.only_owners_deliver()),
-        Property::always("INV-2, INV-3", |_, state: &State| !state.broken.contains("INV-2")),
-        Property::always("INV-4", |_, state: &State| !state.broken.contains("INV-4")),
-        Property::always("INV-6: twice", |_, state: &State| !state.broken.contains("INV-6: twice")),
-        Property::always("INV-6: gap", |_, state: &State| !state.broken.contains("INV-6: gap")),
-        Property::always("INV-6, INV-8, INV-9", |_, state: &State| !state.is_quiet() || state.is_whole()),
-        Property::always("INV-7", |_, state: &State| !state.broken.contains("INV-7")),
-        Property::always("INV-10", |_, state: &State| !state.broken.contains("INV-10")),
-        Property::always("INV-11", |_, state: &State| !state.is_quiet() || state.nodes_are_planned()),
-        Property::always("rule 1", |_, state: &State| {
+        Property::always("INV-1", |_, state: &Shared<State>| state.only_owners_deliver()),
+        Property::always("INV-2, INV-3", |_, state: &Shared<State>| !state.broken.contains("INV-2")),
+        Property::always("INV-4", |_, state: &Shared<State>| !state.broken.contains("INV-4")),
+        Property::always("INV-6: twice", |_, state: &Shared<State>| !state.broken.contains("INV-6: twice")),
+        Property::always("INV-6: gap", |_, state: &Shared<State>| !state.broken.contains("INV-6: gap")),
+        Property::always("INV-6, INV-8, INV-9", |_, state: &Shared<State>| {
+            !state.is_quiet() || state.is_converged()
+        }),
+        Property::always("INV-7", |_, state: &Shared<State>| !state.broken.contains("INV-7")),
+        Property::always("INV-10", |_, state: &Shared<State>| !state.broken.contains("INV-10")),
+        Property::always("INV-11", |_, state: &Shared<State>| !state.is_quiet() || state.nodes_are_planned()),
+        Property::always("rule 1", |_, state: &Shared<State>| {
             !state.broken.iter().any(|what| what.starts_with("rule 1"))
         }),
-        Property::always("rule 2", |_, state: &State| !state.broken.contains("rule 2")),
-        Property::always("rule 5", |_, state: &State| !state.broken.contains("rule 5")),
-        Property::always("rule 6", |_, state: &State| !state.broken.contains("rule 6")),
+        Property::always("rule 2", |_, state: &Shared<State>| !state.broken.contains("rule 2")),
+        Property::always("rule 5", |_, state: &Shared<State>| !state.broken.contains("rule 5")),
+        Property::always("rule 6", |_, state: &Shared<State>| !state.broken.contains("rule 6")),
     ]
 }
 
 /// A situation that a scenario must reach, so that it cannot pass vacuously.
 pub fn wanted(what: &'static str) -> Property<Group> {
-    let condition: fn(&Group, &State) -> bool = match what {
+    let condition: fn(&Group, &Shared<State>) -> bool = match what {
         "takeover" => |_, state| {
             let crashed = state.processes.iter().any(|process| !process.alive);
-            crashed && state.is_quiet() && state.is_whole()
+            crashed && state.is_quiet() && state.is_converged()
         },
         "new session" => |_, state| {
             let sessions = i64::try_from(state.processes.len()).expect("few");
-            state.server.last_session > sessions && state.is_quiet() && state.is_whole()
+            state.server.last_session > sessions && state.is_quiet() && state.is_converged()
         },
-        "whole" => |_, state| state.is_quiet() && state.is_whole(),
+        "converged" => |_, state| state.is_quiet() && state.is_converged(),
         "conflict" => |_, state| state.processes.iter().any(|process| !process.machine.waiting.is_empty()),
         "move" => |_, state| {
             let mut calls = state.processes.iter().flat_map(|process| &process.calls);
@@ -60,7 +63,7 @@ pub fn wanted(what: &'static str) -> Property<Group> {
 }
 
 fn wanted_fault(what: &'static str) -> Property<Group> {
-    let condition: fn(&Group, &State) -> bool = match what {
+    let condition: fn(&Group, &Shared<State>) -> bool = match what {
         "stale read" => |_, state| {
             let behind = |name| *state.look(name) != state.server.tree;
             let mut members = state.processes.iter().enumerate();
@@ -74,7 +77,7 @@ fn wanted_fault(what: &'static str) -> Property<Group> {
             let all = state.processes.iter().all(|process| process.lease && !process.cut_off);
             let sessions = i64::try_from(state.processes.len()).expect("few");
             let same = state.server.last_session == sessions;
-            all && same && state.budget.partings == 0 && state.is_quiet() && state.is_whole()
+            all && same && state.budget.isolations == 0 && state.is_quiet() && state.is_converged()
         },
         "adoption" => |_, state| {
             state.budget.panics == 0
@@ -91,12 +94,12 @@ fn wanted_fault(what: &'static str) -> Property<Group> {
             deliveries.any(|delivery| matches!(delivery.stage, Stage::Storing(_)))
         },
         "lowered" => |_, state| {
-            state.budget.remakes == 0
-                && state.remade.is_empty()
+            state.budget.recreations == 0
+                && state.recreated.is_empty()
                 && state.server.tree.stored.values().any(|it| *it == 0)
         },
-        "growth" => |_, state| state.budget.growths == 0 && state.is_quiet() && state.is_whole(),
-        "return" => |_, state| state.budget.returns == 0 && state.is_quiet() && state.is_whole(),
+        "growth" => |_, state| state.budget.growths == 0 && state.is_quiet() && state.is_converged(),
+        "return" => |_, state| state.budget.returns == 0 && state.is_quiet() && state.is_converged(),
         "another's set" => |_, state| {
             let theirs = |process: &Process, owner: &Owner| {
                 owner.session == process.session
@@ -131,6 +134,9 @@ impl State {
     /// Whether the group has nothing left to do. A timer counts as pending work only after a fault, for a backoff or an
     /// unwatched wait. Without a fault, the group must converge without timers.
     pub fn is_quiet(&self) -> bool {
+        if self.server.tree.brokers_down || !self.processes.iter().all(|process| process.is_idle()) {
+            return false;
+        }
         let draining = |stage: Stage| stage != Stage::Delivering;
         self.processes.iter().enumerate().all(|(name, process)| {
             let watched =
@@ -142,15 +148,14 @@ impl State {
             };
             let timer = self.faulty && process.timer_is_due() && needed;
             let session = self.server.sessions.contains(&process.session);
-            process.is_idle()
-                && !process.deliveries.values().any(|delivery| draining(delivery.stage))
+            !process.deliveries.values().any(|delivery| draining(delivery.stage))
                 && !timer
                 && process.alive == session
         })
     }
 
     /// Whether every partition is owned and delivered as assigned.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_converged(&self) -> bool {
         let mut delivered: BTreeMap<_, _> = self
             .processes
             .iter()
@@ -160,9 +165,11 @@ impl State {
         for scala in self.processes.iter().filter_map(|process| process.scala.as_ref()) {
             delivered.extend(scala.owned().map(|(tp, thread)| (tp.clone(), thread.clone())));
         }
-        let settled = |it: &Process| it.scala.is_some() || it.machine.phase() == Phase::Stable;
+        let settled = |it: &Shared<Process>| it.scala.is_some() || it.machine.phase() == Phase::Stable;
         let plan = Strategy::Range.assign(&self.server.tree.snapshot());
+        let alive = (0..self.processes.len()).filter(|name| self.processes[*name].alive);
         delivered == plan
+            && alive.eq(self.server.tree.ids.keys().copied())
             && plan.keys().eq(self.server.tree.owners.keys())
             && self.processes.iter().filter(|process| process.alive).all(settled)
     }
@@ -212,6 +219,13 @@ impl State {
             {
                 "INV-10"
             }
+            Effect::Drop { partitions, why } if why != "session expired" => {
+                let owned = |tp| process.deliveries.get(tp).is_some_and(|delivery| self.owns(delivery, tp));
+                match partitions.iter().any(owned) {
+                    true => "rule 1: owned but dropped",
+                    false => return,
+                }
+            }
             Effect::Stop { partitions, .. } => {
                 let stays = |tp: &TopicPartition| {
                     let running = process.deliveries.get(tp).map(|delivery| &delivery.thread);
@@ -227,6 +241,15 @@ impl State {
         self.broken.insert(wrong);
     }
 
+    /// Checks that the machine and its driver agree on the running partitions.
+    pub fn check_running(&mut self, name: usize) {
+        let process = &self.processes[name];
+        let started = process.deliveries.iter().filter(|(_, it)| !matches!(it.stage, Stage::Draining(_)));
+        if !process.machine.running().eq(started.map(|(tp, delivery)| (tp, &delivery.thread))) {
+            self.broken.insert("rule 1: running differs from started");
+        }
+    }
+
     /// Checks that an owner deletes its node only to release the partition.
     pub fn check_released(&mut self, name: usize, session: SessionNumber, tp: &TopicPartition) {
         let machine = &self.processes[name].machine;
@@ -234,5 +257,21 @@ impl State {
         if asked && machine.held.get(tp) != Some(&Holding::Releasing) {
             self.broken.insert("rule 5");
         }
+    }
+}
+
+/// Whether `input` is a result that the machine no longer waits for.
+pub fn is_stale(input: &Input, machine: &Machine) -> bool {
+    match input {
+        Input::Registered { generation, .. }
+        | Input::GroupRead { generation, .. }
+        | Input::TimerRang { generation } => *generation != machine.generation(),
+        Input::Claimed { session, .. }
+        | Input::Released { session, .. }
+        | Input::OwnerRead { session, .. } => Some(*session) != machine.session(),
+        Input::StartFailed { generation, partition, .. } => {
+            !matches!(machine.held.get(partition), Some(Holding::Running { since, .. }) if since == generation)
+        }
+        _ => false,
     }
 }

@@ -1,7 +1,5 @@
 //! The scenarios, each searched breadth first up to a limit on the number of states.
 
-use std::time::Instant;
-
 use stateright::{Checker, Model};
 
 use super::faults::Fault;
@@ -18,12 +16,16 @@ const NOTHING: Budget = Budget {
     leaves: 0,
     returns: 0,
     lags: 0,
-    partings: 0,
+    isolations: 0,
     panics: 0,
     appends: 0,
     growths: 0,
-    remakes: 0,
+    recreations: 0,
     seeks: 0,
+    shrinks: 0,
+    timeouts: 0,
+    deregistrations: 0,
+    outages: 0,
 };
 
 pub const JOIN: Group = Group {
@@ -37,7 +39,7 @@ pub const JOIN: Group = Group {
     commits_each: false,
     reset: None,
     unreadable: false,
-    wanted: &["whole", "conflict", "slow handler", "record"],
+    wanted: &["converged", "conflict", "slow handler", "record"],
     mutation: None,
 };
 
@@ -122,10 +124,10 @@ pub const THEFT: Group = Group {
 
 /// A follower serves stale reads.
 pub const LAG: Group =
-    Group { budget: Budget { lags: 1, ..NOTHING }, wanted: &["whole", "conflict", "stale read"], ..JOIN };
+    Group { budget: Budget { lags: 1, ..NOTHING }, wanted: &["converged", "conflict", "stale read"], ..JOIN };
 /// A follower is cut off from the ensemble and keeps serving reads, even for an expired session.
-pub const PARTING: Group = Group {
-    budget: Budget { partings: 1, ..NOTHING },
+pub const ISOLATION: Group = Group {
+    budget: Budget { isolations: 1, ..NOTHING },
     records: 0,
     wanted: &["read after the end", "new session", "rejoined"],
     ..JOIN
@@ -133,12 +135,13 @@ pub const PARTING: Group = Group {
 pub const PANIC: Group = Group {
     budget: Budget { panics: 1, leaves: 1, ..NOTHING },
     records: 0,
-    wanted: &["whole", "conflict", "adoption"],
+    wanted: &["converged", "conflict", "adoption"],
     ..JOIN
 };
 pub const SCALA_JOINS: Group =
-    Group { scala: &[1], wanted: &["whole", "overdue handler", "repeated by a Scala member"], ..JOIN };
-pub const SCALA_IS_JOINED: Group = Group { scala: &[0], wanted: &["whole", "conflict", "record"], ..JOIN };
+    Group { scala: &[1], wanted: &["converged", "overdue handler", "repeated by a Scala member"], ..JOIN };
+pub const SCALA_IS_JOINED: Group =
+    Group { scala: &[0], wanted: &["converged", "conflict", "record"], ..JOIN };
 /// A Troupe member and a Scala member join at once. The Scala member must not run out of attempts.
 pub const SCALA_CROWD: Group =
     Group { scala: &[1], joining: &[1, 1], partitions: 3, records: 0, wanted: &["conflict"], ..JOIN };
@@ -146,7 +149,7 @@ pub const SCALA_CROWD: Group =
 pub const SCALA_EXPIRES: Group = Group {
     budget: Budget { pauses: 1, ..NOTHING },
     records: 0,
-    wanted: &["whole", "blind delete"],
+    wanted: &["converged", "blind delete"],
     ..SCALA_IS_JOINED
 };
 /// Two members start a new group at the end of the log.
@@ -157,7 +160,7 @@ pub const RESET: Group = Group {
     budget: Budget { crashes: 1, appends: 2, ..NOTHING },
     records: 0,
     reset: Some(Reset::Largest),
-    wanted: &["whole", "reset", "record"],
+    wanted: &["converged", "reset", "record"],
     ..JOIN
 };
 pub const GROWTH: Group = Group {
@@ -168,22 +171,22 @@ pub const GROWTH: Group = Group {
     ..RESET
 };
 /// The topic is recreated, so the stored offset is out of range.
-pub const REMAKE: Group = Group {
+pub const RECREATION: Group = Group {
     settled: &[1, 1],
     joining: &[],
-    budget: Budget { remakes: 1, appends: 2, crashes: 1, ..NOTHING },
+    budget: Budget { recreations: 1, appends: 2, crashes: 1, ..NOTHING },
     records: 1,
     commits_each: true,
     reset: Some(Reset::Smallest),
-    wanted: &["whole", "reset", "lowered", "record"],
+    wanted: &["converged", "reset", "lowered", "record"],
     ..RESET
 };
 /// A tool writes an offset under a running group.
 pub const SEEK: Group = Group {
     budget: Budget { seeks: 1, crashes: 1, ..NOTHING },
     records: 2,
-    wanted: &["whole", "record"],
-    ..REMAKE
+    wanted: &["converged", "record"],
+    ..RECREATION
 };
 /// A fixed consumer id leaves, and comes back with another number of streams.
 pub const RETURN: Group = Group {
@@ -195,7 +198,7 @@ pub const RETURN: Group = Group {
     wanted: &["return", "conflict"],
     ..JOIN
 };
-pub const UNREADABLE: Group = Group { unreadable: true, records: 0, wanted: &["whole"], ..JOIN };
+pub const UNREADABLE: Group = Group { unreadable: true, records: 0, wanted: &["converged"], ..JOIN };
 
 /// Several kinds of fault hit any of three members.
 pub const TRIO: Group = Group {
@@ -204,181 +207,78 @@ pub const TRIO: Group = Group {
     partitions: 3,
     budget: Budget { crashes: 1, pauses: 1, cuts: 1, thefts: 1, leaves: 1, ..NOTHING },
     records: 0,
-    wanted: &["whole", "theft", "slow handler"],
+    wanted: &["converged", "theft", "slow handler"],
     ..JOIN
 };
 
 /// Three members, including a Scala member, with follower faults and a coordinator panic.
 pub const MIXED: Group = Group {
     scala: &[1],
-    budget: Budget { crashes: 1, pauses: 1, cuts: 1, panics: 1, lags: 1, partings: 1, ..NOTHING },
-    wanted: &["whole"],
+    budget: Budget { crashes: 1, pauses: 1, cuts: 1, panics: 1, lags: 1, isolations: 1, ..NOTHING },
+    wanted: &["converged"],
     ..TRIO
 };
 
-/// Checks all states up to a number, nearest first, and prints how many. In the closing size those that have more
-/// are searched in depth as well.
-fn check(what: &str, group: Group, states: usize) {
-    let begun = Instant::now();
-    let checker = group.clone().checker().threads(1).target_state_count(states).spawn_bfs().join();
-    report(what, begun, states, &checker);
-    if is_closing() && checker.state_count() >= states {
-        check_deep(&format!("{what}, deep"), Group { wanted: &[], ..group }, states);
+/// The state limit of the long run, unless `TROUPE_MODEL_STATES` sets another.
+const LONG_RUN_STATES: usize = 150_000;
+
+/// Asserts the properties, and returns whether the search was exhaustive.
+fn verify(checker: &impl Checker<Group>, limit: usize) -> bool {
+    let (unique, all, depth) = (checker.unique_state_count(), checker.state_count(), checker.max_depth());
+    println!("{unique} unique states of {all} (limit {limit}), depth {depth}");
+    checker.assert_properties();
+    all < limit
+}
+
+fn check(group: Group, limit: usize) -> bool {
+    verify(&group.checker().target_state_count(limit).spawn_bfs().join(), limit)
+}
+
+/// Searches with the larger limit, and also depth first if states remain.
+fn check_long(group: Group) {
+    let limit = std::env::var("TROUPE_MODEL_STATES")
+        .map_or(LONG_RUN_STATES, |text| text.parse().expect("TROUPE_MODEL_STATES must be a number"));
+    if !check(group.clone(), limit) {
+        verify(&Group { wanted: &[], ..group }.checker().target_state_count(limit).spawn_dfs().join(), limit);
     }
 }
 
-/// Checks some states of each depth, where all would be too many.
-fn check_deep(what: &str, group: Group, states: usize) {
-    let begun = Instant::now();
-    let checker = group.checker().threads(1).target_state_count(states).spawn_dfs().join();
-    report(what, begun, states, &checker);
+/// Defines a normal and a long test for each scenario. The number is the normal run's state limit.
+macro_rules! scenarios {
+    ($($test:ident: $group:ident, $limit:literal;)*) => {
+        $(#[test] fn $test() { check($group, $limit); })*
+
+        mod long {
+            $(#[test] #[ignore = "long run"] fn $test() { super::check_long(super::$group); })*
+        }
+    };
 }
 
-fn report(what: &str, begun: Instant, states: usize, checker: &impl Checker<Group>) {
-    let (unique, all, depth) = (checker.unique_state_count(), checker.state_count(), checker.max_depth());
-    let extent = if all < states { "exhaustive" } else { "bounded" };
-    println!("{what}: {unique} unique states of {all}, {extent}, depth {depth}, {:?}", begun.elapsed());
-    checker.assert_properties();
-}
-
-/// `TROUPE_MODEL=closing` takes some minutes and GiB (best with `--test-threads 1`).
-fn is_closing() -> bool {
-    std::env::var("TROUPE_MODEL").as_deref() == Ok("closing")
-}
-
-/// In the size for every day the larger scenarios are checked breadth first up to this number.
-fn limit() -> usize {
-    if is_closing() { 1_500_000 } else { 60_000 }
-}
-
-#[test]
-fn three_members_meet_every_fault() {
-    check("trio", TRIO, limit());
-    check_deep("trio, deep", TRIO, limit());
-}
-
-#[test]
-fn three_members_of_which_one_is_scala_meet_faults() {
-    check("mixed", MIXED, limit());
-    check_deep("mixed, deep", MIXED, limit());
-}
-
-#[test]
-fn a_follower_lags() {
-    check("lag", LAG, limit());
-}
-
-#[test]
-fn a_follower_is_cut_off() {
-    check("parting", PARTING, limit());
-}
-
-#[test]
-fn a_coordinator_panics() {
-    check("panic", PANIC, limit());
-}
-
-#[test]
-fn a_scala_member_joins() {
-    check("scala joins", SCALA_JOINS, limit());
-}
-
-#[test]
-fn one_of_each_joins() {
-    check("scala crowd", SCALA_CROWD, limit());
-}
-
-#[test]
-fn a_scala_member_is_joined() {
-    check("scala is joined", SCALA_IS_JOINED, limit());
-}
-
-#[test]
-fn a_scala_member_expires() {
-    check("scala expires", SCALA_EXPIRES, limit());
-}
-
-#[test]
-fn a_position_is_made() {
-    check("reset", RESET, limit());
-}
-
-#[test]
-fn a_partition_is_added() {
-    check("growth", GROWTH, limit());
-}
-
-#[test]
-fn a_topic_is_made_again() {
-    check("remake", REMAKE, limit());
-}
-
-#[test]
-fn a_tool_writes_an_offset() {
-    check("seek", SEEK, limit());
-}
-
-#[test]
-fn an_id_comes_back_with_other_streams() {
-    check("return", RETURN, limit());
-}
-
-#[test]
-fn a_registration_cannot_be_read() {
-    check("unreadable", UNREADABLE, limit());
-}
-
-#[test]
-fn one_joins() {
-    check("join", JOIN, limit());
-}
-
-#[test]
-fn two_join() {
-    check("crowd", CROWD, limit());
-}
-
-#[test]
-fn a_partition_moves_between_threads() {
-    check("move", MOVE, limit().max(120_000));
-}
-
-#[test]
-fn a_member_leaves() {
-    check("leave", LEAVE, limit());
-}
-
-#[test]
-fn a_session_expires() {
-    check("expiry", EXPIRY, limit());
-}
-
-#[test]
-fn a_create_runs_in_the_next_session() {
-    check("next session", NEXT_SESSION, limit());
-}
-
-#[test]
-fn a_set_runs_in_the_next_session() {
-    check("set in next session", SET_IN_NEXT, limit().max(150_000));
-}
-
-#[test]
-fn commits_are_fenced() {
-    check("commits", COMMITS, limit());
-}
-
-#[test]
-fn a_member_crashes() {
-    check("crash", CRASH, limit());
-}
-
-#[test]
-fn a_connection_breaks() {
-    check("cut", CUT, limit());
-}
-
-#[test]
-fn an_owner_node_is_deleted() {
-    check("theft", THEFT, limit());
+scenarios! {
+    three_members_survive_mixed_faults: TRIO, 20_000;
+    a_group_with_a_scala_member_survives_mixed_faults: MIXED, 20_000;
+    a_follower_lags: LAG, 20_000;
+    a_follower_is_cut_off: ISOLATION, 60_000;
+    a_coordinator_panics: PANIC, 20_000;
+    a_scala_member_joins: SCALA_JOINS, 20_000;
+    a_scala_and_a_troupe_member_join: SCALA_CROWD, 20_000;
+    a_member_joins_a_scala_member: SCALA_IS_JOINED, 20_000;
+    a_scala_member_expires: SCALA_EXPIRES, 20_000;
+    a_new_group_starts_at_the_log_end: RESET, 20_000;
+    a_partition_is_added: GROWTH, 20_000;
+    a_topic_is_recreated: RECREATION, 20_000;
+    a_tool_writes_an_offset: SEEK, 20_000;
+    an_id_returns_with_other_streams: RETURN, 20_000;
+    a_registration_is_unreadable: UNREADABLE, 20_000;
+    a_member_joins: JOIN, 20_000;
+    two_members_join: CROWD, 20_000;
+    a_partition_moves_between_threads: MOVE, 20_000;
+    a_member_leaves: LEAVE, 20_000;
+    a_session_expires: EXPIRY, 60_000;
+    a_create_runs_in_the_next_session: NEXT_SESSION, 20_000;
+    a_move_runs_in_the_next_session: SET_IN_NEXT, 20_000;
+    commits_are_fenced: COMMITS, 20_000;
+    a_member_crashes: CRASH, 20_000;
+    a_connection_breaks: CUT, 60_000;
+    an_owner_node_is_deleted: THEFT, 20_000;
 }

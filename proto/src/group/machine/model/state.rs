@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::super::{Machine, Settings};
 use super::follower::View;
-use super::legacy::Scala;
 use super::restart::Listing;
+use super::scala::Scala;
+use super::shared::Shared;
 use crate::TopicPartition;
 use crate::group::{Effect, Generation, GroupSnapshot, Input, Member, Owner, SessionNumber, Strategy};
 use crate::zk::ConsumerThreadId;
@@ -61,7 +62,7 @@ pub enum Note {
 pub struct Process {
     pub alive: bool,
     pub streams: u32,
-    pub machine: Machine,
+    pub machine: Shared<Machine>,
     /// The client's session. The machine learns it by registering.
     pub session: SessionNumber,
     /// Whether the lease is valid (rule 9). Without it the client is disconnected, unless `cut_off` is set.
@@ -102,6 +103,7 @@ pub struct Tree {
     pub owners: BTreeMap<TopicPartition, Owner>,
     pub stored: BTreeMap<TopicPartition, u8>,
     pub partitions: i32,
+    pub brokers_down: bool,
 }
 
 /// A watchable znode.
@@ -140,7 +142,7 @@ pub struct Budget {
     /// A follower falls behind.
     pub lags: u8,
     /// A follower loses the leader, and answers reads for a while.
-    pub partings: u8,
+    pub isolations: u8,
     /// A coordinator panics and is restarted.
     pub panics: u8,
     /// Records that are appended to some partition.
@@ -148,20 +150,28 @@ pub struct Budget {
     /// A partition is added.
     pub growths: u8,
     /// The topic is recreated, empty.
-    pub remakes: u8,
+    pub recreations: u8,
     /// A tool sets a committed offset to the end of the log.
     pub seeks: u8,
+    /// The last partition is removed, as when a topic is recreated with fewer.
+    pub shrinks: u8,
+    /// A single request fails while the connection stays up.
+    pub timeouts: u8,
+    /// An operator deletes a member's registration.
+    pub deregistrations: u8,
+    /// All brokers are down for a while.
+    pub outages: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
-    pub processes: Vec<Process>,
-    pub server: Server,
+    pub processes: Vec<Shared<Process>>,
+    pub server: Shared<Server>,
     pub budget: Budget,
     /// The log ends that have changed since the initial state.
     pub ends: BTreeMap<TopicPartition, u8>,
     /// Recreated logs that no member has noticed yet.
-    pub remade: BTreeSet<TopicPartition>,
+    pub recreated: BTreeSet<TopicPartition>,
     /// The offset after the highest handled record of each partition.
     pub delivered: BTreeMap<TopicPartition, u8>,
     /// Nodes of live sessions that another client deleted. Their owners notice only later.
@@ -170,6 +180,8 @@ pub struct State {
     pub repeated: BTreeSet<TopicPartition>,
     /// Violations that show in a transition but not in a state.
     pub broken: BTreeSet<&'static str>,
+    /// The number of removed partitions, whose owner nodes may still exist.
+    pub removed: i32,
     pub faulty: bool,
 }
 
@@ -188,7 +200,7 @@ impl Process {
         Self {
             alive: true,
             streams,
-            machine: Machine::new(settings(name)),
+            machine: Machine::new(settings(name)).into(),
             session,
             lease: true,
             view: None,
@@ -237,7 +249,7 @@ impl Tree {
         GroupSnapshot {
             members: self.ids.iter().map(member).collect(),
             partitions: BTreeMap::from([(TOPIC.into(), (0..self.partitions).collect())]),
-            brokers: 1,
+            brokers: usize::from(!self.brokers_down),
         }
     }
 
