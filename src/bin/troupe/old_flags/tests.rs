@@ -258,8 +258,8 @@ fn every_command_line_in_the_manual_parses() {
 
 #[test]
 fn every_command_line_in_the_migration_guide_parses() {
-    let page = include_str!("../../../migration.rs");
-    let lines = page.lines().filter_map(|line| line.strip_prefix("//! troupe "));
+    let page = include_str!("../../../../docs/migration.md");
+    let lines = page.lines().filter_map(|line| line.strip_prefix("troupe "));
     let lines: Vec<_> = lines.map(|line| line.split("  ").next().unwrap()).collect();
     assert!(lines.len() >= 3, "{lines:?}");
     let inline = page.split('`').filter_map(|text| text.strip_prefix("troupe groups delete "));
