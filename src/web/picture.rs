@@ -6,6 +6,7 @@ mod problems;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_troupe_proto::schemas::group::total_lag;
 use serde::Serialize;
 
 use super::source::Observation;
@@ -145,8 +146,8 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
     }
     for group in picture.values_mut() {
         group.cut();
-        group.totals.lag = group.partitions().filter_map(|(_, _, partition)| partition.lag).sum();
-        group.totals.lag_here = group.partitions().filter_map(|(_, _, it)| it.acked.and(it.lag)).sum();
+        group.totals.lag = total_lag(group.partitions().map(|it| it.lag)).unwrap_or(0);
+        group.totals.lag_here = total_lag(group.partitions().map(|it| it.acked.and(it.lag))).unwrap_or(0);
     }
     picture
 }
@@ -189,10 +190,8 @@ impl Group {
         add_new(&mut self.why, &why);
     }
 
-    pub(super) fn partitions(&self) -> impl Iterator<Item = (&String, i32, &Partition)> {
-        self.topics
-            .iter()
-            .flat_map(|(topic, all)| all.iter().map(move |(number, partition)| (topic, *number, partition)))
+    fn partitions(&self) -> impl Iterator<Item = &Partition> {
+        self.topics.values().flat_map(BTreeMap::values)
     }
 
     /// Drops the partitions beyond [`MOST_PARTITIONS`].

@@ -6,6 +6,7 @@
 //! With the `serde` feature, messages serialize to JSON with the schema's field names. Enums become strings
 //! (`"connected"`), `Session.id` is hexadecimal as in ZooKeeper's tools, and absent fields are `null`.
 
+mod figures;
 #[cfg(feature = "serde")]
 mod json;
 mod words;
@@ -28,6 +29,8 @@ pub mod rebalance {
 
 /// A whole group, as ZooKeeper shows it.
 pub mod group {
+    pub use super::figures::{PartitionProblem, per_second, total_lag};
+
     /// Package `troupe.group.v1`.
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/troupe.group.v1.rs"));

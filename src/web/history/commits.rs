@@ -5,9 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use super::memory::{TREND_LEAST_MS, TREND_MS, round};
+use kafka_troupe_proto::schemas::group::per_second;
+
 use crate::web::picture::{Group, Partition};
 
+/// The longest and shortest periods over which a trend is measured.
+pub(super) const TREND_MS: i64 = 60_000;
+pub(super) const TREND_LEAST_MS: i64 = 8_000;
 /// Reads that are further apart do not date a commit well enough for a rate.
 const MAX_READ_GAP_MS: i64 = 10_000;
 /// An owner that has lag and has not committed for this long counts as stopped: 1.5 times the default
@@ -78,10 +82,14 @@ impl Followed {
             return;
         }
         let span = self.span.filter(|[start, _, end]| end.at - start.at >= TREND_LEAST_MS);
-        let per_second = |of: fn(Reading) -> i64| {
-            span.map(|[start, _, end]| (of(end) - of(start)) as f64 * 1e3 / (end.at - start.at) as f64)
+        let rate = |of: fn(Reading) -> i64| {
+            span.and_then(|[start, _, end]| per_second(of(end) - of(start), end.at - start.at))
         };
-        (partition.trend, partition.rate) =
-            (per_second(|it| it.lag).map(round), per_second(|it| it.committed));
+        (partition.trend, partition.rate) = (rate(|it| it.lag).map(round), rate(|it| it.committed));
     }
+}
+
+/// Rounds to one decimal, to keep events short.
+pub(super) fn round(number: f64) -> f64 {
+    (number * 10.0).round() / 10.0
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::{Value, json};
 
-use super::commits::Commits;
+use super::commits::{Commits, TREND_LEAST_MS, TREND_MS, round};
 use crate::web::picture::{Change, Group, Partition, Problem, Problems, Rebalance, Reported, Totals};
 
 /// Half an hour of totals.
@@ -19,9 +19,6 @@ const REBALANCES: usize = 300;
 const ERRORS: usize = 200;
 /// Errors that one sample may add, so that a burst after a broker failure does not evict its cause.
 const ERRORS_AT_ONCE: usize = 100;
-/// Over how long a trend is taken, and how long at least.
-pub(super) const TREND_MS: i64 = 60_000;
-pub(super) const TREND_LEAST_MS: i64 = 8_000;
 const UNKNOWN: i64 = -1;
 
 #[derive(Default)]
@@ -253,11 +250,6 @@ fn mean(rows: &[(i64, i64)]) -> Option<(f64, f64)> {
     let sum = |of: fn(&(i64, i64)) -> i64| rows.iter().map(|row| of(row) as f64).sum::<f64>();
     let count = rows.len() as f64;
     (!rows.is_empty()).then(|| (sum(|row| row.0) / count, sum(|row| row.1) / count))
-}
-
-/// Rounds to one decimal, to keep events short.
-pub(super) fn round(number: f64) -> f64 {
-    (number * 10.0).round() / 10.0
 }
 
 /// Keys ascend with time.

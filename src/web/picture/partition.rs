@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kafka_troupe_proto::schemas::group::PartitionProblem::{
+    Missing, PersistentOwner, Unowned, UnregisteredOwner,
+};
 use kafka_troupe_proto::schemas::group::v1::{GroupPartition, GroupView};
 use kafka_troupe_proto::schemas::status::v1::{OwnedPartition, StatusSnapshot};
 use serde::Serialize;
@@ -76,24 +79,22 @@ pub(super) fn add_foreign(topics: &mut Topics, view: &GroupView) {
 }
 
 fn foreign(partition: &GroupPartition) -> Partition {
-    let owner = partition.owner_thread.clone().unwrap_or_default();
-    let (state, why) = match () {
-        () if partition.exists == Some(false) => {
-            ("failed", "an owner node of a partition that does not exist")
-        }
-        () if owner.is_empty() => ("unowned", ""),
-        () if partition.owner_is_missing => ("unowned", "its owner node is of a member that has gone"),
-        () => ("", ""),
-    };
+    let state = partition.problems().find_map(|problem| match problem {
+        Missing => Some(("failed", problem.to_string())),
+        Unowned => Some(("unowned", partition.error.clone())),
+        UnregisteredOwner | PersistentOwner => Some(("unowned", problem.to_string())),
+        _ => None,
+    });
+    let (state, why) = state.unwrap_or_else(|| ("", partition.error.clone()));
     Partition {
         member: partition.owner_member.clone(),
-        thread: owner,
+        thread: partition.owner_thread.clone().unwrap_or_default(),
         since: partition.since_ms,
-        committed: partition.committed_zookeeper.max(partition.committed_kafka),
+        committed: partition.committed(),
         end: partition.log_end,
         lag: partition.lag,
         state,
-        why: if why.is_empty() { partition.error.clone() } else { why.to_owned() },
+        why,
         ..Partition::default()
     }
 }

@@ -51,6 +51,7 @@ fn probes_wait_for_no_server_and_metrics_show_skipped_records_and_the_age_of_the
             .filter(|line| line.starts_with("| `troupe_"));
         let values = documented.map(|row| {
             let name = row.split('`').nth(1).unwrap();
+            assert!(text.contains(&format!("# HELP {name}{}", row.split('|').nth(4).unwrap().trim_end())));
             let series = text.lines().find(|line| line.starts_with(name)).expect(name);
             series.rsplit(' ').next().unwrap().parse::<f64>().unwrap().round()
         });

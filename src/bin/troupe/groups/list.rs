@@ -4,8 +4,8 @@ use futures_util::stream::{self, StreamExt};
 use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroupListing, ZooKeeperAdmin};
 use serde::Serialize;
 
-use super::kafka_group::shows_members;
 use super::places::{Places, of_kafka};
+use super::snapshot::shows_members;
 use super::{AT_A_TIME, Coordination};
 use crate::exit::{Answer, Failure, Outcome, finish};
 use crate::output::old::{Columns, print_lines};

@@ -2,11 +2,11 @@
 
 mod delete;
 mod describe;
-mod kafka_group;
 mod list;
 mod places;
 mod reset;
 mod set_cluster;
+mod snapshot;
 mod watch;
 
 use std::fmt::{self, Display};

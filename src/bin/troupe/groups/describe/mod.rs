@@ -1,17 +1,17 @@
 //! `troupe groups describe`.
 
-mod kafka;
+mod described;
 mod old;
 mod rows;
 #[cfg(test)]
 mod tests;
-mod zookeeper;
 
 use futures_util::stream::{self, StreamExt};
 use kafka_troupe::GroupView;
 use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
 
 use super::places::Places;
+use super::snapshot::Snapshot;
 use super::{AT_A_TIME, Coordination};
 use crate::exit::{Answer, Failure, Outcome, finish};
 use crate::offset_row::left_out;
@@ -19,7 +19,7 @@ use crate::output::Output;
 use crate::output::old::{OldFormat, print_lines};
 use crate::output::progress::Progress;
 use crate::servers::Servers;
-use rows::{MemberRow, PartitionRow, StateRow};
+use described::Described;
 
 /// The arguments of `groups describe`.
 #[derive(clap::Args)]
@@ -52,13 +52,6 @@ pub struct View {
     /// Show one summary line per group
     #[arg(long)]
     pub state: bool,
-}
-
-/// A group in one of the places where groups are.
-struct Described {
-    state: StateRow,
-    members: Vec<MemberRow>,
-    partitions: Vec<PartitionRow>,
 }
 
 /// The groups with one name: at most one in ZooKeeper and one in Kafka.
@@ -137,16 +130,18 @@ async fn describe(places: &Places, brokers: Option<&KafkaAdmin>, group: &str) ->
     let mut found = Found::default();
     if let Some(zookeeper) = &places.zookeeper {
         match in_zookeeper(zookeeper, places.kafka.as_ref().or(brokers), group).await {
-            Ok(view) => {
-                found.groups.extend(view.as_ref().map(zookeeper::described));
-                found.notes.extend(view.into_iter().flat_map(|view| view.errors));
+            Ok(Some(view)) => {
+                found.notes.extend_from_slice(&view.errors);
+                found.groups.push(Described::new(&Snapshot::of_view(view)));
             }
+            Ok(None) => {}
             Err(error) => found.failures.push(error),
         }
     }
     if let Some(kafka) = &places.kafka {
-        match kafka::described(kafka, group).await {
-            Ok(described) => {
+        match Snapshot::read_kafka(kafka, group).await {
+            Ok(snapshot) => {
+                let described = snapshot.exists.then(|| Described::new(&snapshot));
                 found.notes.extend(described.iter().filter_map(|it| it.state.note.clone()));
                 found.groups.extend(described);
             }
@@ -207,16 +202,5 @@ fn print(view: &View, output: Output, found: Vec<Described>) -> std::io::Result<
         output.print(&found.into_iter().flat_map(|it| it.members).collect::<Vec<_>>())
     } else {
         output.print(&found.into_iter().flat_map(|it| it.partitions).collect::<Vec<_>>())
-    }
-}
-
-impl Described {
-    fn new(state: StateRow, members: Vec<MemberRow>, mut partitions: Vec<PartitionRow>) -> Self {
-        let lag = partitions.iter().filter_map(|row| row.lag).reduce(i64::saturating_add);
-        let state =
-            StateRow { members: Some(members.len()), partitions: Some(partitions.len()), lag, ..state };
-        let spare = members.iter().filter(|member| member.owned == 0);
-        partitions.extend(spare.map(MemberRow::spare));
-        Self { state, members, partitions }
     }
 }

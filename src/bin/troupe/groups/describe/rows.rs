@@ -1,6 +1,5 @@
 //! The rows of the three tables, and their JSON.
 
-use std::cmp::Ordering;
 use std::fmt;
 
 use serde::Serialize;
@@ -42,52 +41,6 @@ pub struct PartitionRow {
     pub since: Option<String>,
     /// The partition's problems.
     pub note: Option<String>,
-}
-
-impl PartitionRow {
-    /// One of which nothing is known yet.
-    pub fn new(group: &str, coordination: Coordination) -> Self {
-        Self {
-            group: group.to_owned(),
-            coordination,
-            topic: None,
-            partition: None,
-            committed: None,
-            offset_store: None,
-            committed_zookeeper: None,
-            committed_kafka: None,
-            log_end: None,
-            lag: None,
-            owner: None,
-            member: None,
-            client_host: None,
-            since: None,
-            note: None,
-        }
-    }
-
-    /// With what is committed and where the log ends: the lag, and a note of an offset beyond the end.
-    pub fn at(mut self, zookeeper: Option<i64>, kafka: Option<i64>, log_end: Option<i64>) -> Self {
-        (self.committed_zookeeper, self.committed_kafka, self.log_end) = (zookeeper, kafka, log_end);
-        self.committed = zookeeper.max(kafka);
-        self.offset_store = self.committed.map(|_| match zookeeper.cmp(&kafka) {
-            Ordering::Less => Store::Kafka,
-            Ordering::Equal => Store::Both,
-            Ordering::Greater => Store::ZooKeeper,
-        });
-        if let Some((offset, end)) = self.committed.zip(self.log_end) {
-            self.lag = Some((end - offset).max(0));
-            if offset > end {
-                self.note("the offset is beyond the end of the log");
-            }
-        }
-        self
-    }
-
-    /// One more thing to say of it.
-    pub fn note(&mut self, what: &str) {
-        self.note = Some(self.note.take().map_or_else(|| what.to_owned(), |said| format!("{said}; {what}")));
-    }
 }
 
 impl Row for PartitionRow {
@@ -153,36 +106,6 @@ pub struct MemberRow {
     pub note: Option<String>,
 }
 
-impl MemberRow {
-    /// One of which nothing but its id is known yet.
-    pub fn new(group: &str, coordination: Coordination, member: &str) -> Self {
-        Self {
-            group: group.to_owned(),
-            coordination,
-            member: member.to_owned(),
-            client_id: None,
-            client_host: None,
-            instance: None,
-            subscription: None,
-            streams: None,
-            owned: 0,
-            partitions: Vec::new(),
-            since: None,
-            note: None,
-        }
-    }
-
-    /// Its row among those of partitions, where it has none.
-    pub fn spare(&self) -> PartitionRow {
-        PartitionRow {
-            member: Some(self.member.clone()),
-            client_host: self.client_host.clone(),
-            note: Some("a member without partitions".to_owned()),
-            ..PartitionRow::new(&self.group, self.coordination)
-        }
-    }
-}
-
 impl Row for MemberRow {
     const HEAD: &'static [&'static str] = &[
         "GROUP",
@@ -241,27 +164,10 @@ pub struct StateRow {
     pub state: Option<String>,
     pub assignor: Option<String>,
     pub members: Option<usize>,
-    pub partitions: Option<usize>,
+    pub partitions: usize,
     /// The sum of the known lags.
     pub lag: Option<i64>,
     pub note: Option<String>,
-}
-
-impl StateRow {
-    /// One of which nothing is known yet.
-    pub fn new(group: &str, coordination: Coordination) -> Self {
-        Self {
-            group: group.to_owned(),
-            coordination,
-            r#type: None,
-            state: None,
-            assignor: None,
-            members: None,
-            partitions: None,
-            lag: None,
-            note: None,
-        }
-    }
 }
 
 impl Row for StateRow {
@@ -276,7 +182,7 @@ impl Row for StateRow {
             or_dash(self.state.as_ref()),
             or_dash(self.assignor.as_ref()),
             or_dash(self.members),
-            or_dash(self.partitions),
+            self.partitions.to_string(),
             or_dash(self.lag),
             or_dash(self.note.as_ref()),
         ]

@@ -2,8 +2,8 @@ use kafka_troupe::GroupView;
 use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition};
 use serde_json::{Value, json};
 
-use super::rows::{PartitionRow, StateRow};
-use super::{Coordination, of_topics, zookeeper};
+use super::rows::{MemberRow, PartitionRow, StateRow};
+use super::{Described, Snapshot, of_topics};
 use crate::output::Row;
 
 const MEMBER: &str = "g_host.example-1795989640439-8f02c2d2";
@@ -26,15 +26,19 @@ fn member(id: &str) -> GroupMember {
     }
 }
 
+fn described(view: &GroupView) -> Described {
+    Described::new(&Snapshot::of_view(view.clone()))
+}
+
 fn rows(view: &GroupView) -> Vec<Value> {
-    zookeeper::described(view).partitions.iter().map(|row| serde_json::to_value(row).unwrap()).collect()
+    described(view).partitions.iter().map(|row| serde_json::to_value(row).unwrap()).collect()
 }
 
 #[test]
 fn the_larger_offset_counts_and_its_store_is_named() {
-    let at = |zookeeper, kafka, end| {
-        let row = PartitionRow::new("g", Coordination::ZooKeeper).at(zookeeper, kafka, end);
-        let row = serde_json::to_value(row).unwrap();
+    let at = |committed_zookeeper, committed_kafka, log_end| {
+        let partition = GroupPartition { committed_zookeeper, committed_kafka, log_end, ..partition(0) };
+        let row = &rows(&view(vec![partition.with_lag()], Vec::new()))[0];
         json!([row["committed"], row["offset_store"], row["lag"], row["note"]])
     };
     assert_eq!(at(Some(7), None, Some(9)), json!([7, "zookeeper", 2, null]));
@@ -42,7 +46,7 @@ fn the_larger_offset_counts_and_its_store_is_named() {
     assert_eq!(at(Some(8), Some(8), Some(9)), json!([8, "both", 1, null]));
     assert_eq!(at(Some(0), None, None), json!([0, "zookeeper", null, null]));
     assert_eq!(at(None, None, Some(9)), json!([null, null, null, null]), "not the end and one more");
-    let beyond = json!([12, "zookeeper", 0, "the offset is beyond the end of the log"]);
+    let beyond = json!([12, "zookeeper", 0, "offset is beyond the end of the log"]);
     assert_eq!(at(Some(12), None, Some(9)), beyond, "never below 0");
 }
 
@@ -50,8 +54,7 @@ fn the_larger_offset_counts_and_its_store_is_named() {
 fn the_topic_filter_keeps_only_matching_rows() {
     let other = GroupPartition { topic: "other".to_owned(), ..partition(0) };
     let left = |topics: &[&str]| {
-        let mut groups =
-            [zookeeper::described(&view(vec![partition(1), other.clone()], vec![member(MEMBER)]))];
+        let mut groups = [described(&view(vec![partition(1), other.clone()], vec![member(MEMBER)]))];
         let topics: Vec<_> = topics.iter().map(|topic| (*topic).to_owned()).collect();
         let all_are_there = of_topics(&mut groups, &topics);
         let left = groups[0].partitions.iter().map(|row| row.topic.clone().unwrap_or_default());
@@ -67,7 +70,7 @@ fn the_topic_filter_keeps_only_matching_rows() {
 fn the_host_is_in_the_id_of_a_member_that_was_given_one() {
     let told = |group: &str, id: &str| {
         let view = GroupView { group: group.to_owned(), ..view(Vec::new(), vec![member(id)]) };
-        zookeeper::described(&view).members[0].client_host.clone()
+        described(&view).members[0].client_host.clone()
     };
     assert_eq!(told("g", MEMBER).as_deref(), Some("host.example"));
     assert_eq!(told("g-1_x", "g-1_x_a-b-1795989640439-8f02c2d2").as_deref(), Some("a-b"));
@@ -90,10 +93,10 @@ fn invalid_owners_are_noted() {
     let view = view(vec![owned(0, "", 0), owned(1, "", 5), differs, gone], vec![member(MEMBER)]);
     let rows = rows(&view);
     let notes: Vec<_> = rows.iter().map(|row| row["note"].as_str().unwrap()).collect();
-    assert!(notes[0].contains("by no session"), "{notes:?}");
-    assert_eq!(notes[1], "owned by nobody who is registered");
-    assert!(notes[2].contains("another session"), "{notes:?}");
-    assert_eq!(notes[3], "it does not exist; unreadable");
+    assert!(notes[0].contains("persistent node"), "{notes:?}");
+    assert_eq!(notes[1], "owner is not registered");
+    assert!(notes[2].contains("earlier session"), "{notes:?}");
+    assert_eq!(notes[3], "partition does not exist; unreadable");
     assert_eq!(rows[0]["member"], Value::Null);
     assert_eq!(rows[2]["member"], MEMBER);
 }
@@ -101,20 +104,19 @@ fn invalid_owners_are_noted() {
 #[test]
 fn a_member_without_partitions_has_a_row_of_its_own() {
     let owned = GroupPartition { owner_member: MEMBER.to_owned(), ..partition(0) };
-    let described = zookeeper::described(&view(vec![owned], vec![member(MEMBER), member("g_spare")]));
+    let described = described(&view(vec![owned], vec![member(MEMBER), member("g_spare")]));
     assert_eq!(described.partitions.len(), 2);
     let spare = &described.partitions[1];
     assert_eq!((spare.partition, spare.member.as_deref()), (None, Some("g_spare")));
-    assert_eq!((described.state.members, described.state.partitions), (Some(2), Some(1)));
+    assert_eq!((described.state.members, described.state.partitions), (Some(2), 1));
 }
 
 #[test]
 fn every_row_has_a_cell_for_each_head_and_a_dash_for_what_is_not_known() {
-    let partition = PartitionRow::new("g", Coordination::Kafka).cells();
+    let group = described(&view(vec![partition(0)], vec![member("m")]));
+    let partition = group.partitions[0].cells();
     assert_eq!(partition.len(), PartitionRow::HEAD.len());
-    assert!(partition[2..].iter().all(|cell| cell == "-"), "{partition:?}");
-    let state = StateRow::new("g", Coordination::Kafka).cells();
-    assert_eq!(state.len(), StateRow::HEAD.len());
-    let member = super::rows::MemberRow::new("g", Coordination::Kafka, "m").cells();
-    assert_eq!(member.len(), super::rows::MemberRow::HEAD.len());
+    assert!(partition[4..].iter().all(|cell| cell == "-"), "{partition:?}");
+    assert_eq!(group.state.cells().len(), StateRow::HEAD.len());
+    assert_eq!(group.members[0].cells().len(), MemberRow::HEAD.len());
 }

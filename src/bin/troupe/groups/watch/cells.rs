@@ -1,9 +1,9 @@
 //! The text of titles and cells, shared by the screen and the plain tables.
 
-use super::super::kafka_group::shows_members;
+use super::super::snapshot::{Snapshot, non_empty};
 use super::columns::Column;
-use super::snapshot::{Member, Snapshot};
-use super::view::{Move, Row, Totals};
+use super::rows::{Member, Move, Row};
+use super::view::Totals;
 use crate::output::or_dash;
 use crate::output::shown::shown;
 
@@ -56,15 +56,16 @@ fn trend(lag_per_second: Option<f64>) -> &'static str {
 
 /// The group's summary and the time of the snapshot.
 pub fn title(latest: &Snapshot, now_ms: i64) -> String {
-    let read = format!("read {} ({} ago)", time_of_day(latest.taken_ms), age(now_ms - latest.taken_ms));
-    let (group, coordination) = (shown(&latest.group), latest.coordination);
+    let read =
+        format!("read {} ({} ago)", time_of_day(latest.view.taken_ms), age(now_ms - latest.view.taken_ms));
+    let (group, coordination) = (shown(&latest.view.group), latest.coordination);
     if !latest.exists {
         return format!("{group}  there is no such group in {coordination}  {read}");
     }
-    let about = latest.r#type.iter().chain(&latest.state).map(|it| format!(" {it}")).collect::<String>();
-    let is_hidden = latest.r#type.as_deref().is_some_and(|group_type| !shows_members(group_type));
-    let members = or_dash((!is_hidden).then_some(latest.members.len()));
-    let partitions = latest.partitions.len();
+    let about = latest.kafka_type().into_iter().chain(latest.kafka_state());
+    let about: String = about.map(|it| format!(" {it}")).collect();
+    let members = or_dash(latest.member_count());
+    let partitions = latest.view.partitions.len();
     format!("{group}  ({coordination}{about})  {members} members  {partitions} partitions  {read}")
 }
 
@@ -84,13 +85,12 @@ pub fn totals(totals: &Totals) -> String {
 }
 
 /// The columns of the member list. Ids are shown without `prefix`.
-pub fn members(members: &[(&Member, String)], now_ms: i64, prefix: &str) -> Vec<Column> {
-    let of = |text: fn(&Member) -> String| members.iter().map(move |(member, _)| text(member));
-    let owns = members.iter().map(|(_, owns)| or_dash(Some(owns).filter(|owns| !owns.is_empty())));
+pub fn members(members: &[Member<'_>], now_ms: i64, prefix: &str) -> Vec<Column> {
+    let of = |text: fn(&Member<'_>) -> String| members.iter().map(text);
     vec![
-        Column::names("MEMBER", 0, members.iter().map(|(member, _)| without(prefix, &member.id))),
-        Column::numbers("FOR", 2, members.iter().map(|(member, _)| since(now_ms, member.since_ms))),
-        Column::names("OWNS", 0, owns),
+        Column::names("MEMBER", 0, members.iter().map(|member| without(prefix, member.id))),
+        Column::numbers("FOR", 2, members.iter().map(|member| since(now_ms, member.since_ms))),
+        Column::names("OWNS", 0, of(|it| or_dash(non_empty(&it.owns)))),
         Column::names("SUBSCRIBES", 3, of(|it| it.about.clone())),
         Column::names("NOTE", 1, of(|it| it.note.clone().unwrap_or_default())),
     ]
@@ -99,26 +99,22 @@ pub fn members(members: &[(&Member, String)], now_ms: i64, prefix: &str) -> Vec<
 /// Partitions. Owners are shown without `prefix`.
 pub fn partitions(rows: &[Row<'_>], now_ms: i64, prefix: &str) -> Vec<Column> {
     let of = |text: fn(&Row<'_>) -> String| rows.iter().map(text);
-    let owner = |row: &Row<'_>| or_dash(row.partition.owner.as_ref().map(|it| without(prefix, it)));
+    let owner = |row: &Row<'_>| or_dash(row.owner.map(|it| without(prefix, it)));
     vec![
-        Column::names("TOPIC", 0, of(|it| it.partition.topic.clone())),
-        Column::numbers("PART", 0, of(|it| it.partition.partition.to_string())),
+        Column::names("TOPIC", 0, of(|it| it.topic.to_owned())),
+        Column::numbers("PART", 0, of(|it| it.partition.to_string())),
         Column::names("OWNER", 0, rows.iter().map(owner)),
-        Column::numbers("FOR", 4, rows.iter().map(|row| since(now_ms, row.partition.since_ms))),
-        Column::numbers("COMMITTED", 6, of(|it| or_dash(it.partition.committed))),
-        Column::numbers("LOG END", 5, of(|it| or_dash(it.partition.log_end))),
-        Column::numbers(
-            "LAG  ",
-            0,
-            of(|it| format!("{} {}", or_dash(it.partition.lag), trend(it.lag_per_second))),
-        ),
+        Column::numbers("FOR", 4, rows.iter().map(|row| since(now_ms, row.since_ms))),
+        Column::numbers("COMMITTED", 6, of(|it| or_dash(it.committed))),
+        Column::numbers("LOG END", 5, of(|it| or_dash(it.log_end))),
+        Column::numbers("LAG  ", 0, of(|it| format!("{} {}", or_dash(it.lag), trend(it.lag_per_second)))),
         Column::numbers("REC/S", 3, of(|it| rate(it.committed_per_second, false))),
         Column::names("NOTE", 2, rows.iter().map(|row| note(row, now_ms, prefix))),
     ]
 }
 
 fn note(row: &Row<'_>, now_ms: i64, prefix: &str) -> String {
-    let problem = row.partition.note.clone();
+    let problem = row.note.clone();
     let moved = row.moved.map(|it| news(it, now_ms, prefix));
     problem.into_iter().chain(moved).collect::<Vec<_>>().join("; ")
 }

@@ -59,7 +59,7 @@ fn head(view: &View, group: &str, now_ms: i64, area: Rect, look: Look) -> Vec<Li
         let duration = age(now_ms - failure.since_ms);
         say(format!("updates failing for {duration}: {}", failure.why), look.bad());
     }
-    let errors = view.latest().map(|it| it.errors.as_slice()).unwrap_or_default();
+    let errors = view.latest().map(|it| it.view.errors.as_slice()).unwrap_or_default();
     let shown = if errors.len() > MAX_WARNINGS { MAX_WARNINGS - 1 } else { MAX_WARNINGS };
     errors.iter().take(shown).for_each(|error| say(format!("warning: {error}"), look.bad()));
     if errors.len() > shown {
@@ -89,7 +89,7 @@ fn lists(frame: &mut Frame, view: &View, now_ms: i64, area: Rect, look: Look) ->
 
 /// The group prefix of ids in ZooKeeper, which is omitted to save space.
 fn prefix(view: &View) -> String {
-    view.latest().map(|latest| format!("{}_", latest.group)).unwrap_or_default()
+    view.latest().map(|latest| format!("{}_", latest.view.group)).unwrap_or_default()
 }
 
 fn member_list(frame: &mut Frame, view: &View, now_ms: i64, area: Rect) -> usize {
@@ -106,7 +106,7 @@ fn partition_list(frame: &mut Frame, view: &View, now_ms: i64, area: Rect, look:
     let order = if view.sort == Sort::Lag { "lag" } else { "topic" };
     let title = format!("PARTITIONS ({}) by {order}", partitions.len());
     let styled = rows.into_iter().zip(&partitions).map(|(text, row)| {
-        let style = match (&row.partition.note, row.moved) {
+        let style = match (&row.note, row.moved) {
             (Some(_), _) => look.bad(),
             (None, Some(_)) => STRONG,
             (None, None) => Style::new(),

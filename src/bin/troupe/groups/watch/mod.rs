@@ -1,8 +1,8 @@
 //! `troupe groups watch`: a live view of a group.
 //!
 //! - `reading` polls the group.
-//! - `view` holds the rates, owner changes, sort order, filter and scroll position. It uses no terminal or clock.
-//! - `cells` and `columns` format the view and fit it to the width.
+//! - `view` holds the snapshots, owner changes, sort order, filter and scroll position. It uses no terminal or clock.
+//! - `rows`, `cells` and `columns` format the view and fit it to the width.
 //! - `screen` and `draw` write to a terminal; `plain` writes tables or JSON.
 //!
 //! This screen shows a partition that has just moved, an unowned partition and an unreachable broker:
@@ -16,10 +16,10 @@ mod columns;
 mod draw;
 mod plain;
 mod reading;
+mod rows;
 #[cfg(test)]
 mod sample;
 mod screen;
-mod snapshot;
 mod view;
 
 use std::io::{self, ErrorKind, IsTerminal};
@@ -28,13 +28,13 @@ use std::time::Duration;
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::time::timeout;
 
+use super::snapshot::Snapshot;
 use crate::exit::{Answer, Failure, Outcome};
 use crate::output::Output;
 use crate::output::shown::shown;
 use crate::servers::Servers;
 use crate::time::now_ms;
 use reading::Reader;
-use snapshot::Snapshot;
 use view::{Sort, View};
 
 /// How long closing the ZooKeeper session may delay the exit.

@@ -5,10 +5,11 @@ use std::io::{self, Write};
 use serde::Serialize;
 
 use super::super::Coordination;
+use super::super::snapshot::Snapshot;
 use super::cells;
 use super::columns::{Column, lines};
-use super::snapshot::{Member, Snapshot};
-use super::view::{Failure, Row, Totals, View};
+use super::rows::{Member, Row};
+use super::view::{Failure, Totals, View};
 use crate::output::Output;
 
 /// The JSON line for a successful read.
@@ -18,21 +19,13 @@ struct Read<'a> {
     group: &'a str,
     coordination: Coordination,
     exists: bool,
-    r#type: Option<&'a str>,
-    state: Option<&'a str>,
+    r#type: Option<String>,
+    state: Option<String>,
     #[serde(flatten)]
     totals: Totals,
-    members: Vec<ReadMember<'a>>,
+    members: Vec<Member<'a>>,
     partitions: Vec<Row<'a>>,
     errors: &'a [String],
-}
-
-/// A member, and how many partitions it owns.
-#[derive(Serialize)]
-struct ReadMember<'a> {
-    #[serde(flatten)]
-    member: &'a Member,
-    owned: usize,
 }
 
 /// The JSON line for a failed read.
@@ -65,30 +58,28 @@ fn not_read<'a>(group: &'a str, failure: &'a Failure) -> NotRead<'a> {
 }
 
 fn read<'a>(view: &'a View, latest: &'a Snapshot) -> Read<'a> {
-    let owned = |id: &str| latest.partitions.iter().filter(|it| it.member.as_deref() == Some(id)).count();
-    let members = latest.members.iter();
     Read {
-        taken_ms: latest.taken_ms,
-        group: &latest.group,
+        taken_ms: latest.view.taken_ms,
+        group: &latest.view.group,
         coordination: latest.coordination,
         exists: latest.exists,
-        r#type: latest.r#type.as_deref(),
-        state: latest.state.as_deref(),
+        r#type: latest.kafka_type(),
+        state: latest.kafka_state(),
         totals: view.totals(),
-        members: members.map(|member| ReadMember { member, owned: owned(&member.id) }).collect(),
+        members: view.members(),
         partitions: view.rows(),
-        errors: &latest.errors,
+        errors: &latest.view.errors,
     }
 }
 
 fn tables(out: &mut impl Write, view: &View, latest: &Snapshot) -> io::Result<()> {
-    writeln!(out, "{}", cells::title(latest, latest.taken_ms))?;
+    writeln!(out, "{}", cells::title(latest, latest.view.taken_ms))?;
     writeln!(out, "{}", cells::totals(&view.totals()))?;
-    for error in &latest.errors {
+    for error in &latest.view.errors {
         writeln!(out, "warning: {}", crate::output::shown::shown(error))?;
     }
-    table(out, cells::members(&view.members(), latest.taken_ms, ""))?;
-    table(out, cells::partitions(&view.rows(), latest.taken_ms, ""))?;
+    table(out, cells::members(&view.members(), latest.view.taken_ms, ""))?;
+    table(out, cells::partitions(&view.rows(), latest.view.taken_ms, ""))?;
     writeln!(out)
 }
 

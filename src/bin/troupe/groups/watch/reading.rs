@@ -9,11 +9,9 @@ use tokio::sync::mpsc::Sender;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::super::Coordination;
-use super::super::kafka_group::ReadGroup;
-use super::snapshot::Snapshot;
 use crate::exit::Failure;
+use crate::groups::snapshot::Snapshot;
 use crate::servers::{Servers, Settings};
-use crate::time::now_ms;
 
 pub struct Reader {
     servers: Servers,
@@ -80,7 +78,7 @@ impl Reader {
         };
         let zookeeper = self.zookeeper.insert(zookeeper);
         if !zookeeper.group_exists(&self.group).await? {
-            return Ok(Snapshot::absent(now_ms(), &self.group, Coordination::ZooKeeper));
+            return Ok(Snapshot::absent(&self.group, Coordination::ZooKeeper));
         }
         // look up the brokers each time, because their registrations change
         let (brokers, warnings) = match &self.bootstrap {
@@ -89,17 +87,14 @@ impl Reader {
         };
         let view = zookeeper.view(&self.group, brokers.as_ref()).await?;
         let mut snapshot = Snapshot::of_view(view);
-        snapshot.errors.splice(0..0, warnings);
+        snapshot.view.errors.splice(0..0, warnings);
         Ok(snapshot)
     }
 
     async fn of_kafka(&self) -> Result<Snapshot, Failure> {
         let servers = self.bootstrap.clone().unwrap_or_default();
         let kafka = KafkaAdmin::connect(servers, self.settings.connect_options()).await?;
-        Ok(match ReadGroup::read(&kafka, &self.group).await? {
-            Some(read) => Snapshot::of_kafka(now_ms(), &read),
-            None => Snapshot::absent(now_ms(), &self.group, Coordination::Kafka),
-        })
+        Ok(Snapshot::read_kafka(&kafka, &self.group).await?)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView};
 
-use super::snapshot::Snapshot;
+use crate::groups::snapshot::Snapshot;
 
 /// 2017-03-20 08:53:20 UTC.
 pub const BEGUN_MS: i64 = 1_490_000_000_000;
@@ -46,6 +46,7 @@ pub fn partition(host: &str, number: i32, committed: i64) -> GroupPartition {
         owner_member: id(host),
         since_ms: Some(BEGUN_MS - 12_000),
         committed_zookeeper: Some(committed),
+        session_id: 7,
         exists: Some(true),
         ..GroupPartition::default()
     }
@@ -53,6 +54,5 @@ pub fn partition(host: &str, number: i32, committed: i64) -> GroupPartition {
 
 fn with_end(mut partition: GroupPartition, end: i64) -> GroupPartition {
     partition.log_end = Some(end);
-    partition.lag = partition.committed_zookeeper.map(|committed| (end - committed).max(0));
-    partition
+    partition.with_lag()
 }

@@ -10,9 +10,9 @@ use tokio::sync::mpsc::{self, Receiver, UnboundedReceiver};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::draw::{Look, draw};
-use super::snapshot::Snapshot;
 use super::view::{Then, View};
 use crate::ends::Ends;
+use crate::groups::snapshot::Snapshot;
 use crate::output::colours;
 use crate::output::diagnostics::Held;
 use crate::time::now_ms;

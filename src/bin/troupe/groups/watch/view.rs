@@ -1,11 +1,14 @@
 //! The state of the display. Snapshots and keys go in, and rows come out for `draw` and `plain`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use kafka_troupe::proto::schemas::group::v1::GroupPartition;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use serde::Serialize;
 
-use super::snapshot::{Member, Partition, Snapshot};
+use super::super::snapshot::Snapshot;
+use super::rows::{Member, Move, Row};
 
 /// How long a change of owner is shown.
 const NEWS_MS: i64 = 60_000;
@@ -13,8 +16,8 @@ const NEWS_MS: i64 = 60_000;
 #[derive(Debug, Default)]
 pub struct View {
     latest: Option<Snapshot>,
-    /// The previous snapshot, for rates.
-    before: Option<Before>,
+    /// The partitions of the previous snapshot with its time, for rates.
+    before: BTreeMap<Key, (i64, GroupPartition)>,
     /// Set while reads fail. The last good snapshot stays visible.
     pub failure: Option<Failure>,
     moves: BTreeMap<Key, Move>,
@@ -27,27 +30,12 @@ pub struct View {
 
 type Key = (String, i32);
 
-#[derive(Debug)]
-struct Before {
-    taken_ms: i64,
-    partitions: BTreeMap<Key, Partition>,
-}
-
 /// A group that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub why: String,
     /// The time of the first failure, in epoch milliseconds.
     pub since_ms: i64,
-}
-
-/// A partition's last change of owner.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Move {
-    /// The previous owner, if any.
-    pub from: Option<String>,
-    /// When the change was seen, in epoch milliseconds.
-    pub seen_ms: i64,
 }
 
 /// The order of partitions.
@@ -91,19 +79,6 @@ pub enum Then {
     Quit,
 }
 
-/// A partition as it is printed.
-#[derive(Debug, Serialize)]
-pub struct Row<'a> {
-    #[serde(flatten)]
-    pub partition: &'a Partition,
-    /// Records that were committed per second, between the last two reads; negative after a reset.
-    pub committed_per_second: Option<f64>,
-    /// By how much the lag grew per second.
-    pub lag_per_second: Option<f64>,
-    /// The last change of owner, if within a minute.
-    pub moved: Option<&'a Move>,
-}
-
 /// Sums over all partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Totals {
@@ -131,13 +106,9 @@ impl View {
 
     pub fn read(&mut self, snapshot: Snapshot) {
         self.failure = None;
-        let Some(last) = self.latest.take() else {
-            self.latest = Some(snapshot);
-            return;
-        };
-        let before = Before { taken_ms: last.taken_ms, partitions: by_key(last.partitions) };
-        self.note_moves(&before, &snapshot);
-        self.before = Some(before);
+        let last = self.latest.take().map(|it| it.view).unwrap_or_default();
+        self.before = last.partitions.into_iter().map(|it| (key(&it), (last.taken_ms, it))).collect();
+        self.note_moves(&snapshot);
         self.latest = Some(snapshot);
     }
 
@@ -151,81 +122,53 @@ impl View {
         self.latest.as_ref()
     }
 
-    fn note_moves(&mut self, before: &Before, now: &Snapshot) {
+    fn note_moves(&mut self, Snapshot { view: now, .. }: &Snapshot) {
         self.moves.retain(|_, it| now.taken_ms - it.seen_ms < NEWS_MS);
         for partition in &now.partitions {
             let key = key(partition);
-            if let Some(was) = before.partitions.get(&key).filter(|was| was.owner != partition.owner) {
+            let was = self.before.get(&key).map(|(_, it)| &it.owner_thread);
+            if let Some(was) = was.filter(|was| **was != partition.owner_thread) {
                 // keep the previous owner across an interval without one
-                let known = self.moves.remove(&key).and_then(|it| it.from).filter(|_| was.owner.is_none());
-                let from = was.owner.clone().or(known);
+                let from = was.clone().or_else(|| self.moves.remove(&key)?.from);
                 self.moves.insert(key, Move { from, seen_ms: now.taken_ms });
             }
         }
     }
 
+    fn all_rows(&self) -> Vec<Row<'_>> {
+        let Some(latest) = &self.latest else { return Vec::new() };
+        let row = |it| Row::new(latest, it, self.before.get(&key(it)), self.moves.get(&key(it)));
+        latest.view.partitions.iter().map(row).collect()
+    }
+
     /// The partitions that match the filter, sorted.
     pub fn rows(&self) -> Vec<Row<'_>> {
-        let partitions = self.latest.iter().flat_map(|it| &it.partitions);
-        let mut rows: Vec<_> = partitions.filter(|it| self.shows(it)).map(|it| self.row(it)).collect();
-        rows.sort_by(|one, other| {
-            let by_topic = || key_of(one.partition).cmp(&key_of(other.partition));
-            match self.sort {
-                Sort::Lag => other.partition.lag.cmp(&one.partition.lag).then_with(by_topic),
-                Sort::Topic => by_topic(),
-            }
-        });
+        let mut rows = self.all_rows();
+        rows.retain(|row| self.matches(row.topic) || row.owner.is_some_and(|owner| self.matches(owner)));
+        rows.sort_by_key(|it| (Reverse(it.lag.filter(|_| self.sort == Sort::Lag)), it.topic, it.partition));
         rows
-    }
-
-    fn row<'a>(&'a self, partition: &'a Partition) -> Row<'a> {
-        let moved = self.moves.get(&key(partition));
-        let was = self.before.as_ref().and_then(|it| it.partitions.get(&key(partition)));
-        let committed = was.and_then(|was| was.committed).zip(partition.committed);
-        let lag = was.and_then(|was| was.lag).zip(partition.lag);
-        let committed_per_second = committed.and_then(|(was, is)| self.per_second(is - was));
-        let lag_per_second = lag.and_then(|(was, is)| self.per_second(is - was));
-        Row { partition, committed_per_second, lag_per_second, moved }
-    }
-
-    #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
-    fn per_second(&self, change: i64) -> Option<f64> {
-        let since = self.before.as_ref()?.taken_ms;
-        let took_ms = self.latest.as_ref()?.taken_ms - since;
-        (took_ms > 0).then(|| change as f64 * 1000.0 / took_ms as f64)
     }
 
     /// Sums over all partitions, ignoring the filter.
     pub fn totals(&self) -> Totals {
-        let partitions = || self.latest.iter().flat_map(|it| &it.partitions);
-        let rows: Vec<_> = partitions().map(|it| self.row(it)).collect();
-        let sum = |rates: Vec<Option<f64>>| rates.into_iter().flatten().reduce(|one, other| one + other);
+        let rows = self.all_rows();
+        let sum = |of: fn(&Row<'_>) -> Option<f64>| rows.iter().filter_map(of).reduce(|sum, it| sum + it);
         Totals {
-            total_lag: partitions().filter_map(|it| it.lag).sum(),
-            unknown_lags: partitions().filter(|it| it.lag.is_none()).count(),
-            lag_per_second: sum(rows.iter().map(|row| row.lag_per_second).collect()),
-            committed_per_second: sum(rows.iter().map(|row| row.committed_per_second).collect()),
+            total_lag: self.latest().and_then(Snapshot::lag).unwrap_or(0),
+            unknown_lags: rows.iter().filter(|row| row.lag.is_none()).count(),
+            lag_per_second: sum(|row| row.lag_per_second),
+            committed_per_second: sum(|row| row.committed_per_second),
         }
     }
 
-    /// The members that match the filter, each with its partitions: `orders 0-3 5, returns 1`.
-    pub fn members(&self) -> Vec<(&Member, String)> {
+    /// The members that match the filter.
+    pub fn members(&self) -> Vec<Member<'_>> {
         let Some(latest) = &self.latest else { return Vec::new() };
-        let mut owned: BTreeMap<&str, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
-        for partition in &latest.partitions {
-            let member = partition.member.as_deref().unwrap_or_default();
-            owned.entry(member).or_default().entry(&partition.topic).or_default().push(partition.partition);
-        }
-        let owned = |member: &Member| owned.get(member.id.as_str()).map(owns).unwrap_or_default();
-        let shown = latest.members.iter().filter(|it| self.lets(&it.id) || self.lets(&it.about));
-        shown.map(|it| (it, owned(it))).collect()
+        let members = latest.view.members.iter().map(|it| Member::new(latest, it));
+        members.filter(|it| self.matches(it.id) || self.matches(&it.about)).collect()
     }
 
-    fn shows(&self, partition: &Partition) -> bool {
-        self.lets(&partition.topic) || partition.owner.as_deref().is_some_and(|owner| self.lets(owner))
-    }
-
-    fn lets(&self, text: &str) -> bool {
+    fn matches(&self, text: &str) -> bool {
         self.filter.text.is_empty() || text.to_lowercase().contains(&self.filter.text.to_lowercase())
     }
 
@@ -286,34 +229,8 @@ impl View {
     }
 }
 
-fn key(partition: &Partition) -> Key {
+fn key(partition: &GroupPartition) -> Key {
     (partition.topic.clone(), partition.partition)
-}
-
-fn key_of(partition: &Partition) -> (&str, i32) {
-    (&partition.topic, partition.partition)
-}
-
-fn by_key(partitions: Vec<Partition>) -> BTreeMap<Key, Partition> {
-    partitions.into_iter().map(|it| (key(&it), it)).collect()
-}
-
-/// Formats partitions by topic, with consecutive numbers as ranges.
-fn owns(topics: &BTreeMap<&str, Vec<i32>>) -> String {
-    let topics = topics.iter().map(|(topic, numbers)| format!("{topic} {}", runs(numbers)));
-    topics.collect::<Vec<_>>().join(", ")
-}
-
-fn runs(numbers: &[i32]) -> String {
-    let mut sorted = numbers.to_vec();
-    sorted.sort_unstable();
-    let runs = sorted.chunk_by(|one, next| one + 1 == *next);
-    let text = runs.map(|run| match run {
-        [first, .., last] => format!("{first}-{last}"),
-        [only] => only.to_string(),
-        [] => String::new(),
-    });
-    text.collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

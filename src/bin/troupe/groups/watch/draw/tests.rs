@@ -4,8 +4,8 @@ use ratatui::buffer::{Buffer, Cell};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 use super::super::sample::{BEGUN_MS, id, partition, read, view as sample_view};
-use super::super::snapshot::Snapshot;
 use super::*;
+use crate::groups::snapshot::Snapshot;
 
 fn drawn(view: &mut View, now_s: i64, (width, height): (u16, u16), colours: bool) -> Buffer {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();

@@ -11,8 +11,8 @@ fn twice() -> View {
     let mut view = View::default();
     view.read(read(0, 500));
     let mut next = read(2, 560);
-    next.partitions[0].lag = None;
-    next.errors.push("broker 3: gone".into());
+    next.view.partitions[0].lag = None;
+    next.view.errors.push("broker 3: gone".into());
     view.read(next);
     view
 }

@@ -10,7 +10,7 @@ fn press(view: &mut View, codes: &[KeyCode]) -> Vec<Then> {
 }
 
 fn shown(view: &View) -> Vec<i32> {
-    view.rows().iter().map(|row| row.partition.partition).collect()
+    view.rows().iter().map(|row| row.partition).collect()
 }
 
 #[test]
@@ -40,8 +40,8 @@ fn unknown_values_have_no_lag_and_no_rate() {
     let mut view = View::default();
     view.read(read(0, 500));
     let mut next = read(2, 560);
-    (next.partitions[1].lag, next.partitions[1].committed) = (None, None);
-    next.partitions[2].partition = 9;
+    (next.view.partitions[1].lag, next.view.partitions[1].committed_zookeeper) = (None, None);
+    next.view.partitions[2].partition = 9;
     view.read(next);
     assert_eq!(shown(&view), [0, 3, 9, 1], "not known comes last");
     let rows = view.rows();
@@ -56,14 +56,14 @@ fn a_change_of_owner_is_news_for_a_minute() {
     let mut view = View::default();
     view.read(read(0, 0));
     let mut nobody = read(2, 0);
-    nobody.partitions[3].owner = None;
+    nobody.view.partitions[3].owner_thread = None;
     view.read(nobody);
     let moved = |view: &View| view.rows()[3].moved.cloned();
     let before = format!("{}-1", id("b"));
     assert_eq!(moved(&view), Some(Move { from: Some(before.clone()), seen_ms: BEGUN_MS + 2_000 }));
     let moved_on = |seconds| {
         let mut next = read(seconds, 0);
-        next.partitions[3].owner = Some("else".into());
+        next.view.partitions[3].owner_thread = Some("else".into());
         next
     };
     view.read(moved_on(4));
@@ -93,8 +93,8 @@ fn the_last_read_stays_while_reads_fail() {
 fn keys_sort_filter_and_quit() {
     let mut view = View::default();
     let mut group = read(0, 0);
-    group.partitions[2].lag = Some(9_000);
-    group.partitions[3].topic = "Änderungen".into();
+    group.view.partitions[2].lag = Some(9_000);
+    group.view.partitions[3].topic = "Änderungen".into();
     view.read(group);
     assert_eq!(shown(&view), [2, 0, 1, 3]);
     press(&mut view, &[Char('t')]);
@@ -119,7 +119,8 @@ fn keys_sort_filter_and_quit() {
 fn lists_scroll_within_their_ends() {
     let mut view = View::default();
     let mut group = read(0, 0);
-    group.partitions = (0..100).map(|partition| Partition { partition, ..Partition::default() }).collect();
+    group.view.partitions =
+        (0..100).map(|partition| GroupPartition { partition, ..GroupPartition::default() }).collect();
     view.read(group);
     view.scrolled.page = 10;
     let mut after = |code| {
@@ -143,6 +144,32 @@ fn members_are_shown_with_what_they_own() {
         group.partitions.last_mut().unwrap().topic = topic.into();
     }
     view.read(Snapshot::of_view(group));
-    let owns: Vec<_> = view.members().into_iter().map(|(_, owns)| owns).collect();
+    let owns: Vec<_> = view.members().into_iter().map(|it| it.owns).collect();
     assert_eq!(owns, ["orders 0-1 5-6 9, returns 1", "orders 2-3"]);
+}
+
+fn note_after(change: impl FnOnce(&mut GroupPartition)) -> Option<String> {
+    let mut group = read(0, 0);
+    change(&mut group.view.partitions[0]);
+    Row::new(&group, &group.view.partitions[0], None, None).note
+}
+
+#[test]
+fn a_row_notes_the_problem_of_its_partition() {
+    assert_eq!(note_after(|_| ()), None);
+    assert_eq!(note_after(|it| it.owner_thread = None).unwrap(), "no owner");
+    assert_eq!(note_after(|it| it.owner_is_missing = true).unwrap(), "owner is not registered");
+    assert_eq!(note_after(|it| it.session_differs = true).unwrap(), "owned by an earlier session");
+    assert_eq!(note_after(|it| it.exists = Some(false)).unwrap(), "partition does not exist");
+    assert_eq!(note_after(|it| it.error = "no number".into()).unwrap(), "no number");
+    assert_eq!(note_after(|it| it.log_end = Some(-1)).unwrap(), "offset is beyond the end of the log");
+}
+
+#[test]
+fn a_group_without_members_needs_no_owners() {
+    let mut group = read(0, 7);
+    group.view.members.clear();
+    group.view.partitions[0].owner_thread = None;
+    let row = Row::new(&group, &group.view.partitions[0], None, None);
+    assert_eq!((row.committed, row.note), (Some(7), None));
 }

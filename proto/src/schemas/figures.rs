@@ -1,0 +1,77 @@
+//! Offsets, problems, rates and totals derived from a group view, shared by the tools and the dashboard.
+
+use std::fmt;
+
+use super::group::v1::GroupPartition;
+
+/// A problem of a partition in a group view. `Display` gives a short message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PartitionProblem<'a> {
+    /// The group has an owner or an offset for a partition that does not exist.
+    Missing,
+    /// Part of the partition's state could not be read, for this reason.
+    Unreadable(&'a str),
+    /// The partition has no owner, which is normal in a group without members.
+    Unowned,
+    /// The owner is not registered. Its node disappears when its session expires.
+    UnregisteredOwner,
+    /// The owner is not registered, and its node is persistent.
+    PersistentOwner,
+    /// The owner node and the owner's registration belong to different sessions.
+    EarlierSession,
+    /// The committed offset is greater than the log end offset.
+    BeyondEnd,
+}
+
+impl fmt::Display for PartitionProblem<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Missing => "partition does not exist",
+            Self::Unreadable(why) => why,
+            Self::Unowned => "no owner",
+            Self::UnregisteredOwner => "owner is not registered",
+            Self::PersistentOwner => "owner is not registered, and its persistent node must be deleted",
+            Self::EarlierSession => "owned by an earlier session",
+            Self::BeyondEnd => "offset is beyond the end of the log",
+        })
+    }
+}
+
+impl GroupPartition {
+    /// The offset from which the group resumes: the larger of those in ZooKeeper and in Kafka.
+    pub fn committed(&self) -> Option<i64> {
+        self.committed_zookeeper.max(self.committed_kafka)
+    }
+
+    /// Sets `lag` from the committed offset and the log end. The lag is never negative.
+    pub fn with_lag(self) -> Self {
+        let lag = self.committed().zip(self.log_end).map(|(committed, end)| (end - committed).max(0));
+        Self { lag, ..self }
+    }
+
+    /// The partition's problems, the most important first.
+    pub fn problems(&self) -> impl Iterator<Item = PartitionProblem<'_>> {
+        let is_beyond = self.committed().zip(self.log_end).is_some_and(|(committed, end)| committed > end);
+        let checks = [
+            (self.exists == Some(false), PartitionProblem::Missing),
+            (!self.error.is_empty(), PartitionProblem::Unreadable(&self.error)),
+            (self.owner_thread.is_none(), PartitionProblem::Unowned),
+            (self.owner_is_missing && self.session_id != 0, PartitionProblem::UnregisteredOwner),
+            (self.owner_is_missing && self.session_id == 0, PartitionProblem::PersistentOwner),
+            (self.session_differs, PartitionProblem::EarlierSession),
+            (is_beyond, PartitionProblem::BeyondEnd),
+        ];
+        checks.into_iter().filter_map(|(applies, problem)| applies.then_some(problem))
+    }
+}
+
+/// The sum of the known lags; `None` if no lag is known.
+pub fn total_lag(lags: impl IntoIterator<Item = Option<i64>>) -> Option<i64> {
+    lags.into_iter().flatten().reduce(i64::saturating_add)
+}
+
+/// The rate at which an offset or lag changed between two views; `None` if no time has passed.
+pub fn per_second(change: i64, elapsed_ms: i64) -> Option<f64> {
+    (elapsed_ms > 0).then(|| change as f64 * 1000.0 / elapsed_ms as f64)
+}
