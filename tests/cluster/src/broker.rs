@@ -2,6 +2,7 @@
 
 use crate::{
     Client, ClusterError, Ensemble, KafkaVersion, Proxy, free_port,
+    jvm::{BROKER, Jvm},
     poll::{Look, until},
     properties::{Description, Listener},
     scratch::Scratch,
@@ -233,7 +234,7 @@ impl Broker {
     /// then it is registered in ZooKeeper and the controller has told it all. The topics come after the brokers.
     pub(crate) fn wait_until_up(&self, brokers: &[i32]) -> Result<(), ClusterError> {
         let client = Client::new(self.address()).of_version(self.version(), self.zookeeper_connect());
-        self.server.wait_until_up(|| {
+        self.server.wait_until_up(&Jvm::new(self.version(), BROKER)?, || {
             let alive = client.brokers().map_err(|error| error.to_string())?;
             let own = (self.id, self.address());
             if self.version() == KafkaVersion::V0_8_2_2
@@ -313,8 +314,8 @@ impl Broker {
         if version.is_kraft() && !self.data().join("meta.properties").exists() {
             self.format(version, &properties)?;
         }
-        let arguments = ["-Xmx512m".into(), OsString::from("kafka.Kafka"), properties.into_os_string()];
-        self.server.start(version, &arguments)
+        let arguments = ["-Xmx512m".into(), OsString::from(BROKER), properties.into_os_string()];
+        self.server.start(&Jvm::new(version, BROKER)?, &arguments)
     }
 
     /// Makes its data folder one of the cluster's, with all features as the release has them by default.
@@ -322,6 +323,6 @@ impl Broker {
         let arguments = ["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"];
         let mut arguments = arguments.map(OsString::from).to_vec();
         arguments.push(properties.into());
-        self.server.run(version, &arguments)
+        self.server.run(&Jvm::new(version, BROKER)?, &arguments)
     }
 }

@@ -2,14 +2,20 @@
 
 use crate::{
     Broker, Client, ClusterError, Ensemble, JavaChild, JavaProducer, JavaRecord, KafkaVersion, ProduceRecord,
-    ZooKeeper, ZooKeeperVersion, broker::Shared, free_port, java_clients::read_all,
-    properties::DEFAULT_LISTENER, scratch::Scratch, znodes::Znodes,
+    ZooKeeper, ZooKeeperVersion,
+    broker::Shared,
+    free_port,
+    java_clients::read_all,
+    jvm::{BROKER, Jvm, ZOOKEEPER},
+    properties::DEFAULT_LISTENER,
+    scratch::Scratch,
+    znodes::Znodes,
 };
 use std::{
     collections::BTreeMap,
     path::Path,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -127,6 +133,12 @@ impl ClusterBuilder {
             let what = format!("Kafka {} cannot have the listeners {:?}", self.kafka, self.listeners);
             return Err(ClusterError::Invalid(what));
         }
+        Jvm::new(self.zookeeper.comes_with(), ZOOKEEPER)?.build_archive();
+        // an archive pays off after about seven starts, which only these releases reach
+        let common = [KafkaVersion::V1_1_1, KafkaVersion::V3_9_1, KafkaVersion::V4_1_1];
+        if self.brokers > 0 && common.contains(&self.kafka) {
+            Jvm::new(self.kafka, BROKER)?.build_archive();
+        }
         let scratch = Arc::new(Scratch::create()?);
         let ensemble = Ensemble::start(&scratch, self.zookeeper, self.zookeepers, self.sessions)?;
         let ensemble = Arc::new(ensemble);
@@ -160,6 +172,36 @@ impl Cluster {
     /// Those of [`ClusterBuilder::start`].
     pub fn start(version: KafkaVersion, brokers: usize) -> Result<Self, ClusterError> {
         Self::builder().kafka(version).brokers(brokers).start()
+    }
+
+    /// Kafka's path in the ZooKeeper of a [shared](Self::shared) cluster.
+    pub const CHROOT: &str = "/kafka";
+
+    /// The process's cluster of this version, started on first use: one broker, with the ZooKeeper of its era and
+    /// [`Self::CHROOT`]. Each test must use its own topics and groups, and must not disturb the servers.
+    ///
+    /// # Panics
+    /// If the cluster does not start.
+    pub fn shared(version: KafkaVersion) -> &'static Self {
+        static SHARED: [OnceLock<Cluster>; KafkaVersion::ALL.len()] =
+            [const { OnceLock::new() }; KafkaVersion::ALL.len()];
+        SHARED[version as usize].get_or_init(|| {
+            // nobody kills this broker, so its session may outlast any stall of a loaded machine
+            let session = if version.is_kraft() { "broker" } else { "zookeeper" };
+            let builder =
+                Self::like_shared(version).broker_property(format!("{session}.session.timeout.ms"), "40000");
+            builder.start().unwrap_or_else(|error| panic!("Kafka {version} did not start: {error}"))
+        })
+    }
+
+    /// A builder with the ZooKeeper and chroot of [`Self::shared`], for a test that needs its own servers.
+    pub fn like_shared(version: KafkaVersion) -> ClusterBuilder {
+        let zookeeper = if version <= KafkaVersion::V1_1_1 {
+            ZooKeeperVersion::V3_4_10
+        } else {
+            ZooKeeperVersion::V3_8_4
+        };
+        Self::builder().kafka(version).zookeeper(zookeeper).chroot(Self::CHROOT)
     }
 
     /// A cluster to be configured before it starts.
@@ -311,7 +353,7 @@ impl Cluster {
         arguments: &[&str],
     ) -> Result<JavaChild, ClusterError> {
         let number = self.java_children.fetch_add(1, Ordering::Relaxed);
-        JavaChild::start(&self.scratch, number, version, main_class, arguments)
+        JavaChild::start(&self.scratch, number, &Jvm::new(version, BROKER)?, None, main_class, arguments)
     }
 
     /// Kafka's own producer of a release, in a Java process, with properties such as `compression.type`; its
@@ -381,6 +423,7 @@ impl Cluster {
         arguments: &[&str],
     ) -> Result<JavaChild, ClusterError> {
         let number = self.java_children.fetch_add(1, Ordering::Relaxed);
-        JavaChild::start_source(&self.scratch, number, version, program, arguments)
+        let jvm = Jvm::new(version, BROKER)?;
+        JavaChild::start(&self.scratch, number, &jvm, Some(&jvm.compile(program)?), program, arguments)
     }
 }

@@ -63,6 +63,7 @@ mod groups;
 mod jars;
 mod java_child;
 mod java_clients;
+mod jvm;
 mod keeper;
 mod metadata;
 mod poll;

@@ -1,7 +1,8 @@
 //! What ZooKeeper and a broker have in common: one Java process with a folder, a log and faults to inject.
 
 use crate::{
-    ClusterError, KafkaVersion, jars,
+    ClusterError,
+    jvm::Jvm,
     keeper::{Keeper, Streams},
     poll::{Look, until},
     scratch::Scratch,
@@ -13,9 +14,6 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
-
-/// A fast start and little memory count here, not peak speed.
-const JVM_FLAGS: &[&str] = &["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.awt.headless=true"];
 
 /// One server, running or not.
 #[derive(Debug)]
@@ -60,19 +58,21 @@ impl Server {
     }
 
     /// Starts the Java process; an error if it runs already.
-    pub(crate) fn start(&self, jars: KafkaVersion, arguments: &[OsString]) -> Result<(), ClusterError> {
+    pub(crate) fn start(&self, jvm: &Jvm, arguments: &[OsString]) -> Result<(), ClusterError> {
         let mut keeper = self.keeper();
         if keeper.is_some() {
             return Err(self.error("is already running"));
         }
-        let command = java_command(jars, &self.scratch, arguments)?;
+        let mut command = jvm.command(&self.scratch, None);
+        command.extend(jvm.list_classes(&self.class_list()));
+        command.extend_from_slice(arguments);
         *keeper = Some(Keeper::start(&self.name, &command, &self.log(), Streams::Log)?);
         Ok(())
     }
 
     /// Runs a Java process to its end instead, which is to be a success.
-    pub(crate) fn run(&self, jars: KafkaVersion, arguments: &[OsString]) -> Result<(), ClusterError> {
-        self.start(jars, arguments)?;
+    pub(crate) fn run(&self, jvm: &Jvm, arguments: &[OsString]) -> Result<(), ClusterError> {
+        self.start(jvm, arguments)?;
         let status = until(&format!("end of a tool for {}", self.name), || {
             let status = self.keeper().as_mut().map(Keeper::ended).transpose()?.flatten();
             Ok(status.map_or_else(|| Look::NotYet("it runs".to_owned()), Look::Done))
@@ -84,6 +84,7 @@ impl Server {
     /// Waits until `look` is done; an error with the log's end if the process ends or takes too long.
     pub(crate) fn wait_until_up(
         &self,
+        jvm: &Jvm,
         mut look: impl FnMut() -> Result<(), String>,
     ) -> Result<(), ClusterError> {
         let up = until(&self.name, || {
@@ -93,7 +94,7 @@ impl Server {
             }
             Ok(look().map_or_else(Look::NotYet, Look::Done))
         });
-        up.map_err(|error| match error {
+        up.inspect(|()| jvm.keep_class_list(&self.class_list())).map_err(|error| match error {
             ClusterError::TimedOut { within, seen, .. } => {
                 self.error(&format!("did not start within {within:?}: {seen}"))
             }
@@ -136,6 +137,10 @@ impl Server {
         matches!(running.ended(), Ok(None)).then(|| running.pid())
     }
 
+    fn class_list(&self) -> PathBuf {
+        self.folder.join("classes")
+    }
+
     fn error(&self, what: &str) -> ClusterError {
         ClusterError::server(&self.name, what, &self.log())
     }
@@ -143,19 +148,4 @@ impl Server {
     fn keeper(&self) -> MutexGuard<'_, Option<Keeper>> {
         self.keeper.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// `java` on a version's class path with the cluster's log configuration.
-pub(crate) fn java_command(
-    version: KafkaVersion,
-    scratch: &Scratch,
-    arguments: &[OsString],
-) -> Result<Vec<OsString>, ClusterError> {
-    let mut log4j = OsString::from("-Dlog4j.configuration=file:");
-    log4j.push(scratch.log4j());
-    let mut command = vec!["java".into(), log4j];
-    command.extend(JVM_FLAGS.iter().map(OsString::from));
-    command.extend(["-cp".into(), jars(version)?.join("*").into_os_string()]);
-    command.extend_from_slice(arguments);
-    Ok(command)
 }

@@ -110,14 +110,14 @@ const HEADER: u64 = 16;
 
 /// A log is allocated ahead of its use, 64 MiB of zeros.
 fn read_used(path: &Path, from: u64) -> io::Result<Vec<u8>> {
-    const BLOCK: usize = 1 << 18;
+    const BLOCK: usize = 1 << 14;
     let mut file = File::open(path)?;
     file.seek(SeekFrom::Start(from))?;
     let mut bytes = Vec::new();
     loop {
         let begin = bytes.len();
         let read = file.by_ref().take(BLOCK as u64).read_to_end(&mut bytes)?;
-        if read == 0 || bytes[begin..].iter().all(|byte| *byte == 0) {
+        if read == 0 || bytes[begin..] == [0; BLOCK] {
             return Ok(bytes);
         }
     }

@@ -1,6 +1,11 @@
 //! A ZooKeeper server.
 
-use crate::{ClusterError, TransactionLog, ZooKeeperVersion, free_port, scratch::Scratch, server::Server};
+use crate::{
+    ClusterError, TransactionLog, ZooKeeperVersion, free_port,
+    jvm::{Jvm, ZOOKEEPER},
+    scratch::Scratch,
+    server::Server,
+};
 use std::{
     ffi::OsString,
     fs,
@@ -176,15 +181,15 @@ impl ZooKeeper {
             "-Dzookeeper.4lw.commands.whitelist=*",
             // a killed process loses nothing that it has written: only a lost machine would
             "-Dzookeeper.forceSync=no",
-            "org.apache.zookeeper.server.quorum.QuorumPeerMain",
+            ZOOKEEPER,
         ];
         let mut arguments = flags.map(OsString::from).to_vec();
         arguments.push(properties.into_os_string());
-        self.server.start(self.version.comes_with(), &arguments)
+        self.server.start(&Jvm::new(self.version.comes_with(), ZOOKEEPER)?, &arguments)
     }
 
     pub(crate) fn wait_until_up(&self) -> Result<(), ClusterError> {
-        self.server.wait_until_up(|| {
+        self.server.wait_until_up(&Jvm::new(self.version.comes_with(), ZOOKEEPER)?, || {
             let answer = self.command("srvr").map_err(|error| error.to_string())?;
             if answer.contains("Mode: ") { Ok(()) } else { Err(answer) }
         })
