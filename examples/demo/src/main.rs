@@ -59,7 +59,8 @@ enum Role {
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    // the alias already ends in `--`, and `cargo demo -- --keep` must work too
+    let arguments = Arguments::parse_from(std::env::args_os().filter(|argument| argument != "--"));
     let outcome = match arguments.member {
         Some(Role::Member(member)) => actix::System::new().block_on(member::serve(member)).map(|()| true),
         None => demo(arguments.records, arguments.keep),
