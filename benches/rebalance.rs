@@ -3,7 +3,7 @@
 //! `cargo bench --bench rebalance [-- --partitions 64 --rounds 5 ...]` starts a real ZooKeeper and broker for each
 //! number of partitions, and producers that write to all of them. In each round each kind of member has a group of
 //! its own, in turn: of two members that are settled, a third joins, leaves, joins again and is killed. Each member is
-//! a process: `troupe consume`, and Kafka's console consumer. What is measured is told by ZooKeeper's transaction log
+//! a process: `troupe consume`, and Kafka's console consumer. The times come from ZooKeeper's transaction log
 //! and by the members' output. Machines are noisy: only ratios of one run count. Results are in `benches/RESULTS.md`.
 
 #[path = "rebalance/group.rs"]

@@ -66,8 +66,7 @@
 //! znode formats and the group protocol, without I/O). One pure [state machine](proto::group::Machine) decides every
 //! rebalance, and a model checker, a simulation and production all run it.
 //!
-//! The facade's own names follow semantic versioning. [`actors`] and [`proto`] are internals that may change in any
-//! release. The messages in [`proto::schemas`] may gain fields, so construct them with `..Default::default()`.
+//! Programs written for 0.1.0 keep working, including those that use the lower-level crates [`actors`] and [`proto`].
 #![deny(missing_docs)]
 
 pub mod committing;
