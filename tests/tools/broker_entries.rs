@@ -1,15 +1,8 @@
-//! B26: entries of brokers in ZooKeeper, as tools meet them.
+//! How the tools read broker registrations in ZooKeeper.
 
-use serde_json::Value;
-use troupe_cluster::{Cluster, KafkaVersion};
+use crate::support::*;
 
-use crate::members::topic;
-use crate::old_tools::{Ended, troupe};
-use crate::on_3_9_1;
-use crate::znodes::Znodes;
-
-/// Below a path of its own, of which no broker knows: a topic of one partition with 10 records, which the cluster really
-/// has, and a group that has read 4 of them.
+/// A hand-made chroot with a real topic of 10 records, and a group that has consumed 4 of them.
 struct Tree {
     connect: String,
     name: &'static str,
@@ -50,9 +43,9 @@ fn described(connect: &str, group: &str) -> Ended {
     troupe(&["groups", "describe", "--zookeeper", connect, "--group", group, "--output", "json"])
 }
 
-/// The end of the log and the lag, which only a broker tells.
+/// Asserts the log end and the lag, which require a connection to the broker.
 #[track_caller]
-fn assert_told(ended: &Ended) {
+fn assert_lag(ended: &Ended) {
     assert_eq!(ended.code, 0, "{ended:?}");
     let rows = ended.rows();
     assert_eq!(rows.len(), 1, "{ended:?}");
@@ -63,7 +56,7 @@ fn assert_told(ended: &Ended) {
 /// The rest of every entry.
 const REST: &str = r#""jmx_port":-1,"timestamp":"1""#;
 
-/// Entries that are not of use: no JSON, one of Kafka 0.7, none that has a host, and one with nothing but SASL_SSL.
+/// Unusable registrations: no host, not JSON, Kafka 0.7's format, and SASL_SSL only.
 const BAD: [(i32, &str, &str); 4] = [
     (6, r#"{"version":1,"host":null,"port":-1}"#, "broker 6 has no PLAINTEXT listener"),
     (7, "no JSON", "/brokers/ids/7 cannot be read: not JSON"),
@@ -75,8 +68,7 @@ const BAD: [(i32, &str, &str); 4] = [
     ),
 ];
 
-/// A broker at this port, as versions have written it. An IPv6 address that stands for an IPv4 one reaches it on machines
-/// without a loopback of IPv6 too.
+/// A broker's registration in several format versions. The IPv4-mapped address works without an IPv6 loopback.
 fn entries(port: u16) -> [String; 4] {
     [
         format!(r#"{{{REST},"version":1,"host":"127.0.0.1","port":{port}}}"#),
@@ -93,9 +85,9 @@ fn entries(port: u16) -> [String; 4] {
 }
 
 #[test]
-fn b26_entries_of_all_forms_are_used_and_bad_ones_among_them_passed_over_with_a_warning() {
+fn every_registration_format_is_used_and_invalid_ones_are_skipped_with_a_warning() {
     let cluster = on_3_9_1();
-    let tree = Tree::grow(cluster, "b26-forms");
+    let tree = Tree::grow(cluster, "entries-forms");
     BAD.iter().for_each(|(id, bad, _)| tree.register(*id, bad));
     for entry in entries(cluster.broker(0).port()) {
         tree.register(0, &entry);
@@ -105,46 +97,36 @@ fn b26_entries_of_all_forms_are_used_and_bad_ones_among_them_passed_over_with_a_
                 assert!(ended.errors.contains(why), "{why}: {ended:?}");
             }
         }
-        assert_told(&tree.describe());
+        assert_lag(&tree.describe());
         let got = tree.offsets_get().rows();
         assert_eq!((got.len(), &got[0]["offset"]), (1, &10.into()), "{entry}: {got:?}");
     }
 }
 
 #[test]
-fn b26_where_nothing_fits_the_error_lists_what_is_on_offer() {
-    let tree = Tree::grow(on_3_9_1(), "b26-none");
+fn without_a_plaintext_listener_the_error_lists_the_others() {
+    let tree = Tree::grow(on_3_9_1(), "entries-none");
     let (id, entry, why) = BAD[3];
     tree.register(id, entry);
-    let ended = tree.offsets_get();
-    assert_eq!((ended.code, ended.lines.len()), (3, 0), "{ended:?}");
-    assert!(ended.errors.contains(why), "{ended:?}");
-    // what stands in ZooKeeper is shown all the same
+    tree.offsets_get().assert(3, why).and_no_output();
+    // the offsets in ZooKeeper are still shown
     let ended = tree.describe();
-    assert!(ended.code == 0 && ended.errors.contains(why), "{ended:?}");
+    ended.assert(0, why);
     let rows = ended.rows();
     assert_eq!((&rows[0]["committed"], &rows[0]["log_end"]), (&4.into(), &Value::Null), "{ended:?}");
 }
 
 #[test]
-fn b26_a_broker_with_named_listeners_is_asked_on_the_one_that_is_plaintext() {
-    let login = r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_a="b";"#;
-    let cluster = Cluster::builder().kafka(KafkaVersion::V3_9_1).listeners(["INSIDE", "OUTSIDE"]);
-    let map = "INSIDE:PLAINTEXT,OUTSIDE:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
-    let cluster = cluster
-        .broker_property("listener.security.protocol.map", map)
-        .broker_property("sasl.enabled.mechanisms", "PLAIN")
-        .broker_property("listener.name.outside.plain.sasl.jaas.config", login)
-        .start()
-        .unwrap();
-    let name = "b26-named";
-    topic(&cluster, name, 1, 10);
-    let znodes = Znodes::of(&cluster);
+fn the_plaintext_listener_is_chosen_among_named_listeners() {
+    let cluster = secured();
+    let name = "entries-named";
+    topic(cluster, name, 1, 10);
+    let znodes = Znodes::of(cluster);
     let entry = znodes.data("/brokers/ids/0").unwrap();
     assert!(entry.contains(r#""OUTSIDE":"SASL_PLAINTEXT""#) && entry.contains("OUTSIDE://"), "{entry}");
     znodes.commit(name, name, 0, 4);
     let connect = cluster.zookeeper_connect();
-    assert_told(&described(&connect, name));
+    assert_lag(&described(&connect, name));
     let got = troupe(&["offsets", "get", "--zookeeper", &connect, "--topic", name, "--output", "json"]);
     assert_eq!(got.rows()[0]["offset"], 10);
 }

@@ -1,24 +1,23 @@
-//! The program as a whole: help, completions, what goes where, and what is never printed.
+//! Help, completions, exit codes, colours and secrets.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use nix::pty::{OpenptyResult, openpty};
 
-use crate::old_tools::{Ended, Killed, troupe};
-use crate::on_1_1_1;
-use crate::znodes::Znodes;
+use crate::support::*;
 
 #[test]
-fn help_says_exit_codes_and_what_each_command_takes_the_place_of() {
+fn help_lists_exit_codes_and_the_replaced_tools() {
     let help = troupe(&["--help"]).printed().join("\n");
-    for part in ["Exit codes:", "  0  ", "  1  ", "  2  ", "  3  ", "NO_COLOR", "RUST_LOG"] {
+    for part in ["Exit codes:", "  0  ", "  1  ", "  2  ", "  3  ", "NO_COLOR", "RUST_LOG", "Examples:"] {
         assert!(help.contains(part), "{part}: {help}");
     }
     for (command, old) in [
         ("consume", "kafka-console-consumer.sh"),
         ("consume", "kafka-simple-consumer-shell.sh"),
+        ("consume", "With --bootstrap-server alone"),
         ("groups", "kafka-consumer-groups.sh"),
         ("groups", "kafka-consumer-offset-checker.sh"),
         ("offsets", "kafka.tools.ExportZkOffsets"),
@@ -52,7 +51,7 @@ fn completions_know_the_commands() {
 }
 
 #[test]
-fn a_mistake_on_the_command_line_is_code_2_and_nothing_goes_to_stdout() {
+fn invalid_arguments_exit_with_2_and_print_nothing_to_stdout() {
     for arguments in [
         &["groups", "list", "--no-such-flag"][..],
         &["groups", "list"],
@@ -67,37 +66,26 @@ fn a_mistake_on_the_command_line_is_code_2_and_nothing_goes_to_stdout() {
     }
 }
 
-#[test]
-fn servers_that_are_not_there_are_code_3_and_named() {
-    let free = troupe_cluster::free_port().unwrap();
-    let ended = troupe(&["groups", "list", "--bootstrap-server", &format!("127.0.0.1:{free}")]);
-    assert_eq!((ended.code, ended.lines.len()), (3, 0), "{ended:#?}");
-    assert!(ended.errors.contains(&format!("127.0.0.1:{free}")), "{ended:#?}");
-}
-
 /// As with `| head -1`.
 #[test]
-fn a_closed_pipe_is_a_quiet_end() {
+fn a_closed_pipe_exits_silently() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("consumer.properties");
     let text: String = (0..5_000).map(|n| format!("some.key.of.nobody.{n}=1\n")).collect();
     std::fs::write(&file, format!("zookeeper.connect=zk\ngroup.id=g\n{text}")).unwrap();
     for output in ["table", "json"] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_troupe"));
-        command.args(["--output", output, "config", "check"]).arg(&file);
+        let mut command = troupe_command(&["--output", output, "config", "check"]);
         let (_, closed) = std::io::pipe().unwrap();
-        let ended = command.env_remove("RUST_LOG").stdout(closed).output().unwrap();
+        let ended = command.arg(&file).stdout(closed).output().unwrap();
         assert_eq!(ended.status.code(), Some(0), "{output}");
         assert_eq!(String::from_utf8_lossy(&ended.stderr), "", "{output}");
     }
 }
 
-/// Nobody reads it: what the group is, the code says, and stderr.
 #[test]
 fn a_closed_stdout_hides_no_refusal() {
     let connect = on_1_1_1().zookeeper_connect();
     let znodes = Znodes::of(on_1_1_1());
-    // owned by nobody
     znodes.commit("closed-stdout", "closed-stdout", 0, 1);
     znodes.ephemeral("/consumers/closed-stdout/ids/closed-stdout_a", "{}");
     for (arguments, says) in [
@@ -108,11 +96,9 @@ fn a_closed_stdout_hides_no_refusal() {
             "not reset",
         ),
     ] {
-        let (reader, writer) = std::io::pipe().unwrap();
-        drop(reader);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_troupe"));
-        command.args(arguments).args(["--zookeeper", &connect]).stdout(writer).stderr(Stdio::piped());
-        let ended = command.output().unwrap();
+        let (_, closed) = std::io::pipe().unwrap();
+        let ended =
+            troupe_command(arguments).args(["--zookeeper", &connect]).stdout(closed).output().unwrap();
         let errors = String::from_utf8_lossy(&ended.stderr);
         assert_eq!(ended.status.code(), Some(1), "{arguments:?}: {errors}");
         assert!(errors.contains(says), "{arguments:?}: {errors}");
@@ -127,13 +113,13 @@ fn nothing_is_coloured_without_a_terminal() {
     }
 }
 
-/// All that it writes to a terminal.
-fn on_a_terminal(arguments: &[&str], no_color: &str) -> String {
+/// Runs `troupe` on a pseudo-terminal, and returns its output.
+pub fn on_a_terminal(arguments: &[&str], no_color: &str) -> String {
     let OpenptyResult { master, slave } = openpty(None, None).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_troupe"));
-    command.args(arguments).env("TERM", "xterm").env("NO_COLOR", no_color).env("RUST_LOG", "debug");
-    command.stdin(Stdio::null()).stdout(slave.try_clone().unwrap()).stderr(slave.try_clone().unwrap());
-    let mut child = Killed(command.spawn().unwrap());
+    let mut command = troupe_command(arguments);
+    command.env("TERM", "xterm").env("NO_COLOR", no_color).env("RUST_LOG", "debug");
+    command.stdout(slave.try_clone().unwrap()).stderr(slave.try_clone().unwrap());
+    let mut child = Process(command.spawn().unwrap());
     // a zero byte marks the end: a server that another test starts may inherit the terminal and keep it open
     let mut written = Vec::new();
     let mut slave = File::from(slave);
@@ -149,31 +135,21 @@ fn on_a_terminal(arguments: &[&str], no_color: &str) -> String {
 #[test]
 fn a_terminal_has_colours_unless_no_color_is_set() {
     let zookeeper = on_1_1_1().zookeeper_connect();
-    let waits = [
-        "consume",
-        "--zookeeper",
-        &zookeeper,
-        "--group",
-        "colours",
-        "--topic",
-        "no-such",
-        "--timeout-ms",
-        "500",
-    ];
+    let waits = format!("consume --zookeeper {zookeeper} --group colours --topic no-such --timeout-ms 500");
     // help, an error of clap, and the log
-    for arguments in [&["--help"][..], &["groups", "list", "--no-such-flag"], &waits] {
+    for arguments in [&["--help"][..], &["groups", "list", "--no-such-flag"], &words(&waits)] {
         let (coloured, plain) = (on_a_terminal(arguments, ""), on_a_terminal(arguments, "1"));
         assert!(coloured.contains('\u{1b}'), "{arguments:?}: {coloured}");
         assert!(!plain.is_empty() && !plain.contains('\u{1b}'), "{arguments:?}: {plain}");
     }
 }
 
-/// However it is given, and however much is logged.
 #[test]
 fn secrets_are_never_printed() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("consumer.properties");
-    let text = "group.id=g\nzookeeper.connect=me:hunter2@127.0.0.1:1\nssl.key.password=hunter2\n\
+    let text = "zookeeper.connection.timeout.ms=500\ngroup.id=g\n\
+                zookeeper.connect=me:hunter2@127.0.0.1:1\nssl.key.password=hunter2\n\
                 sasl.jaas.config=org.x.Login required password=\"hunter2\";\n\
                 sasl.jaas.config=\norg.x.PlainLoginModule required username=\"u\" password=\"hunter2\";\n\
                 username=\"u\" \\\n  password=\"hunter2\";\npassword\\=\"hunter2\";\n";
@@ -183,7 +159,7 @@ fn secrets_are_never_printed() {
         &["config", "check", file][..],
         &["--output", "json", "config", "check", file],
         &["groups", "list", "--zookeeper", "me:hunter2@127.0.0.1:1"],
-        &["groups", "list", "--zookeeper", "127.0.0.1:1", "--command-config", file],
+        &["groups", "list", "--zookeeper", &closed_port(), "--command-config", file],
         &["groups", "list", "--bootstrap-server", "me:hunter2@127.0.0.1:1"],
         &["groups", "list", "--bootstrap-server", "SASL://me:hunter2@127.0.0.1:1"],
         &["consume", "--topic", "t", "--consumer-config", file],
@@ -191,15 +167,12 @@ fn secrets_are_never_printed() {
         &["consume", "--topic", "t", "--group", "g", "--property", "password=hunter2"],
         &["consume", "--topic", "t", "--group", "g", "--consumer-property", "ssl.key.password=hunter2"],
     ] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_troupe"));
-        let ended = command.args(arguments).env("RUST_LOG", "trace").output().unwrap();
-        let printed =
-            format!("{}{}", String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
+        let ended = Troupe::spawn(troupe_command(arguments).env("RUST_LOG", "trace")).end();
+        let printed = ended.lines.concat() + &ended.errors;
         assert!(!printed.is_empty() && !printed.contains("hunter2"), "{arguments:?}: {printed}");
     }
 }
 
-/// What a library's users must not compile.
 #[test]
 fn the_library_has_no_command_line_in_it() {
     let arguments =

@@ -1,11 +1,8 @@
 //! The files that users bring to the tools: saved on Windows, edited in a spreadsheet, or named by mistake.
 
 use tempfile::NamedTempFile;
-use troupe_cluster::ProduceRecord;
 
-use crate::old_tools::{Ended, troupe};
-use crate::znodes::Znodes;
-use crate::{CHROOT, on_1_1_1};
+use crate::support::*;
 
 /// Runs a command line in which `FILE` is a file with this content, and `ZK` and `BROKERS` are the shared cluster.
 fn run(line: &str, content: impl AsRef<[u8]>) -> Ended {
@@ -35,13 +32,8 @@ fn committed(group: &str, topic: &str) -> Option<String> {
 
 #[track_caller]
 fn assert_ends(ended: &Ended, code: i32, message: &str) {
-    let start: String = ended.errors.chars().take(1000).collect();
-    assert!(
-        ended.code == code && ended.errors.contains(message),
-        "{message:?}: code {}: {start}",
-        ended.code
-    );
-    assert!(ended.errors.len() + ended.lines.concat().len() < 20_000, "too much output: {start}");
+    assert!(ended.errors.len() + ended.stdout.len() < 20_000, "too much output: {:?}", ended.command);
+    ended.assert(code, message);
 }
 
 #[test]
@@ -66,7 +58,7 @@ fn every_tool_refuses_tls_and_sasl() {
         assert_ends(&run("config check FILE", file), 1, "1 refused");
     }
     let plain = run(&format!("{consume} --consumer.config FILE"), "security.protocol=PLAINTEXT");
-    assert_eq!(plain.said(), ["Processed a total of 1 messages"]);
+    assert_eq!(plain.said(), "Processed a total of 1 messages\n");
 }
 
 #[test]
@@ -165,12 +157,43 @@ fn import_refuses_an_empty_file() {
 }
 
 #[test]
-fn import_warns_of_a_forgotten_chroot() {
-    let (line, file) =
-        ("offsets import --dry-run --zookeeper ZK --input-file FILE", "/consumers/files-root/offsets/t/0:3");
-    let root = on_1_1_1().zookeeper_connect().replace(CHROOT, "");
-    assert_ends(&run(&line.replace("ZK", &root), file), 0, "chroot");
-    assert!(!run(line, file).errors.contains("chroot"));
+fn tools_warn_of_a_forgotten_chroot() {
+    let (root, file) = (on_1_1_1().zookeeper().connect(), "/consumers/files-root/offsets/t/0:3");
+    for (line, code) in [
+        ("offsets import --dry-run --input-file FILE", 0),
+        ("groups list", 0),
+        ("groups describe --group files-root", 1),
+        ("offsets export --group files-root", 1),
+        ("offsets get --topic files-root", 3),
+    ] {
+        run(&format!("{line} --zookeeper {root}"), file).assert(code, "chroot");
+        assert!(!run(&format!("{line} --zookeeper ZK"), file).errors.contains("chroot"), "{line}");
+    }
+}
+
+#[test]
+fn a_dry_run_of_an_import_warns_of_offsets_that_do_not_fit_the_logs() {
+    topic("dry");
+    let line = "offsets import --dry-run --zookeeper ZK --input-file FILE";
+    let import = |offset| run(line, format!("/consumers/g/offsets/{offset}"));
+    import("dry/0:11").assert(0, "dry-0: offset 11 is outside the log (0 to 10)");
+    import("dry/1:0").assert(0, "dry-1: the partition does not exist");
+    import("dyr/0:0").assert(0, "dyr-0: the topic does not exist");
+    assert!(!import("dry/0:10").errors.contains("warning"));
+}
+
+#[test]
+fn commands_that_join_no_group_accept_the_file_of_a_java_consumer() {
+    topic("sticky");
+    let file = "partition.assignment.strategy=org.apache.kafka.clients.consumer.StickyAssignor\n";
+    for line in [
+        "groups list --bootstrap-server BROKERS --command-config FILE",
+        "consume --bootstrap-server BROKERS --topic sticky --no-wait-at-logend --consumer.config FILE",
+    ] {
+        run(line, file).printed();
+        run(line, format!("{file}socket.timeout.ms=soon")).assert(2, "socket.timeout.ms");
+        run(line, format!("{file}security.protocol=SSL")).assert(2, "PLAINTEXT only");
+    }
 }
 
 #[test]

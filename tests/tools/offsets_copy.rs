@@ -1,17 +1,6 @@
 //! `troupe offsets copy`, read by the old tools.
 
-use std::collections::BTreeMap;
-
-use kafka_troupe::proto::TopicPartition;
-use serde_json::{Value, json};
-use troupe_cluster::{Cluster, KafkaVersion};
-
-use crate::members::{Ours, topic};
-use crate::old_tools::{Ended, old_tool, troupe};
-use crate::znodes::Znodes;
-use crate::{eventually, on_0_8_2_2, on_1_1_1, on_3_9_1, on_4_1_1};
-
-const GROUPS: &str = "kafka.admin.ConsumerGroupCommand";
+use crate::support::*;
 
 /// A group and a topic of its name, of 4 partitions.
 struct Case {
@@ -54,44 +43,25 @@ impl Case {
     }
 
     fn in_zookeeper(&self) -> BTreeMap<i32, i64> {
-        let path = format!("/consumers/{}/offsets/{}", self.group, self.group);
-        let of = |name: String| {
-            Some((name.parse().ok()?, self.znodes.data(&format!("{path}/{name}"))?.parse().ok()?))
-        };
-        self.znodes.children(&path).into_iter().filter_map(of).collect()
-    }
-
-    /// Topic, partition and offset in each row of a description by the old tool.
-    fn described(&self, version: KafkaVersion, flags: &[&str]) -> BTreeMap<TopicPartition, i64> {
-        let flags = [flags, &["--describe", "--group", self.group]].concat();
-        let described = old_tool(self.cluster, version, GROUPS, &flags);
-        let offset = |words: Vec<&str>| {
-            let at = words.iter().position(|word| *word == self.group)?;
-            let at = if words.get(at + 1) == Some(&self.group) { at + 1 } else { at };
-            let key = TopicPartition::new(self.group, words.get(at + 1)?.parse().ok()?);
-            Some((key, words.get(at + 2)?.parse().ok()?))
-        };
-        described.words().into_iter().filter_map(offset).collect()
-    }
-
-    fn keyed<const N: usize>(&self, offsets: [i64; N]) -> BTreeMap<TopicPartition, i64> {
-        (0..).map(|number| TopicPartition::new(self.group, number)).zip(offsets).collect()
+        self.znodes.offsets(self.group, self.group)
     }
 }
 
 #[test]
-fn kafkas_own_tool_reads_what_was_copied_from_zookeeper_and_the_way_back() {
-    let (case, version) = (Case::new(on_1_1_1(), "copied"), KafkaVersion::V1_1_1);
+fn kafkas_tools_read_offsets_copied_in_either_direction() {
+    let case = Case::new(on_1_1_1(), "copied");
     let (connect, bootstrap) = (case.cluster.zookeeper_connect(), case.cluster.bootstrap());
     case.commit(&[(0, 3), (1, 5), (2, 7)]);
     let all_new = [3, 5, 7].map(|offset| [Value::Null, json!(offset), Value::Null]);
     assert_eq!(case.rows("zookeeper", "kafka", &["--dry-run"], 0), all_new);
     assert_eq!(case.in_kafka(), BTreeMap::new(), "a dry run");
     assert_eq!(case.rows("zookeeper", "kafka", &[], 0), all_new);
-    let by_brokers = case.described(version, &["--bootstrap-server", &bootstrap]);
-    assert_eq!(by_brokers, case.keyed([3, 5, 7]));
+    let described =
+        old_groups(case.cluster, &["--bootstrap-server", &bootstrap, "--describe", "--group", "copied"]);
+    let offsets = described.words()[1..].iter().map(|row| row[..3].join(" ")).collect();
+    assert_eq!(sorted(offsets), ["copied 0 3", "copied 1 5", "copied 2 7"]);
 
-    // Kafka's goes on, and one is reset
+    // the offsets in Kafka advance, except for one that is lowered
     let client = case.cluster.client();
     [(0, 9), (1, 1), (3, 2)].iter().for_each(|(partition, offset)| {
         client.commit_offset("copied", "copied", *partition, *offset).unwrap();
@@ -107,7 +77,7 @@ fn kafkas_own_tool_reads_what_was_copied_from_zookeeper_and_the_way_back() {
     // the group's description by --zookeeper leaves out what has no owner
     let file = case.cluster.folder().join("copied.offsets");
     let flags = ["--zkconnect", &connect, "--group", "copied", "--output-file", file.to_str().unwrap()];
-    old_tool(case.cluster, version, "kafka.tools.ExportZkOffsets", &flags).printed();
+    old_tool(case.cluster, "kafka.tools.ExportZkOffsets", &flags).printed();
     let mut exported: Vec<_> = std::fs::read_to_string(file).unwrap().lines().map(str::to_owned).collect();
     exported.sort_unstable();
     let line = |(partition, offset)| format!("/consumers/copied/offsets/copied/{partition}:{offset}");
@@ -120,11 +90,11 @@ fn the_offset_checker_of_0_8_2_2_reads_what_was_copied_to_kafka() {
     case.commit(&[(0, 3), (1, 5)]);
     let rows = case.rows("zookeeper", "kafka", &[], 0);
     assert_eq!(rows.iter().map(|row| row[1].clone()).collect::<Vec<_>>(), [json!(3), json!(5)]);
-    // so that it can have it from Kafka alone
+    // now only Kafka has the expected offsets
     case.commit(&[(0, 0), (1, 0)]);
     let connect = case.cluster.zookeeper_connect();
     let flags = ["--zookeeper", &connect, "--group", "copied", "--topic", "copied"];
-    let checked = old_tool(case.cluster, KafkaVersion::V0_8_2_2, "kafka.tools.ConsumerOffsetChecker", &flags);
+    let checked = old_tool(case.cluster, "kafka.tools.ConsumerOffsetChecker", &flags);
     let offsets: Vec<_> = checked
         .words()
         .into_iter()
@@ -135,7 +105,7 @@ fn the_offset_checker_of_0_8_2_2_reads_what_was_copied_to_kafka() {
 }
 
 #[test]
-fn a_deleted_topic_and_what_cannot_be_read_are_not_copied() {
+fn deleted_topics_and_invalid_offsets_are_not_copied() {
     let case = Case::new(on_3_9_1(), "copied-odd");
     case.commit(&[(0, 3)]);
     case.znodes.commit("copied-odd", "deleted", 0, 9);
@@ -149,21 +119,18 @@ fn a_deleted_topic_and_what_cannot_be_read_are_not_copied() {
 
     case.commit(&[(0, 4)]);
     case.znodes.put("/consumers/copied-odd/offsets/copied-odd/1", "five");
-    let refused = case.copy("zookeeper", "kafka", &[]);
-    assert!(refused.code == 1 && refused.errors.contains("copied-odd/1"), "{refused:#?}");
+    case.copy("zookeeper", "kafka", &[]).assert(1, "copied-odd/1");
     assert_eq!(case.in_kafka(), BTreeMap::from([(0, 3)]), "nothing is set");
-    let none = case.copy("zookeeper", "kafka", &["--topic", "no"]);
-    assert!(none.code == 1 && none.errors.contains("has no offsets in zookeeper"), "{none:#?}");
+    case.copy("zookeeper", "kafka", &["--topic", "no"]).assert(1, "has no offsets in zookeeper");
     assert_eq!(case.copy("kafka", "kafka", &[]).code, 2);
 }
 
 #[test]
-fn beside_members_that_commit_to_zookeeper_alone_nothing_is_copied() {
+fn nothing_is_copied_while_members_commit_only_to_zookeeper() {
     let case = Case::new(on_1_1_1(), "copied-one");
-    let member = Ours::join(case.cluster, "copied-one", "copied-one", 1, &[]);
+    let member = Troupe::join(case.cluster, "copied-one", "copied-one", 1, &[]);
     until_committed(|| case.in_zookeeper());
-    let refused = case.copy("zookeeper", "kafka", &[]);
-    assert!(refused.code == 1 && refused.errors.contains("do not commit to both stores"), "{refused:#?}");
+    case.copy("zookeeper", "kafka", &[]).assert(1, "do not commit to both stores");
     assert_eq!(case.in_kafka(), BTreeMap::new());
     member.leave();
     assert_eq!(case.copy("zookeeper", "kafka", &[]).code, 0);
@@ -171,14 +138,14 @@ fn beside_members_that_commit_to_zookeeper_alone_nothing_is_copied() {
 }
 
 #[test]
-fn beside_members_that_commit_to_both_stores_holes_are_filled_and_no_more() {
+fn only_missing_offsets_are_copied_while_members_commit_to_both_stores() {
     let case = Case::new(on_1_1_1(), "copied-two");
     topic(case.cluster, "copied-two-left", 2, 10);
     let both = ["offsets.storage=kafka", "dual.commit.enabled=true"];
-    let member = Ours::join(case.cluster, "copied-two", "copied-two", 1, &both);
+    let member = Troupe::join(case.cluster, "copied-two", "copied-two", 1, &both);
     until_committed(|| case.in_zookeeper());
     until_committed(|| case.in_kafka());
-    // of a topic that they do not read any more
+    // a topic that the group no longer consumes
     case.znodes.commit("copied-two", "copied-two-left", 0, 3);
     case.znodes.commit("copied-two", "copied-two-left", 1, 4);
     case.cluster.client().commit_offset("copied-two", "copied-two-left", 1, 1).unwrap();
@@ -196,7 +163,7 @@ fn beside_members_that_commit_to_both_stores_holes_are_filled_and_no_more() {
 }
 
 #[test]
-fn in_a_rebalance_nothing_is_copied() {
+fn nothing_is_copied_during_a_rebalance() {
     let case = Case::new(on_1_1_1(), "copied-moving");
     case.commit(&[(0, 3), (1, 5)]);
     let record = r#"{"version":1,"subscription":{"copied-moving":1},"pattern":"static","timestamp":"1"}"#;
@@ -204,65 +171,35 @@ fn in_a_rebalance_nothing_is_copied() {
     let owner = |partition: i32| format!("/consumers/copied-moving/owners/copied-moving/{partition}");
     // its partitions have no owner for a moment; it commits to ZooKeeper alone
     let refused = case.copy("zookeeper", "kafka", &[]);
-    assert!(refused.code == 1 && refused.errors.contains("copied-moving-0"), "{refused:#?}");
+    refused.assert(1, "copied-moving-0");
     assert!(refused.errors.contains("has no owner"), "{refused:#?}");
     (0..4).for_each(|partition| case.znodes.ephemeral(&owner(partition), "copied-moving_a-0"));
-    let refused = case.copy("zookeeper", "kafka", &[]);
-    assert!(refused.code == 1 && refused.errors.contains("do not commit to both stores"), "{refused:#?}");
+    case.copy("zookeeper", "kafka", &[]).assert(1, "do not commit to both stores");
     assert_eq!(case.in_kafka(), BTreeMap::new());
 }
 
 #[test]
-fn who_comes_while_offsets_are_copied_is_seen() {
-    let cluster = Cluster::builder().kafka(KafkaVersion::V1_1_1).proxied_brokers().start().unwrap();
-    topic(&cluster, "copied-late", 1, 10);
-    let znodes = Znodes::of(&cluster);
-    znodes.commit("copied-late", "copied-late", 0, 3);
-    let (connect, proxy) = (cluster.zookeeper_connect(), cluster.broker(0).proxy().unwrap());
-    let before = proxy.connections();
-    proxy.freeze();
-    let ended = std::thread::scope(|scope| {
-        let copying = scope.spawn(|| {
-            let flags = ["--group", "copied-late", "--from", "zookeeper", "--to", "kafka"];
-            troupe(&[&["offsets", "copy", "--zookeeper", &connect], &flags[..]].concat())
-        });
-        // it has looked for members before it asks brokers
-        eventually("a connection to the broker", || match proxy.connections() {
-            now if now > before => Ok(()),
-            now => Err(format!("{now} connections")),
-        });
-        znodes.ephemeral("/consumers/copied-late/ids/copied-late_a", "{}");
-        proxy.heal();
-        copying.join().unwrap()
-    });
-    assert!(ended.code == 1 && ended.errors.contains("have just changed"), "{ended:#?}");
-    assert_eq!(cluster.client().topics().unwrap(), ["copied-late"], "nothing is set");
+fn a_member_that_joins_during_the_copy_is_detected() {
+    let (cluster, _lock) = exclusive();
+    let case = Case::new(cluster, "copied-late");
+    case.commit(&[(0, 3)]);
+    let join = || case.znodes.ephemeral("/consumers/copied-late/ids/copied-late_a", "{}");
+    let line = "offsets copy --group copied-late --from zookeeper --to kafka";
+    interleave(cluster, line, join).assert(1, "have just changed");
+    assert_no_offsets_topic(cluster);
 }
 
 fn until_committed(look: impl Fn() -> BTreeMap<i32, i64>) {
-    eventually("all committed", || {
-        let offsets = look();
-        if offsets.values().sum::<i64>() == 100 { Ok(()) } else { Err(format!("{offsets:?}")) }
-    });
+    until_eq(100, || look().values().sum::<i64>());
 }
 
 #[test]
-fn beside_members_of_kafkas_new_protocol_nothing_is_copied_either_way() {
+fn nothing_is_copied_while_members_of_the_new_protocol_run() {
     let case = Case::new(on_4_1_1(), "copied-new");
     case.commit(&[(0, 3)]);
-    let journal = case.cluster.folder().join("copied-new.journal");
-    let properties = ["group.id=copied-new", "group.protocol=consumer", "auto.offset.reset=earliest"];
-    let mut java = case
-        .cluster
-        .group_member(KafkaVersion::V4_1_1, "copied-new", (&journal, "java"), &properties)
-        .unwrap();
-    java.join().unwrap();
-    eventually("a refusal", || match case.copy("zookeeper", "kafka", &[]) {
-        refused if refused.code == 1 && refused.errors.contains("members that brokers coordinate") => Ok(()),
-        // it has not joined yet
-        other => Err(format!("{other:?}")),
-    });
+    let java = java(case.cluster, "copied-new", "copied-new", &["group.protocol=consumer"]);
     until_committed(|| case.in_kafka());
+    case.copy("zookeeper", "kafka", &[]).assert(1, "members that brokers coordinate");
     java.leave().unwrap();
     case.znodes.commit("copied-new", "copied-new", 0, 1);
     let back = case.rows("kafka", "zookeeper", &[], 0);

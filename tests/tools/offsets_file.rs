@@ -3,12 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use serde_json::json;
-use troupe_cluster::{Cluster, KafkaVersion};
-
-use crate::old_tools::{Ended, old_tool, troupe};
-use crate::znodes::Znodes;
-use crate::{on_1_1_1, on_each};
+use crate::support::*;
 
 const EXPORT: &str = "kafka.tools.ExportZkOffsets";
 const IMPORT: &str = "kafka.tools.ImportZkOffsets";
@@ -16,7 +11,6 @@ const IMPORT: &str = "kafka.tools.ImportZkOffsets";
 /// Two groups with offsets in ZooKeeper; the topics need not be there.
 struct Groups {
     cluster: &'static Cluster,
-    version: KafkaVersion,
     znodes: Znodes,
     names: [String; 2],
 }
@@ -25,9 +19,9 @@ const OFFSETS: [(&str, i32, i64); 4] =
     [("orders", 0, 0), ("orders", 1, 9_223_372_036_854_775_807), ("orders", 10, 17), ("a.b-c_d", 0, 1)];
 
 impl Groups {
-    fn on(cluster: &'static Cluster, version: KafkaVersion, name: &str) -> Self {
+    fn on(cluster: &'static Cluster, name: &str) -> Self {
         let names = ["a", "b"].map(|which| format!("{name}-{which}"));
-        let groups = Self { cluster, version, znodes: Znodes::of(cluster), names };
+        let groups = Self { cluster, znodes: Znodes::of(cluster), names };
         groups.commit();
         groups
     }
@@ -50,7 +44,7 @@ impl Groups {
         sorted((0..).zip(&self.names).flat_map(of_group).collect())
     }
 
-    /// What stands in ZooKeeper, in the same form.
+    /// The offsets in ZooKeeper, as export lines.
     fn stored(&self) -> Vec<String> {
         let lines = self.lines();
         let paths = lines.iter().filter_map(|line| line.rsplit_once(':'));
@@ -78,7 +72,7 @@ impl Groups {
     /// Exports by the old tool and by ours, with the very same command line, and gives both files.
     fn exported(&self) -> [String; 2] {
         let (connect, old, ours) = (self.cluster.zookeeper_connect(), self.file("old"), self.file("ours"));
-        old_tool(self.cluster, self.version, EXPORT, &self.arguments(&connect, &old)).printed();
+        old_tool(self.cluster, EXPORT, &self.arguments(&connect, &old)).printed();
         let arguments = [&["kafka-run-class.sh", EXPORT], &self.arguments(&connect, &ours)[..]].concat();
         troupe(&arguments).printed();
         [old, ours]
@@ -93,19 +87,14 @@ impl Groups {
     }
 }
 
-fn sorted(mut lines: Vec<String>) -> Vec<String> {
-    lines.sort_unstable();
-    lines
-}
-
 fn lines_of(file: &str) -> Vec<String> {
     let text = fs::read_to_string(file).unwrap();
     assert!(text.ends_with('\n'), "{text}");
     sorted(text.lines().map(str::to_owned).collect())
 }
 
-fn what_is_exported_is_what_the_old_tool_exports(cluster: &'static Cluster, version: KafkaVersion) {
-    let groups = Groups::on(cluster, version, "exported");
+fn the_export_matches_kafkas_tool(cluster: &'static Cluster) {
+    let groups = Groups::on(cluster, "exported");
     // the old consumer's "no position yet"
     groups.znodes.commit(&groups.names[0], "new", 0, -1);
     let none = format!("/consumers/{}/offsets/new/0:-1", groups.names[0]);
@@ -129,14 +118,15 @@ fn what_is_exported_is_what_the_old_tool_exports(cluster: &'static Cluster, vers
     let row = rows.iter().find(|row| row["topic"] == "new").unwrap();
     assert!(row["note"].as_str().unwrap().contains("not set"), "{row}");
 }
+test_on!(the_export_matches_kafkas_tool: on_1_1_1; long on_0_8_2_2);
 
-fn each_tool_imports_what_the_other_exports(cluster: &'static Cluster, version: KafkaVersion) {
-    let groups = Groups::on(cluster, version, "imported");
+fn each_tool_imports_what_the_other_exports(cluster: &'static Cluster) {
+    let groups = Groups::on(cluster, "imported");
     let [old, ours] = groups.exported();
     groups.forget();
     let connect = cluster.zookeeper_connect();
     let arguments = ["--zkconnect", &connect, "--input-file", &ours];
-    let imported = old_tool(cluster, version, IMPORT, &arguments);
+    let imported = old_tool(cluster, IMPORT, &arguments);
     assert_eq!((imported.code, groups.stored()), (0, groups.lines()));
     imported.assert_reproduced();
 
@@ -146,39 +136,29 @@ fn each_tool_imports_what_the_other_exports(cluster: &'static Cluster, version: 
     let done = groups.import(&old, &[]);
     assert_eq!((done.code, groups.stored()), (0, groups.lines()), "{done:#?}");
     assert_eq!(done.rows(), dry.rows());
-    // over what is there too
+    // existing offsets are overwritten
     groups.znodes.commit(&groups.names[0], "orders", 0, 55);
     let again = groups.import(&old, &[]);
     assert_eq!((again.code, groups.stored()), (0, groups.lines()), "{again:#?}");
     assert!(again.rows().iter().any(|row| row["old_offset"] == 55 && row["new_offset"] == 0));
 }
-
-on_each!([on_0_8_2_2 V0_8_2_2, on_1_1_1 V1_1_1] (
-    what_is_exported_is_what_the_old_tool_exports, each_tool_imports_what_the_other_exports
-));
+test_on!(each_tool_imports_what_the_other_exports: on_1_1_1; long on_0_8_2_2);
 
 #[test]
-fn a_group_without_an_offsets_node_ends_the_old_tool_and_not_ours() {
-    let (cluster, version) = (on_1_1_1(), KafkaVersion::V1_1_1);
-    let groups = Groups::on(cluster, version, "beside-bare");
+fn a_group_without_an_offsets_node_does_not_abort_the_export() {
+    let cluster = on_1_1_1();
+    let groups = Groups::on(cluster, "beside-bare");
     groups.znodes.put("/consumers/exported-bare/ids", "");
     let (connect, file) = (cluster.zookeeper_connect(), groups.file("bare"));
-    let arguments = [
-        "--zkconnect",
-        &connect,
-        "--group",
-        "exported-bare",
-        "--group",
-        &groups.names[0],
-        "--output-file",
-        &file,
-    ];
-    let old = old_tool(cluster, version, EXPORT, &arguments);
+    let line =
+        format!("--zkconnect {connect} --group exported-bare --group beside-bare-a --output-file {file}");
+    let arguments = words(&line);
+    let old = old_tool(cluster, EXPORT, &arguments);
     assert!(old.code != 0 && old.errors.contains("NoNode"), "{old:#?}");
     let ours = troupe(&[&["offsets", "export"], &arguments[..]].concat());
     assert_eq!((ours.code, lines_of(&file).len()), (0, OFFSETS.len()), "{ours:#?}");
 
-    // one that does not exist, and a node that holds no offset: told, and all else is there
+    // a missing group and an invalid offset are reported, and the rest is exported
     groups.znodes.put(&format!("/consumers/{}/offsets/orders/0", groups.names[0]), "none");
     let arguments = [&arguments[..], &["--group", "exported-nobody"]].concat();
     let ours = troupe(&[&["offsets", "export"], &arguments[..]].concat());
@@ -188,15 +168,15 @@ fn a_group_without_an_offsets_node_ends_the_old_tool_and_not_ours() {
 }
 
 #[test]
-fn what_stands_behind_an_empty_line_is_dropped_by_the_old_tool_and_not_by_ours() {
-    let (cluster, version) = (on_1_1_1(), KafkaVersion::V1_1_1);
-    let groups = Groups::on(cluster, version, "behind");
+fn lines_after_an_empty_line_are_imported() {
+    let cluster = on_1_1_1();
+    let groups = Groups::on(cluster, "behind");
     let file = groups.file("gaps");
     let lines = groups.lines();
     fs::write(&file, format!("{}\n\n{}\n", lines[0], lines[1..].join("\n\n"))).unwrap();
     groups.forget();
     let connect = cluster.zookeeper_connect();
-    old_tool(cluster, version, IMPORT, &["--zkconnect", &connect, "--input-file", &file]).printed();
+    old_tool(cluster, IMPORT, &["--zkconnect", &connect, "--input-file", &file]).printed();
     assert_eq!(groups.stored(), lines[..1]);
     let ours = groups.import(&file, &[]);
     assert_eq!((ours.code, groups.stored()), (0, lines), "{ours:#?}");
@@ -205,7 +185,7 @@ fn what_stands_behind_an_empty_line_is_dropped_by_the_old_tool_and_not_by_ours()
 #[test]
 fn every_tool_names_an_offset_node_that_belongs_to_no_partition() {
     let (cluster, group) = (on_1_1_1(), "left-out");
-    crate::members::topic(cluster, group, 1, 1);
+    topic(cluster, group, 1, 1);
     let (znodes, connect) = (Znodes::of(cluster), cluster.zookeeper_connect());
     let path = format!("/consumers/{group}/offsets/{group}/14578-0");
     znodes.commit(group, group, 0, 1);
@@ -224,7 +204,7 @@ fn every_tool_names_an_offset_node_that_belongs_to_no_partition() {
 
 #[test]
 fn an_exported_partition_without_a_position_is_reported_and_overwrites_no_offset() {
-    let groups = Groups::on(on_1_1_1(), KafkaVersion::V1_1_1, "restored");
+    let groups = Groups::on(on_1_1_1(), "restored");
     let (group, connect, file) = (&groups.names[0], groups.cluster.zookeeper_connect(), groups.file("all"));
     groups.znodes.commit(group, "orders", 0, -1);
     troupe(&[&[EXPORT], &groups.arguments(&connect, &file)[..]].concat()).printed();
@@ -236,8 +216,8 @@ fn an_exported_partition_without_a_position_is_reported_and_overwrites_no_offset
 }
 
 #[test]
-fn nothing_is_imported_of_a_file_with_a_bad_line() {
-    let groups = Groups::on(on_1_1_1(), KafkaVersion::V1_1_1, "bad-line");
+fn an_invalid_line_prevents_the_whole_import() {
+    let groups = Groups::on(on_1_1_1(), "bad-line");
     let file = groups.file("bad");
     let lines = groups.lines();
     fs::write(&file, format!("{}\n/consumers/g/offsets/t/x:5\n{}", lines[0], lines[1])).unwrap();
@@ -249,7 +229,7 @@ fn nothing_is_imported_of_a_file_with_a_bad_line() {
 
 #[test]
 fn a_group_with_a_member_is_refused_unless_forced() {
-    let groups = Groups::on(on_1_1_1(), KafkaVersion::V1_1_1, "import-live");
+    let groups = Groups::on(on_1_1_1(), "import-live");
     let file = groups.file("live");
     fs::write(&file, groups.lines().join("\n")).unwrap();
     groups.forget();

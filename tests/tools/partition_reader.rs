@@ -1,19 +1,18 @@
 //! `PartitionReader` against real brokers: codecs, transactions, large records, and a leader that is killed.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_troupe::TopicPartition;
 use kafka_troupe::actors::broker_connection::ConnectOptions;
 use kafka_troupe::actors::fetcher_manager::BrokerAddress;
 use kafka_troupe::admin::{PartitionReadOptions, PartitionReader, ReadUntil, StartAt};
-use troupe_cluster::{Cluster, JavaProducer, JavaRecord, KafkaVersion, KafkaVersion::*, ProduceRecord};
+use troupe_cluster::JavaProducer;
 
-use crate::{eventually, on_0_8_2_2, on_1_1_1, on_3_9_1, on_4_1_1};
+use crate::support::*;
 
 fn block_on<T>(work: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async { tokio::time::timeout(crate::PATIENCE, work).await.expect("in time") })
+    runtime.block_on(async { tokio::time::timeout(PATIENCE, work).await.expect("in time") })
 }
 
 async fn open(
@@ -30,7 +29,7 @@ async fn open(
     PartitionReader::start(brokers.collect(), connect, keys.iter().cloned(), options).await
 }
 
-/// All up to the end, as offset and value.
+/// Reads the offsets and values of all records.
 async fn all(mut reader: PartitionReader) -> Vec<(i64, String)> {
     let mut read = Vec::new();
     while let Some(record) = reader.next().await {
@@ -54,12 +53,12 @@ fn send(producer: &mut JavaProducer, topic: &str, values: &[String]) {
     assert_eq!(producer.flush().unwrap(), values.len() as u64);
 }
 
-/// Every codec of the release, and among them a record that is larger than what is asked for at a time.
-fn reads_what_the_release_writes(cluster: &Cluster, version: KafkaVersion, codecs: &[&str]) {
+/// Each codec's records include one that exceeds the fetch size.
+fn every_codec_of_the_java_producer_is_read(cluster: &Cluster) {
+    let codecs = &["none", "gzip", "snappy", "lz4", "zstd"][..4 + usize::from(version_of(cluster) >= V3_9_1)];
     let topic = "codecs";
     cluster.create_topic(topic, 1, 1).unwrap();
-    cluster.wait_for_leaders(topic).unwrap();
-    let mut producer = cluster.java_producer(version, &[]).unwrap();
+    let mut producer = cluster.java_producer(version_of(cluster), &[]).unwrap();
     let mut written = Vec::new();
     for codec in codecs {
         producer.configure(&[("compression.type", codec), ("linger.ms", "50")]).unwrap();
@@ -75,32 +74,12 @@ fn reads_what_the_release_writes(cluster: &Cluster, version: KafkaVersion, codec
     let expected: Vec<_> = (0..).zip(written).collect();
     assert!(read == expected, "{} of {} records", read.len(), expected.len());
 }
+test_on!(every_codec_of_the_java_producer_is_read: on_0_8_2_2 on_3_9_1; long on_1_1_1 on_4_1_1);
 
-#[test]
-fn reads_what_0_8_2_2_writes() {
-    reads_what_the_release_writes(on_0_8_2_2(), V0_8_2_2, &["none", "gzip", "snappy", "lz4"]);
-}
-
-#[test]
-fn reads_what_1_1_1_writes() {
-    reads_what_the_release_writes(on_1_1_1(), V1_1_1, &["none", "gzip", "snappy", "lz4"]);
-}
-
-#[test]
-fn reads_what_3_9_1_writes() {
-    reads_what_the_release_writes(on_3_9_1(), V3_9_1, &["none", "gzip", "snappy", "lz4", "zstd"]);
-}
-
-#[test]
-fn reads_what_4_1_1_writes() {
-    reads_what_the_release_writes(on_4_1_1(), V4_1_1, &["none", "gzip", "snappy", "lz4", "zstd"]);
-}
-
-fn transactions(cluster: &Cluster, version: KafkaVersion) {
+fn read_committed_omits_aborted_and_open_transactions(cluster: &Cluster) {
     let (topic, key) = ("reader-transactions", TopicPartition::new("reader-transactions", 0));
     cluster.create_topic(topic, 1, 1).unwrap();
-    cluster.wait_for_leaders(topic).unwrap();
-    let mut producer = cluster.java_producer(version, &[("transactional.id", "reader")]).unwrap();
+    let mut producer = cluster.java_producer(version_of(cluster), &[("transactional.id", "reader")]).unwrap();
     for (value, is_kept) in [("aborted", false), ("kept", true), ("aborted too", false)] {
         producer.begin().unwrap();
         send(&mut producer, topic, &[value.to_owned()]);
@@ -109,10 +88,7 @@ fn transactions(cluster: &Cluster, version: KafkaVersion) {
             false => producer.abort().unwrap(),
         }
     }
-    eventually("the last marker", || match cluster.log_end_offsets(topic) {
-        Ok(ends) if ends == [6] => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
+    until_eq(vec![6], || cluster.log_end_offsets(topic).unwrap());
     producer.begin().unwrap();
     send(&mut producer, topic, &["open".to_owned()]);
     let read = |read_committed: bool, start: StartAt| {
@@ -122,34 +98,19 @@ fn transactions(cluster: &Cluster, version: KafkaVersion) {
         block_on(async { all(open(cluster, &keys, options).await).await })
     };
     assert_eq!(read(true, StartAt::Earliest), [(2, "kept".to_owned())]);
-    // behind the end that is told, and not out of range
+    // an offset after the last stable offset is not out of range
     assert_eq!(read(true, StartAt::Offset(7)), []);
     let offsets: Vec<_> = read(false, StartAt::Earliest).into_iter().map(|(offset, _)| offset).collect();
     assert_eq!(offsets, [0, 2, 4, 6]);
     producer.abort().unwrap();
 }
+test_on!(read_committed_omits_aborted_and_open_transactions: on_3_9_1; long on_1_1_1 on_4_1_1);
 
 #[test]
-fn committed_reads_leave_out_what_was_aborted_or_is_open_on_1_1_1() {
-    transactions(on_1_1_1(), V1_1_1);
-}
-
-#[test]
-fn committed_reads_leave_out_what_was_aborted_or_is_open_on_3_9_1() {
-    transactions(on_3_9_1(), V3_9_1);
-}
-
-#[test]
-fn committed_reads_leave_out_what_was_aborted_or_is_open_on_4_1_1() {
-    transactions(on_4_1_1(), V4_1_1);
-}
-
-#[test]
-fn a_leader_that_is_killed_in_the_middle_costs_no_record_and_none_comes_twice() {
+fn a_killed_leader_causes_no_loss_and_no_duplicates() {
     let cluster = Cluster::builder().kafka(V3_9_1).brokers(2).start().unwrap();
     let topic = "killed";
     cluster.create_topic(topic, 4, 2).unwrap();
-    cluster.wait_for_leaders(topic).unwrap();
     let numbers = |from: usize, to: usize| (from..to).map(|n| ProduceRecord::value(n.to_string()));
     cluster.produce(topic, numbers(0, 20_000)).unwrap();
     let keys: Vec<_> = (0..4).map(|it| (TopicPartition::new(topic, it), StartAt::Earliest)).collect();

@@ -4,19 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use serde_json::{Value, json};
-use troupe_cluster::{Cluster, KafkaVersion};
-
-use crate::members::{Ours, java, scala, topic};
-use crate::old_tools::{Ended, old_tool, troupe};
-use crate::znodes::Znodes;
-use crate::{eventually, on_1_1_1, on_4_1_1};
+use crate::support::*;
 
 const OLD: &str = "kafka.tools.VerifyConsumerRebalance";
-/// What the old tool says, and we on stderr.
 const SUCCESSFUL: &str = "Rebalance operation successful !";
 const FAILED: &str = "Rebalance operation failed !";
-/// One look.
 const AT_ONCE: [&str; 4] = ["--within", "0", "--moving-within", "0"];
 
 fn verify(cluster: &Cluster, group: &str, more: &[&str]) -> Ended {
@@ -24,12 +16,12 @@ fn verify(cluster: &Cluster, group: &str, more: &[&str]) -> Ended {
     troupe(&[&["verify", "--zookeeper.connect", &connect, "--group", group], more].concat())
 }
 
-/// What the old tool finds.
+/// Whether the group passes Kafka's tool.
 #[track_caller]
 fn old(cluster: &Cluster, group: &str) -> bool {
     let connect = cluster.zookeeper_connect();
     let arguments = ["--zookeeper.connect", connect.as_str(), "--group", group];
-    let ended = old_tool(cluster, KafkaVersion::V1_1_1, OLD, &arguments);
+    let ended = old_tool(cluster, OLD, &arguments);
     let says = |line: &str| ended.lines.iter().any(|it| it == line);
     assert_ne!(says(SUCCESSFUL), says(FAILED), "{ended:#?}");
     // Troupe checks more than owners, so it may fail a group that the old tool passes
@@ -44,7 +36,7 @@ fn is_good(ended: &Ended) {
     assert!(ended.errors.lines().any(|line| line == SUCCESSFUL), "{ended:#?}");
 }
 
-/// A group that Znodes hold: a member with two streams owns both partitions and has read all four records of each.
+/// Hand-made znodes of a member whose two streams own two partitions, and have consumed all four records of each.
 struct ByHand {
     group: &'static str,
     nodes: Znodes,
@@ -76,7 +68,7 @@ impl ByHand {
         self.path(&format!("owners/{TOPIC}/{partition}"))
     }
 
-    /// The only reason that we find, and whether the old tool is content.
+    /// The only problem that `troupe verify` reports, and whether the group passes Kafka's tool.
     #[track_caller]
     fn found(&self) -> (Value, bool) {
         let ended = verify(on_1_1_1(), self.group, &[&AT_ONCE[..], &["--output", "json"]].concat());
@@ -95,25 +87,23 @@ fn is_about(reason: &Value, kind: &str, partition: i32, member: Option<&str>, pa
 }
 
 #[test]
-fn a_healthy_group_of_ours_and_one_with_a_scala_member_are_good() {
+fn a_healthy_group_passes_with_and_without_a_scala_member() {
     let (cluster, name) = (on_1_1_1(), "verify-mixed");
     topic(cluster, name, 4, 40);
-    let ours = Ours::join(cluster, name, name, 2, &[]);
+    let ours = Troupe::join(cluster, name, name, 2, &[]);
+    let nodes = Znodes::of(cluster);
     let owned_by = |members: usize| {
-        eventually("all owned", || {
-            let nodes = Znodes::of(cluster);
-            let owners = (0..4).filter_map(|it| nodes.data(&format!("/consumers/{name}/owners/{name}/{it}")));
-            let owners: Vec<_> = owners.collect();
-            let mut by: Vec<_> = owners.iter().map(|it| it.rsplit_once('-').unwrap().0).collect();
-            by.dedup();
-            if owners.len() == 4 && by.len() == members { Ok(()) } else { Err(format!("{owners:?}")) }
+        until_eq((4, members), || {
+            let owners = nodes.owners(name, name);
+            let members: BTreeSet<_> = owners.values().map(|it| it.rsplit_once('-').unwrap().0).collect();
+            (owners.len(), members.len())
         });
     };
     owned_by(1);
     is_good(&verify(cluster, name, &["--within", "60000", "--moving-within", "60000"]));
     assert!(old(cluster, name), "the old tool agrees");
 
-    let scala = scala(cluster, KafkaVersion::V1_1_1, name, (name, 2), &[]);
+    let scala = scala(cluster, name, (name, 2), &[]);
     let mixed = verify(cluster, name, &["--within", "60000", "--moving-within", "60000"]);
     is_good(&mixed);
     owned_by(2);
@@ -126,7 +116,7 @@ fn a_healthy_group_of_ours_and_one_with_a_scala_member_are_good() {
 }
 
 #[test]
-fn a_partition_that_nobody_owns_is_found_by_both() {
+fn an_unowned_partition_fails_both_tools() {
     let by_hand = ByHand::healthy("verify-unowned");
     is_good(&verify(on_1_1_1(), by_hand.group, &AT_ONCE));
     assert!(old(on_1_1_1(), by_hand.group));
@@ -144,7 +134,7 @@ fn a_partition_that_nobody_owns_is_found_by_both() {
 }
 
 #[test]
-fn an_owner_that_has_gone_or_has_no_such_stream_is_found_by_both() {
+fn an_owner_without_a_member_or_stream_fails_both_tools() {
     let by_hand = ByHand::healthy("verify-gone");
     by_hand.nodes.put(&by_hand.owner(0), "verify-gone_b-0");
     let (reason, old) = by_hand.found();
@@ -157,7 +147,7 @@ fn an_owner_that_has_gone_or_has_no_such_stream_is_found_by_both() {
 }
 
 #[test]
-fn an_owner_node_of_no_session_or_of_another_is_found_by_us_only() {
+fn an_owner_node_outside_the_members_session_fails_only_troupe() {
     let by_hand = ByHand::healthy("verify-session");
     let replace = |how: &dyn Fn(&str, &str)| {
         by_hand.nodes.delete(&by_hand.owner(0));
@@ -175,7 +165,7 @@ fn an_owner_node_of_no_session_or_of_another_is_found_by_us_only() {
 }
 
 #[test]
-fn an_offset_that_does_not_move_or_is_none_is_found_by_us_only() {
+fn a_stuck_invalid_or_missing_offset_fails_only_troupe() {
     let by_hand = ByHand::healthy("verify-offset");
     let path = by_hand.path(&format!("offsets/{TOPIC}/1"));
     let owner = Some("verify-offset_a");
@@ -192,7 +182,7 @@ fn an_offset_that_does_not_move_or_is_none_is_found_by_us_only() {
 }
 
 #[test]
-fn it_asks_again_until_offsets_have_moved() {
+fn the_check_waits_for_offsets_to_advance() {
     let by_hand = ByHand::healthy("verify-moving");
     by_hand.nodes.commit(by_hand.group, TOPIC, 0, 0);
     let is_over = AtomicBool::new(false);
@@ -200,7 +190,7 @@ fn it_asks_again_until_offsets_have_moved() {
         let commits = Znodes::of(on_1_1_1());
         let is_over = &is_over;
         scope.spawn(move || {
-            // slowly enough for two looks, and never to the end
+            // slowly enough for two polls, and never up to the log end
             let mut moves = 0;
             while !is_over.load(Ordering::Acquire) {
                 thread::sleep(Duration::from_millis(100));
@@ -208,7 +198,7 @@ fn it_asks_again_until_offsets_have_moved() {
                 commits.commit("verify-moving", TOPIC, 0, (moves / 50).min(3));
             }
         });
-        // the first commit comes after the time for members and owners
+        // the first commit comes after --within has expired
         let ended = verify(on_1_1_1(), "verify-moving", &["--within", "0"]);
         is_over.store(true, Ordering::Release);
         ended
@@ -217,24 +207,21 @@ fn it_asks_again_until_offsets_have_moved() {
 }
 
 #[test]
-fn a_group_that_is_not_there_is_a_no_and_servers_that_do_not_answer_are_none() {
+fn a_missing_group_exits_with_1_and_an_unreachable_server_with_3() {
     let cluster = on_1_1_1();
-    let missing = verify(cluster, "verify-nobody", &[]);
-    assert_eq!((missing.code, missing.lines.len()), (1, 0), "{missing:#?}");
-    assert!(missing.errors.contains("verify-nobody\" does not exist"), "{missing:#?}");
+    verify(cluster, "verify-nobody", &[]).assert(1, "verify-nobody\" does not exist").and_no_output();
     let empty = Znodes::of(cluster);
     empty.put("/consumers/verify-empty/ids", "");
     let empty = verify(cluster, "verify-empty", &[&AT_ONCE[..], &["--output", "json"]].concat());
     assert_eq!((empty.code, empty.rows()[0]["reason"].as_str()), (1, Some("no_member")), "{empty:#?}");
     let by_hand = ByHand::healthy("verify-dark");
-    let dark = verify(cluster, by_hand.group, &["--bootstrap-server", "127.0.0.1:1"]);
+    let dark = verify(cluster, by_hand.group, &["--bootstrap-server", &closed_port()]);
     assert_eq!(dark.code, 3, "{dark:#?}");
-    let dark = troupe(&["verify", "--zookeeper", "127.0.0.1:1", "--group", "g"]);
+    let dark = troupe_line(&format!("verify --group g {}", closed_zookeeper(&closed_port())));
     assert_eq!(dark.code, 3, "{dark:#?}");
     assert_eq!(troupe(&["verify", "--group", "g"]).code, 2);
 }
 
-/// It is good for the old tool, too.
 #[test]
 fn a_topic_that_does_not_exist_is_named() {
     let nodes = Znodes::of(on_1_1_1());
@@ -246,11 +233,11 @@ fn a_topic_that_does_not_exist_is_named() {
 }
 
 #[test]
-fn what_is_wrong_with_owners_does_not_wait_for_offsets() {
+fn an_ownership_problem_is_reported_without_waiting_for_offsets() {
     let by_hand = ByHand::healthy("verify-waits");
     by_hand.nodes.commit(by_hand.group, TOPIC, 0, 0);
     by_hand.nodes.delete(&by_hand.owner(1));
-    // for as long as it may take, it would be killed
+    // the test times out if the command waits for --moving-within
     let ended = verify(
         on_1_1_1(),
         by_hand.group,
@@ -262,28 +249,26 @@ fn what_is_wrong_with_owners_does_not_wait_for_offsets() {
 }
 
 #[test]
-fn a_group_of_kafka_is_named_as_what_it_is() {
+fn a_kafka_group_is_identified() {
     let cluster = on_4_1_1();
     topic(cluster, "verify-kafka", 1, 1);
-    let member =
-        java(cluster, KafkaVersion::V4_1_1, "verify/kafka", "verify-kafka", &["group.protocol=consumer"]);
+    let member = java(cluster, "verify/kafka", "verify-kafka", &["group.protocol=consumer"]);
     let bootstrap = cluster.bootstrap();
     let of = |group| verify(cluster, group, &["--bootstrap-server", &bootstrap]);
     let what =
         "does not exist in ZooKeeper: brokers coordinate a group of that name (consumer, Stable, 1 members)";
-    eventually("a member that has joined", || match of("verify/kafka") {
+    until("a member that has joined", || match of("verify/kafka") {
         ended if (ended.code, ended.lines.len()) == (1, 0) && ended.errors.contains(what) => Ok(()),
         ended => Err(format!("{ended:#?}")),
     });
-    // a name that can be no node's, and no group
+    // neither a valid znode name nor a group in Kafka
     assert_eq!(of("verify/nobody").code, 2);
     member.leave().unwrap();
     cluster.client().commit_offset("verify-stored", "verify-kafka", 0, 1).unwrap();
-    let ended = of("verify-stored");
-    assert!(ended.code == 1 && ended.errors.contains("(classic, Empty, 0 members)"), "{ended:#?}");
-    // one of both: members are missing here, and there
+    of("verify-stored").assert(1, "(classic, Empty, 0 members)");
+    // an empty group in both systems
     Znodes::of(cluster).put("/consumers/verify-stored/ids", "");
     let ended =
         verify(cluster, "verify-stored", &[&AT_ONCE[..], &["--bootstrap-server", &bootstrap]].concat());
-    assert!(ended.code == 1 && ended.errors.contains("(classic, Empty, 0 members)"), "{ended:#?}");
+    ended.assert(1, "(classic, Empty, 0 members)");
 }

@@ -1,13 +1,6 @@
-//! Deletions, and the same refusals as the old tool's.
+//! `troupe groups delete`.
 
-use serde_json::{Value, json};
-use troupe_cluster::{Cluster, KafkaVersion};
-
-use super::{Of, old_groups, our_table, ours};
-use crate::members::{Ours, java, topic};
-use crate::old_tools::{Ended, troupe};
-use crate::znodes::Znodes;
-use crate::{eventually, on_1_1_1, on_3_9_1};
+use super::*;
 
 /// Group, coordination, whether it is deleted.
 fn results(ended: &Ended) -> Vec<Value> {
@@ -17,20 +10,16 @@ fn results(ended: &Ended) -> Vec<Value> {
 fn old_delete(cluster: &Cluster, more: &[&str]) -> Ended {
     let connect = cluster.zookeeper_connect();
     let arguments = [&["--zookeeper", &connect, "--delete"], more].concat();
-    old_groups(cluster, KafkaVersion::V1_1_1, &arguments)
+    old_groups(cluster, &arguments)
 }
 
 #[test]
-fn a_group_with_members_and_one_that_is_not_there_are_refused_as_by_the_old_tool() {
+fn active_and_missing_groups_are_refused_as_by_kafkas_tool() {
     let (cluster, group) = (on_1_1_1(), "deleted-active");
     topic(cluster, group, 1, 1);
-    let member = Ours::join(cluster, group, group, 1, &[]);
+    let member = Troupe::join(cluster, group, group, 1, &[]);
     let znodes = Znodes::of(cluster);
-    eventually("a member that owns and has committed", || {
-        let owned = znodes.exists(&format!("/consumers/{group}/owners/{group}/0"));
-        let committed = znodes.data(&format!("/consumers/{group}/offsets/{group}/0"));
-        if owned && committed.as_deref() == Some("1") { Ok(()) } else { Err(format!("{committed:?}")) }
-    });
+    until_eq(1, || znodes.committed(group, group));
     let ended = ours(cluster, Of::ZooKeeper, "delete", &["--group", group, "--group", "deleted-nobody"]);
     assert_eq!(ended.code, 1, "{ended:#?}");
     let expected = [json!([group, "zookeeper", false]), json!(["deleted-nobody", null, false])];
@@ -53,7 +42,7 @@ fn a_group_with_members_and_one_that_is_not_there_are_refused_as_by_the_old_tool
     assert!(!znodes.exists(&format!("/consumers/{group}")));
 }
 
-/// A group as it is left by members that have gone.
+/// Creates the znodes that remain after all members have left.
 fn left(znodes: &Znodes, group: &str, topics: &[&str]) {
     znodes.put(&format!("/consumers/{group}/ids"), "");
     for topic in topics {
@@ -95,7 +84,7 @@ fn one_topic_of_a_group_is_deleted_as_by_the_old_tool() {
 
 /// The old tool gives up as soon as any group has no offsets.
 #[test]
-fn a_topic_is_deleted_of_all_groups_without_members() {
+fn a_topic_is_deleted_from_every_group_without_members() {
     let cluster = on_1_1_1();
     let znodes = Znodes::of(cluster);
     left(&znodes, "deleted-one", &["deleted-everywhere", "deleted-elsewhere"]);
@@ -115,37 +104,29 @@ fn a_topic_is_deleted_of_all_groups_without_members() {
     assert!(znodes.exists("/consumers/deleted-empty"));
 }
 
-#[test]
-fn a_group_of_kafka_is_deleted_once_it_has_no_members() {
-    for (cluster, version) in [(on_1_1_1(), KafkaVersion::V1_1_1), (on_3_9_1(), KafkaVersion::V3_9_1)] {
-        let group = "deleted-kafka";
-        topic(cluster, group, 1, 3);
-        let member = java(cluster, version, group, group, &[]);
-        eventually("a member", || {
-            let ended = ours(cluster, Of::Kafka, "describe", &["--group", group, "--members"]);
-            if ended.code == 0 && ended.rows().len() == 1 { Ok(()) } else { Err(format!("{ended:?}")) }
-        });
-        let ended = ours(cluster, Of::Kafka, "delete", &["--group", group, "--group", "deleted-nobody"]);
-        assert_eq!(ended.code, 1, "{ended:#?}");
-        let expected = [json!([group, "kafka", false]), json!(["deleted-nobody", null, false])];
-        assert_eq!(results(&ended), expected, "{ended:#?}");
-        member.leave().unwrap();
-        let ended = ours(cluster, Of::Kafka, "delete", &["--group", group]);
-        assert_eq!((ended.code, results(&ended)), (0, vec![json!([group, "kafka", true])]), "{ended:#?}");
-        let servers = cluster.bootstrap();
-        assert!(cluster.client().committed_offsets(group, group).unwrap().is_empty());
-        let commit = || cluster.client().commit_offset(group, group, 0, 1).unwrap();
-        let more: &[&str] = match version {
-            KafkaVersion::V1_1_1 => &["--group", "deleted-nobody"],
-            _ => &["--timeout", "60000"],
-        };
-        commit();
-        let flags = ["--bootstrap-server", &servers, "--delete", "--group", group];
-        let old = old_groups(cluster, version, &[&flags, more].concat());
-        commit();
-        old.assert_reproduced();
-    }
+fn a_group_of_kafka_is_deleted_once_it_has_no_members(cluster: &Cluster) {
+    let group = "deleted-kafka";
+    topic(cluster, group, 1, 3);
+    let member = java(cluster, group, group, &[]);
+    until_eq(3, || committed_in_kafka(cluster, group));
+    let ended = ours(cluster, Of::Kafka, "delete", &["--group", group, "--group", "deleted-nobody"]);
+    assert_eq!(ended.code, 1, "{ended:#?}");
+    let expected = [json!([group, "kafka", false]), json!(["deleted-nobody", null, false])];
+    assert_eq!(results(&ended), expected, "{ended:#?}");
+    member.leave().unwrap();
+    let ended = ours(cluster, Of::Kafka, "delete", &["--group", group]);
+    assert_eq!((ended.code, results(&ended)), (0, vec![json!([group, "kafka", true])]), "{ended:#?}");
+    let servers = cluster.bootstrap();
+    assert!(cluster.client().committed_offsets(group, group).unwrap().is_empty());
+    let commit = || cluster.client().commit_offset(group, group, 0, 1).unwrap();
+    let more: &[&str] = if version_of(cluster) == V1_1_1 { &["--group", "deleted-nobody"] } else { &[] };
+    commit();
+    let flags = ["--bootstrap-server", &servers, "--delete", "--group", group];
+    let old = old_groups(cluster, &[&flags, more].concat());
+    commit();
+    old.assert_reproduced();
 }
+test_on!(a_group_of_kafka_is_deleted_once_it_has_no_members: on_1_1_1; long on_3_9_1);
 
 #[test]
 fn with_both_servers_a_name_is_deleted_in_both_places() {
@@ -168,30 +149,26 @@ fn with_both_servers_a_name_is_deleted_in_both_places() {
     assert_eq!(ended.code, 1, "{ended:#?}");
 }
 
-/// What a group has in Kafka of these topics, whose first partition has it.
+/// A group's offset in Kafka for partition 0 of each topic.
 fn stored(cluster: &Cluster, group: &str, topics: [&str; 2]) -> [Option<i64>; 2] {
     topics.map(|topic| cluster.client().committed_offsets(group, topic).unwrap().get(&0).copied())
 }
 
 #[test]
 fn one_topic_of_a_group_of_kafka_is_deleted_as_by_the_tool_of_3_9_1() {
-    let (cluster, version, topics) = (on_3_9_1(), KafkaVersion::V3_9_1, ["offsets-a", "offsets-b"]);
+    let (cluster, topics) = (on_3_9_1(), ["offsets-a", "offsets-b"]);
     let servers = cluster.bootstrap();
     let groups = ["offsets-ours", "offsets-theirs"];
     topics.iter().for_each(|it| topic(cluster, it, 1, 3));
-    let members = groups.map(|group| java(cluster, version, group, topics[0], &[]));
+    let members = groups.map(|group| java(cluster, group, topics[0], &[]));
     for group in groups {
-        eventually("what it has read is committed", || match stored(cluster, group, topics) {
-            [Some(3), None] => Ok(()),
-            other => Err(format!("{other:?}")),
-        });
+        until_eq([Some(3), None], || stored(cluster, group, topics));
     }
     let ours_of = |topic: &str| ours(cluster, Of::Kafka, "delete", &["--group", groups[0], "--topic", topic]);
     let theirs_of = |topic: &str| {
         let line =
             ["--bootstrap-server", &servers, "--delete-offsets", "--group", groups[1], "--topic", topic];
-        let line = [&line[..], &["--timeout", "60000"]].concat();
-        old_groups(cluster, version, &line)
+        old_groups(cluster, &line)
     };
     // while a member subscribes to it
     let refused = ours_of(topics[0]);
@@ -204,7 +181,7 @@ fn one_topic_of_a_group_of_kafka_is_deleted_as_by_the_tool_of_3_9_1() {
         cluster.client().commit_offset(group, topics[1], 0, 1).unwrap();
     }
 
-    // theirs says of one that is not there that it is done
+    // Kafka's tool reports success even if there was nothing to delete
     for (topic, had, left) in [
         (topics[0], true, [None, Some(1)]),
         (topics[0], false, [None, Some(1)]),
@@ -232,13 +209,13 @@ fn one_topic_of_a_group_of_kafka_is_deleted_as_by_the_tool_of_3_9_1() {
 }
 
 #[test]
-fn one_topic_of_a_group_that_stores_in_both_is_deleted_in_both() {
+fn a_topic_is_deleted_from_both_stores() {
     let (cluster, group, topics) = (on_3_9_1(), "offsets-both", ["both-a", "both-b"]);
     topics.iter().for_each(|it| topic(cluster, it, 1, 3));
     let znodes = Znodes::of(cluster);
     left(&znodes, group, &topics);
     topics.iter().for_each(|it| cluster.client().commit_offset(group, it, 0, 2).unwrap());
-    // who is registered reads from both
+    // a member in ZooKeeper may use both stores
     znodes.ephemeral(&format!("/consumers/{group}/ids/somebody"), "{}");
     let line = ["--group", group, "--topic", topics[0]];
     for line in [&line[..], &line[..2]] {
@@ -255,7 +232,7 @@ fn one_topic_of_a_group_that_stores_in_both_is_deleted_in_both() {
 }
 
 #[test]
-fn brokers_that_delete_no_single_offsets_are_named() {
+fn brokers_too_old_to_delete_offsets_are_reported() {
     let (cluster, group) = (on_1_1_1(), "offsets-old");
     topic(cluster, group, 1, 3);
     cluster.client().commit_offset(group, group, 0, 2).unwrap();
@@ -267,8 +244,8 @@ fn brokers_that_delete_no_single_offsets_are_named() {
 }
 
 #[test]
-fn a_topic_of_all_groups_is_one_of_zookeeper() {
-    let ended = troupe(&["groups", "delete", "--bootstrap-server", "localhost:9092", "--topic", "t"]);
+fn a_topic_without_a_group_requires_zookeeper() {
+    let ended = troupe(&["groups", "delete", "--bootstrap-server", &closed_port(), "--topic", "t"]);
     assert_eq!(ended.code, 2, "{ended:#?}");
     assert!(ended.errors.contains("--group") && ended.errors.contains("--zookeeper"), "{ended:#?}");
 }
@@ -276,7 +253,5 @@ fn a_topic_of_all_groups_is_one_of_zookeeper() {
 #[test]
 fn partitions_of_a_topic_are_refused() {
     let line = ["groups", "delete", "--zookeeper", "localhost:1", "--group", "g", "--topic", "orders:0"];
-    let ended = troupe(&line);
-    assert_eq!((ended.code, ended.lines.len()), (2, 0), "{ended:#?}");
-    assert!(ended.errors.contains("--topic orders "), "{ended:#?}");
+    troupe(&line).assert(2, "--topic orders ").and_no_output();
 }

@@ -1,15 +1,6 @@
-//! Descriptions, row by row beside the old tools'.
+//! `troupe groups describe`, compared row by row with Kafka's tools.
 
-use std::collections::BTreeSet;
-
-use serde_json::Value;
-use troupe_cluster::{Cluster, KafkaVersion};
-
-use super::{Of, cells, field, fields, old_groups, our_table, ours};
-use crate::members::{Ours, java, scala, topic};
-use crate::old_tools::{Ended, old_tool};
-use crate::znodes::Znodes;
-use crate::{eventually, on_0_8_2_2, on_1_1_1, on_3_9_1, on_4_1_1};
+use super::*;
 
 /// The rows of `group`, which must be there.
 fn described(cluster: &Cluster, of: Of, group: &str, more: &[&str]) -> Vec<Value> {
@@ -18,9 +9,9 @@ fn described(cluster: &Cluster, of: Of, group: &str, more: &[&str]) -> Vec<Value
     ended.rows()
 }
 
-/// Those of partitions, once each of them is owned and read to its end, by `members` members in all.
+/// Waits until the group has `members` members and every partition is owned and consumed. Returns the rows.
 fn settled(cluster: &Cluster, of: Of, group: &str, partitions: usize, members: usize) -> Vec<Value> {
-    eventually("a group that has read all", || {
+    until("a group that has read all", || {
         let ended = ours(cluster, of, "describe", &["--group", group]);
         if ended.code == 1 {
             return Err(format!("{ended:?}"));
@@ -32,7 +23,7 @@ fn settled(cluster: &Cluster, of: Of, group: &str, partitions: usize, members: u
     })
 }
 
-/// The rows of a settled group and what the old tool says of it, with nothing moving meanwhile.
+/// Troupe's rows and the output of Kafka's tool, taken while the group does not change.
 fn beside(
     cluster: &Cluster,
     of: Of,
@@ -40,7 +31,7 @@ fn beside(
     (partitions, members): (usize, usize),
     old: impl Fn() -> Ended,
 ) -> (Vec<Value>, Ended) {
-    eventually("a group that stands still", || {
+    until("a group that stands still", || {
         let before = settled(cluster, of, group, partitions, members);
         let old = old();
         let after = described(cluster, of, group, &[]);
@@ -59,7 +50,7 @@ fn spare(rows: &[Value]) -> BTreeSet<String> {
     rows.iter().filter(|row| row["partition"].is_null()).filter_map(|row| field(row, "member")).collect()
 }
 
-/// The same of an old table: topic is this column, the member's id that one.
+/// [`facts`] and [`spare`] for the table of a Kafka tool, given the columns of the topic and the member id.
 fn old_facts(ended: &Ended, topic: usize, member: usize) -> (Vec<[Option<String>; 6]>, BTreeSet<String>) {
     let first = if topic == 0 { "TOPIC" } else { "GROUP" };
     let columns = [topic, topic + 1, topic + 2, topic + 3, topic + 4, member];
@@ -68,14 +59,13 @@ fn old_facts(ended: &Ended, topic: usize, member: usize) -> (Vec<[Option<String>
     (partitions, spare.into_iter().filter_map(|[.., member]| member).collect())
 }
 
-/// Members of both kinds, one of which has nothing to do.
 #[test]
-fn a_mixed_group_with_a_spare_member_is_described_as_by_the_old_tool() {
-    let (cluster, version, group) = (on_1_1_1(), KafkaVersion::V1_1_1, "described-mixed");
+fn a_mixed_group_with_an_idle_member_matches_kafkas_tool() {
+    let (cluster, group) = (on_1_1_1(), "described-mixed");
     topic(cluster, group, 3, 30);
-    let ours = Ours::join(cluster, group, group, 2, &[]);
-    let first = scala(cluster, version, group, (group, 2), &[]);
-    let second = scala(cluster, version, group, (group, 1), &[]);
+    let ours = Troupe::join(cluster, group, group, 2, &[]);
+    let first = scala(cluster, group, (group, 2), &[]);
+    let second = scala(cluster, group, (group, 1), &[]);
     let old = || in_zookeeper(cluster, group);
     let (rows, old) = beside(cluster, Of::ZooKeeper, group, (3, 3), old);
     let (partitions, without) = old_facts(&old, 0, 5);
@@ -93,13 +83,11 @@ fn a_mixed_group_with_a_spare_member_is_described_as_by_the_old_tool() {
     without_members_the_offsets_stay(cluster, group);
 }
 
-/// What the old tool says.
 fn in_zookeeper(cluster: &Cluster, group: &str) -> Ended {
     let connect = cluster.zookeeper_connect();
-    old_groups(cluster, KafkaVersion::V1_1_1, &["--zookeeper", &connect, "--describe", "--group", group])
+    old_groups(cluster, &["--zookeeper", &connect, "--describe", "--group", group])
 }
 
-/// The owner is what stands in the node.
 fn owners_are_threads(cluster: &Cluster, group: &str, rows: &[Value]) {
     let znodes = Znodes::of(cluster);
     for row in rows.iter().filter(|row| !row["partition"].is_null()) {
@@ -147,14 +135,13 @@ fn without_members_the_offsets_stay(cluster: &Cluster, group: &str) {
     assert_eq!(field(&state[0], "state").as_deref(), Some("Empty"));
 }
 
-/// Kafka is where these members store their offsets.
 #[test]
-fn offsets_stored_in_kafka_are_shown_as_by_the_old_tool() {
-    let (cluster, version, group) = (on_1_1_1(), KafkaVersion::V1_1_1, "described-stored");
+fn offsets_in_kafka_match_kafkas_tool() {
+    let (cluster, group) = (on_1_1_1(), "described-stored");
     topic(cluster, group, 2, 20);
     let stored = ["offsets.storage=kafka", "dual.commit.enabled=false"];
-    let ours = Ours::join(cluster, group, group, 1, &stored);
-    let theirs = scala(cluster, version, group, (group, 1), &stored);
+    let ours = Troupe::join(cluster, group, group, 1, &stored);
+    let theirs = scala(cluster, group, (group, 1), &stored);
     let old = || in_zookeeper(cluster, group);
     let (rows, old) = beside(cluster, Of::ZooKeeper, group, (2, 2), old);
     assert!(rows.iter().all(|row| row["offset_store"] == "kafka"), "{rows:#?}");
@@ -164,15 +151,14 @@ fn offsets_stored_in_kafka_are_shown_as_by_the_old_tool() {
 }
 
 #[test]
-fn the_offset_checker_of_0_8_2_2_says_the_same() {
-    let (cluster, version, group) = (on_0_8_2_2(), KafkaVersion::V0_8_2_2, "described-checked");
+fn offsets_in_zookeeper_match_the_offset_checker() {
+    let (cluster, group) = (on_0_8_2_2(), "described-checked");
     topic(cluster, group, 3, 30);
-    let ours = Ours::join(cluster, group, group, 2, &[]);
-    let theirs = scala(cluster, version, group, (group, 2), &[]);
+    let ours = Troupe::join(cluster, group, group, 2, &[]);
+    let theirs = scala(cluster, group, (group, 2), &[]);
     let connect = cluster.zookeeper_connect();
     let class = "kafka.tools.ConsumerOffsetChecker";
-    let old =
-        || old_tool(cluster, version, class, &["--zookeeper", &connect, "--group", group, "--broker-info"]);
+    let old = || old_tool(cluster, class, &["--zookeeper", &connect, "--group", group, "--broker-info"]);
     let (rows, mut old) = beside(cluster, Of::ZooKeeper, group, (3, 2), old);
     old.assert_reproduced();
     old.lines.retain(|line| line != "BROKER INFO" && !line.contains(" -> "));
@@ -183,17 +169,16 @@ fn the_offset_checker_of_0_8_2_2_says_the_same() {
     theirs.leave().unwrap();
 }
 
-/// Which asks Kafka first, too.
 #[test]
-fn the_offset_checker_of_0_8_2_2_says_the_same_of_offsets_in_kafka() {
-    let (cluster, version, group) = (on_0_8_2_2(), KafkaVersion::V0_8_2_2, "described-checked-stored");
+fn offsets_in_kafka_match_the_offset_checker() {
+    let (cluster, group) = (on_0_8_2_2(), "described-checked-stored");
     topic(cluster, group, 2, 20);
     let stored = ["offsets.storage=kafka", "dual.commit.enabled=false"];
-    let ours = Ours::join(cluster, group, group, 1, &stored);
-    let theirs = scala(cluster, version, group, (group, 1), &stored);
+    let ours = Troupe::join(cluster, group, group, 1, &stored);
+    let theirs = scala(cluster, group, (group, 1), &stored);
     let connect = cluster.zookeeper_connect();
     let class = "kafka.tools.ConsumerOffsetChecker";
-    let old = || old_tool(cluster, version, class, &["--zookeeper", &connect, "--group", group]);
+    let old = || old_tool(cluster, class, &["--zookeeper", &connect, "--group", group]);
     let (rows, old) = beside(cluster, Of::ZooKeeper, group, (2, 2), old);
     let columns = ["topic", "partition", "committed", "log_end", "lag", "owner"];
     assert_eq!(fields(&rows, columns), cells(&old, "Group", [1, 2, 3, 4, 5, 6]), "{old:#?}");
@@ -202,35 +187,35 @@ fn the_offset_checker_of_0_8_2_2_says_the_same_of_offsets_in_kafka() {
     theirs.leave().unwrap();
 }
 
-fn a_group_of_kafka(cluster: &Cluster, version: KafkaVersion, properties: &[&str], group: &str) {
+fn a_kafka_group_matches_kafkas_tool(cluster: &Cluster) {
+    let (group, version) = ("described-java", version_of(cluster));
+    let properties: &[&str] = if version == V4_1_1 { &["group.protocol=consumer"] } else { &[] };
     topic(cluster, group, 2, 20);
-    let members: Vec<_> = (0..3).map(|_| java(cluster, version, group, group, properties)).collect();
+    let members: Vec<_> = (0..3).map(|_| java(cluster, group, group, properties)).collect();
     let servers = cluster.bootstrap();
-    let old =
-        || old_groups(cluster, version, &["--bootstrap-server", &servers, "--describe", "--group", group]);
+    let old = || old_groups(cluster, &["--bootstrap-server", &servers, "--describe", "--group", group]);
     // the new protocol is slow to take one of two partitions from its owner
-    let (rows, told) = eventually("a member for each partition", || {
+    let (rows, told) = until("a member for each partition", || {
         let (rows, told) = beside(cluster, Of::Kafka, group, (2, 3), old);
         if spare(&rows).len() == 1 { Ok((rows, told)) } else { Err(format!("{rows:#?}")) }
     });
     // the formats are those of 1.1.1 and 3.9.1
     let compare = |old: &Ended| {
-        if version <= KafkaVersion::V3_9_1 {
+        if version <= V3_9_1 {
             old.assert_reproduced();
         }
     };
     compare(&told);
-    let topic = usize::from(version > KafkaVersion::V1_1_1);
+    let topic = usize::from(version > V1_1_1);
     assert_eq!(facts(&rows), old_facts(&told, topic, topic + 5).0, "{told:#?}");
     let without = spare(&rows);
     assert_eq!(without.len(), 1);
-    // which the old tool shows here only
+    // Kafka's tool shows idle members only with --members
     let describe = ["--bootstrap-server", &servers, "--describe", "--group", group];
-    let view = |flags: &[&str]| old_groups(cluster, version, &[&describe, flags].concat());
-    let told =
-        view(if version == KafkaVersion::V1_1_1 { &["--members", "--verbose"] } else { &["--members"] });
+    let view = |flags: &[&str]| old_groups(cluster, &[&describe, flags].concat());
+    let told = view(if version == V1_1_1 { &["--members", "--verbose"] } else { &["--members"] });
     compare(&told);
-    if version <= KafkaVersion::V3_9_1 {
+    if version <= V3_9_1 {
         view(&["--state"]).assert_reproduced();
     }
     let rows = described(cluster, Of::Kafka, group, &["--members", "--verbose"]);
@@ -256,38 +241,21 @@ fn a_group_of_kafka(cluster: &Cluster, version: KafkaVersion, properties: &[&str
     compare(&told);
     assert_eq!(facts(&rows), old_facts(&told, topic, topic + 5).0, "{told:#?}");
     assert_eq!(rows.len(), 2);
+    let state = described(cluster, Of::Kafka, group, &["--state"]);
+    assert_eq!(state[0]["type"], if version == V4_1_1 { "consumer" } else { "classic" });
 }
+test_on!(a_kafka_group_matches_kafkas_tool: on_1_1_1 on_3_9_1 on_4_1_1);
 
 #[test]
-fn a_group_of_kafka_1_1_1_is_described_as_by_its_tool() {
-    a_group_of_kafka(on_1_1_1(), KafkaVersion::V1_1_1, &[], "described-java");
-}
-
-#[test]
-fn a_group_of_kafka_3_9_1_is_described_as_by_its_tool() {
-    a_group_of_kafka(on_3_9_1(), KafkaVersion::V3_9_1, &[], "described-java");
-}
-
-#[test]
-fn a_group_of_the_new_protocol_is_described_as_by_the_tool_of_4_1_1() {
-    let properties = ["group.protocol=consumer"];
-    a_group_of_kafka(on_4_1_1(), KafkaVersion::V4_1_1, &properties, "described-848");
-    let rows = described(on_4_1_1(), Of::Kafka, "described-848", &["--state"]);
-    assert_eq!(field(&rows[0], "type").as_deref(), Some("consumer"));
-}
-
-/// The group's ZooKeeper is nobody else's there.
-#[test]
-fn a_group_of_zookeeper_on_kafka_4_has_its_ends_from_the_brokers_that_are_named() {
+fn log_ends_on_a_kraft_cluster_require_bootstrap_servers() {
     let (cluster, group) = (on_4_1_1(), "described-kraft");
     topic(cluster, group, 2, 20);
     let servers = format!("bootstrap.servers={}", cluster.bootstrap());
-    let member = Ours::join(cluster, group, group, 1, &[&servers]);
+    let member = Troupe::join(cluster, group, group, 1, &[&servers]);
     let rows = settled(cluster, Of::Both, group, 2, 1);
     assert_eq!(rows.len(), 2, "{rows:#?}");
     let ended = ours(cluster, Of::ZooKeeper, "describe", &["--group", group]);
-    assert_eq!(ended.code, 0, "{ended:#?}");
-    assert!(ended.errors.contains("log end offsets"), "{ended:#?}");
+    ended.assert(0, "log end offsets");
     assert_eq!(ended.rows().len(), 2, "{ended:#?}");
     assert!(ended.rows().iter().all(|row| row["log_end"].is_null() && row["committed"].is_number()));
     member.leave();

@@ -9,43 +9,14 @@ mod odd_names;
 mod other_types;
 mod set_cluster;
 
-use serde_json::Value;
-use troupe_cluster::{Cluster, KafkaVersion};
+use crate::support::*;
 
-use crate::old_tools::{Ended, old_tool, troupe};
-
-/// `kafka-consumer-groups` of a release.
-fn old_groups(cluster: &Cluster, version: KafkaVersion, arguments: &[&str]) -> Ended {
-    let class = match version {
-        KafkaVersion::V3_9_1 | KafkaVersion::V4_1_1 | KafkaVersion::V4_4_0 => {
-            "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
-        }
-        _ => "kafka.admin.ConsumerGroupCommand",
-    };
-    // it gives brokers 5 s, which is little on a busy machine
-    let asks_brokers = arguments.contains(&"--bootstrap-server") && arguments.contains(&"--describe");
-    let patience: &[&str] = if asks_brokers { &["--timeout", "60000"] } else { &[] };
-    old_tool(cluster, version, class, &[arguments, patience].concat())
-}
-
-/// Which servers a tool is told of.
+/// The servers on the command line.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Of {
     ZooKeeper,
     Kafka,
     Both,
-}
-
-impl Of {
-    fn arguments(self, cluster: &Cluster) -> Vec<String> {
-        let zookeeper = ["--zookeeper".to_owned(), cluster.zookeeper_connect()];
-        let kafka = ["--bootstrap-server".to_owned(), cluster.bootstrap()];
-        match self {
-            Self::ZooKeeper => zookeeper.into(),
-            Self::Kafka => kafka.into(),
-            Self::Both => zookeeper.into_iter().chain(kafka).collect(),
-        }
-    }
 }
 
 /// `troupe groups …` about these servers, in JSON.
@@ -59,17 +30,22 @@ fn our_table(cluster: &Cluster, of: Of, command: &str, more: &[&str]) -> Ended {
 }
 
 fn ours_as(cluster: &Cluster, of: Of, command: &str, more: &[&str], output: &str) -> Ended {
-    let servers = of.arguments(cluster);
-    let servers: Vec<_> = servers.iter().map(String::as_str).collect();
-    troupe(&[&["--output", output, "groups", command], &servers[..], more].concat())
+    let (zookeeper, brokers) = (cluster.zookeeper_connect(), cluster.bootstrap());
+    let both = ["--zookeeper", &zookeeper, "--bootstrap-server", &brokers];
+    let servers = match of {
+        Of::ZooKeeper => &both[..2],
+        Of::Kafka => &both[2..],
+        Of::Both => &both,
+    };
+    troupe(&[&["--output", output, "groups", command], servers, more].concat())
 }
 
-/// A cell of an old tool: `-` and its like are nothing.
+/// A cell of a Kafka tool's table, or `None` for a placeholder.
 fn cell(text: &str) -> Option<String> {
     (!matches!(text, "-" | "none" | "unknown" | "")).then(|| text.to_owned())
 }
 
-/// What of a row is text or a number.
+/// A field as text, or `None` for null.
 fn field(row: &Value, key: &str) -> Option<String> {
     match row.get(key).unwrap_or_else(|| panic!("no {key} in {row}")) {
         Value::Null => None,

@@ -1,13 +1,6 @@
-//! B24: groups that made tools fail, or tell half.
+//! Groups with invalid offsets, idle members, or unavailable servers.
 
-use serde_json::{Value, json};
-use troupe_cluster::{Cluster, KafkaVersion};
-
-use super::{Of, our_table, ours};
-use crate::members::{Ours, java, topic};
-use crate::old_tools::{Ended, troupe};
-use crate::znodes::Znodes;
-use crate::{eventually, on_0_8_2_2, on_1_1_1, on_3_9_1};
+use super::*;
 
 /// Topic, partition, offset, end, lag, owner; and whether something is noted.
 fn facts(ended: &Ended) -> Vec<Value> {
@@ -36,10 +29,9 @@ fn describe(cluster: &Cluster, of: Of, group: &str) -> Ended {
     ours(cluster, of, "describe", &["--group", group])
 }
 
-/// No members; one offset as it should be, one beyond the end, none, one of a topic that is gone, one that is no number.
 #[test]
-fn b24_a_group_of_zookeeper_without_members_shows_every_offset_that_it_has() {
-    let (cluster, group, gone) = (on_1_1_1(), "b24-memberless", "b24-z-gone");
+fn an_empty_zookeeper_group_shows_all_its_offsets() {
+    let (cluster, group, gone) = (on_1_1_1(), "odd-memberless", "odd-z-gone");
     topic(cluster, group, 5, 20);
     let znodes = Znodes::of(cluster);
     znodes.put(&format!("/consumers/{group}/ids"), "");
@@ -70,13 +62,12 @@ fn b24_a_group_of_zookeeper_without_members_shows_every_offset_that_it_has() {
 
 /// More members than partitions, and no offset yet.
 #[test]
-fn b24_spare_members_and_partitions_without_an_offset_are_shown() {
-    let (cluster, group) = (on_1_1_1(), "b24-spare");
+fn spare_members_and_partitions_without_an_offset_are_shown() {
+    let (cluster, group) = (on_1_1_1(), "odd-spare");
     topic(cluster, group, 1, 0);
-    // at the end of what is empty, and nothing is committed
     let quiet = ["auto.commit.enable=false"];
-    let members = [(); 2].map(|()| Ours::join(cluster, group, group, 1, &quiet));
-    let ended = eventually("two members", || {
+    let members = [(); 2].map(|()| Troupe::join(cluster, group, group, 1, &quiet));
+    let ended = until("two members", || {
         let ended = describe(cluster, Of::ZooKeeper, group);
         let owned = ended.code == 0 && ended.rows().iter().any(|row| row["owner"].is_string());
         if owned && ended.rows().len() == 2 { Ok(ended) } else { Err(format!("{ended:?}")) }
@@ -86,12 +77,12 @@ fn b24_spare_members_and_partitions_without_an_offset_are_shown() {
     assert_eq!((spare.len(), owned.len()), (1, 1), "{rows:#?}");
     assert_eq!(json!([owned[0]["committed"], owned[0]["log_end"], owned[0]["lag"]]), json!([null, 0, null]));
     assert!(spare[0]["member"].is_string() && spare[0]["lag"].is_null(), "{rows:#?}");
-    members.into_iter().for_each(Ours::leave);
+    members.into_iter().for_each(Troupe::leave);
 }
 
 #[test]
-fn b24_a_group_of_kafka_without_members_shows_every_offset_that_it_has() {
-    let (cluster, group, gone) = (on_3_9_1(), "b24-stored", "b24-k-gone");
+fn an_empty_kafka_group_shows_all_its_offsets() {
+    let (cluster, group, gone) = (on_3_9_1(), "odd-stored", "odd-k-gone");
     topic(cluster, group, 3, 12);
     topic(cluster, gone, 1, 4);
     let client = cluster.client();
@@ -100,7 +91,7 @@ fn b24_a_group_of_kafka_without_members_shows_every_offset_that_it_has() {
     client.commit_offset(group, gone, 0, 2).unwrap();
     // the broker may forget its offset, a while later
     cluster.delete_topic(gone).unwrap();
-    let ended = eventually("the topic is gone", || {
+    let ended = until("the topic is gone", || {
         let ended = describe(cluster, Of::Kafka, group);
         let ends = ended.rows().iter().all(|row| row["topic"] != gone || row["log_end"].is_null());
         if ended.code == 0 && ends { Ok(ended) } else { Err(format!("{ended:?}")) }
@@ -117,12 +108,12 @@ fn b24_a_group_of_kafka_without_members_shows_every_offset_that_it_has() {
 }
 
 #[test]
-fn b24_spare_members_of_a_group_of_kafka_are_shown() {
-    let (cluster, group) = (on_3_9_1(), "b24-java-spare");
+fn spare_members_of_a_group_of_kafka_are_shown() {
+    let (cluster, group) = (on_3_9_1(), "odd-java-spare");
     topic(cluster, group, 1, 0);
     let quiet = ["enable.auto.commit=false"];
-    let members = [(); 2].map(|()| java(cluster, KafkaVersion::V3_9_1, group, group, &quiet));
-    let ended = eventually("two members", || {
+    let members = [(); 2].map(|()| java(cluster, group, group, &quiet));
+    let ended = until("two members", || {
         let ended = describe(cluster, Of::Kafka, group);
         let owned = ended.code == 0 && ended.rows().iter().any(|row| row["owner"].is_string());
         if owned && ended.rows().len() == 2 { Ok(ended) } else { Err(format!("{ended:?}")) }
@@ -136,87 +127,83 @@ fn b24_spare_members_of_a_group_of_kafka_are_shown() {
 }
 
 #[test]
-fn b24_brokers_that_coordinate_no_groups_hide_none_of_zookeeper() {
-    let (cluster, group) = (on_0_8_2_2(), "b24-old");
+fn zookeeper_groups_are_shown_with_brokers_that_coordinate_none() {
+    let (cluster, group) = (on_0_8_2_2(), "odd-old");
     topic(cluster, group, 1, 4);
     Znodes::of(cluster).commit(group, group, 0, 3);
     let ended = ours(cluster, Of::Both, "describe", &["--group", group]);
     assert_eq!((ended.code, facts(&ended).len()), (0, 1), "{ended:#?}");
-    let ended = ours(cluster, Of::Both, "describe", &["--group", "b24-nobody"]);
-    assert!(ended.code == 1 && ended.errors.contains("does not exist"), "{ended:#?}");
+    ours(cluster, Of::Both, "describe", &["--group", "odd-nobody"]).assert(1, "does not exist");
     let ended = ours(cluster, Of::Both, "list", &[]);
     assert_eq!(ended.code, 0, "{ended:#?}");
     assert!(ended.rows().iter().any(|row| row["group"] == group), "{ended:#?}");
     let ended = ours(cluster, Of::Both, "delete", &["--group", group]);
     assert_eq!((ended.code, ended.rows().len()), (0, 1), "{ended:#?}");
-    // of a group of which they have offsets, these are shown
-    Znodes::of(cluster).commit("b24-old-stored", group, 0, 2);
-    let copy = ["offsets", "copy", "--zookeeper", &cluster.zookeeper_connect(), "--group", "b24-old-stored"];
-    let copied = troupe(&[&copy[..], &["--from", "zookeeper", "--to", "kafka"]].concat());
-    assert_eq!(copied.code, 0, "{copied:#?}");
-    let ended = ours(cluster, Of::Kafka, "describe", &["--group", "b24-old-stored"]);
+    // offsets that these brokers store are shown
+    Znodes::of(cluster).commit("odd-old-stored", group, 0, 2);
+    let copy = ["offsets", "copy", "--zookeeper", &cluster.zookeeper_connect(), "--group", "odd-old-stored"];
+    troupe(&[&copy[..], &["--from", "zookeeper", "--to", "kafka"]].concat()).printed();
+    let ended = ours(cluster, Of::Kafka, "describe", &["--group", "odd-old-stored"]);
     assert_eq!((ended.code, ended.rows()[0]["committed"].as_i64()), (0, Some(2)), "{ended:#?}");
 }
 
 #[test]
-fn b24_a_silent_broker_hides_no_group_of_another_and_is_told() {
-    let cluster = Cluster::start(KafkaVersion::V1_1_1, 2).unwrap();
-    topic(&cluster, "b24-silent", 1, 4);
+fn an_unresponsive_broker_is_reported_and_the_others_results_are_shown() {
+    let cluster = Cluster::start(V1_1_1, 2).unwrap();
+    topic(&cluster, "odd-silent", 1, 4);
     // each broker leads one of them
-    cluster.create_topic("b24-halves", 2, 1).unwrap();
-    let names: Vec<_> = (0..8).map(|it| format!("b24-silent-{it}")).collect();
-    names.iter().for_each(|group| cluster.client().commit_offset(group, "b24-silent", 0, 3).unwrap());
-    let settings = cluster.folder().join("b24-silent.properties");
-    std::fs::write(&settings, "socket.timeout.ms=9000\n").unwrap();
-    let more = ["--command-config", settings.to_str().unwrap()];
+    cluster.create_topic("odd-halves", 2, 1).unwrap();
+    let names: Vec<_> = (0..8).map(|it| format!("odd-silent-{it}")).collect();
+    names.iter().for_each(|group| cluster.client().commit_offset(group, "odd-silent", 0, 3).unwrap());
+    let more = ["--command-config", &write_file(&cluster, "silent.properties", "socket.timeout.ms=9000")];
     let all = ours(&cluster, Of::Kafka, "list", &more);
     assert_eq!((all.code, all.rows().len()), (0, 8), "{all:#?}");
-    // it is the first to be asked
+    // broker 0 is the first bootstrap server
     cluster.broker(0).pause().unwrap();
+    let get = ["offsets", "get", "--bootstrap-server", &cluster.bootstrap(), "--topic", "odd-halves"];
+    let getting = Troupe::start(&[&get[..], &more].concat());
     let list = ours(&cluster, Of::Kafka, "list", &more);
     let listed = list.rows();
-    assert!(list.code == 3 && list.errors.contains("groups may be missing"), "{list:#?}");
+    list.assert(3, "groups may be missing");
     assert!(!listed.is_empty() && listed.len() < 8, "{list:#?}");
-    // who coordinates it could be asked
+    // each listed group's coordinator is reachable
     assert!(listed.iter().all(|row| row["members"] == 0), "{list:#?}");
-    let get = ["offsets", "get", "--bootstrap-server", &cluster.bootstrap(), "--topic", "b24-halves"];
-    let got = troupe(&[&get[..], &more].concat());
+    let got = getting.end();
     assert_eq!((got.code, got.lines.len()), (3, 1), "{got:#?}");
     assert!(got.lines[0].ends_with(":0") && got.errors.contains("offsets of 1 partitions"), "{got:#?}");
     cluster.broker(0).resume().unwrap();
 }
 
 #[test]
-fn b24_a_group_that_may_not_be_read_hides_no_other() {
-    let cluster = Cluster::start(KafkaVersion::V1_1_1, 1).unwrap();
-    topic(&cluster, "b24-open", 1, 4);
-    let nodes = Znodes::of(&cluster);
-    nodes.commit("b24-open", "b24-open", 0, 3);
-    nodes.put("/consumers/b24-locked/owners", "");
-    ["ids", "offsets"].iter().for_each(|it| nodes.lock(&format!("/consumers/b24-locked/{it}")));
-    let connect = cluster.zookeeper_connect();
-    let list = ours(&cluster, Of::ZooKeeper, "list", &[]);
+fn an_unreadable_group_does_not_hide_the_others() {
+    // a chroot of its own hides the locked group from other tests
+    Znodes::of(on_3_9_1()).put("/locked", "");
+    let connect = on_3_9_1().zookeeper_connect() + "/locked";
+    let nodes = Znodes::at(&connect);
+    nodes.commit("odd-open", "odd-open", 0, 3);
+    nodes.put("/consumers/odd-locked/owners", "");
+    ["ids", "offsets"].iter().for_each(|it| nodes.lock(&format!("/consumers/odd-locked/{it}")));
+    let list = troupe_line(&format!("groups list --zookeeper {connect} --output json"));
     let listed: Vec<_> = list.rows().iter().map(|row| json!([row["group"], row["members"]])).collect();
-    assert_eq!(listed, [json!(["b24-locked", null]), json!(["b24-open", 0])], "{list:#?}");
-    let described = ours(&cluster, Of::ZooKeeper, "describe", &["--all-groups"]);
+    assert_eq!(listed, [json!(["odd-locked", null]), json!(["odd-open", 0])], "{list:#?}");
+    let described = troupe_line(&format!("groups describe --zookeeper {connect} --all-groups --output json"));
     assert_eq!(facts(&described).len(), 1, "{described:#?}");
     let exported = troupe(&["offsets", "export", "--zookeeper", &connect]);
-    assert_eq!(exported.lines, ["/consumers/b24-open/offsets/b24-open/0:3"], "{exported:#?}");
+    assert_eq!(exported.lines, ["/consumers/odd-open/offsets/odd-open/0:3"], "{exported:#?}");
     for ended in [list, described, exported] {
-        assert!(ended.code == 3 && ended.errors.contains("b24-locked"), "{ended:#?}");
+        ended.assert(3, "odd-locked");
     }
 }
 
 #[test]
-fn b24_an_unknown_group_does_not_exist_and_those_beside_it_are_shown() {
-    let (cluster, group) = (on_3_9_1(), "b24-known");
+fn a_missing_group_does_not_hide_the_others() {
+    let (cluster, group) = (on_3_9_1(), "odd-known");
     topic(cluster, group, 1, 4);
     cluster.client().commit_offset(group, group, 0, 3).unwrap();
     Znodes::of(cluster).commit(group, group, 0, 3);
     for of in [Of::ZooKeeper, Of::Kafka, Of::Both] {
-        let ended = ours(cluster, of, "describe", &["--group", "b24-unknown", "--group", group]);
-        assert_eq!(ended.code, 1, "{ended:#?}");
-        assert!(ended.errors.contains("b24-unknown\" does not exist"), "{ended:#?}");
+        let ended = ours(cluster, of, "describe", &["--group", "odd-unknown", "--group", group]);
+        ended.assert(1, "odd-unknown\" does not exist");
         assert!(facts(&ended).iter().all(|row| row[2] == 3), "{ended:#?}");
         assert_eq!(ended.rows().len(), if of == Of::Both { 2 } else { 1 }, "{ended:#?}");
     }

@@ -1,33 +1,6 @@
-//! Share groups (KIP-932) and streams groups (KIP-1071): named for what they are, and left as they are.
+//! Share groups (KIP-932) and streams groups (KIP-1071) are identified, and never changed.
 
-use troupe_cluster::{Cluster, KafkaVersion};
-
-use super::{Of, field, our_table, ours};
-use crate::eventually;
-use crate::members::topic;
-use crate::old_tools::{Ended, old_tool, troupe};
-
-/// A cluster on which both are switched on (in 4.1 they are previews), and their topics need one broker.
-fn started(version: KafkaVersion) -> Cluster {
-    let cluster = Cluster::builder()
-        .kafka(version)
-        .broker_property("share.coordinator.state.topic.replication.factor", "1")
-        .broker_property("share.coordinator.state.topic.min.isr", "1")
-        .broker_property("share.coordinator.state.topic.num.partitions", "2")
-        .broker_property("unstable.feature.versions.enable", "true")
-        .broker_property("unstable.api.versions.enable", "true")
-        .start()
-        .unwrap();
-    let servers = cluster.bootstrap();
-    let previews: &[&str] =
-        if version == KafkaVersion::V4_1_1 { &["share.version=1", "streams.version=1"] } else { &[] };
-    for feature in previews {
-        let class = "org.apache.kafka.tools.FeatureCommand";
-        let upgrade = ["--bootstrap-server", &servers, "upgrade", "--feature", feature];
-        old_tool(&cluster, version, class, &upgrade).printed();
-    }
-    cluster
-}
+use super::*;
 
 fn listed(cluster: &Cluster, group: &str) -> Option<[Option<String>; 3]> {
     let rows = ours(cluster, Of::Kafka, "list", &[]).rows();
@@ -40,17 +13,23 @@ fn is_refused(ended: &Ended, code: i32, why: &str) {
     assert!((ended.lines.join("\n") + &ended.errors).contains(why), "{why}: {ended:#?}");
 }
 
-fn groups_of_another_type_are_named_and_left_alone(version: KafkaVersion) {
-    let cluster = started(version);
-    topic(&cluster, "typed", 2, 4);
+fn share_and_streams_groups_are_identified_and_never_changed(cluster: &Cluster) {
+    let (version, servers) = (version_of(cluster), cluster.bootstrap());
+    if version == V4_1_1 {
+        // both types are previews in this release
+        let line = format!(
+            "--bootstrap-server {servers} upgrade --feature share.version=1 --feature streams.version=1"
+        );
+        old_tool(cluster, "org.apache.kafka.tools.FeatureCommand", &words(&line)).printed();
+    }
+    topic(cluster, "typed", 2, 4);
     let mut share = cluster.share_member(version, "typed", "typed-share").unwrap();
     let mut streams = cluster.streams_member(version, "typed", "typed-streams").unwrap();
     share.join().unwrap();
     streams.join().unwrap();
-    let servers = cluster.bootstrap();
     for kind in ["share", "streams"] {
         let group = format!("typed-{kind}");
-        eventually(&group, || match listed(&cluster, &group) {
+        until(&group, || match listed(cluster, &group) {
             Some([Some(found), Some(state), None]) if found == kind && state != "Empty" => Ok(()),
             other => Err(format!("{other:?}")),
         });
@@ -58,33 +37,34 @@ fn groups_of_another_type_are_named_and_left_alone(version: KafkaVersion) {
     for kind in ["share", "streams"] {
         let group = format!("typed-{kind}");
         let note = format!("a {kind} group: its members are not shown");
-        let described = our_table(&cluster, Of::Kafka, "describe", &["--group", &group]);
+        let described = our_table(cluster, Of::Kafka, "describe", &["--group", &group]);
         is_refused(&described, 0, &note);
-        let state = ours(&cluster, Of::Kafka, "describe", &["--group", &group, "--state"]).rows();
+        let state = ours(cluster, Of::Kafka, "describe", &["--group", &group, "--state"]).rows();
         assert_eq!(["type", "members"].map(|key| field(&state[0], key)), [Some(kind.to_owned()), None]);
-        let members = ours(&cluster, Of::Kafka, "describe", &["--group", &group, "--members"]);
+        let members = ours(cluster, Of::Kafka, "describe", &["--group", &group, "--members"]);
         is_refused(&members, 0, &note);
         let arguments = ["groups", "watch", "--bootstrap-server", &servers, "--group", &group];
         let watched = troupe(&[&arguments[..], &["--iterations", "1"]].concat());
         is_refused(&watched, 0, &note);
         let reset = ["--group", &group, "--topic", "typed", "--to-earliest", "--execute"];
-        let reset = ours(&cluster, Of::Kafka, "reset", &reset);
+        let reset = ours(cluster, Of::Kafka, "reset", &reset);
         is_refused(&reset, 1, &format!("it is a {kind} group"));
     }
-    are_not_deleted(&cluster);
+    are_not_deleted(cluster);
     share.leave().unwrap();
     streams.leave().unwrap();
     for kind in ["share", "streams"] {
         let group = format!("typed-{kind}");
-        eventually("it is left by its member", || match listed(&cluster, &group) {
+        until("it is left by its member", || match listed(cluster, &group) {
             Some([_, Some(state), None]) if state == "Empty" => Ok(()),
             other => Err(format!("{other:?}")),
         });
     }
-    are_not_deleted(&cluster);
+    are_not_deleted(cluster);
 }
+test_on!(share_and_streams_groups_are_identified_and_never_changed: on_4_1_1; long on_4_4_0);
 
-/// Brokers would: the request is the same for groups of all types.
+/// The brokers would delete these groups, because the request is the same for every type.
 fn are_not_deleted(cluster: &Cluster) {
     for kind in ["share", "streams"] {
         let group = format!("typed-{kind}");
@@ -96,14 +76,4 @@ fn are_not_deleted(cluster: &Cluster) {
         let [found, ..] = listed(cluster, &group).unwrap();
         assert_eq!(found.as_deref(), Some(kind));
     }
-}
-
-#[test]
-fn groups_of_another_type_are_named_and_left_alone_on_4_1_1() {
-    groups_of_another_type_are_named_and_left_alone(KafkaVersion::V4_1_1);
-}
-
-#[test]
-fn groups_of_another_type_are_named_and_left_alone_on_4_4_0() {
-    groups_of_another_type_are_named_and_left_alone(KafkaVersion::V4_4_0);
 }

@@ -1,14 +1,12 @@
 //! Two real clusters that have a topic of the same name.
 
-use crate::old_tools::{Ended, troupe};
-use crate::znodes::Znodes;
-use crate::{members, on_3_9_1, on_4_1_1};
+use super::*;
 
 #[test]
 fn another_cluster_is_refused_until_the_group_is_assigned_to_it() {
     let (home, away) = (on_3_9_1(), on_4_1_1());
-    members::topic(home, "relocated", 1, 20);
-    members::topic(away, "relocated", 1, 7);
+    topic(home, "relocated", 1, 20);
+    topic(away, "relocated", 1, 7);
     let (znodes, zookeeper) = (Znodes::of(home), home.zookeeper_connect());
     let (home, away) = (home.bootstrap(), away.bootstrap());
     let run = |command: &str, brokers: &str| {

@@ -1,32 +1,24 @@
 //! Groups that Kafka coordinates.
 
-use std::collections::BTreeMap;
-use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use troupe_cluster::{Cluster, JavaRecord, KafkaVersion};
-
-use super::{Offsets, of_json, of_table, reset};
-use crate::old_tools::{Ended, old_tool, troupe};
-use crate::{eventually, members, on_3_9_1, on_4_1_1, on_each};
+use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// A group that has read two partitions half; the log of the first starts at 2.
+/// A group that is halfway through two partitions. The first log starts at offset 2.
 struct Group {
     cluster: &'static Cluster,
-    version: KafkaVersion,
     topic: String,
     name: String,
 }
 
-/// What it has committed of each partition.
 const COMMITTED: [i64; 2] = [4, 3];
 
 impl Group {
-    fn on(cluster: &'static Cluster, version: KafkaVersion, topic: &str) -> Self {
+    fn on(cluster: &'static Cluster, topic: &str) -> Self {
         cluster.create_topic(topic, 2, 1).unwrap();
-        let mut producer = cluster.java_producer(version, &[]).unwrap();
+        let mut producer = cluster.java_producer(version_of(cluster), &[]).unwrap();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         for (age, partition) in (0..3).rev().flat_map(|age| [(age, 0), (age, 0), (age, 1), (age, 1)]) {
             let timestamp = Some(i64::try_from((now - age * HOUR).as_millis()).unwrap());
@@ -36,26 +28,24 @@ impl Group {
                 .unwrap();
         }
         producer.flush().unwrap();
-        let group = Self { cluster, version, topic: topic.to_owned(), name: format!("group-of-{topic}") };
+        let group = Self { cluster, topic: topic.to_owned(), name: format!("group-of-{topic}") };
         group.delete_records_before(2);
         group.commit();
         group
     }
 
     fn delete_records_before(&self, offset: i64) {
-        let file = self.cluster.folder().join(format!("{}-start.json", self.topic));
         let topic = &self.topic;
         let text = format!(
             r#"{{"partitions":[{{"topic":"{topic}","partition":0,"offset":{offset}}}],"version":1}}"#
         );
-        fs::write(&file, text).unwrap();
-        let class = match self.version {
-            KafkaVersion::V1_1_1 => "kafka.admin.DeleteRecordsCommand",
+        let class = match version_of(self.cluster) {
+            V1_1_1 => "kafka.admin.DeleteRecordsCommand",
             _ => "org.apache.kafka.tools.DeleteRecordsCommand",
         };
-        let (servers, file) = (self.cluster.bootstrap(), file.display().to_string());
+        let (servers, file) = (self.cluster.bootstrap(), write_file(self.cluster, topic, &text));
         let arguments = ["--bootstrap-server", &servers, "--offset-json-file", &file];
-        old_tool(self.cluster, self.version, class, &arguments).printed();
+        old_tool(self.cluster, class, &arguments).printed();
     }
 
     fn commit(&self) {
@@ -74,13 +64,8 @@ impl Group {
 
     #[track_caller]
     fn old(&self, more: &[&str]) -> Ended {
-        let class = match self.version {
-            KafkaVersion::V1_1_1 => "kafka.admin.ConsumerGroupCommand",
-            _ => "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
-        };
         let servers = self.cluster.bootstrap();
-        let arguments = [&["--reset-offsets"][..], &self.arguments(&servers, more)].concat();
-        old_tool(self.cluster, self.version, class, &arguments)
+        old_groups(self.cluster, &[&["--reset-offsets"][..], &self.arguments(&servers, more)].concat())
     }
 
     #[track_caller]
@@ -88,7 +73,6 @@ impl Group {
         reset(&self.arguments(&self.cluster.bootstrap(), more))
     }
 
-    /// The offsets of its topic among those of rows.
     fn by_partition(&self, offsets: &Offsets) -> BTreeMap<i32, i64> {
         let its = offsets.iter().filter(|((topic, _), _)| *topic == self.topic);
         its.map(|((_, partition), offset)| (*partition, *offset)).collect()
@@ -98,7 +82,7 @@ impl Group {
 #[track_caller]
 fn assert_same_table(old: &Ended, version: KafkaVersion) {
     match version {
-        KafkaVersion::V1_1_1 => old.assert_reproduced(),
+        V1_1_1 => old.assert_reproduced(),
         // 3.9.1 omits the line breaks of this table
         _ => assert_eq!(old.replay().words().concat(), old.words().concat()),
     }
@@ -110,8 +94,8 @@ fn before_now(age: Duration) -> String {
     time.strftime("%Y-%m-%dT%H:%M:%S.000").to_string()
 }
 
-fn each_target_is_planned_and_done_as_by_the_old_tool(cluster: &'static Cluster, version: KafkaVersion) {
-    let group = Group::on(cluster, version, "reset-targets");
+fn every_target_matches_kafkas_tool(cluster: &'static Cluster) {
+    let group = Group::on(cluster, "reset-targets");
     let before = before_now(HOUR + HOUR / 2);
     for (target, expected) in [
         (&["--to-earliest"][..], [2, 0]),
@@ -146,9 +130,10 @@ fn each_target_is_planned_and_done_as_by_the_old_tool(cluster: &'static Cluster,
         group.commit();
     }
 }
+test_on!(every_target_matches_kafkas_tool: on_1_1_1; long on_3_9_1);
 
-fn one_partition_is_reset_and_the_others_stay(cluster: &'static Cluster, version: KafkaVersion) {
-    let group = Group::on(cluster, version, "reset-one");
+fn one_partition_is_reset_and_the_others_stay(cluster: &'static Cluster) {
+    let group = Group::on(cluster, "reset-one");
     let one = format!("{}:1", group.topic);
     let arguments = ["--topic", &one, "--to-latest", "--execute"];
     let ours = group.ours(&arguments);
@@ -156,7 +141,7 @@ fn one_partition_is_reset_and_the_others_stay(cluster: &'static Cluster, version
     group.commit();
     let old = group.old(&arguments);
     assert_eq!(of_table(&old), of_json(&ours));
-    assert_same_table(&old, version);
+    assert_same_table(&old, version_of(cluster));
     assert_eq!(group.committed(), BTreeMap::from([(0, 4), (1, 6)]));
 
     // the old command line, with nothing but the program before it
@@ -166,10 +151,11 @@ fn one_partition_is_reset_and_the_others_stay(cluster: &'static Cluster, version
     let typed = troupe(&line.concat());
     assert_eq!((typed.code, group.committed()), (0, BTreeMap::from([(0, 4), (1, 6)])), "{typed:#?}");
 }
+test_on!(one_partition_is_reset_and_the_others_stay: on_1_1_1 on_3_9_1);
 
-fn exported_rows_are_taken_by_both(cluster: &'static Cluster, version: KafkaVersion) {
+fn each_tool_reads_the_others_export(cluster: &'static Cluster) {
     // longer than what the old tool writes without quotes
-    let group = Group::on(cluster, version, "reset-exported-with-a-name-of-some-length");
+    let group = Group::on(cluster, "reset-exported-with-a-name-of-some-length");
     let export = ["--all-topics", "--shift-by", "1", "--export"];
     let (old, ours) = (group.old(&export), group.ours(&export));
     assert!(ours.errors.contains("dry run"), "{ours:#?}");
@@ -178,17 +164,16 @@ fn exported_rows_are_taken_by_both(cluster: &'static Cluster, version: KafkaVers
         // the old tool warns of its default on stdout too
         let lines: Vec<String> =
             exported.printed().into_iter().filter(|line| line.matches(',').count() == 2).collect();
-        let file = cluster.folder().join(format!("{}-{name}.csv", group.topic));
-        fs::write(&file, lines.join("\n") + "\n").unwrap();
-        let file = file.display().to_string();
+        let file = write_file(cluster, &format!("exported-{name}.csv"), &(lines.join("\n") + "\n"));
         let arguments = ["--from-file", &file];
         assert_eq!(of_table(&group.old(&arguments)), rows, "{lines:?}");
         assert_eq!(of_json(&group.ours(&arguments)), rows, "{lines:?}");
     }
 }
+test_on!(each_tool_reads_the_others_export: on_1_1_1 on_3_9_1);
 
-fn what_cannot_be_told_is_refused_whole(cluster: &'static Cluster, version: KafkaVersion) {
-    let group = Group { name: "group-half".to_owned(), ..Group::on(cluster, version, "reset-half") };
+fn nothing_is_reset_if_any_new_offset_is_unknown(cluster: &'static Cluster) {
+    let group = Group { name: "group-half".to_owned(), ..Group::on(cluster, "reset-half") };
     cluster.client().commit_offset(&group.name, &group.topic, 0, 4).unwrap();
     let shift = ["--topic", &group.topic, "--shift-by", "1", "--execute"];
     let (old, ours) = (group.old(&shift), group.ours(&shift));
@@ -203,64 +188,43 @@ fn what_cannot_be_told_is_refused_whole(cluster: &'static Cluster, version: Kafk
     assert_eq!(ours.rows()[1]["new_offset"], 6);
 
     let missing = group.ours(&["--topic", "there-is-none", "--to-latest", "--execute"]);
-    assert_eq!(missing.code, 1, "{missing:#?}");
-    assert!(missing.errors.contains("there-is-none does not exist"), "{missing:#?}");
+    missing.assert(1, "there-is-none does not exist");
     let missing = group.ours(&["--topic", &format!("{}:0,7", group.topic), "--to-latest", "--execute"]);
     assert_eq!((missing.code, group.committed()), (1, BTreeMap::from([(0, 4)])), "{missing:#?}");
 }
+test_on!(nothing_is_reset_if_any_new_offset_is_unknown: on_1_1_1; long on_3_9_1);
 
-fn a_group_with_a_member_is_refused(cluster: &'static Cluster, version: KafkaVersion) {
-    let group = Group::on(cluster, version, "reset-live");
-    let journal = cluster.folder().join("reset-live.journal");
-    let properties = [format!("group.id={}", group.name), "enable.auto.commit=false".to_owned()];
-    let properties: Vec<&str> = properties.iter().map(String::as_str).collect();
-    let mut member = cluster.group_member(version, &group.topic, (&journal, "member"), &properties).unwrap();
-    member.join().unwrap();
-    eventually("records of the member", || match fs::read_to_string(&journal) {
-        Ok(text) if text.lines().count() == 5 => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
+fn a_group_with_a_member_is_refused(cluster: &'static Cluster) {
+    let group = Group::on(cluster, "reset-live");
+    let member = java(cluster, &group.name, &group.topic, &["enable.auto.commit=false"]);
+    until("a stable group", || group.ours(&["--all-topics", "--to-latest"]).errors.contains("Stable"));
 
     let arguments = ["--all-topics", "--to-earliest", "--execute"];
     let (old, ours) = (group.old(&arguments), group.ours(&arguments));
     assert!(format!("{old:?}").contains("current state is Stable"), "{old:#?}");
-    assert_same_table(&old, version);
-    assert_eq!(ours.code, 1, "{ours:#?}");
-    assert!(ours.errors.contains("Stable"), "{ours:#?}");
+    assert_same_table(&old, version_of(cluster));
+    ours.assert(1, "Stable");
     assert_eq!(group.committed(), (0..).zip(COMMITTED).collect());
     member.leave().unwrap();
 }
-
-on_each!([on_1_1_1 V1_1_1, on_3_9_1 V3_9_1] (
-    each_target_is_planned_and_done_as_by_the_old_tool,
-    one_partition_is_reset_and_the_others_stay,
-    exported_rows_are_taken_by_both,
-    what_cannot_be_told_is_refused_whole,
-    a_group_with_a_member_is_refused,
-));
+test_on!(a_group_with_a_member_is_refused: on_1_1_1; long on_3_9_1);
 
 #[test]
-fn rows_of_several_groups_are_taken_by_both() {
-    let (cluster, version) = (on_3_9_1(), KafkaVersion::V3_9_1);
-    let group = Group::on(cluster, version, "reset-several");
+fn both_tools_read_exports_of_several_groups() {
+    let cluster = on_3_9_1();
+    let group = Group::on(cluster, "reset-several");
     let other = "another: group, \"odd\"";
     cluster.client().commit_offset(other, &group.topic, 1, 2).unwrap();
-    let both = |more: &[&str]| {
-        [&["--group", other], more].concat().iter().map(ToString::to_string).collect::<Vec<_>>()
-    };
-    let export = both(&["--all-topics", "--to-current", "--export"]);
-    let export: Vec<&str> = export.iter().map(String::as_str).collect();
+    let export = ["--group", other, "--all-topics", "--to-current", "--export"];
     let expected = BTreeMap::from([
         ((group.name.clone(), 0), 4),
         ((group.name.clone(), 1), 3),
         ((other.to_owned(), 1), 2),
     ]);
     for (name, exported) in [("old", group.old(&export)), ("ours", group.ours(&export))] {
-        let file = cluster.folder().join(format!("reset-several-{name}.csv"));
-        fs::write(&file, exported.printed().join("\n")).unwrap();
-        let file = file.display().to_string();
+        let file = write_file(cluster, &format!("several-{name}.csv"), &exported.printed().join("\n"));
         let ours = group.ours(&["--group", other, "--from-file", &file]);
-        let row = |row: &serde_json::Value| {
+        let row = |row: &Value| {
             let partition = i32::try_from(row["partition"].as_i64().unwrap()).unwrap();
             ((row["group"].as_str().unwrap().to_owned(), partition), row["new_offset"].as_i64().unwrap())
         };
@@ -272,28 +236,23 @@ fn rows_of_several_groups_are_taken_by_both() {
 }
 
 #[test]
-fn a_group_that_does_not_exist_may_be_given_offsets_to_begin_at() {
+fn a_new_group_can_be_given_start_offsets() {
     let cluster = on_3_9_1();
-    let group =
-        Group { name: "group-to-come".to_owned(), ..Group::on(cluster, KafkaVersion::V3_9_1, "reset-new") };
-    let none = group.ours(&["--all-topics", "--to-latest", "--execute"]);
-    assert_eq!(none.code, 1, "{none:#?}");
-    assert!(none.errors.contains("does not exist"), "{none:#?}");
+    let group = Group { name: "group-to-come".to_owned(), ..Group::on(cluster, "reset-new") };
+    group.ours(&["--all-topics", "--to-latest", "--execute"]).assert(1, "does not exist");
     let made = group.ours(&["--topic", &group.topic, "--to-earliest", "--execute"]);
     assert_eq!((made.code, group.committed()), (0, BTreeMap::from([(0, 2), (1, 0)])), "{made:#?}");
+    made.assert(0, "the group did not exist and was created");
 }
 
 #[test]
 fn a_group_of_the_new_protocol_is_reset_once_its_members_have_gone() {
-    let (cluster, version) = (on_4_1_1(), KafkaVersion::V4_1_1);
-    let group = Group::on(cluster, version, "reset-kip-848");
+    let cluster = on_4_1_1();
+    let group = Group::on(cluster, "reset-kip-848");
     let properties = ["group.protocol=consumer", "enable.auto.commit=false"];
-    let member = members::java(cluster, version, &group.name, &group.topic, &properties);
+    let member = java(cluster, &group.name, &group.topic, &properties);
     let arguments = ["--all-topics", "--to-earliest", "--execute"];
-    eventually("a member that is seen", || match group.ours(&arguments[..2]) {
-        ended if ended.errors.contains("not Empty") => Ok(()),
-        ended => Err(format!("{ended:?}")),
-    });
+    until("a member", || group.ours(&arguments[..2]).errors.contains("not Empty"));
     let ours = group.ours(&arguments);
     assert_eq!((ours.code, group.committed()), (1, (0..).zip(COMMITTED).collect()), "{ours:#?}");
     member.leave().unwrap();
@@ -304,31 +263,15 @@ fn a_group_of_the_new_protocol_is_reset_once_its_members_have_gone() {
 }
 
 #[test]
-fn a_command_line_that_says_too_little_or_too_much_is_refused() {
-    for (arguments, what) in [
-        (&["--group", "g", "--to-latest", "--all-topics"][..], "--bootstrap-server"),
-        (&["--bootstrap-server", "localhost:1", "--group", "g", "--to-latest"], "--all-topics"),
-        (&["--bootstrap-server", "localhost:1", "--group", "g", "--all-topics"], "--to-earliest"),
-        (&["--bootstrap-server", "localhost:1", "--to-latest", "--all-topics"], "--group"),
-        (
-            &[
-                "--bootstrap-server",
-                "localhost:1",
-                "--group",
-                "g",
-                "--all-topics",
-                "--to-latest",
-                "--to-earliest",
-            ],
-            "cannot be used with",
-        ),
-        (
-            &["--bootstrap-server", "localhost:1", "--group", "g", "--from-file", "/there/is/none"],
-            "/there/is/none",
-        ),
+fn missing_or_conflicting_flags_are_refused() {
+    troupe_line("groups reset --group g --to-latest --all-topics").assert(2, "--bootstrap-server");
+    for (flags, message) in [
+        ("--group g --to-latest", "--all-topics"),
+        ("--group g --all-topics", "--to-earliest"),
+        ("--to-latest --all-topics", "--group"),
+        ("--group g --all-topics --to-latest --to-earliest", "cannot be used with"),
+        ("--group g --from-file /there/is/none", "/there/is/none"),
     ] {
-        let ended = troupe(&[&["groups", "reset"], arguments].concat());
-        assert_eq!(ended.code, 2, "{ended:#?}");
-        assert!(ended.errors.contains(what), "{ended:#?}");
+        troupe_line(&format!("groups reset --bootstrap-server {} {flags}", closed_port())).assert(2, message);
     }
 }

@@ -3,9 +3,7 @@
 mod kafka;
 mod zookeeper;
 
-use std::collections::BTreeMap;
-
-use crate::old_tools::{Ended, troupe};
+use crate::support::*;
 
 /// New offsets by topic and partition.
 type Offsets = BTreeMap<(String, i32), i64>;
@@ -24,10 +22,9 @@ fn of_table(ended: &Ended) -> Offsets {
     rows
 }
 
-/// Rows of ours.
 #[track_caller]
 fn of_json(ended: &Ended) -> Offsets {
-    let row = |row: &serde_json::Value| {
+    let row = |row: &Value| {
         let partition = i32::try_from(row["partition"].as_i64()?).ok()?;
         Some(((row["topic"].as_str()?.to_owned(), partition), row["new_offset"].as_i64()?))
     };

@@ -3,22 +3,19 @@
 use std::fs::File;
 use std::io::{Read, Write};
 use std::os::fd::OwnedFd;
-use std::process::{Child, Command, ExitStatus};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
 use nix::pty::{OpenptyResult, Winsize, openpty};
 use nix::sys::termios::{LocalFlags, tcgetattr};
-use rustix::process::{Pid, Signal, kill_process};
 
-use crate::eventually;
+use super::*;
 
 /// A running `troupe`, with a terminal of its own; killed when dropped.
 pub struct Terminal {
-    child: Child,
-    /// Where a person would sit.
+    pub process: Process,
     master: File,
-    /// Kept open, so that it can be asked how it is after the end.
+    /// Kept open, so that the terminal's mode can be read after the exit.
     slave: OwnedFd,
     size: (usize, usize),
     written: Arc<Mutex<Vec<u8>>>,
@@ -28,7 +25,7 @@ pub struct Terminal {
 #[derive(Debug, Default)]
 pub struct Screen {
     pub lines: Vec<String>,
-    /// Whether it is the other screen, which leaves what was there before as it was.
+    /// Whether the alternate screen is active.
     pub is_other: bool,
     pub has_cursor: bool,
 }
@@ -37,15 +34,10 @@ impl Terminal {
     pub fn run(arguments: &[&str], (width, height): (u16, u16)) -> Self {
         let size = Winsize { ws_row: height, ws_col: width, ws_xpixel: 0, ws_ypixel: 0 };
         let OpenptyResult { master, slave } = openpty(&size, None).unwrap();
-        // whoever runs the tests may ignore it (`nohup`)
-        let mut command = Command::new("env");
-        command
-            .args(["--default-signal=HUP", env!("CARGO_BIN_EXE_troupe")])
-            .args(arguments)
-            .env("TERM", "xterm-256color")
-            .env_remove("RUST_LOG");
+        let mut command = troupe_command(arguments);
+        command.env("TERM", "xterm-256color");
         let end = || slave.try_clone().unwrap();
-        let child = command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap();
+        let process = Process(command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap());
         let mut output = File::from(master.try_clone().unwrap());
         let written = Arc::new(Mutex::new(Vec::new()));
         let keeps = Arc::clone(&written);
@@ -57,7 +49,7 @@ impl Terminal {
             }
         });
         let size = (usize::from(width), usize::from(height));
-        Self { child, master: File::from(master), slave, size, written }
+        Self { process, master: File::from(master), slave, size, written }
     }
 
     /// Presses keys.
@@ -65,18 +57,13 @@ impl Terminal {
         self.master.write_all(keys.as_bytes()).unwrap();
     }
 
-    pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
-    }
-
     pub fn screen(&self) -> Screen {
         shown(&String::from_utf8_lossy(&self.written.lock().unwrap()), self.size)
     }
 
-    /// Waits until the screen's lines are as they should be.
     #[track_caller]
     pub fn wait(&self, what: &str, is_there: impl Fn(&[String]) -> bool) {
-        eventually(what, || {
+        until(what, || {
             let screen = self.screen();
             is_there(&screen.lines).then_some(()).ok_or_else(|| screen.lines.join("\n"))
         });
@@ -86,24 +73,9 @@ impl Terminal {
     pub fn is_cooked(&self) -> bool {
         tcgetattr(&self.slave).unwrap().local_flags.contains(LocalFlags::ICANON | LocalFlags::ECHO)
     }
-
-    pub fn wait_for_end(&mut self) -> ExitStatus {
-        eventually("the end", || match self.child.try_wait().unwrap() {
-            Some(status) => Ok(status),
-            None => Err(self.screen().lines.join("\n")),
-        })
-    }
 }
 
-impl Drop for Terminal {
-    fn drop(&mut self) {
-        // an error: it has ended
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// As much of a terminal as it takes: cursor moves, clearing, the other screen.
+/// A minimal terminal emulator: cursor movement, clearing and the alternate screen.
 fn shown(written: &str, (width, height): (usize, usize)) -> Screen {
     let mut screen = Screen { has_cursor: true, ..Screen::default() };
     let blank = || vec![vec![' '; width]; height];

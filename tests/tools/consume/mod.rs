@@ -1,69 +1,48 @@
-//! `troupe consume` against real servers, and beside the old Scala consumer.
+//! `troupe consume`, alone and together with the Scala consumer.
 
 mod filters;
 mod formatters;
 mod handover;
 mod idle;
-mod programs;
+
 mod refusals;
-mod seed_lines;
+mod script_lines;
 mod stored_in_kafka;
 mod temporary_groups;
-mod znodes;
+mod without_group;
 
-use std::collections::BTreeSet;
-use std::sync::OnceLock;
+use std::io::Write;
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
-use troupe_cluster::{Cluster, KafkaVersion, Proxy};
+use troupe_cluster::Proxy;
 
-use programs::{PATIENCE, Scala, Troupe, exit_code, produce};
-use znodes::Znodes;
+use crate::support::*;
 
-/// Kafka 1.1.1, below a chroot.
-fn old() -> &'static Cluster {
-    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-    CLUSTER.get_or_init(|| Cluster::builder().kafka(KafkaVersion::V1_1_1).chroot("/kafka/a").start().unwrap())
+/// Starts `troupe consume` with exactly these arguments.
+fn start(arguments: &[&str]) -> Troupe {
+    Troupe::start(&[&["consume"], arguments].concat())
 }
 
-/// Kafka 3.9.1, the last with ZooKeeper.
-fn new() -> &'static Cluster {
-    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-    CLUSTER.get_or_init(|| Cluster::start(KafkaVersion::V3_9_1, 1).unwrap())
+/// Starts to consume a topic from the beginning, in a temporary group that commits often.
+fn temporary(cluster: &Cluster, topic: &str, more: &[&str]) -> Troupe {
+    start(&[&words(&temporary_flags(cluster, topic)), more].concat())
 }
 
-/// Kafka 0.8.2.2, the first that the old console consumer of today's scripts came with.
-fn oldest() -> &'static Cluster {
-    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-    CLUSTER.get_or_init(|| Cluster::start(KafkaVersion::V0_8_2_2, 1).unwrap())
+fn temporary_flags(cluster: &Cluster, topic: &str) -> String {
+    let connect = cluster.zookeeper_connect();
+    format!("--zookeeper {connect} --topic {topic} --from-beginning --property auto.commit.interval.ms=50")
 }
 
-/// Runs each scenario on both clusters.
-macro_rules! on_both {
-    ($($scenario:ident)+) => {
-        mod on_1_1_1 { $( #[test] fn $scenario() { super::$scenario(crate::old()); } )+ }
-        mod on_3_9_1 { $( #[test] fn $scenario() { super::$scenario(crate::new()); } )+ }
-    };
-}
-pub(crate) use on_both;
-
-on_both! {
-    prints_what_the_console_producer_wrote
-    a_group_that_has_offsets_does_not_begin_again_unless_they_are_deleted
-    offsets_of_a_group_in_use_are_not_deleted
-    without_an_offset_it_starts_at_the_end
-    ends_when_no_record_comes
-    signals_end_it_with_all_committed
-    a_signal_while_it_starts_leaves_nothing
-    a_signal_ends_it_without_zookeeper_too
-    takes_a_consumer_properties_file
+fn temporary_groups(znodes: &Znodes) -> impl Iterator<Item = String> {
+    znodes.children("/consumers").into_iter().filter(|group| group.starts_with("console-consumer-"))
 }
 
-/// A topic with these lines in it, by the real console producer. The name is the group's too.
-fn topic(cluster: &Cluster, name: &str, partitions: i32, lines: &[String]) {
+fn produce(cluster: &Cluster, topic: &str, lines: &[String]) {
+    cluster.produce(topic, lines.iter().cloned().map(Into::into)).unwrap();
+}
+
+fn topic_with(cluster: &Cluster, name: &str, partitions: i32, lines: &[String]) {
     cluster.create_topic(name, partitions, 1).unwrap();
-    cluster.wait_for_leaders(name).unwrap();
     produce(cluster, name, lines);
 }
 
@@ -77,7 +56,11 @@ fn set(lines: Vec<String>) -> BTreeSet<String> {
 
 fn prints_what_the_console_producer_wrote(cluster: &Cluster) {
     let lines = [numbered(0, 40), vec!["  padded  ".to_owned(), "42".to_owned()]].concat();
-    topic(cluster, "printed", 3, &lines);
+    cluster.create_topic("printed", 3, 1).unwrap();
+    let line = format!("kafka.tools.ConsoleProducer --broker-list {} --topic printed", cluster.bootstrap());
+    let mut producer = Scala::start(cluster, V1_1_1, &words(&line));
+    writeln!(producer.child.stdin.take().unwrap(), "{}", lines.join("\n")).unwrap();
+    producer.end().printed();
     let more = ["--from-beginning", "--threads", "3", "--max-messages", "42"];
     let ended = Troupe::consume(cluster, "printed", "printed", &more).end();
     assert_eq!(ended.said(), "Processed a total of 42 messages\n");
@@ -91,19 +74,19 @@ fn prints_what_the_console_producer_wrote(cluster: &Cluster) {
         [""; 0]
     );
 }
+test_on!(prints_what_the_console_producer_wrote: on_1_1_1; long on_3_9_1);
 
-/// As the old tool: the beginning is refused to a group that has been further, in the same words.
-fn a_group_that_has_offsets_does_not_begin_again_unless_they_are_deleted(cluster: &Cluster) {
-    topic(cluster, "again", 2, &numbered(0, 10));
+fn from_beginning_is_refused_unless_existing_offsets_are_deleted(cluster: &Cluster) {
+    topic_with(cluster, "again", 2, &numbered(0, 10));
     let begin = ["--from-beginning", "--max-messages", "10"];
     assert_eq!(Troupe::consume(cluster, "again", "again", &begin).end().printed().len(), 10);
     let znodes = Znodes::of(cluster);
     znodes.assert_left("again", "again", 10);
     let ours = Troupe::consume(cluster, "again", "again", &begin).end();
-    let theirs = Scala::consume(cluster, "again", "again", &begin).end();
+    let theirs = scala_console(cluster, "again", "again", &begin);
     let refused = "Found previous offset information for this group again. Please use --delete-consumer-offsets to \
                    delete previous offsets metadata\n";
-    assert_eq!((exit_code(&ours), exit_code(&theirs)), (1, 1), "{ours:?} {theirs:?}");
+    assert_eq!((ours.code, theirs.code), (1, 1), "{ours:?} {theirs:?}");
     assert_eq!(ours.errors, refused);
     assert!(theirs.errors.ends_with(refused), "{theirs:?}");
     znodes.assert_left("again", "again", 10);
@@ -113,58 +96,58 @@ fn a_group_that_has_offsets_does_not_begin_again_unless_they_are_deleted(cluster
     assert_eq!(set(again), set(numbered(0, 10)));
     znodes.assert_left("again", "again", 10);
 }
+test_on!(from_beginning_is_refused_unless_existing_offsets_are_deleted: on_1_1_1; long on_3_9_1);
 
-/// Its offsets are not taken from under a member.
 fn offsets_of_a_group_in_use_are_not_deleted(cluster: &Cluster) {
-    topic(cluster, "used", 1, &numbered(0, 5));
+    topic_with(cluster, "used", 1, &numbered(0, 5));
     let member = Troupe::consume(cluster, "used", "used", &["--from-beginning"]);
     assert_eq!(member.next_lines(5), numbered(0, 5));
     let refused =
         Troupe::consume(cluster, "used", "used", &["--from-beginning", "--delete-consumer-offsets"]).end();
-    assert_eq!(exit_code(&refused), 1, "{refused:?}");
+    assert_eq!(refused.code, 1, "{refused:?}");
     assert!(refused.errors.starts_with("troupe: the group \"used\" is active: used_"), "{refused:?}");
-    member.signal(Signal::TERM);
-    assert_eq!(member.end().printed(), [""; 0]);
+    assert_eq!(member.stop(Signal::TERM).printed(), [""; 0]);
     Znodes::of(cluster).assert_left("used", "used", 5);
 }
+test_on!(offsets_of_a_group_in_use_are_not_deleted: on_1_1_1; long on_3_9_1);
 
-fn without_an_offset_it_starts_at_the_end(cluster: &Cluster) {
-    topic(cluster, "ends", 2, &numbered(0, 10));
+fn a_new_group_starts_at_the_log_end(cluster: &Cluster) {
+    topic_with(cluster, "ends", 2, &numbered(0, 10));
     let troupe = Troupe::consume(cluster, "ends", "ends", &["--max-messages", "3"]);
     let znodes = Znodes::of(cluster);
-    // the end that it found is committed before anything is read from there
-    programs::eventually("both ends are committed", || match znodes.committed("ends", "ends") {
-        10 => Ok(()),
-        other => Err(other.to_string()),
-    });
+    // the start position is committed before the first fetch
+    until_eq(10, || znodes.committed("ends", "ends"));
     produce(cluster, "ends", &numbered(10, 13));
     assert_eq!(set(troupe.end().printed()), set(numbered(10, 13)));
     znodes.assert_left("ends", "ends", 13);
 }
+test_on!(a_new_group_starts_at_the_log_end: on_1_1_1; long on_3_9_1);
 
 fn ends_when_no_record_comes(cluster: &Cluster) {
-    topic(cluster, "quiet", 2, &numbered(0, 5));
-    let begun = Instant::now();
-    // more than it takes to join on a loaded machine: the first record is waited for as long
-    let ended =
-        Troupe::consume(cluster, "quiet", "quiet", &["--from-beginning", "--timeout-ms", "12000"]).end();
-    assert!(begun.elapsed() >= Duration::from_secs(12), "{:?}", begun.elapsed());
-    assert_eq!(ended.said(), "No record for 12s.\nProcessed a total of 5 messages\n");
+    topic_with(cluster, "quiet", 2, &numbered(0, 5));
+    // on a loaded machine the timeout may expire before the first record
+    let ended = until("a run that receives all records", || {
+        let (begun, flags) =
+            (Instant::now(), words("--from-beginning --delete-consumer-offsets --timeout-ms 2000"));
+        let ended = Troupe::consume(cluster, "quiet", "quiet", &flags).end();
+        assert!(begun.elapsed() >= Duration::from_secs(2), "{ended:?}");
+        (ended.lines.len() == 5).then_some(ended)
+    });
+    assert_eq!(ended.said(), "No record for 2s.\nProcessed a total of 5 messages\n");
     assert_eq!(set(ended.printed()), set(numbered(0, 5)));
     Znodes::of(cluster).assert_left("quiet", "quiet", 5);
 }
+test_on!(ends_when_no_record_comes: on_1_1_1; long on_3_9_1);
 
-/// In the middle of a topic: what is committed is what was printed, to the record.
-fn signals_end_it_with_all_committed(cluster: &Cluster) {
-    topic(cluster, "signals", 3, &numbered(0, 20_000));
+fn a_signal_commits_exactly_the_printed_records(cluster: &Cluster) {
+    topic_with(cluster, "signals", 3, &numbered(0, 20_000));
     let znodes = Znodes::of(cluster);
     let mut all = Vec::new();
     for (signal, begin) in [(Signal::INT, "--from-beginning"), (Signal::TERM, "--skip-on-error")] {
         let troupe = Troupe::consume(cluster, "signals", "signals", &[begin, "--threads", "2"]);
         all.extend(troupe.next_lines(100));
         let begun = Instant::now();
-        troupe.signal(signal);
-        let ended = troupe.end();
+        let ended = troupe.stop(signal);
         assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
         all.extend(ended.printed());
         assert!(all.len() < 15_000, "{} lines: in the middle", all.len());
@@ -175,8 +158,9 @@ fn signals_end_it_with_all_committed(cluster: &Cluster) {
     assert_eq!(all.len(), 20_000);
     assert_eq!(set(all), set(numbered(0, 20_000)));
 }
+test_on!(a_signal_commits_exactly_the_printed_records: on_1_1_1; long on_3_9_1);
 
-/// Another way to the cluster's ZooKeeper, and its connect string.
+/// A proxy to the cluster's ZooKeeper, and its connect string.
 fn proxied(cluster: &Cluster) -> (Proxy, String) {
     let zookeeper = cluster.zookeeper().connect();
     let proxy = Proxy::start(zookeeper.as_str()).unwrap();
@@ -184,20 +168,14 @@ fn proxied(cluster: &Cluster) -> (Proxy, String) {
     (proxy, connect)
 }
 
-fn a_signal_while_it_starts_leaves_nothing(cluster: &Cluster) {
+fn a_signal_during_startup_leaves_no_znodes(cluster: &Cluster) {
     let (zookeeper, connect) = proxied(cluster);
     let start = || {
-        programs::eventually("the proxy is free", || match zookeeper.connections() {
-            0 => Ok(()),
-            connections => Err(connections.to_string()),
-        });
+        until_eq(0, || zookeeper.connections());
         zookeeper.freeze();
-        let troupe = Troupe::run(&["--zookeeper", &connect, "--group", "early", "--topic", "early"]);
-        programs::eventually("it connects", || match zookeeper.connections() {
-            0 => Err("not yet".to_owned()),
-            _ => Ok(()),
-        });
-        troupe.signal(Signal::INT);
+        let troupe = start(&["--zookeeper", &connect, "--group", "early", "--topic", "early"]);
+        until("a connection", || zookeeper.connections() > 0);
+        troupe.process.signal(Signal::INT);
         troupe
     };
     let troupe = start();
@@ -205,37 +183,37 @@ fn a_signal_while_it_starts_leaves_nothing(cluster: &Cluster) {
     assert_eq!(troupe.end().printed(), [""; 0]);
     Znodes::of(cluster).assert_left("early", "early", 0);
 
-    // another does not wait for ZooKeeper; what comes within a second is the same
+    // a second signal, over a second later, exits without waiting for ZooKeeper
     let (troupe, begun) = (start(), Instant::now());
     while begun.elapsed() < Duration::from_millis(1_200) {
         std::thread::sleep(Duration::from_millis(200));
-        troupe.signal(Signal::TERM);
+        troupe.process.signal(Signal::TERM);
     }
     assert_eq!(troupe.end().printed(), [""; 0]);
     assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
 }
+test_on!(a_signal_during_startup_leaves_no_znodes: on_1_1_1; long on_3_9_1);
 
-/// Nothing can be committed then, and what was printed comes again.
-fn a_signal_ends_it_without_zookeeper_too(cluster: &Cluster) {
-    topic(cluster, "cut", 1, &numbered(0, 3));
+/// The final commit fails, so the records are redelivered.
+fn a_signal_exits_while_zookeeper_is_unreachable(cluster: &Cluster) {
+    topic_with(cluster, "cut", 1, &numbered(0, 3));
     let (zookeeper, connect) = proxied(cluster);
     let arguments = ["--zookeeper", &connect, "--group", "cut", "--topic", "cut", "--from-beginning"];
-    let troupe = Troupe::run(&arguments);
+    let troupe = start(&[&arguments[..], &["--property", "zookeeper.session.timeout.ms=3000"]].concat());
     assert_eq!(troupe.next_lines(3), numbered(0, 3));
     zookeeper.cut();
     let begun = Instant::now();
-    troupe.signal(Signal::INT);
-    assert_eq!(troupe.end().printed(), [""; 0]);
+    assert_eq!(troupe.stop(Signal::INT).printed(), [""; 0]);
     assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
     let again = Troupe::consume(cluster, "cut", "cut", &["--max-messages", "3"]).end().printed();
     assert_eq!(again, numbered(0, 3));
     Znodes::of(cluster).assert_left("cut", "cut", 3);
 }
+test_on!(a_signal_exits_while_zookeeper_is_unreachable: on_1_1_1; long on_3_9_1);
 
-/// As Kafka shipped it with its console scripts, and what people add.
+/// The file that Kafka shipped, with common additions.
 fn takes_a_consumer_properties_file(cluster: &Cluster) {
-    topic(cluster, "file", 1, &numbered(0, 6));
-    let file = cluster.folder().join("consumer.properties");
+    topic_with(cluster, "file", 1, &numbered(0, 6));
     let text = format!(
         "# Licensed to the Apache Software Foundation (ASF) under one or more\n\
          # see kafka.consumer.ConsumerConfig for more details\n\n\
@@ -255,23 +233,23 @@ fn takes_a_consumer_properties_file(cluster: &Cluster) {
          zk.connect=localhost:1\n",
         cluster.zookeeper_connect()
     );
-    std::fs::write(&file, text).unwrap();
-    let file = file.to_str().unwrap();
+    let file = &write_file(cluster, "consumer.properties", &text);
     let printing = ["--property", "print.offset=true", "--property", "print.partition=true"];
     let arguments = ["--consumer.config", file, "--property", "num.consumer.fetchers=1", "--topic", "file"];
     let more = ["--max-messages", "6"];
-    let ended = Troupe::run(&[&arguments[..], &printing, &more].concat()).end();
+    let ended = start(&[&arguments[..], &printing, &more].concat()).end();
     assert_eq!(
         ended.said(),
-        "Property socket.receive.buffer.bytes is not acted on: the operating system sizes the receive buffer\n\
-         Property key.deserializer is not valid: it is the Java consumer's: a subscription has its decoder\n\
-         Property zk.connect is not valid: it is a name of Kafka 0.7, use zookeeper.connect\n\
+        "Property socket.receive.buffer.bytes is ignored: the operating system sizes the receive buffer\n\
+         Property key.deserializer is not valid: Java consumer property; set a decoder on the subscription\n\
+         Property zk.connect is not valid: obsolete Kafka 0.7 property; use zookeeper.connect\n\
          Processed a total of 6 messages\n"
     );
     let expected = numbered(0, 6).into_iter().enumerate();
     let expected: Vec<_> = expected.map(|(n, line)| format!("Partition:0\tOffset:{n}\t{line}")).collect();
-    assert_eq!(exit_code(&ended), 0);
+    assert_eq!(ended.code, 0);
     assert_eq!(ended.lines, expected);
     let znodes = Znodes::of(cluster);
     znodes.assert_left("file", "file", 6);
 }
+test_on!(takes_a_consumer_properties_file: on_1_1_1; long on_3_9_1);

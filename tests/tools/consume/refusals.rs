@@ -1,12 +1,10 @@
-//! What cannot work is said in one clear line, soon, and leaves nothing in ZooKeeper.
+//! Invalid input gets a prompt one-line error, and leaves nothing in ZooKeeper.
 
 use std::time::{Duration, Instant};
 
-use crate::programs::{Troupe, exit_code};
-use crate::znodes::Znodes;
-use crate::{new, old};
+use super::*;
 
-/// What cannot be: the line on stderr.
+/// The error line of a run that exits with 2.
 fn refusal(arguments: &[&str]) -> String {
     refusal_with(2, arguments)
 }
@@ -14,9 +12,9 @@ fn refusal(arguments: &[&str]) -> String {
 /// The line on stderr of a run that failed.
 fn refusal_with(code: i32, arguments: &[&str]) -> String {
     let begun = Instant::now();
-    let ended = Troupe::run(arguments).end();
+    let ended = start(arguments).end();
     assert!(begun.elapsed() < Duration::from_secs(12), "{:?}: {arguments:?}", begun.elapsed());
-    assert_eq!(exit_code(&ended), code, "{ended:?}");
+    assert_eq!(ended.code, code, "{ended:?}");
     assert_eq!(ended.lines, [""; 0]);
     let line = ended.errors.strip_suffix('\n').unwrap_or_default();
     assert!(!line.is_empty() && !line.contains('\n'), "one line: {}", ended.errors);
@@ -29,7 +27,7 @@ fn refusal_at(connect: &str) -> String {
 }
 
 #[test]
-fn a_host_that_cannot_be_looked_up() {
+fn an_unresolvable_host_is_reported() {
     let line = refusal_at("no-such-host.invalid:2181");
     let expected =
         "zookeeper.connect=no-such-host.invalid:2181: no server name can be resolved: no-such-host.invalid";
@@ -37,7 +35,7 @@ fn a_host_that_cannot_be_looked_up() {
 }
 
 #[test]
-fn a_port_that_nobody_listens_on() {
+fn a_refused_connection_is_reported() {
     let connect = format!("127.0.0.1:{}/kafka", troupe_cluster::free_port().unwrap());
     let line = refusal_at(&connect);
     assert!(line.starts_with(&format!("zookeeper.connect={connect}: no session within 6s")), "{line}");
@@ -45,38 +43,36 @@ fn a_port_that_nobody_listens_on() {
 }
 
 #[test]
-fn a_chroot_that_is_not_there() {
-    let connect = new().zookeeper_connect() + "/kafkaa";
+fn a_missing_chroot_is_reported_and_not_created() {
+    let connect = on_3_9_1().zookeeper_connect() + "/kafkaa";
     let line = refusal_at(&connect);
     let why = "the chroot /kafkaa does not exist; create it or correct the path";
     assert_eq!(line, format!("zookeeper.connect={connect}: {why}"));
-    let znodes = Znodes::of(new());
+    let znodes = Znodes::of(on_3_9_1());
     assert!(!znodes.exists("/kafkaa") && !znodes.exists("/consumers/refused"));
 }
 
 #[test]
-fn a_group_id_that_is_no_name() {
-    let line = refusal(&["--zookeeper", &old().zookeeper_connect(), "--group", "a/b", "--topic", "t"]);
-    assert!(line.starts_with("property `group.id`: \"a/b\" holds '/'"), "{line}");
-    assert!(!Znodes::of(old()).exists("/consumers/a"));
+fn an_invalid_group_id_is_refused() {
+    let line = refusal(&["--zookeeper", &on_1_1_1().zookeeper_connect(), "--group", "a/b", "--topic", "t"]);
+    assert!(line.starts_with("property `group.id`: \"a/b\" contains '/'"), "{line}");
+    assert!(!Znodes::of(on_1_1_1()).exists("/consumers/a"));
 }
 
 #[test]
-fn no_stream_at_all() {
-    let connect = old().zookeeper_connect();
+fn zero_streams_are_refused() {
+    let connect = on_1_1_1().zookeeper_connect();
     let arguments = ["--zookeeper", &connect, "--group", "streamless", "--topic", "t", "--threads", "0"];
-    let ended = Troupe::run(&arguments).end();
-    assert_eq!((exit_code(&ended), ended.lines.len()), (2, 0), "{ended:?}");
-    assert!(ended.errors.contains("0 is not in 1..=1000"), "{ended:?}");
-    assert!(!Znodes::of(old()).exists("/consumers/streamless"));
+    start(&arguments).end().assert(2, "0 is not in 1..=1000").and_no_output();
+    assert!(!Znodes::of(on_1_1_1()).exists("/consumers/streamless"));
 }
 
 #[test]
-fn what_is_missing_or_not_there_yet() {
+fn a_missing_server_flag_or_file_is_named() {
     let zookeeper = ["--zookeeper", "zk", "--topic", "t"];
     assert_eq!(
         refusal(&["--group", "refused", "--topic", "t"]),
-        "missing required property `zookeeper.connect`"
+        "--zookeeper HOSTS/CHROOT or --bootstrap-server HOSTS is required"
     );
     let file = ["--group", "refused", "--consumer-config", "no/such.properties"];
     let line = refusal(&[&zookeeper[..], &file].concat());
@@ -84,19 +80,17 @@ fn what_is_missing_or_not_there_yet() {
 }
 
 #[test]
-fn topics_of_more_than_one_kind_or_none() {
+fn exactly_one_topic_flag_is_required() {
     let connect = ["--zookeeper", "zk", "--group", "refused"];
     for topics in [&[][..], &["--topic", "t", "--whitelist", "t"], &["--whitelist", "t", "--blacklist", "t"]]
     {
-        let ended = Troupe::run(&[&connect[..], topics].concat()).end();
-        assert_eq!(exit_code(&ended), 2, "{ended:?}");
-        assert!(ended.errors.contains("--whitelist <REGEX>"), "{}", ended.errors);
+        start(&[&connect[..], topics].concat()).end().assert(2, "--whitelist <REGEX>");
     }
 }
 
 #[test]
-fn b11_a_a_filter_that_is_none_or_means_something_else_here() {
-    let connect = old().zookeeper_connect();
+fn an_invalid_or_unsupported_filter_is_refused() {
+    let connect = on_1_1_1().zookeeper_connect();
     let arguments = ["--zookeeper", &connect, "--group", "unfiltered"];
     for (filter, why) in [
         ("feed-(", "topic filter \"feed-(\" is not a regular expression: "),
@@ -105,11 +99,11 @@ fn b11_a_a_filter_that_is_none_or_means_something_else_here() {
         let line = refusal(&[&arguments[..], &["--whitelist", filter]].concat());
         assert!(line.starts_with(why), "{line}");
     }
-    assert!(!Znodes::of(old()).exists("/consumers/unfiltered"));
+    assert!(!Znodes::of(on_1_1_1()).exists("/consumers/unfiltered"));
 }
 
 #[test]
-fn groups_that_do_not_match() {
+fn conflicting_group_ids_are_refused() {
     let arguments =
         ["--zookeeper", "zk", "--topic", "t", "--group", "a", "--consumer-property", "group.id=b"];
     assert_eq!(
@@ -120,7 +114,7 @@ fn groups_that_do_not_match() {
 }
 
 #[test]
-fn a_beginning_that_is_no_beginning() {
+fn from_beginning_conflicts_with_reset_to_largest() {
     let arguments = ["--zookeeper", "zk", "--topic", "t", "--from-beginning"];
     let property = ["--consumer-property", "auto.offset.reset=largest"];
     assert_eq!(
@@ -130,7 +124,7 @@ fn a_beginning_that_is_no_beginning() {
 }
 
 #[test]
-fn a_formatter_or_a_decoder_that_there_is_not() {
+fn an_unknown_formatter_or_decoder_is_refused() {
     let arguments = ["--zookeeper", "zk", "--topic", "t"];
     let line = refusal(&[&arguments[..], &["--formatter", "com.example.Ours"]].concat());
     assert!(line.starts_with("unknown formatter `com.example.Ours`; use one of default, "), "{line}");
@@ -141,13 +135,15 @@ fn a_formatter_or_a_decoder_that_there_is_not() {
     );
 }
 
-/// As the old tool says it, and with its exit code.
 #[test]
-fn a_zookeeper_without_kafka() {
-    let connect = format!("{}/nothing/here", new().zookeeper_connect());
-    Znodes::of(new()).put("/nothing/here", "");
-    let ended = Troupe::run(&["--zookeeper", &connect, "--topic", "t"]).end();
-    assert_eq!(exit_code(&ended), 1, "{ended:?}");
-    assert_eq!(ended.errors, "No brokers found in ZK.\n");
-    assert_eq!(Znodes::of(new()).children("/nothing/here"), [""; 0]);
+fn a_zookeeper_without_brokers_suggests_a_missing_chroot() {
+    let connect = format!("{}/nothing/here", on_3_9_1().zookeeper_connect());
+    Znodes::of(on_3_9_1()).put("/nothing/here", "");
+    let ended = start(&["--zookeeper", &connect, "--topic", "t"]).end();
+    assert_eq!(ended.code, 1, "{ended:?}");
+    assert!(
+        ended.errors.starts_with("No brokers found in ZK.\n") && ended.errors.contains("chroot"),
+        "{ended:?}"
+    );
+    assert_eq!(Znodes::of(on_3_9_1()).children("/nothing/here"), [""; 0]);
 }

@@ -1,19 +1,12 @@
-//! `troupe consume --partition`, line by line beside Kafka's SimpleConsumerShell; and whole topics without a group.
+//! Consuming without a group, compared with Kafka's `SimpleConsumerShell`.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
-
-use troupe_cluster::{Cluster, KafkaVersion, KafkaVersion::*, ProduceRecord};
-
-use crate::old_tools::{Killed, old_tool, troupe};
-use crate::{eventually, on_0_8_2_2, on_1_1_1, on_3_9_1, on_4_1_1};
+use super::*;
 
 const SHELL: &str = "kafka.tools.SimpleConsumerShell";
 
 /// A topic of two partitions, `0-0` to `0-19` in the first.
 fn topic(cluster: &Cluster, name: &str) {
     cluster.create_topic(name, 2, 1).unwrap();
-    cluster.wait_for_leaders(name).unwrap();
     let records = (0..20).flat_map(|n| {
         (0..2).map(move |partition| ProduceRecord {
             partition: Some(partition),
@@ -24,12 +17,12 @@ fn topic(cluster: &Cluster, name: &str) {
     cluster.produce(name, records).unwrap();
 }
 
-fn lines_are_those_of_the_shell(cluster: &Cluster, version: KafkaVersion) {
+fn output_matches_the_simple_consumer_shell(cluster: &Cluster) {
     let (name, servers) = ("shelled", cluster.bootstrap());
     topic(cluster, name);
     let base = ["--broker-list", &servers, "--topic", name, "--no-wait-at-logend"];
-    // that of 0.8.2.2 wants it to be given, whatever its help says
-    let partition = if version == V1_1_1 { &[][..] } else { &["--partition", "0"] };
+    // 0.8.2.2 requires --partition, although its help shows a default
+    let partition = if version_of(cluster) == V1_1_1 { &[][..] } else { &["--partition", "0"] };
     for more in [
         partition,
         &["--partition", "1", "--print-offsets"],
@@ -37,42 +30,19 @@ fn lines_are_those_of_the_shell(cluster: &Cluster, version: KafkaVersion) {
         &["--partition", "0", "--offset", "-1"],
         &["--partition", "1", "--offset", "17"],
         &["--partition", "0", "--offset", "5", "--property", "print.key=true"],
-        &[
-            "--partition",
-            "1",
-            "--offset",
-            "18",
-            "--fetchsize",
-            "1000",
-            "--clientId",
-            "me",
-            "--max-wait-ms",
-            "500",
-            "--replica",
-            "-1",
-        ],
+        &words("--partition 1 --offset 18 --fetchsize 1000 --clientId me --max-wait-ms 500 --replica -1"),
     ] {
         let line = [&base[..], more].concat();
-        let said = old_tool(cluster, version, SHELL, &line).printed();
+        let said = old_tool(cluster, SHELL, &line).printed();
         assert!(!said.is_empty(), "{more:?}");
-        // by the script's name, with all else as it was typed
         let ours = troupe(&[&["kafka-simple-consumer-shell.sh"], &line[..]].concat()).printed();
         assert_eq!(ours, said, "{more:?}");
     }
 }
+test_on!(output_matches_the_simple_consumer_shell: on_1_1_1; long on_0_8_2_2);
 
 #[test]
-fn lines_are_those_of_the_shell_of_1_1_1() {
-    lines_are_those_of_the_shell(on_1_1_1(), V1_1_1);
-}
-
-#[test]
-fn lines_are_those_of_the_shell_of_0_8_2_2() {
-    lines_are_those_of_the_shell(on_0_8_2_2(), V0_8_2_2);
-}
-
-#[test]
-fn a_partition_is_read_by_zookeeper_and_by_the_newer_names_of_offsets() {
+fn a_partition_is_read_from_named_offsets_with_brokers_from_zookeeper() {
     let (cluster, name) = (on_1_1_1(), "by-zookeeper");
     topic(cluster, name);
     let zookeeper = cluster.zookeeper_connect();
@@ -87,23 +57,15 @@ fn a_partition_is_read_by_zookeeper_and_by_the_newer_names_of_offsets() {
 }
 
 #[test]
-fn without_a_group_the_properties_of_the_consumer_count() {
+fn consumer_properties_apply_without_a_group() {
     let (cluster, name) = (on_1_1_1(), "without-group");
     topic(cluster, name);
     let servers = cluster.bootstrap();
     let base = ["consume", "--bootstrap-server", &servers, "--topic", name, "--partition", "1"];
-    // no record comes from the end on
     let quiet = ["--offset", "latest", "--consumer-property", "consumer.timeout.ms=300"];
-    let ended = troupe(&[&base[..], &quiet].concat());
-    assert_eq!((ended.code, ended.lines.len()), (0, 0), "{ended:#?}");
-    assert!(ended.errors.contains("No record for 300ms."), "{ended:#?}");
-    let file = |name: &str, text: &str| {
-        let path = cluster.folder().join(name);
-        std::fs::write(&path, text).unwrap();
-        path.to_str().unwrap().to_owned()
-    };
-    let secret = file("without-group.command", "security.protocol=SASL_SSL\n");
-    let quiet = file("without-group.consumer", "consumer.timeout.ms=300\nno.such.key=1\n");
+    troupe(&[&base[..], &quiet].concat()).assert(0, "No record for 300ms.").and_no_output();
+    let secret = write_file(cluster, "without-group.command", "security.protocol=SASL_SSL\n");
+    let quiet = write_file(cluster, "without-group.consumer", "consumer.timeout.ms=300\nno.such.key=1\n");
     for (more, code, says) in [
         (&["--consumer-property", "security.protocol=SASL_SSL"][..], 2, "PLAINTEXT only"),
         (&["--consumer-config", &secret], 2, "PLAINTEXT only"),
@@ -112,14 +74,12 @@ fn without_a_group_the_properties_of_the_consumer_count() {
         (&["--consumer-property", "isolation.level=some"], 2, "isolation.level"),
         (&["--consumer-config", &quiet, "--max-messages", "1"], 0, "Property no.such.key is not valid"),
     ] {
-        let ended = troupe(&[&base[..], more].concat());
-        assert_eq!(ended.code, code, "{more:?} {ended:#?}");
-        assert!(ended.errors.contains(says), "{more:?} {ended:#?}");
+        troupe(&[&base[..], more].concat()).assert(code, says);
     }
 }
 
 #[test]
-fn json_has_stdout_for_itself() {
+fn json_output_keeps_notes_off_stdout() {
     let (cluster, name) = (on_1_1_1(), "json-alone");
     topic(cluster, name);
     let servers = cluster.bootstrap();
@@ -127,7 +87,7 @@ fn json_has_stdout_for_itself() {
     for more in [["--output", "json"], ["--formatter", "json"]] {
         let end = ["--offset", "18", "--print-offsets", "--no-wait-at-logend"];
         let ended = troupe(&[&base[..], &end, &more].concat());
-        let json = ended.lines.iter().filter(|line| serde_json::from_str::<serde_json::Value>(line).is_ok());
+        let json = ended.lines.iter().filter(|line| serde_json::from_str::<Value>(line).is_ok());
         assert_eq!((ended.code, json.count(), ended.lines.len()), (0, 2, 2), "{more:?} {ended:#?}");
         let end = format!("Terminating. Reached the end of partition ({name}, 1) at offset 20\n");
         for says in ["next offset = 19\n", "next offset = 20\n", &end] {
@@ -136,41 +96,31 @@ fn json_has_stdout_for_itself() {
     }
 }
 
-/// One partition, as Kafka's console consumer reads it: it begins at the end.
-fn a_partition_begins_as_with_the_console_consumer(cluster: &Cluster, version: KafkaVersion, class: &str) {
+fn the_start_offset_matches_the_console_consumer(cluster: &Cluster) {
+    let class = if version_of(cluster) == V1_1_1 { SCALA_CONSOLE } else { JAVA_CONSOLE };
     let (name, servers) = ("console-begins", cluster.bootstrap());
     topic(cluster, name);
-    let base = ["--bootstrap-server", &servers, "--topic", name, "--partition", "1", "--timeout-ms", "8000"];
+    let base = ["--bootstrap-server", &servers, "--topic", name, "--partition", "1"];
     for (more, expected) in [
-        (&[][..], 0),
-        (&["--from-beginning", "--max-messages", "20"], 20),
+        (&["--from-beginning", "--max-messages", "20"][..], 20),
         (&["--offset", "earliest", "--max-messages", "20"], 20),
         (&["--offset", "15", "--max-messages", "5"], 5),
+        (&["--timeout-ms", "1500"], 0),
     ] {
         let line = [&base[..], more].concat();
-        let said = old_tool(cluster, version, class, &line).lines;
+        let said = old_tool(cluster, class, &line).lines;
         assert_eq!(said.len(), expected, "{more:?}");
         assert_eq!(troupe(&[&["kafka-console-consumer.sh"], &line[..]].concat()).printed(), said, "{more:?}");
         assert_eq!(troupe(&[&[class], &line[..]].concat()).printed(), said, "{more:?}");
     }
-    // by its own name it begins as the simple consumer shell
+    // under its own name, `troupe consume` starts at the earliest offset
     let line = [&["consume"], &base[..], &["--max-messages", "20"]].concat();
     assert_eq!(troupe(&line).printed().len(), 20);
 }
+test_on!(the_start_offset_matches_the_console_consumer: on_1_1_1; long on_4_1_1);
 
 #[test]
-fn a_partition_begins_as_with_the_console_consumer_of_1_1_1() {
-    a_partition_begins_as_with_the_console_consumer(on_1_1_1(), V1_1_1, "kafka.tools.ConsoleConsumer");
-}
-
-#[test]
-fn a_partition_begins_as_with_the_console_consumer_of_4_1_1() {
-    let class = "org.apache.kafka.tools.consumer.ConsoleConsumer";
-    a_partition_begins_as_with_the_console_consumer(on_4_1_1(), V4_1_1, class);
-}
-
-#[test]
-fn what_cannot_be_is_said_before_or_after_asking() {
+fn invalid_partitions_offsets_and_flags_are_reported() {
     let (cluster, name) = (on_1_1_1(), "cannot-be");
     topic(cluster, name);
     let servers = cluster.bootstrap();
@@ -191,14 +141,11 @@ fn what_cannot_be_is_said_before_or_after_asking() {
         (&["--partition", "0", "--group", "g"], 2, "cannot be used with"),
         (&["--group", "g"], 2, "groups are coordinated through ZooKeeper"),
     ] {
-        let ended = troupe(&[&base[..], more].concat());
-        assert_eq!(ended.code, code, "{more:?} {ended:#?}");
-        assert!(ended.errors.contains(says), "{more:?} {ended:#?}");
+        troupe(&[&base[..], more].concat()).assert(code, says);
     }
     let absent =
         troupe(&["consume", "--bootstrap-server", &servers, "--topic", "absent", "--from-beginning"]);
-    assert_eq!(absent.code, 3, "{absent:#?}");
-    assert!(absent.errors.contains("the topic absent does not exist"), "{}", absent.errors);
+    absent.assert(3, "the topic absent does not exist");
 }
 
 fn a_whole_topic_is_read_without_a_group(cluster: &Cluster) {
@@ -211,7 +158,7 @@ fn a_whole_topic_is_read_without_a_group(cluster: &Cluster) {
     let mut expected: Vec<_> = (0..20).flat_map(|n| [format!("0-{n}"), format!("1-{n}")]).collect();
     expected.sort();
     assert_eq!(read, expected);
-    // from the end on there is nothing
+    // the default start is the log end
     let nothing = troupe(&[&base[..], &["--timeout-ms", "1500"]].concat());
     assert_eq!((nothing.code, nothing.lines.len()), (0, 0), "{nothing:#?}");
     let both = troupe(&[&base[..], &["--from-beginning", "--no-wait-at-logend"]].concat()).printed();
@@ -219,16 +166,7 @@ fn a_whole_topic_is_read_without_a_group(cluster: &Cluster) {
         both.iter().filter(|line| line.starts_with("Terminating. Reached the end of partition (whole, "));
     assert_eq!((ends.count(), both.len()), (2, 42));
 }
-
-#[test]
-fn a_whole_topic_is_read_without_a_group_on_3_9_1() {
-    a_whole_topic_is_read_without_a_group(on_3_9_1());
-}
-
-#[test]
-fn a_whole_topic_is_read_without_a_group_on_4_1_1() {
-    a_whole_topic_is_read_without_a_group(on_4_1_1());
-}
+test_on!(a_whole_topic_is_read_without_a_group: on_4_1_1; long on_3_9_1);
 
 #[test]
 fn a_lost_broker_stops_only_its_own_partition_which_is_named() {
@@ -238,21 +176,12 @@ fn a_lost_broker_stops_only_its_own_partition_which_is_named() {
     let consume =
         |more: &[&str]| troupe(&[&["consume", "--topic", "half", "--from-beginning"], more].concat());
     let network = cluster.broker(0).proxy().unwrap();
-    eventually("a warning about a broker that falls silent after its last record", || {
+    until("a warning about a broker that falls silent after its last record", || {
         network.heal();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_troupe"));
-        command.args([
-            "consume",
-            "--topic=half",
-            "--from-beginning",
-            "--timeout-ms=3500",
-            "--zookeeper",
-            &zookeeper,
-        ]);
-        let mut child = Killed(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
-        BufReader::new(child.0.stdout.as_mut().unwrap()).lines().take(40).for_each(drop);
+        let member = temporary(&cluster, "half", &["--timeout-ms=3500"]);
+        member.skip_lines(40);
         network.freeze();
-        let errors = child.end("consume").errors;
+        let errors = member.end().errors;
         if errors.matches("its leader has stopped responding").count() == 1 { Ok(()) } else { Err(errors) }
     });
 
@@ -263,7 +192,7 @@ fn a_lost_broker_stops_only_its_own_partition_which_is_named() {
 
     // on a loaded machine the timeout may strike before the other partition is read
     let until_timeout = |servers: [&str; 2], millis| {
-        eventually("the records of one partition", || {
+        until("the records of one partition", || {
             let ended = consume(&[&servers[..], &["--timeout-ms", millis]].concat());
             let is_read =
                 ended.lines.len() == 20 && !ended.errors.contains(&format!("could not read {read}"));
@@ -274,6 +203,6 @@ fn a_lost_broker_stops_only_its_own_partition_which_is_named() {
     network.cut();
     let alone = until_timeout(["--bootstrap-server", &good], "1000");
     for (ended, code) in [(in_group, 0), (alone, 3)] {
-        assert!(ended.code == code && ended.errors.contains(&format!("could not read {lost}")), "{ended:#?}");
+        ended.assert(code, &format!("could not read {lost}"));
     }
 }

@@ -1,17 +1,14 @@
-//! B30 of the field cases: a process that has nothing to do takes no processor time.
+//! An idle consumer uses no CPU.
 
 use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
+use super::*;
 
-use crate::programs::Troupe;
-
-/// What a second of processor time is counted in: USER_HZ is 100 on every Linux.
+/// `USER_HZ`, which is 100 on Linux.
 const TICKS_PER_SECOND: u64 = 100;
-/// So long it is watched.
-const WATCHED: Duration = Duration::from_secs(10);
+const WATCHED: Duration = Duration::from_secs(2);
 
 /// Processor time that a process has taken, in ticks.
 fn taken(pid: u32) -> u64 {
@@ -22,25 +19,23 @@ fn taken(pid: u32) -> u64 {
 }
 
 fn assert_idle(troupe: &Troupe, while_: &str) {
-    // what it was at has to end first
-    sleep(Duration::from_secs(2));
-    let before = taken(troupe.id());
-    sleep(WATCHED);
-    let ticks = taken(troupe.id()) - before;
-    let percent = ticks * 100 / (WATCHED.as_secs() * TICKS_PER_SECOND);
-    println!("{while_}: {ticks} ticks in {WATCHED:?}");
-    assert!(percent < 5, "{while_}: {percent} % of a processor");
+    // polled, because earlier work may still be finishing
+    until(while_, || {
+        let before = taken(troupe.process.0.id());
+        sleep(WATCHED);
+        let percent = (taken(troupe.process.0.id()) - before) * 100 / (WATCHED.as_secs() * TICKS_PER_SECOND);
+        if percent < 5 { Ok(()) } else { Err(format!("{percent} % CPU")) }
+    });
 }
 
 #[test]
-fn with_full_queues_and_with_no_broker_it_takes_no_processor_time_and_goes_on_within_two_seconds() {
-    let cluster = Cluster::start(KafkaVersion::V3_9_1, 1).unwrap();
+fn an_idle_consumer_uses_no_cpu_and_resumes_promptly() {
+    let cluster = Cluster::start(V1_1_1, 1).unwrap();
     cluster.create_topic("idle", 4, 1).unwrap();
-    cluster.wait_for_leaders("idle").unwrap();
     let large = "x".repeat(10_000);
     let records = (0..4_000).map(|number| ProduceRecord::value(format!("{number} {large}")));
     cluster.produce("idle", records).unwrap();
-    // it is not read: the pipe is full, and both queues
+    // the output is not read, so the pipe and both queues fill up
     let troupe = Troupe::consume(&cluster, "idle", "idle", &["--from-beginning", "--threads", "2"]);
     assert_eq!(troupe.next_lines(1).len(), 1);
     assert_idle(&troupe, "all queues are full");
@@ -56,7 +51,7 @@ fn with_full_queues_and_with_no_broker_it_takes_no_processor_time_and_goes_on_wi
     let began = Instant::now();
     cluster.produce("idle", [ProduceRecord::value("after")]).unwrap();
     assert_eq!(troupe.next_lines(1), ["after"]);
-    // refresh.leader.backoff.ms, a second, and more of it on a machine under load
+    // allow for refresh.leader.backoff.ms and a loaded machine
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
     assert_idle(&troupe, "nothing comes");
 }

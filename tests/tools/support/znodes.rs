@@ -1,13 +1,12 @@
-//! Nodes in ZooKeeper, by another client than those under test.
+//! Reads and writes znodes independently of the code under test.
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
-use troupe_cluster::Cluster;
 use zookeeper_async::{Acl, CreateMode, Permission, ZkError, ZkResult, ZooKeeper};
 
-use crate::PATIENCE;
+use super::*;
 
-/// A session of our own, below the cluster's chroot; its ephemeral nodes go with it.
+/// A ZooKeeper session in the cluster's chroot.
 pub struct Znodes {
     runtime: Runtime,
     client: ZooKeeper,
@@ -18,7 +17,6 @@ impl Znodes {
         Self::at(&cluster.zookeeper_connect())
     }
 
-    /// At a connect string, whatever its chroot.
     pub fn at(connect: &str) -> Self {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let client = runtime
@@ -44,7 +42,7 @@ impl Znodes {
         names
     }
 
-    /// The paths of all nodes below one, sorted, without that part.
+    /// The sorted relative paths of all descendants.
     pub fn tree(&self, path: &str) -> Vec<String> {
         let mut below = Vec::new();
         for name in self.children(path) {
@@ -64,12 +62,11 @@ impl Znodes {
         Some(String::from_utf8(data).unwrap())
     }
 
-    /// Makes a node, and those above it where they are missing, or overwrites its data.
+    /// Creates a node and its parents, or overwrites its data.
     pub fn put(&self, path: &str, data: &str) {
         self.make(path, data, CreateMode::Persistent);
     }
 
-    /// A node that goes with this session.
     pub fn ephemeral(&self, path: &str, data: &str) {
         self.make(path, data, CreateMode::Ephemeral);
     }
@@ -97,8 +94,40 @@ impl Znodes {
         self.ask(self.client.delete(path, None)).unwrap();
     }
 
-    /// What is committed of a partition in ZooKeeper.
     pub fn commit(&self, group: &str, topic: &str, partition: i32, offset: i64) {
         self.put(&format!("/consumers/{group}/offsets/{topic}/{partition}"), &offset.to_string());
+    }
+
+    fn data_below(&self, path: &str) -> BTreeMap<i32, String> {
+        let names = self.children(path);
+        let read = |name: &String| Some((name.parse().unwrap(), self.data(&format!("{path}/{name}"))?));
+        names.iter().filter_map(read).collect()
+    }
+
+    /// The ids of the group's members.
+    pub fn members(&self, group: &str) -> Vec<String> {
+        self.children(&format!("/consumers/{group}/ids"))
+    }
+
+    /// The thread that owns each partition.
+    pub fn owners(&self, group: &str, topic: &str) -> BTreeMap<i32, String> {
+        self.data_below(&format!("/consumers/{group}/owners/{topic}"))
+    }
+
+    pub fn offsets(&self, group: &str, topic: &str) -> BTreeMap<i32, i64> {
+        let text = self.data_below(&format!("/consumers/{group}/offsets/{topic}"));
+        text.into_iter().map(|(partition, offset)| (partition, offset.parse().unwrap())).collect()
+    }
+
+    /// The sum of the committed offsets.
+    pub fn committed(&self, group: &str, topic: &str) -> usize {
+        self.offsets(group, topic).values().map(|offset| usize::try_from(*offset).unwrap()).sum()
+    }
+
+    /// Asserts that the group has no members or owners, and this sum of offsets.
+    pub fn assert_left(&self, group: &str, topic: &str, committed: usize) {
+        assert_eq!(self.members(group), [""; 0], "members of {group}");
+        assert_eq!(self.owners(group, topic), BTreeMap::new(), "owners of {group}");
+        assert_eq!(self.committed(group, topic), committed, "committed by {group}");
     }
 }
