@@ -1,6 +1,7 @@
 //! `troupe config check`.
 
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use kafka_troupe::files;
@@ -9,7 +10,8 @@ use kafka_troupe::proto::input::excerpt;
 use serde::Serialize;
 
 use crate::exit::{Answer, Failure, Outcome, finish};
-use crate::output::{Output, Row, or_dash};
+use crate::output::old::print_lines;
+use crate::output::{self, Output, Row, or_dash};
 
 /// How many rows of each treatment the table lists for keys that Troupe does not know and for overridden lines.
 const MAX_ROWS: usize = 20;
@@ -46,7 +48,10 @@ fn run(args: &Args, output: Output) -> Outcome {
             || room.entry(it.treatment).or_insert(0..MAX_ROWS).next().is_some()
     };
     let rows: Vec<_> = checked.iter().filter(is_listed).map(Checked).collect();
-    let printed = output.print(&rows);
+    let printed = match output {
+        Output::Table if io::stdout().is_terminal() => print_lines(&narrow_table(&rows)),
+        _ => output.print(&rows),
+    };
     if printed.is_ok() && rows.len() < checked.len() {
         say!("{} more lines are not shown; --output json lists all", checked.len() - rows.len());
     }
@@ -55,6 +60,17 @@ fn run(args: &Args, output: Output) -> Outcome {
         say!("{}: {summary}", args.file.display());
     }
     finish(printed, Ok(answer))
+}
+
+/// The table with each note below its row, so that it fits a terminal.
+fn narrow_table(rows: &[Checked]) -> Vec<String> {
+    let mut table = output::table(rows);
+    if let Some(notes) = table.column_iter_mut().last() {
+        notes.set_constraint(comfy_table::ColumnConstraint::Hidden);
+    }
+    let notes = [""].into_iter().chain(rows.iter().map(|row| row.0.note.as_str()));
+    let lines = table.lines().zip(notes).flat_map(|(row, note)| [row, format!("        {note}")]);
+    lines.map(|line| line.trim_end().to_owned()).filter(|line| !line.is_empty()).collect()
 }
 
 fn summary(checked: &[CheckedProperty]) -> (Answer, String) {

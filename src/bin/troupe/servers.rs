@@ -1,17 +1,30 @@
 //! The connection flags that all commands share.
 
 use std::path::PathBuf;
+use std::sync::Once;
 use std::time::Duration;
 
 use kafka_troupe::ConsumerConfig;
 use kafka_troupe::actors::broker_connection::ConnectOptions;
 use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
-use kafka_troupe::proto::config::{BootstrapServers, Parsed, ServerAddress};
+use kafka_troupe::proto::config::{self, BootstrapServers, Parsed, ServerAddress};
 use kafka_troupe::proto::zk::broker::SecurityProtocol;
 use kafka_troupe::proto::zk::connect_string::ConnectString;
 
 use crate::exit::Failure;
 use crate::input_file;
+
+pub const CHROOT_HINT: &str = "If Kafka uses a chroot, add it: --zookeeper host:port/chroot. If Kafka runs without \
+                               ZooKeeper, add --bootstrap-server.";
+
+/// The consumer properties that matter to a command that does not consume.
+const CONNECTION_KEYS: [&str; 5] = [
+    "bootstrap.servers",
+    "client.id",
+    "socket.timeout.ms",
+    "zookeeper.connection.timeout.ms",
+    "zookeeper.session.timeout.ms",
+];
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Servers {
@@ -48,13 +61,20 @@ impl Servers {
         }
     }
 
-    /// Connects to `--zookeeper`.
+    /// Connects to `--zookeeper`, and warns if the chroot seems to be missing.
     pub async fn zookeeper(&self) -> Result<ZooKeeperAdmin, Failure> {
         self.zookeeper_with(&self.settings()?).await
     }
 
     async fn zookeeper_with(&self, settings: &Settings) -> Result<ZooKeeperAdmin, Failure> {
-        Ok(ZooKeeperAdmin::connect(self.connect_string()?, settings.zookeeper_timeout).await?)
+        static WARNED: Once = Once::new();
+        let zookeeper = ZooKeeperAdmin::connect(self.connect_string()?, settings.zookeeper_timeout).await?;
+        if self.bootstrap_server.is_none() && zookeeper.knows_brokers().await == Ok(false) {
+            WARNED.call_once(|| {
+                say!("warning: no brokers are registered at this ZooKeeper path. {CHROOT_HINT}")
+            });
+        }
+        Ok(zookeeper)
     }
 
     /// Connects to `--bootstrap-server`, or else to the brokers registered in ZooKeeper.
@@ -108,7 +128,8 @@ impl Servers {
         };
         let properties =
             input_file::properties(file).map_err(|why| Failure::usage(format!("--command-config {why}")))?;
-        let parsed = consumer_config(&properties);
+        // the file may belong to a Java consumer, whose other settings Troupe need not support
+        let parsed = consumer_config(&properties).or_else(|_| connection_config(&properties));
         let unusable = |why: Failure| Failure::usage(format!("--command-config {}: {why}", file.display()));
         Ok(Settings::from(&parsed.map_err(unusable)?.config))
     }
@@ -145,6 +166,16 @@ pub fn consumer_config(properties: &[(String, String)]) -> Result<Parsed, Failur
         .property("socket.timeout.ms", "10000");
     let builder = properties.iter().fold(defaults, |builder, (key, value)| builder.property(key, value));
     builder.build_with_report().map_err(Failure::usage)
+}
+
+/// Like [`consumer_config`], but ignores the consumer properties outside [`CONNECTION_KEYS`]. Other keys are kept,
+/// because they may ask for TLS or SASL.
+fn connection_config(properties: &[(String, String)]) -> Result<Parsed, Failure> {
+    let mut kept = properties.to_vec();
+    kept.retain(|(key, _)| {
+        CONNECTION_KEYS.contains(&key.as_str()) || config::properties().all(|known| known.key != key)
+    });
+    consumer_config(&kept)
 }
 
 #[cfg(test)]

@@ -50,7 +50,16 @@ pub(super) async fn read(
     };
     let members = registrations.into_iter().map(|(id, subscription)| expand(id, &subscription));
     let members = members.collect::<Result<Vec<_>, _>>()?;
+    let filter = own.topic_filter();
     let own = expand("our own".to_owned(), &own)?;
+    if let Some(Ok(filter)) = filter
+        && own.topics.is_empty()
+    {
+        tracing::warn!(
+            filter = filter.pattern(),
+            "no topic matches the filter (a regular expression for whole names); waiting for one"
+        );
+    }
     let wanted = wanted_topics(&members, own, &config);
     cluster.bind(&reading, &Vec::from_iter(wanted.iter().cloned()), &znodes, session).await?;
     let topics = reading.topics(wanted, &before).await?;

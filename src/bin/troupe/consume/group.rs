@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::kafka_offsets::{self, KafkaOffsets};
 use crate::exit::Failure;
+use crate::servers::CHROOT_HINT;
 
 /// How long the deletion of a temporary group is retried.
 const REMOVAL: Duration = Duration::from_secs(10);
@@ -57,13 +58,7 @@ async fn take_free(
 }
 
 async fn is_taken(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<bool, AdminError> {
-    if admin.group_exists(&config.group_id).await? {
-        return Ok(true);
-    }
-    match KafkaOffsets::of(config, admin).await? {
-        Some(kafka) => kafka.any().await,
-        None => Ok(false),
-    }
+    Ok(admin.group_exists(&config.group_id).await? || has_offsets(admin, config).await?)
 }
 
 async fn prepare_with(
@@ -74,7 +69,7 @@ async fn prepare_with(
 ) -> Result<Prepared, Failure> {
     let group = &config.group_id;
     if config.bootstrap_servers.is_empty() && !admin.knows_brokers().await? {
-        return Ok(Prepared::Refused("No brokers found in ZK.".to_owned()));
+        return Ok(Prepared::Refused(format!("No brokers found in ZK.\n{CHROOT_HINT}")));
     }
     if delete {
         delete_stored(admin, config).await?;

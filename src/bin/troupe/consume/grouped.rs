@@ -23,6 +23,9 @@ const SILENCE: Duration = Duration::from_secs(2);
 
 /// Joins the group, prints records and leaves. A temporary group is then deleted.
 pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends: Ends) -> Outcome {
+    if settings.get("zookeeper.connect").is_none() {
+        args.servers.require_one()?;
+    }
     let named = settings.group()?.map(str::to_owned);
     let temporary = named.is_none();
     let mut config = settings.config(&named.unwrap_or_else(group::temporary_name))?;

@@ -98,7 +98,10 @@ impl Settings {
 
     /// Like [`config`](Self::config), for reading without a group.
     pub fn config_without_group(&self) -> Result<ConsumerConfig, Failure> {
-        consumer_config(&self.0).map(print_warnings)
+        // nothing is assigned, so the file of a Java consumer may name any assignor
+        let mut properties = self.0.clone();
+        properties.retain(|(key, _)| key != "partition.assignment.strategy");
+        consumer_config(&properties).map(print_warnings)
     }
 }
 

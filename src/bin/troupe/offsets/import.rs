@@ -7,6 +7,7 @@ use futures_util::TryStreamExt;
 use kafka_troupe::admin::{OffsetNode, ZooKeeperAdmin};
 use kafka_troupe::files::FileKind;
 use kafka_troupe::proto::TopicPartition;
+use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
 use kafka_troupe::proto::zk::offsets_file::{self, OffsetLine};
 
 use crate::exit::{Answer, Failure, Outcome, finish};
@@ -33,7 +34,7 @@ pub struct Args {
     /// The file to import (at most 32 MiB)
     #[arg(long, value_name = "FILE")]
     pub input_file: PathBuf,
-    /// Only show what would be done
+    /// Only show the changes, and warn of unknown partitions and of offsets outside their logs
     #[arg(long)]
     pub dry_run: bool,
     /// Import even if a group has members, and overwrite concurrent commits; the members may overwrite the result
@@ -45,11 +46,10 @@ pub struct Args {
 pub async fn run(args: Args, output: Output) -> Outcome {
     let lines = input_file::offsets(&args.input_file, FileKind::ExportedOffsets, offsets_file::read)?;
     let zookeeper = args.servers.zookeeper().await?;
-    if let Ok(false) = zookeeper.knows_brokers().await {
-        say!(
-            "warning: no brokers are registered at this ZooKeeper path. Unless Kafka runs without ZooKeeper, the chroot may \
-             be missing (--zookeeper host:port/chroot), and consumers will not find these offsets"
-        );
+    if args.dry_run
+        && let Err(why) = check_logs(&args.servers, &zookeeper, &lines).await
+    {
+        say!("warning: could not compare the offsets with the logs: {why}");
     }
     let imported = import(&zookeeper, &args, lines).await;
     zookeeper.close().await;
@@ -72,6 +72,37 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         None => Ok(Answer::No),
     };
     finish(printed, outcome)
+}
+
+/// Warns of each offset from which a consumer could not resume. Only a dry run does this, so that an import does not
+/// depend on the brokers.
+async fn check_logs(
+    servers: &Servers,
+    zookeeper: &ZooKeeperAdmin,
+    lines: &[OffsetLine],
+) -> Result<(), Failure> {
+    let kafka = servers.kafka_beside(zookeeper).await?;
+    let topics = kafka.topics().await?;
+    let exists = |key: &TopicPartition| {
+        topics.get(&key.topic).is_some_and(|it| it.partitions.contains(&key.partition))
+    };
+    // old brokers auto-create a topic that a request names
+    let keys: BTreeSet<_> = lines.iter().map(|line| line.key.clone()).filter(exists).collect();
+    let keys = Vec::from_iter(keys);
+    let (starts, ends) = (kafka.log_offsets(&keys, EARLIEST).await, kafka.log_offsets(&keys, LATEST).await);
+    for OffsetLine { group, key, offset } in lines.iter().filter(|line| line.offset >= 0) {
+        let why = match starts.get(key).zip(ends.get(key)) {
+            None if topics.contains_key(&key.topic) => "the partition does not exist".to_owned(),
+            None => "the topic does not exist".to_owned(),
+            Some((Err(why), _) | (_, Err(why))) => format!("could not read the log offsets: {why}"),
+            Some((Ok(Some(start)), Ok(Some(end)))) if offset < start || offset > end => {
+                format!("offset {offset} is outside the log ({start} to {end}); auto.offset.reset applies")
+            }
+            Some(_) => continue,
+        };
+        say!("warning: {group}: {key}: {why}");
+    }
+    Ok(())
 }
 
 struct Imported {

@@ -77,7 +77,7 @@ pub fn colours(stream: &impl IsTerminal) -> bool {
 }
 
 /// Builds the table. Integer columns are right-aligned.
-fn table<R: Row>(rows: &[R]) -> Table {
+pub fn table<R: Row>(rows: &[R]) -> Table {
     let rows: Vec<Vec<String>> = rows
         .iter()
         .map(|row| row.cells().iter().map(|cell| shown::shown(cell).into_owned()).collect())

@@ -165,6 +165,12 @@ impl Done {
             written.in_use.iter().for_each(|why| say!("{group}: {why}"));
             self.failures.extend(written.failures.iter().map(|why| Failure::work(format!("{group}: {why}"))));
         }
+        for Plan { group, .. } in self.plans.iter().filter(|plan| plan.creates_group()) {
+            match args.execute {
+                true => say!("{group}: the group did not exist and was created"),
+                false => say!("{group}: the group does not exist; --execute would create it"),
+            }
+        }
         if !args.execute && self.plans.iter().any(|plan| plan.refusals.is_empty()) {
             say!("dry run: no offset was set; add --execute to apply the changes");
         }

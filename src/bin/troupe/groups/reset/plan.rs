@@ -102,6 +102,11 @@ impl Plan {
         self.written = written;
     }
 
+    /// Whether the reset creates the group, which may mean that its name is mistyped.
+    pub fn creates_group(&self) -> bool {
+        self.is_ok() && !self.rows.is_empty() && !self.found.exists && self.found.stored.is_empty()
+    }
+
     /// Whether the reset succeeded or, in a dry run, is possible.
     pub fn is_ok(&self) -> bool {
         let Written { errors, in_use, failures } = &self.written;
