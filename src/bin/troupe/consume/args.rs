@@ -1,11 +1,12 @@
 //! The command line of `troupe consume`.
 
 use std::path::PathBuf;
+use std::str::FromStr;
 use std::time::Duration;
 
+use kafka_troupe::admin::StartAt;
 use kafka_troupe::{ConsumerHandle, KafkaStream, TopicFilter, TopicFilterError};
 
-use super::simple::SimpleArgs;
 use crate::servers::Servers;
 
 const HELP: &str = "\
@@ -132,4 +133,48 @@ fn is_name(topic: &str) -> bool {
 fn key_value(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("must be KEY=VALUE")?;
     Ok((key.trim().to_owned(), value.to_owned()))
+}
+
+/// The flags for reading without a group.
+#[derive(clap::Args)]
+pub struct SimpleArgs {
+    /// Read only this partition of --topic, without a group
+    #[arg(long, value_name = "N", requires = "topic", conflicts_with_all = ["group", "delete_consumer_offsets"])]
+    pub partition: Option<i32>,
+    /// Where to start in the partition: earliest (-2, the default), latest (-1), latest-N for the last N records, or an
+    /// offset
+    #[arg(long, value_name = "OFFSET", requires = "partition", allow_hyphen_values = true)]
+    #[arg(conflicts_with = "from_beginning")]
+    pub offset: Option<Place>,
+    /// Without a group: exit at the current end of the log
+    #[arg(long)]
+    pub no_wait_at_logend: bool,
+    /// Print `next offset = N` before each record (to stderr if records are printed as JSON)
+    #[arg(long, requires = "partition")]
+    pub print_offsets: bool,
+}
+
+/// `--offset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place(pub StartAt);
+
+impl FromStr for Place {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let lower = text.trim().to_ascii_lowercase();
+        let before_end = lower.strip_prefix("latest").and_then(|rest| rest.trim().strip_prefix('-'));
+        let place = match (lower.as_str(), before_end.map(|count| count.trim().parse())) {
+            ("earliest", _) => StartAt::Earliest,
+            ("latest", _) => StartAt::Latest,
+            (_, Some(Ok(count))) => StartAt::BeforeEnd(count),
+            (offset, _) => match offset.parse() {
+                Ok(-2) => StartAt::Earliest,
+                Ok(-1) => StartAt::Latest,
+                Ok(offset) if offset >= 0 => StartAt::Offset(offset),
+                _ => return Err("must be earliest, latest, latest-N, or a non-negative offset".to_owned()),
+            },
+        };
+        Ok(Self(place))
+    }
 }

@@ -2,7 +2,6 @@
 //! configured.
 
 use std::io::{self, Write};
-use std::str::FromStr;
 use std::sync::Arc;
 
 use kafka_troupe::admin::{
@@ -11,7 +10,7 @@ use kafka_troupe::admin::{
 use kafka_troupe::proto::config::OffsetReset;
 use kafka_troupe::{ConsumeError, ConsumerConfig, Record, TopicPartition};
 
-use super::args::Args;
+use super::args::{Args, Place, SimpleArgs};
 use super::formatter::Formatter;
 use super::printing::{Printing, Source};
 use super::settings::Settings;
@@ -21,50 +20,6 @@ use crate::servers::Servers;
 
 /// Kafka's internal topics, which a filter excludes unless `exclude.internal.topics=false`.
 const INTERNAL: &[&str] = &["__consumer_offsets", "__transaction_state", "__share_group_state"];
-
-/// The flags for reading without a group.
-#[derive(clap::Args)]
-pub struct SimpleArgs {
-    /// Read only this partition of --topic, without a group
-    #[arg(long, value_name = "N", requires = "topic", conflicts_with_all = ["group", "delete_consumer_offsets"])]
-    pub partition: Option<i32>,
-    /// Where to start in the partition: earliest (-2, the default), latest (-1), latest-N for the last N records, or an
-    /// offset
-    #[arg(long, value_name = "OFFSET", requires = "partition", allow_hyphen_values = true)]
-    #[arg(conflicts_with = "from_beginning")]
-    pub offset: Option<Place>,
-    /// Without a group: exit at the current end of the log
-    #[arg(long)]
-    pub no_wait_at_logend: bool,
-    /// Print `next offset = N` before each record (to stderr if records are printed as JSON)
-    #[arg(long, requires = "partition")]
-    pub print_offsets: bool,
-}
-
-/// `--offset`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place(StartAt);
-
-impl FromStr for Place {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let lower = text.trim().to_ascii_lowercase();
-        let before_end = lower.strip_prefix("latest").and_then(|rest| rest.trim().strip_prefix('-'));
-        let place = match (lower.as_str(), before_end.map(|count| count.trim().parse())) {
-            ("earliest", _) => StartAt::Earliest,
-            ("latest", _) => StartAt::Latest,
-            (_, Some(Ok(count))) => StartAt::BeforeEnd(count),
-            (offset, _) => match offset.parse() {
-                Ok(-2) => StartAt::Earliest,
-                Ok(-1) => StartAt::Latest,
-                Ok(offset) if offset >= 0 => StartAt::Offset(offset),
-                _ => return Err("must be earliest, latest, latest-N, or a non-negative offset".to_owned()),
-            },
-        };
-        Ok(Self(place))
-    }
-}
 
 impl SimpleArgs {
     /// Whether the flags select a single partition.
