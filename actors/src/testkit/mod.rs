@@ -1,7 +1,7 @@
 //! ZooKeeper and brokers in memory, and a clock that stands: a whole group in one thread, for tests. Only with the
 //! feature `testkit`.
 //!
-//! The fakes pass the same conformance tests as the real servers (`tests/zk_port.rs`, `tests/broker_conformance`).
+//! The fakes pass the same conformance tests as the real servers (`tests/support/conformance`).
 //! What they are told to do (lose a connection, expire a session, move a leader) they do at once; how long answers take
 //! is the test's to say ([`Pace`]).
 
@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use brokers::{
-    Generation, MemoryBrokers, OffsetStored, OffsetsFault, RequestSeen, RequestWatch, Spoilt, StoredRecord,
+    Fate, Generation, MemoryBrokers, OffsetStored, OffsetsFault, RequestSeen, RequestWatch, ScriptedRequest,
+    Spoilt, StoredRecord,
 };
 use kafka_troupe_proto::config::ConsumerConfig;
 pub use zookeeper::{MemoryConnector, MemoryZooKeeper, Znode};

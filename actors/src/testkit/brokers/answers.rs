@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::connection::HungUp;
 use super::generation::{Generation, Reaction};
-use super::{MemoryBrokers, PORT, Partition, RequestSeen, State, host_of};
+use super::{Fate, MemoryBrokers, PORT, Partition, RequestSeen, State, host_of};
 
 /// An invalid or unsupported request, which closes the connection.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +35,7 @@ impl MemoryBrokers {
         broker: i32,
         mut request: Bytes,
         client: &HungUp,
+        fate: Fate,
     ) -> io::Result<Option<Bytes>> {
         let bytes = request.len();
         let failed = |why: String| io::Error::other(RequestFailed { bytes, why });
@@ -76,14 +77,14 @@ impl MemoryBrokers {
                 Err(error) => Err(error),
             },
             ApiKey::FindCoordinator => wire::FindCoordinatorRequest::decode(&mut request, version)
-                .and_then(|_| view.state().find_coordinator().encode(&mut out, version)),
+                .and_then(|_| view.state().find_coordinator(fate).encode(&mut out, version)),
             ApiKey::OffsetFetch => {
                 wire::OffsetFetchRequest::decode(&mut request, version).and_then(|request| {
-                    self.state().fetch_offsets(broker, request, version).encode(&mut out, version)
+                    self.state().fetch_offsets(broker, request, version, fate).encode(&mut out, version)
                 })
             }
             ApiKey::OffsetCommit => match wire::OffsetCommitRequest::decode(&mut request, version) {
-                Ok(request) => match self.commit_offsets(broker, request, client).await? {
+                Ok(request) => match self.commit_offsets(broker, request, client, fate).await? {
                     Some(answer) => answer.encode(&mut out, version),
                     None => return Ok(None),
                 },
@@ -130,7 +131,7 @@ fn is_flexible(api: i16, version: i16) -> bool {
     api == ApiKey::Metadata.code() && version >= 9
 }
 
-fn header(request: &mut Bytes) -> Result<wire::RequestHeader, impl std::fmt::Display + use<>> {
+pub(super) fn header(request: &mut Bytes) -> Result<wire::RequestHeader, impl std::fmt::Display + use<>> {
     let word = |at: usize| request.get(at..at + 2).map_or(0, |word| i16::from_be_bytes([word[0], word[1]]));
     let version = if is_flexible(word(0), word(2)) { 2 } else { 1 };
     wire::RequestHeader::decode(request, version)

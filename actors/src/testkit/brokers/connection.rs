@@ -9,7 +9,7 @@ use bytes::{BufMut, BytesMut};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
 
 use super::super::pause_until;
-use super::MemoryBrokers;
+use super::{Fate, MemoryBrokers};
 
 /// A shared flag that is set when the client disconnects or the connection is cut.
 #[derive(Clone, Default)]
@@ -31,13 +31,25 @@ impl Drop for HangUpOnDrop {
 }
 
 /// Responds until the client disconnects or sends an unsupported request.
-pub(super) async fn serve(brokers: MemoryBrokers, broker: i32, stream: DuplexStream) -> io::Result<()> {
+pub(super) async fn serve(
+    brokers: MemoryBrokers,
+    broker: i32,
+    id: u64,
+    stream: DuplexStream,
+) -> io::Result<()> {
     let (mut stream, connection) = (BufReader::new(stream), HangUpOnDrop(HungUp::default()));
     loop {
         let size = stream.read_u32().await?;
         let mut request = BytesMut::zeroed(size as usize);
         stream.read_exact(&mut request).await?;
-        let mut answer = pin!(brokers.answer(broker, request.freeze(), &connection.0));
+        let request = request.freeze();
+        let fate = match brokers.fate(broker, id, request.clone()) {
+            Fate::Close => return Ok(()),
+            Fate::Ignore => continue,
+            Fate::Raw(bytes) => return stream.write_all(bytes).await,
+            fate => fate,
+        };
+        let mut answer = pin!(brokers.answer(broker, request, &connection.0, fate));
         let body = tokio::select! {
             biased;
             body = &mut answer => body,
@@ -48,6 +60,9 @@ pub(super) async fn serve(brokers: MemoryBrokers, broker: i32, stream: DuplexStr
                 answer.await
             }
         };
+        if fate == Fate::LoseResponse {
+            return Ok(());
+        }
         let Some(body) = body? else { continue };
         let arrival = brokers.state().arrival();
         pause_until(arrival).await;
@@ -55,5 +70,8 @@ pub(super) async fn serve(brokers: MemoryBrokers, broker: i32, stream: DuplexStr
         answer.put_u32(u32::try_from(body.len()).map_err(io::Error::other)?);
         answer.put_slice(&body);
         stream.write_all(&answer).await?;
+        if fate == Fate::RespondAndClose {
+            return Ok(());
+        }
     }
 }

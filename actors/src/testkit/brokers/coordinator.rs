@@ -18,7 +18,7 @@ use super::super::pause_until;
 use super::answers::UNKNOWN_TOPIC_OR_PARTITION;
 use super::connection::HungUp;
 use super::generation::Generation;
-use super::{MemoryBrokers, PORT, State, host_of};
+use super::{Fate, MemoryBrokers, PORT, State, host_of};
 
 const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
 const COORDINATOR_NOT_AVAILABLE: i16 = 15;
@@ -139,24 +139,13 @@ impl MemoryBrokers {
         }
     }
 
-    fn execute(
-        &self,
-        broker: i32,
-        request: &wire::OffsetCommitRequest,
-        fault: Option<&OffsetsFault>,
-        late: bool,
-    ) -> wire::OffsetCommitResponse {
-        let (answer, stored) = self.state().commit_offsets(broker, request, fault, late);
-        self.store_offsets(stored);
-        answer
-    }
-
     /// Applies a commit and its fault, if any. `None` means that no response is sent.
     pub(super) async fn commit_offsets(
         &self,
         broker: i32,
         request: wire::OffsetCommitRequest,
         client: &HungUp,
+        fate: Fate,
     ) -> io::Result<Option<wire::OffsetCommitResponse>> {
         let fault = self.state().coordinator.next_fault(|fault| match fault {
             OffsetsFault::CommitRefused(partition, _) => names(&request, partition),
@@ -168,7 +157,10 @@ impl MemoryBrokers {
         let (brokers, client, refused) = (self.clone(), client.clone(), fault.clone());
         let executed = async move {
             pause_until(arrival + delay).await;
-            brokers.execute(broker, &request, refused.as_ref(), client.is())
+            let (answer, stored) =
+                brokers.state().commit_offsets(broker, &request, refused.as_ref(), fate, client.is());
+            brokers.store_offsets(stored);
+            answer
         };
         // a separate task, because disconnecting does not cancel a request
         let answer = tokio::spawn(executed).await.map_err(io::Error::other)?;
@@ -227,14 +219,18 @@ impl Coordinator {
 }
 
 impl State {
-    pub(super) fn find_coordinator(&self) -> wire::FindCoordinatorResponse {
+    pub(super) fn find_coordinator(&self, fate: Fate) -> wire::FindCoordinatorResponse {
         let found = wire::FindCoordinatorResponse::default();
-        match self.coordinator.broker {
-            Some(broker) => found
+        let broker = match fate {
+            Fate::Refuse(code) => Err(code),
+            _ => self.coordinator.broker.ok_or(COORDINATOR_NOT_AVAILABLE),
+        };
+        match broker {
+            Ok(broker) => found
                 .with_node_id(BrokerId(broker))
                 .with_host(StrBytes::from_string(host_of(broker)))
                 .with_port(PORT.into()),
-            None => found.with_error_code(COORDINATOR_NOT_AVAILABLE).with_node_id(BrokerId(-1)).with_port(-1),
+            Err(code) => found.with_error_code(code).with_node_id(BrokerId(-1)).with_port(-1),
         }
     }
 
@@ -249,6 +245,7 @@ impl State {
         broker: i32,
         request: &wire::OffsetCommitRequest,
         fault: Option<&OffsetsFault>,
+        fate: Fate,
         late: bool,
     ) -> (wire::OffsetCommitResponse, Vec<OffsetStored>) {
         use wire::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -264,7 +261,7 @@ impl State {
             let mut partitions = Vec::new();
             for asked in &topic.partitions {
                 let partition = TopicPartition::new(topic.name.as_str(), asked.partition_index);
-                let code = match (fault, refusal) {
+                let code = match (fault, refusal.or(fate.error_of(asked.partition_index))) {
                     _ if !takes_all && !self.exists(&topic.name, asked.partition_index) => {
                         UNKNOWN_TOPIC_OR_PARTITION
                     }
@@ -291,9 +288,13 @@ impl State {
         broker: i32,
         request: wire::OffsetFetchRequest,
         version: i16,
+        fate: Fate,
     ) -> wire::OffsetFetchResponse {
         use wire::offset_fetch_response::OffsetFetchResponseTopic;
-        let refusal = self.coordinator.refusal(broker);
+        let refusal = match fate {
+            Fate::RefuseGroup(code) => Some(code),
+            _ => self.coordinator.refusal(broker),
+        };
         if let Some(code) = refusal.filter(|_| version >= 2) {
             return wire::OffsetFetchResponse::default().with_error_code(code);
         }
@@ -301,8 +302,10 @@ impl State {
         let topics = request.topics.unwrap_or_else(|| self.coordinator.all_of(group));
         let topics = topics.into_iter().map(|topic| {
             let name = topic.name;
-            let indexes = topic.partition_indexes.into_iter();
-            let partitions = indexes.map(|index| self.coordinator.fetch_one(group, &name, index, refusal));
+            let indexes = topic.partition_indexes.into_iter().filter(|it| fate != Fate::OmitPartition(*it));
+            let partitions = indexes.map(|index| {
+                self.coordinator.fetch_one(group, &name, index, refusal.or(fate.error_of(index)))
+            });
             let partitions = partitions.collect();
             OffsetFetchResponseTopic::default().with_partitions(partitions).with_name(name)
         });

@@ -12,6 +12,7 @@ mod generation;
 mod handle;
 mod log;
 mod produce;
+mod script;
 mod sessions;
 mod stale;
 mod stored;
@@ -37,6 +38,7 @@ pub use coordinator::{OffsetStored, OffsetsFault};
 pub use generation::Generation;
 use log::Log;
 pub use log::Spoilt;
+pub use script::{Fate, ScriptedRequest};
 use sessions::Sessions;
 pub use stored::StoredRecord;
 use stored::{Members, Refused};
@@ -76,6 +78,7 @@ struct State {
     /// The cluster id that each broker reports, if any.
     cluster_ids: BTreeMap<i32, String>,
     watch: Option<RequestWatch>,
+    script: Option<script::Script>,
     sessions: Sessions,
     coordinator: Coordinator,
     refused: Refused,
@@ -347,7 +350,7 @@ impl MemoryBrokers {
         let broker = state.up().find(|id| host == host_of(*id) && port == PORT);
         let broker = broker.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused))?;
         let (ours, theirs) = tokio::io::duplex(WINDOW);
-        let task = tokio::spawn(connection::serve(self.clone(), broker, theirs)).abort_handle();
+        let task = tokio::spawn(connection::serve(self.clone(), broker, state.dials, theirs)).abort_handle();
         state.connections.retain(|connection| !connection.task.is_finished());
         state.connections.push(Connection { broker, client: client.to_owned(), task });
         Ok(ours)

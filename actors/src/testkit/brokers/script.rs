@@ -1,0 +1,84 @@
+//! Per-request fault injection for Troupe's own tests. Not part of the stable API.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::MemoryBrokers;
+
+pub(super) type Script = Arc<dyn Fn(&ScriptedRequest) -> Fate + Send + Sync>;
+
+/// A request that a broker has received but not yet handled.
+#[doc(hidden)]
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ScriptedRequest {
+    /// The id of the broker.
+    pub broker: i32,
+    /// Identifies the connection within the cluster.
+    pub connection: u64,
+    /// The API key.
+    pub api: i16,
+    /// The API version.
+    pub version: i16,
+    /// The request without its header.
+    pub body: Bytes,
+}
+
+/// What a broker does with a request.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Fate {
+    /// Handles the request normally.
+    Respond,
+    /// Responds, then closes the connection.
+    RespondAndClose,
+    /// Applies the request, but closes the connection before the response.
+    LoseResponse,
+    /// Closes the connection without applying the request.
+    Close,
+    /// Neither applies the request nor responds.
+    Ignore,
+    /// Sends these bytes without framing, then closes the connection.
+    Raw(&'static [u8]),
+    /// Fails a FindCoordinator request, or each partition of an OffsetCommit or OffsetFetch, with this error code.
+    Refuse(i16),
+    /// Fails one partition of an OffsetCommit or OffsetFetch with this error code.
+    RefusePartition(i32, i16),
+    /// Fails an OffsetFetch with this group-level error code.
+    RefuseGroup(i16),
+    /// Omits this partition from an OffsetFetch response.
+    OmitPartition(i32),
+}
+
+impl Fate {
+    pub(super) fn error_of(self, partition: i32) -> Option<i16> {
+        match self {
+            Self::Refuse(code) => Some(code),
+            Self::RefusePartition(refused, code) if refused == partition => Some(code),
+            _ => None,
+        }
+    }
+}
+
+impl MemoryBrokers {
+    /// Lets `script` decide the fate of each request. The script may call methods of these brokers.
+    #[doc(hidden)]
+    pub fn set_script(&self, script: impl Fn(&ScriptedRequest) -> Fate + Send + Sync + 'static) {
+        self.state().script = Some(Arc::new(script));
+    }
+
+    /// Returns the number of open connections.
+    #[doc(hidden)]
+    pub fn open_connections(&self) -> usize {
+        self.state().connections.iter().filter(|it| !it.task.is_finished()).count()
+    }
+
+    pub(super) fn fate(&self, broker: i32, connection: u64, mut body: Bytes) -> Fate {
+        let Some(script) = self.state().script.clone() else { return Fate::Respond };
+        let Ok(header) = super::answers::header(&mut body) else { return Fate::Close };
+        let (api, version) = (header.request_api_key, header.request_api_version);
+        script(&ScriptedRequest { broker, connection, api, version, body })
+    }
+}
