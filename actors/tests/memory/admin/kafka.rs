@@ -1,0 +1,51 @@
+//! Committing offsets to Kafka from outside a group.
+
+use kafka_troupe_actors::admin::KafkaAdmin;
+use kafka_troupe_proto::config::ServerAddress;
+
+use super::*;
+
+const OFFSET_COMMIT: i16 = 8;
+
+/// How long a broker takes to answer.
+const PACE: Duration = Duration::from_millis(10);
+
+/// Commits 5, loses the response, and stores `meanwhile`. Returns the final offset and the commit's result.
+async fn after_a_lost_answer(meanwhile: Option<i64>) -> (Option<i64>, Result<(), AdminError>) {
+    let brokers = MemoryBrokers::new(1);
+    brokers.create_topic("orders", 1);
+    brokers.create_topic("__consumer_offsets", 1);
+    brokers.store_offset("g", &key("orders", 0), 100);
+    let servers = vec![ServerAddress::new("broker-0", 9092)];
+    let admin = KafkaAdmin::connect(servers, brokers.options()).await.expect("it is up");
+    brokers.set_pace(Arc::new(|| PACE));
+    let (lossy, is_first) = (brokers.clone(), AtomicBool::new(true));
+    brokers.set_watch(Arc::new(move |request| {
+        if request.api == OFFSET_COMMIT && is_first.swap(false, Ordering::Relaxed) {
+            let lossy = lossy.clone();
+            tokio::spawn(async move {
+                sleep(PACE / 2).await;
+                lossy.cut("test");
+                // the commit in flight is applied by then
+                sleep(2 * PACE).await;
+                meanwhile.into_iter().for_each(|offset| lossy.store_offset("g", &key("orders", 0), offset));
+            });
+        }
+    }));
+    let committed = admin.commit("g", &[(key("orders", 0), 5)]).await;
+    let committed = committed.map(|reported| assert_eq!(reported[&key("orders", 0)], Ok(())));
+    (brokers.stored_offset("g", &key("orders", 0)), committed)
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn a_commit_with_a_lost_response_is_retried() {
+    assert!(matches!(after_a_lost_answer(None).await, (Some(5), Ok(()))));
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn a_retry_does_not_overwrite_a_newer_commit_of_a_member() {
+    let (stored, committed) = after_a_lost_answer(Some(200)).await;
+    let why = committed.expect_err("somebody else has committed").to_string();
+    assert!(why.contains("orders-0 meanwhile"), "{why}");
+    assert_eq!(stored, Some(200));
+}

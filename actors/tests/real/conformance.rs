@@ -1,0 +1,20 @@
+//! Real servers pass the conformance tests that define the in-memory ones.
+
+use super::*;
+use crate::support::conformance::{Brokers, conform, offsets, zookeeper};
+
+on_versions!(offset_storage_conforms: V0_8_2_2; V0_9_0_1 V1_1_1 V4_1_1);
+
+#[actix::test]
+async fn zookeeper_conforms() {
+    zookeeper::conform(&ZooKeeperAsync, &chroot().await).await;
+}
+
+#[actix::test]
+async fn brokers_conform() {
+    conform(&Brokers::Real(shared(KafkaVersion::V3_9_1))).await;
+}
+
+async fn offset_storage_conforms(version: KafkaVersion) {
+    offsets::conform(&Brokers::Real(&Cluster::start(version, 2).unwrap())).await;
+}

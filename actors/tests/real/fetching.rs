@@ -1,0 +1,112 @@
+//! Fetching from real brokers: version negotiation, restarts, upgrades and missing topics.
+
+use kafka_troupe_proto::config::OffsetReset::{Largest, Smallest};
+use kafka_troupe_proto::kafka::fetch::FetchRequest;
+use kafka_troupe_proto::kafka::metadata::MetadataRequest;
+
+use super::*;
+
+on_versions!(api_versions_are_negotiated_once: V0_8_2_2 V0_9_0_1 V0_10_2_2 V3_9_1; V0_11_0_3 V2_8_2 V4_1_1);
+on_versions!(a_leader_lookup_creates_no_topic: V3_9_1; V0_11_0_3 V2_8_2);
+on_versions!(a_deleted_topic_is_awaited_and_not_recreated: V0_8_2_2 V3_9_1; V0_10_2_2);
+on_versions!(fetching_survives_broker_restarts: V1_1_1; V3_9_1);
+on_versions!(fetching_survives_in_place_upgrades_from_0_8: V1_1_1; V3_9_1);
+
+/// Kafka 0.9 ignores ApiVersions. The first connection must not wait for the socket timeout, and the second not at all.
+async fn api_versions_are_negotiated_once(version: KafkaVersion) {
+    let (first_limit, fetch_version) = match version {
+        KafkaVersion::V0_8_2_2 => (5, 0),
+        KafkaVersion::V0_9_0_1 => (15, 0),
+        KafkaVersion::V0_10_2_2 => (5, 3),
+        KafkaVersion::V0_11_0_3 => (5, 5),
+        _ => (5, 11),
+    };
+    let cluster = shared(version);
+    cluster.create_topic("negotiated", 1, 1).unwrap();
+    let (broker, options) = (cluster.broker(0), cluster.options());
+    for limit in [first_limit, 5] {
+        let began = Instant::now();
+        let mut connection =
+            BrokerConnection::connect(broker.host(), broker.port(), options.clone()).await.unwrap();
+        connection.call(&MetadataRequest { topics: Some(vec!["negotiated".into()]) }).await.unwrap();
+        assert!(began.elapsed() < Duration::from_secs(limit), "{:?}", began.elapsed());
+        assert_eq!(connection.version_of::<FetchRequest>().unwrap(), fetch_version);
+    }
+}
+
+/// From 0.11, a request can forbid auto-creation. Older brokers are asked only for topics that ZooKeeper lists.
+async fn a_leader_lookup_creates_no_topic(version: KafkaVersion) {
+    let cluster = shared(version);
+    let fetching = Fetching::start(cluster, "absent", &[None, Some(0)], cluster.settings(Smallest)).await;
+    assert!(fetching.until_waiting(2, "").await.iter().all(|it| !it.failed));
+    assert!(cluster.client().topics().unwrap().iter().all(|topic| topic != "absent"));
+}
+
+async fn a_deleted_topic_is_awaited_and_not_recreated(version: KafkaVersion) {
+    let (cluster, topic) = (shared(version), "deleted");
+    cluster.create_topic(topic, 1, 1).unwrap();
+    cluster.produce(topic, numbered(1, 0..10)).unwrap();
+    let fetching = Fetching::start(cluster, topic, &[Some(7)], cluster.settings(Smallest)).await;
+    assert_eq!(fetching.take(3).await.len(), 3);
+    cluster.delete_topic(topic).unwrap();
+    for _ in 0..3 {
+        fetching.until_waiting(1, "topic metadata").await;
+        // forces another leader lookup
+        fetching.fetch();
+        assert!(!fetching.until_waiting(1, "").await[0].failed);
+    }
+    assert_eq!((fetching.claims[0].acked(), fetching.stored()[0]), (10, Some((7, 0))));
+    assert!(cluster.client().topics().unwrap().iter().all(|it| it != topic));
+}
+
+/// Produces these offsets to the four partitions of `t`, and expects each reader to receive them exactly once.
+async fn round(cluster: &Cluster, readers: &[Fetching], offsets: Range<i64>) {
+    cluster.wait_for_leaders("t").unwrap();
+    cluster.produce("t", numbered(4, offsets.clone())).unwrap();
+    for reader in readers {
+        reader.expect([(); 4].map(|()| offsets.clone())).await;
+        assert!(reader.claims.iter().all(|it| [it.fetched(), it.high_watermark()] == [offsets.end; 2]));
+        assert_eq!(reader.stored(), [Some((0, 0)); 4], "each position is stored once");
+    }
+}
+
+async fn fetching_survives_broker_restarts(version: KafkaVersion) {
+    let cluster = Cluster::start(version, 1).unwrap();
+    cluster.create_topic("t", 4, 1).unwrap();
+    let start = |fetchers| {
+        let mut settings = cluster.settings(Smallest);
+        settings.fetchers = fetchers;
+        Fetching::start(&cluster, "t", &[None; 4], settings)
+    };
+    let (readers, broker) = ([start(1).await, start(3).await], cluster.broker(0));
+    round(&cluster, &readers, 0..5_000).await;
+    broker.kill().unwrap();
+    join_all(readers.iter().map(|it| it.until_waiting(4, ""))).await;
+    broker.restart().unwrap();
+    round(&cluster, &readers, 5_000..6_000).await;
+    broker.restart_on_new_port().unwrap();
+    readers.iter().for_each(|it| it.manager.do_send(SetBrokers(cluster.addresses())));
+    round(&cluster, &readers, 6_000..7_000).await;
+    for (reader, count) in readers.iter().zip([1, 3]) {
+        let fetchers = reader.describe().await.brokers.into_iter();
+        let rows: Vec<_> = fetchers.map(|it| (it.address, it.connected, it.last_error.is_some())).collect();
+        assert_eq!(rows, vec![(broker.address(), true, true); count]);
+    }
+}
+
+async fn fetching_survives_in_place_upgrades_from_0_8(target: KafkaVersion) {
+    let cluster = Arc::new(Cluster::start(KafkaVersion::V0_8_2_2, 1).unwrap());
+    cluster.create_topic("t", 4, 1).unwrap();
+    let readers = [Fetching::start(&*cluster, "t", &[Some(0); 4], cluster.settings(Largest)).await];
+    round(&cluster, &readers, 0..100).await;
+    let steps = [(KafkaVersion::V1_1_1, 100..200), (KafkaVersion::V3_9_1, 200..300)];
+    for (version, offsets) in steps.into_iter().filter(|step| step.0 <= target) {
+        // first with the old protocol version, then with the new one, while the fetcher keeps running
+        for cluster in [cluster.clone(), cluster.clone()] {
+            tokio::task::spawn_blocking(move || cluster.broker(0).restart_as(version).unwrap())
+                .await
+                .unwrap();
+        }
+        round(&cluster, &readers, offsets).await;
+    }
+}

@@ -1,0 +1,61 @@
+//! The tests of the `servers` binary. A test starts servers of its own only to stop or reconfigure them.
+
+/// Runs `$test` once per server version. The versions after the semicolon belong to the long run.
+macro_rules! on_versions {
+    ($test:ident: $($version:ident)*; $($long:ident)*) => {
+        #[allow(non_snake_case, unused_imports, reason = "tests are named after either kind of version")]
+        mod $test {
+            mod version {
+                pub use troupe_cluster::{KafkaVersion::*, ZooKeeperVersion::*};
+            }
+            $(#[actix::test] async fn $version() { super::$test(version::$version).await })*
+            $(#[actix::test] #[ignore = "long run"] async fn $long() { super::$test(version::$long).await })*
+        }
+    };
+}
+
+mod admin;
+mod conformance;
+mod dead_letters;
+mod fetching;
+mod member;
+mod positions;
+mod session;
+
+use std::sync::OnceLock;
+
+use crate::support::*;
+
+/// Like [`Cluster::shared`], but with topic auto-creation, so that tests can show that we never trigger it.
+fn shared(version: KafkaVersion) -> &'static Cluster {
+    static ALL: [OnceLock<Cluster>; KafkaVersion::ALL.len()] =
+        [const { OnceLock::new() }; KafkaVersion::ALL.len()];
+    // the conformance test needs a broker that is not the leader
+    let cluster = Cluster::like_shared(version).brokers(if version == KafkaVersion::V3_9_1 { 2 } else { 1 });
+    let cluster = cluster.broker_property("auto.create.topics.enable", "true");
+    ALL[version as usize]
+        .get_or_init(|| cluster.broker_property("zookeeper.session.timeout.ms", "30000").start().unwrap())
+}
+
+/// Returns the connect string of a new, empty chroot in a shared ZooKeeper.
+async fn chroot() -> String {
+    static SERVER: OnceLock<Cluster> = OnceLock::new();
+    static COUNT: AtomicUsize = AtomicUsize::new(0);
+    let connect = SERVER.get_or_init(own_zookeeper).zookeeper_connect();
+    let path = format!("/test-{}", COUNT.fetch_add(1, Ordering::Relaxed));
+    let client = Client::open(&ZooKeeperAsync, &connect).await.client;
+    client.create(&path, Vec::new(), NodeMode::Persistent).await.unwrap();
+    client.end();
+    connect + &path
+}
+
+/// Records for these offsets of each partition, with the values `<partition>:<offset>`.
+fn numbered(partitions: i32, range: Range<i64>) -> impl Iterator<Item = ProduceRecord> {
+    range.flat_map(move |number| {
+        (0..partitions).map(move |partition| ProduceRecord {
+            partition: Some(partition),
+            key: None,
+            value: format!("{partition}:{number}").into_bytes(),
+        })
+    })
+}
