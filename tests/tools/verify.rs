@@ -172,7 +172,7 @@ fn a_stuck_invalid_or_missing_offset_fails_only_troupe() {
     by_hand.nodes.commit(by_hand.group, TOPIC, 1, 3);
     let (reason, old) = by_hand.found();
     is_about(&reason, "offset_stuck", 1, owner, &path);
-    assert!(reason["why"].as_str().unwrap().contains("1 behind") && old, "{reason}");
+    assert!(reason["why"].as_str().unwrap().contains("the lag is 1,") && old, "{reason}");
     by_hand.nodes.commit(by_hand.group, TOPIC, 1, 5);
     is_about(&by_hand.found().0, "offset_beyond_end", 1, owner, &path);
     by_hand.nodes.put(&path, "4 ");

@@ -16,7 +16,13 @@ struct Group {
 const COMMITTED: [i64; 2] = [4, 3];
 
 impl Group {
-    fn on(cluster: &'static Cluster, topic: &str) -> Self {
+    fn on(cluster: &'static Cluster, name: &str) -> Self {
+        topic(cluster, name, 2, 12);
+        Self::of_existing(cluster, name)
+    }
+
+    /// Like [`Self::on`], with two records per partition from each of the last three hours.
+    fn with_timestamps(cluster: &'static Cluster, topic: &str) -> Self {
         cluster.create_topic(topic, 2, 1).unwrap();
         let mut producer = cluster.java_producer(version_of(cluster), &[]).unwrap();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
@@ -28,6 +34,10 @@ impl Group {
                 .unwrap();
         }
         producer.flush().unwrap();
+        Self::of_existing(cluster, topic)
+    }
+
+    fn of_existing(cluster: &'static Cluster, topic: &str) -> Self {
         let group = Self { cluster, topic: topic.to_owned(), name: format!("group-of-{topic}") };
         group.delete_records_before(2);
         group.commit();
@@ -95,7 +105,7 @@ fn before_now(age: Duration) -> String {
 }
 
 fn every_target_matches_kafkas_tool(cluster: &'static Cluster) {
-    let group = Group::on(cluster, "reset-targets");
+    let group = Group::with_timestamps(cluster, "reset-targets");
     let before = before_now(HOUR + HOUR / 2);
     for (target, expected) in [
         (&["--to-earliest"][..], [2, 0]),
@@ -179,7 +189,7 @@ fn nothing_is_reset_if_any_new_offset_is_unknown(cluster: &'static Cluster) {
     let (old, ours) = (group.old(&shift), group.ours(&shift));
     assert!(format!("{old:?}").contains("no current committed offset"), "{old:#?}");
     assert_eq!((ours.code, group.committed()), (1, BTreeMap::from([(0, 4)])), "{ours:#?}");
-    assert!(ours.rows()[1]["note"].as_str().unwrap().contains("nothing is committed"), "{ours:#?}");
+    assert!(ours.rows()[1]["note"].as_str().unwrap().contains("no committed offset"), "{ours:#?}");
 
     // the log's end where nothing is committed, as by the old tool
     let current = ["--topic", &group.topic, "--to-current"];
