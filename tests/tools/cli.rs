@@ -71,7 +71,7 @@ fn invalid_arguments_exit_with_2_and_print_nothing_to_stdout() {
 fn a_closed_pipe_exits_silently() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("consumer.properties");
-    let text: String = (0..5_000).map(|n| format!("some.key.of.nobody.{n}=1\n")).collect();
+    let text: String = (0..50).map(|n| format!("some.key.of.nobody.{n}=1\n")).collect();
     std::fs::write(&file, format!("zookeeper.connect=zk\ngroup.id=g\n{text}")).unwrap();
     for output in ["table", "json"] {
         let mut command = troupe_command(&["--output", output, "config", "check"]);

@@ -130,7 +130,7 @@ fn an_unowned_partition_fails_both_tools() {
         (words[0].as_slice(), words.len()),
         (["TOPIC", "PARTITION", "MEMBER", "WHY", "PATH"].as_slice(), 2)
     );
-    assert_eq!(words[1], [TOPIC, "1", "-", "nobody", "owns", "it", by_hand.owner(1).as_str()]);
+    assert_eq!(words[1].join(" "), format!("{TOPIC} 1 - the partition has no owner {}", by_hand.owner(1)));
 }
 
 #[test]
