@@ -1,4 +1,4 @@
-//! The servers.
+//! The in-memory cluster.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
@@ -14,8 +14,10 @@ use super::TestGroup;
 use super::record::{TestRecord, partition_of};
 use crate::{Builder, ConsumerHandle, ConsumerSystem};
 
-/// ZooKeeper and brokers in memory, for members that are started on the same thread inside [`run`](super::run).
-/// Clones are the same cluster.
+const BOOTSTRAP_SERVER: &str = "broker-0:9092";
+
+/// In-memory ZooKeeper and Kafka brokers, for members that start inside [`run`](super::run). Clones share the same
+/// cluster.
 #[derive(Clone, Debug)]
 pub struct TestCluster(Arc<Servers>);
 
@@ -23,9 +25,10 @@ pub struct TestCluster(Arc<Servers>);
 struct Servers {
     zookeeper: MemoryZooKeeper,
     brokers: MemoryBrokers,
-    /// Records that were produced without key and partition.
+    is_kraft: bool,
+    /// The round-robin counter for records without a key or partition.
     turn: AtomicUsize,
-    /// Members without a `consumer.id` of their own.
+    /// Counts builders, to name members that have no `consumer.id`.
     members: AtomicU32,
 }
 
@@ -36,25 +39,37 @@ impl Default for TestCluster {
 }
 
 impl TestCluster {
-    /// One broker, without topics.
+    /// Creates a cluster with one broker and no topics.
     pub fn new() -> Self {
         Self::with_brokers(1)
     }
 
-    /// Brokers `0..count`, without topics.
+    /// Creates a cluster with brokers `0..count` and no topics.
     pub fn with_brokers(count: i32) -> Self {
-        let (zookeeper, brokers) = (MemoryZooKeeper::default(), MemoryBrokers::new(count));
-        brokers.register(&zookeeper);
-        Self(Arc::new(Servers { zookeeper, brokers, turn: AtomicUsize::new(0), members: AtomicU32::new(0) }))
+        Self::create(count, false)
     }
 
-    /// With this topic, as [`create_topic`](Self::create_topic) makes it.
+    /// Creates brokers `0..count` that do not register in ZooKeeper, like those of a KRaft cluster. Members need
+    /// `bootstrap.servers` to find them, which [`config`](Self::config) sets.
+    pub fn kraft(count: i32) -> Self {
+        Self::create(count, true)
+    }
+
+    fn create(count: i32, is_kraft: bool) -> Self {
+        let (zookeeper, brokers) = (MemoryZooKeeper::default(), MemoryBrokers::new(count));
+        if !is_kraft {
+            brokers.register(&zookeeper);
+        }
+        Self(Arc::new(Servers { zookeeper, brokers, is_kraft, turn: 0.into(), members: 0.into() }))
+    }
+
+    /// Creates a topic and returns the cluster, for chaining.
     pub fn topic(self, name: &str, partitions: usize) -> Self {
         self.create_topic(name, partitions);
         self
     }
 
-    /// Creates a topic, or lets one grow to so many partitions.
+    /// Creates a topic, or grows an existing one to this number of partitions.
     pub fn create_topic(&self, name: &str, partitions: usize) {
         self.0.brokers.create_topic(name, partitions);
     }
@@ -64,21 +79,22 @@ impl TestCluster {
         self.0.brokers.delete_topic(name);
     }
 
-    /// The beginning of a configuration, if the application's own is not to be tested: a member of `group` that begins
-    /// where the topics begin (`auto.offset.reset=smallest`; the default is their end).
+    /// Returns a minimal configuration for a member of `group`. It sets `auto.offset.reset=smallest`, so the member
+    /// also receives records that were produced before it started.
     pub fn config(&self, group: &str) -> ConsumerConfigBuilder {
-        ConsumerConfig::builder()
+        let config = ConsumerConfig::builder()
             .zookeeper_connect("zookeeper:2181")
             .group_id(group)
-            .property("auto.offset.reset", "smallest")
+            .property("auto.offset.reset", "smallest");
+        if self.0.is_kraft { config.bootstrap_servers(BOOTSTRAP_SERVER) } else { config }
     }
 
-    /// The beginning of a member that joins here, whatever servers its configuration names: give it the application's
-    /// subscriptions and start it. Without a `consumer.id` it is called `member-1` and so on, in the order in which
-    /// they were built; that is the order in which partitions are shared out.
+    /// Returns a builder for a member that connects to this cluster instead of the servers in `config`. Members without
+    /// a `consumer.id` are named `member-1`, `member-2` and so on. Partitions are assigned in the lexicographic order
+    /// of the names.
     pub fn builder(&self, mut config: ConsumerConfig) -> Builder {
-        let here = self.config("here").property("bootstrap.servers", "broker-0:9092").build();
-        let here = here.expect("a configuration that is always the same");
+        let here = self.config("here").property("bootstrap.servers", BOOTSTRAP_SERVER).build();
+        let here = here.expect("this fixed configuration is valid");
         config.zookeeper_connect = here.zookeeper_connect;
         if !config.bootstrap_servers.is_empty() {
             config.bootstrap_servers = here.bootstrap_servers;
@@ -90,10 +106,10 @@ impl TestCluster {
             .in_memory(self.0.brokers.clone())
     }
 
-    /// Appends a record to a topic; gives its partition and offset.
+    /// Appends a record to a topic and returns its partition and offset.
     ///
     /// # Panics
-    /// If there is no such topic or partition.
+    /// Panics if the topic or partition does not exist.
     #[track_caller]
     pub fn produce(&self, topic: &str, record: impl Into<TestRecord>) -> (i32, i64) {
         let record = record.into();
@@ -109,7 +125,7 @@ impl TestCluster {
         };
         match self.0.brokers.append_record(&TopicPartition::new(topic, partition), &new) {
             Some(offset) => (partition, offset),
-            None => panic!("topic {topic} has {count} partitions, there is none of number {partition}"),
+            None => panic!("topic {topic} has no partition {partition}: use one in 0..{count}"),
         }
     }
 
@@ -120,10 +136,10 @@ impl TestCluster {
         }
     }
 
-    /// All that a topic holds, by partition and in order: what was produced here, and dead letters.
+    /// Returns all records of a topic, including dead letters, ordered by partition and offset.
     ///
     /// # Panics
-    /// If there is no such topic, or a record in it was damaged.
+    /// Panics if the topic does not exist or contains a damaged record.
     #[track_caller]
     pub fn records(&self, topic: &str) -> Vec<StoredRecord> {
         let read = |partition: &TopicPartition| match self.0.brokers.records(partition) {
@@ -133,32 +149,32 @@ impl TestCluster {
         self.partitions(topic).iter().flat_map(read).collect()
     }
 
-    /// What a consumer group is at.
+    /// Returns a live view of a consumer group.
     pub fn group(&self, group: &str) -> TestGroup {
         TestGroup::new(self.clone(), group)
     }
 
-    /// Takes a broker down: others that are up lead its partitions from now on; without any, nobody does.
+    /// Stops a broker. Its partitions move to running brokers, or have no leader if none is left.
     pub fn stop_broker(&self, id: i32) {
         self.0.brokers.stop(id);
         self.0.brokers.elect();
     }
 
-    /// Brings a broker up again, to lead what nobody leads.
+    /// Starts a broker and elects leaders for the partitions that have none.
     pub fn start_broker(&self, id: i32) {
         self.0.brokers.start(id);
         self.0.brokers.elect();
     }
 
-    /// The next `times` fetches of a partition are answered with this error.
+    /// Fails the next `times` fetches of a partition with `error`.
     pub fn fail_fetches(&self, topic: &str, partition: i32, error: ErrorCode, times: u32) {
         self.0.brokers.refuse_fetches(&TopicPartition::new(topic, partition), error, times);
     }
 
-    /// Ends a member's ZooKeeper session, which loses it all its partitions; it joins again by itself.
+    /// Expires a member's ZooKeeper session. The member loses its partitions and then rejoins the group.
     ///
     /// # Panics
-    /// If it is not registered here.
+    /// Panics if the member has shut down or is not registered in this cluster.
     #[track_caller]
     pub fn expire_session(&self, member: &ConsumerHandle) -> impl Future<Output = ()> {
         let asked_at = std::panic::Location::caller();
@@ -172,12 +188,12 @@ impl TestCluster {
         }
     }
 
-    /// Beneath: the ensemble, with all that can happen to sessions and nodes.
+    /// Returns the underlying ZooKeeper, for direct control of sessions and nodes.
     pub fn zookeeper(&self) -> &MemoryZooKeeper {
         &self.0.zookeeper
     }
 
-    /// Beneath: the brokers, with all that can happen to connections, logs and stored offsets.
+    /// Returns the underlying brokers, for direct control of connections, logs and stored offsets.
     pub fn brokers(&self) -> &MemoryBrokers {
         &self.0.brokers
     }

@@ -1,4 +1,4 @@
-//! One consumer group.
+//! Inspecting and waiting for a consumer group.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use kafka_troupe_proto::zk::paths::GroupPaths;
 use super::TestCluster;
 use super::waiting::{PATIENCE, wait};
 
-/// What a group is at, as its servers and its members know it: see [`TestCluster::group`].
+/// A live view of a consumer group's members, owners and offsets, returned by [`TestCluster::group`].
 #[derive(Clone, Debug)]
 pub struct TestGroup {
     cluster: TestCluster,
@@ -22,63 +22,61 @@ impl TestGroup {
         Self { cluster, name: name.to_owned(), paths: GroupPaths::new(name) }
     }
 
-    /// Its members, by the names under which they are registered, in order.
+    /// Returns the sorted ids of the registered members, such as `billing_member-1`.
     pub fn members(&self) -> Vec<String> {
         self.cluster.zookeeper().children(&self.paths.ids())
     }
 
-    /// The consumer thread that owns a partition: a member's name, `-`, and the number of the stream.
+    /// Returns the consumer thread that owns a partition, as `<member id>-<stream number>`.
     pub fn owner(&self, topic: &str, partition: i32) -> Option<String> {
         self.text(&self.paths.owner(&TopicPartition::new(topic, partition)))
     }
 
-    /// What is committed of a partition: the next offset to consume. The larger of ZooKeeper's and Kafka's.
+    /// Returns a partition's committed offset (the next one to consume): the larger of ZooKeeper's and Kafka's.
     pub fn committed(&self, topic: &str, partition: i32) -> Option<i64> {
         let partition = TopicPartition::new(topic, partition);
         let in_zookeeper = self.text(&self.paths.offset(&partition)).and_then(|text| text.parse().ok());
         in_zookeeper.max(self.cluster.brokers().stored_offset(&self.name, &partition))
     }
 
-    /// Commits an offset in ZooKeeper, as if an earlier member had: before the group starts.
+    /// Stores an offset in ZooKeeper, as if an earlier member had committed it. Call this before the group starts.
     pub fn commit(&self, topic: &str, partition: i32, offset: i64) {
         let node = self.paths.offset(&TopicPartition::new(topic, partition));
         self.cluster.zookeeper().put(&node, offset.to_string().as_bytes());
     }
 
-    /// How many records of a topic are not handled yet.
+    /// Returns how many records of a topic are not yet acknowledged.
     ///
     /// # Panics
-    /// If there is no such topic.
+    /// Panics if the topic does not exist.
     #[track_caller]
     pub fn lag(&self, topic: &str) -> i64 {
         self.positions(topic).iter().map(Position::lag).sum()
     }
 
-    /// Waits until each partition of a topic is owned by a member and has a position: records that are produced now
-    /// reach it. For at most five minutes of the clock that stands.
+    /// Waits until every partition of a topic has an owner and a start offset, so that records produced afterwards are
+    /// delivered whatever `auto.offset.reset` says.
     ///
     /// # Panics
-    /// With what is missing, if it is never so.
+    /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
     #[track_caller]
     pub fn until_owned(&self, topic: &str) -> impl Future<Output = ()> + use<> {
         self.until(topic, |it| it.handled.is_some() && it.thread.is_some())
     }
 
-    /// Waits until all that a topic holds is handled, or passed over by a failure policy. For at most five minutes of
-    /// the clock that stands.
+    /// Waits until every record of a topic is handled, skipped or dead-lettered.
     ///
     /// # Panics
-    /// With what is missing, if it is never so.
+    /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
     #[track_caller]
     pub fn until_handled(&self, topic: &str) -> impl Future<Output = ()> + use<> {
         self.until(topic, |it| it.lag() == 0)
     }
 
-    /// Waits until all that a topic holds is handled and committed. For at most five minutes of the clock that stands:
-    /// by the defaults members commit every minute.
+    /// Waits until every partition of a topic is committed up to its end. By default, members commit once a minute.
     ///
     /// # Panics
-    /// With what is missing, if it is never so.
+    /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
     #[track_caller]
     pub fn until_committed(&self, topic: &str) -> impl Future<Output = ()> + use<> {
         self.until(topic, |it| it.start == it.end || it.committed >= Some(it.end))
@@ -87,12 +85,12 @@ impl TestGroup {
     #[track_caller]
     fn until(&self, topic: &str, holds: fn(&Position) -> bool) -> impl Future<Output = ()> + use<> {
         let (group, topic) = (self.clone(), topic.to_owned());
-        // so that it is told where it was asked
+        // an unknown topic panics here, where the caller's location is known
         group.cluster.partitions(&topic);
         wait(PATIENCE, move || {
             let mut missing = String::new();
             for it in group.positions(&topic).iter().filter(|it| !holds(it)) {
-                // a string takes all
+                // writing to a string cannot fail
                 let _ = write!(missing, "\n  {}", it.describe());
             }
             if missing.is_empty() { Ok(()) } else { Err(format!("group {}:{missing}", group.name)) }
@@ -113,7 +111,10 @@ impl TestGroup {
                 committed,
                 handled: its().map(|it| it.acked()).filter(|acked| *acked >= 0).max(),
                 thread: its().next_back().map(|it| it.thread.to_string()),
-                halted: its().flat_map(|it| it.halts()).map(|(reason, halt)| told(reason, &halt)).collect(),
+                halted: its()
+                    .flat_map(|it| it.halts())
+                    .map(|(reason, halt)| describe_halt(reason, &halt))
+                    .collect(),
                 partition,
             }
         };
@@ -125,27 +126,27 @@ impl TestGroup {
     }
 }
 
-/// How far a group is with one partition.
+/// A group's progress in one partition.
 struct Position {
     partition: TopicPartition,
-    /// What it holds, up to the next offset.
+    /// The log holds the offsets `start..end`.
     start: i64,
     end: i64,
-    /// By its owner.
+    /// The offset up to which the owner has acknowledged.
     handled: Option<i64>,
     committed: Option<i64>,
     thread: Option<String>,
-    /// Why its owner hands nothing over.
+    /// Why the owner delivers no records.
     halted: Vec<String>,
 }
 
-fn told(reason: HaltReason, halt: &Halt) -> String {
+fn describe_halt(reason: HaltReason, halt: &Halt) -> String {
     format!(", {}: {}", reason.as_str(), halt.why)
 }
 
 impl Position {
     fn lag(&self) -> i64 {
-        // without an owner, what is committed is where the next one begins
+        // the next owner starts at the committed offset
         let from = self.handled.or(self.committed).unwrap_or(self.start);
         (self.end - from.max(self.start)).max(0)
     }

@@ -1,17 +1,16 @@
-//! Your application, handlers and all, in its own `cargo test`: no servers, no waiting, and what seldom happens made to
-//! happen. Only with the feature `testkit`.
+//! Tests your application and its handlers under `cargo test`, with in-memory servers, a paused clock and injected
+//! failures. Requires the `testkit` feature.
 //!
 //! ```toml
 //! [dev-dependencies]
 //! kafka-troupe = { version = "0.1", features = ["testkit"] }
 //! ```
 //!
-//! # In five minutes
+//! # Example
 //!
-//! Give the application one seam: a function that adds its subscriptions to a [`Builder`](crate::Builder). `main` calls
-//! it with [`ConsumerSystem::builder(config)`](crate::ConsumerSystem::builder), a test with
-//! [`TestCluster::builder`]`(config)`, where `config` may be the application's own: the servers that it names are
-//! replaced.
+//! Put the application's subscriptions in a function that takes a [`Builder`](crate::Builder). `main` passes it
+//! [`ConsumerSystem::builder(config)`](crate::ConsumerSystem::builder), and a test passes [`TestCluster::builder`].
+//! The test may use the production configuration, because the server addresses are replaced.
 //!
 //! ```
 //! # mod app {
@@ -21,7 +20,7 @@
 //! use kafka_troupe::{Builder, HandlerResult, Record};
 //!
 //! pub struct Orders {
-//!     pub booked: Arc<Mutex<Vec<String>>>, // for a database
+//!     pub booked: Arc<Mutex<Vec<String>>>, // stands in for a database
 //! }
 //!
 //! impl Actor for Orders {
@@ -67,50 +66,49 @@
 //! # an_order_is_booked_once_although_the_session_expires();
 //! ```
 //!
-//! # What to make happen
+//! # Causing events
 //!
-//! | what | how |
+//! | Event | How |
 //! |---|---|
-//! | records | [`TestCluster::produce`]: a text, bytes, or a [`TestRecord`] with key, headers, partition, time |
-//! | a rebalance | start another member by [`TestCluster::builder`]; [`shutdown`](crate::ConsumerHandle::shutdown) it |
+//! | records | [`TestCluster::produce`]: text, bytes, or a [`TestRecord`] with key, headers, partition, time |
+//! | a rebalance | start another member with [`TestCluster::builder`]; [`shutdown`](crate::ConsumerHandle::shutdown) it |
 //! | a session expires | [`TestCluster::expire_session`] |
-//! | a handler fails | have the application's fakes fail; the failure policy is its subscription's |
+//! | a handler fails | make a fake dependency fail; the subscription's failure policy applies |
 //! | a broker is lost and returns | [`TestCluster::stop_broker`], [`TestCluster::start_broker`] |
 //! | fetches fail | [`TestCluster::fail_fetches`] |
 //! | offsets of an earlier run | [`TestGroup::commit`], before the start |
-//! | topics come, grow and go | [`TestCluster::create_topic`], [`TestCluster::delete_topic`] |
-//! | all else that the fakes can do | [`TestCluster::zookeeper`], [`TestCluster::brokers`] |
+//! | a topic is created, grown or deleted | [`TestCluster::create_topic`], [`TestCluster::delete_topic`] |
+//! | other server faults | [`TestCluster::zookeeper`], [`TestCluster::brokers`] |
 //!
-//! # What to expect
+//! # Checking results
 //!
-//! | what | how |
+//! | Condition or value | How |
 //! |---|---|
-//! | what was produced is handled, or passed over by a failure policy | [`TestGroup::until_handled`] |
-//! | it is committed as well | [`TestGroup::until_committed`] |
+//! | every record is handled, skipped or dead-lettered | [`TestGroup::until_handled`] |
+//! | every record is committed | [`TestGroup::until_committed`] |
 //! | the partitions have owners and positions | [`TestGroup::until_owned`] |
-//! | anything of your own | [`until`] |
-//! | who owns what, what is committed, the lag | [`TestGroup::owner`], [`TestGroup::committed`], [`TestGroup::lag`] |
-//! | what is in a topic; dead letters in it | [`TestCluster::records`], [`StoredRecord::dead_letter`] |
+//! | any other condition | [`until`], [`until_async`] |
+//! | owners, committed offsets, lag | [`TestGroup::owner`], [`TestGroup::committed`], [`TestGroup::lag`] |
+//! | a topic's records and dead letters | [`TestCluster::records`], [`StoredRecord::dead_letter`] |
 //! | health, errors, restarts | [`ConsumerHandle::metrics`](crate::ConsumerHandle::metrics) |
 //!
 //! # The clock
 //!
-//! [`run`] is one thread with a clock that stands while anything can run, and jumps to the next timer when nothing can.
-//! So backoffs, session timeouts and commit intervals pass at once, in order, and the same on each machine: a test of
-//! an hour takes milliseconds, `tokio::time::sleep` is how to let time pass, and what waits in vain fails after five
-//! minutes that nobody sits through. What follows:
+//! [`run`] uses one thread and a paused clock, which jumps to the next timer whenever all tasks are idle. Backoffs,
+//! session timeouts and commit intervals therefore elapse in order and without real waiting. Use `tokio::time::sleep`
+//! to advance the clock. A wait that is never satisfied panics after five simulated minutes.
 //!
-//! - No sockets, and no other threads: a handler's database must be a fake. (The clock does stand still for
-//!   `tokio::task::spawn_blocking`.) A thread that blocks, blocks all.
-//! - A handler that panics is made anew and its record comes again, as in earnest: an `assert!` in it fails no test.
-//!   Have handlers note what they do, and assert in the test.
-//! - `auto.offset.reset` is `largest` by default: what is produced before [`TestGroup::until_owned`] is then passed
-//!   over. [`TestCluster::config`] sets `smallest`.
+//! - Sockets and other threads are not supported, so a handler's database must be a fake. The clock does wait for
+//!   `tokio::task::spawn_blocking`. A blocking call blocks every member.
+//! - As in production, a handler that panics is restarted and its record is retried, so an `assert!` in a handler does
+//!   not fail the test. Record what the handler does, and assert in the test.
+//! - `auto.offset.reset` defaults to `largest`, which can skip records produced before [`TestGroup::until_owned`]
+//!   returns. [`TestCluster::config`] sets `smallest`.
 //!
-//! The fakes pass the same conformance tests as the real servers; what is between them and your handler is no fake but
-//! Troupe as it runs in production. `tests/testkit.rs` in the repository tests an application with retries, dead letters
-//! and a rebalance listener. Brokers are of the latest generation; older ones:
-//! [`MemoryBrokers::set_generation`].
+//! Only the servers are fakes, and they pass the same conformance tests as real ones. Use
+//! [`MemoryBrokers::set_generation`] to imitate a particular Kafka version, and [`TestCluster::kraft`] for brokers
+//! without ZooKeeper. `tests/in_memory/testkit.rs` in the repository tests a sample application with retries, dead
+//! letters and a rebalance listener.
 
 mod cluster;
 mod group;
@@ -123,4 +121,4 @@ pub use kafka_troupe_actors::testkit::clock::on_paused_clock as run;
 pub use kafka_troupe_actors::testkit::{Generation, MemoryBrokers, MemoryZooKeeper, StoredRecord};
 pub use kafka_troupe_proto::kafka::error_code::ErrorCode;
 pub use record::TestRecord;
-pub use waiting::until;
+pub use waiting::{until, until_async};

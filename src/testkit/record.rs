@@ -1,6 +1,6 @@
-//! What a test produces.
+//! Records that a test produces.
 
-/// A record to produce: a value, and what else is set.
+/// A record for [`TestCluster::produce`](super::TestCluster::produce).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TestRecord {
     pub(super) partition: Option<i32>,
@@ -11,35 +11,35 @@ pub struct TestRecord {
 }
 
 impl TestRecord {
-    /// A record with this value, without a key.
+    /// Creates a record with this value and no key.
     pub fn value(value: impl Into<Vec<u8>>) -> Self {
         Self { value: Some(value.into()), ..Self::default() }
     }
 
-    /// A record with this key and no value, which deletes the key where topics are compacted.
+    /// Creates a record with this key and no value, which marks the key as deleted in a compacted topic.
     pub fn tombstone(key: impl Into<Vec<u8>>) -> Self {
         Self { key: Some(key.into()), ..Self::default() }
     }
 
-    /// With a key. It chooses the partition as Kafka's producer does, unless one is given.
+    /// Sets the key. Unless a partition is set, the key selects it as in Kafka's Java producer.
     pub fn key(mut self, key: impl Into<Vec<u8>>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// To this partition; otherwise it goes by the key, and without one to each in turn.
+    /// Sets the partition. By default the key selects it, and records without a key are distributed round-robin.
     pub fn partition(mut self, partition: i32) -> Self {
         self.partition = Some(partition);
         self
     }
 
-    /// With one more header.
+    /// Adds a header.
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Vec<u8>>) -> Self {
         self.headers.push((name.into(), value.into()));
         self
     }
 
-    /// Its time, in milliseconds since 1970; 0 if it is not set.
+    /// Sets the timestamp, in milliseconds since the Unix epoch. The default is 0.
     pub fn timestamp(mut self, milliseconds: i64) -> Self {
         self.timestamp = milliseconds;
         self

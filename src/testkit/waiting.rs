@@ -1,27 +1,43 @@
-//! Waiting on a clock that stands.
+//! Waiting for conditions on the paused clock.
 
 use std::fmt::Display;
 use std::panic::Location;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-/// How long is waited for, on a clock that costs nothing: longer than any interval of the defaults.
+/// Longer than any interval of the default configuration.
 pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(10);
 
-/// Waits until something holds, for at most five minutes of the clock that stands, such as what a handler has done:
-/// looks every 10 ms.
+/// Waits until `holds` returns true, checking every 10 ms of the paused clock.
 ///
 /// # Panics
-/// With the place of the call and `what`, if it never does.
+/// Panics after five minutes of the paused clock, with `what` and the caller's location.
 #[track_caller]
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) -> impl Future<Output = ()> {
     let what = what.to_owned();
     wait(PATIENCE, move || if holds() { Ok(()) } else { Err(what.clone()) })
 }
 
-/// Waits until nothing is missing.
+/// Waits like [`until`] for a condition that has to await, such as a member's [health](crate::ConsumerHandle::health).
+///
+/// # Panics
+/// Panics after five minutes of the paused clock, even if `holds` hangs, with `what` and the caller's location.
+#[track_caller]
+pub fn until_async(what: &str, mut holds: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
+    let asked_at = Location::caller();
+    async move {
+        let poll = async {
+            while !holds().await {
+                sleep(POLL).await;
+            }
+        };
+        assert!(timeout(PATIENCE, poll).await.is_ok(), "{asked_at}: not within {PATIENCE:?}: {what}");
+    }
+}
+
+/// Polls until `look` succeeds, and panics with its last error after `patience`.
 #[track_caller]
 pub(super) fn wait<M: Display>(
     patience: Duration,

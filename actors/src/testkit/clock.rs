@@ -1,16 +1,16 @@
-//! A clock that stands, which leases follow.
+//! A paused clock that timers and leases follow.
 
 use actix::System;
 
 use crate::base::clock::paused::FollowTokio;
 
-/// Runs `work` to its end in this thread, as an actix system of its own, on a clock of tokio's that stands while
-/// anything can run. Leases follow that clock. There are no sockets.
+/// Runs `work` to completion on this thread, in a new actix system with tokio's clock paused. The clock jumps to the
+/// next timer whenever all tasks are idle, and leases follow it. The runtime does not support sockets.
 pub fn on_paused_clock<T>(work: impl Future<Output = T>) -> T {
     let system = System::with_tokio_rt(|| {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build();
-        runtime.expect("a runtime without sockets asks the machine for nothing")
+        runtime.expect("a runtime without I/O needs no system resources")
     });
     system.block_on(async {
         let _clock = FollowTokio::start();

@@ -1,4 +1,4 @@
-//! The client port over the ensemble in memory.
+//! The client port's implementation for the in-memory ensemble.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::clients::zookeeper::port::{
 };
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
-/// Opens sessions of the ensemble in memory, known there by a name.
+/// Opens named sessions on a [`MemoryZooKeeper`].
 #[derive(Clone)]
 pub struct MemoryConnector {
     ensemble: MemoryZooKeeper,
@@ -77,7 +77,7 @@ struct MemoryClient {
 }
 
 impl MemoryClient {
-    /// Sends one operation, on the full path, and waits for its answer.
+    /// Sends one operation and waits for its response. `work` receives the path including the chroot.
     fn ask<T: Send + 'static>(
         &self,
         call: ZkCall,
@@ -113,7 +113,7 @@ impl MemoryClient {
         self.ask(call, true, move |state, full| work(state, full, its))
     }
 
-    /// Reads what the session's server has; `Watch` says what is armed with it.
+    /// Reads from the session's server, and calls `watch` to set a watch if the read succeeds.
     fn read<T: Send + 'static>(
         &self,
         operation: &'static str,
@@ -159,7 +159,7 @@ fn send<T: Send + 'static>(
     };
     let request =
         Request { arrives: state.arrival(), connection: session.connection, writes, run: Box::new(run) };
-    // an error: its tasks have ended with the session, and so does the answer
+    // if the session has ended, this drops the reply channel, which the caller notices
     let _ = session.requests.send(request);
     Ok(answer)
 }

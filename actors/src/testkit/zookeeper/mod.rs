@@ -1,10 +1,9 @@
-//! A ZooKeeper in memory behind the client port.
+//! An in-memory ZooKeeper that implements the client port.
 //!
-//! Each session talks to a server over a connection that keeps order: requests are served one after the other, and a
-//! watch fires before the answer that shows what it tells of. A test can take the connection away, and put the server
-//! behind ([`lag`](MemoryZooKeeper::lag)) or apart from ([`cut_off`](MemoryZooKeeper::cut_off)) its leader, as a
-//! follower may be. A session that the leader has not heard of for its timeout expires, and its client learns of that
-//! when it is connected again.
+//! Each session has an ordered connection to one server: requests are served in sequence, and a watch fires before any
+//! response that shows the change. A test can drop the connection, make the server [`lag`](MemoryZooKeeper::lag) behind
+//! the leader, or [`cut_off`](MemoryZooKeeper::cut_off) the server from the leader. A session expires when the leader
+//! has not heard from it for its timeout, and the client learns this when it reconnects.
 
 mod client;
 mod session;
@@ -26,16 +25,15 @@ use super::Pace;
 use crate::clients::zookeeper::ZkCall;
 use crate::clients::zookeeper::port::{NodeChange, ZkEvent};
 
-/// The ensemble; clones are the same one.
+/// An in-memory ZooKeeper ensemble. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct MemoryZooKeeper(Arc<Mutex<Ensemble>>);
 
-/// Sees each change of a node, with what it holds now; must not call back.
 type Observer = Arc<dyn Fn(&str, Option<&Znode>) + Send + Sync>;
 
 #[derive(Default)]
 struct Ensemble {
-    /// As the leader has it.
+    /// The leader's nodes.
     tree: Tree,
     sessions: BTreeMap<i64, Session>,
     last_id: i64,
@@ -48,27 +46,28 @@ impl MemoryZooKeeper {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A connector whose sessions are known by `name`.
+    /// Returns a connector whose sessions [`sessions_of`](Self::sessions_of) finds under `name`.
     pub fn connector(&self, name: &str) -> MemoryConnector {
         MemoryConnector::new(self.clone(), name)
     }
 
-    /// Has each request and each answer take its time.
+    /// Sets the latency of each request and each response.
     pub fn set_pace(&self, pace: Pace) {
         self.state().pace = Some(pace);
     }
 
-    /// Shows every change of a node to `observer`, in order.
+    /// Calls `observer` with the path and new state of each changed node, in order, replacing any earlier observer. The
+    /// observer runs under a lock and must not call this ensemble.
     pub fn observe(&self, observer: impl Fn(&str, Option<&Znode>) + Send + Sync + 'static) {
         self.state().observer = Some(Arc::new(observer));
     }
 
-    /// The ids of the sessions that live, oldest first.
+    /// Returns the ids of the live sessions, oldest first.
     pub fn sessions(&self) -> Vec<i64> {
         self.living(|_| true)
     }
 
-    /// Those that a connector of this name opened.
+    /// Returns the ids of the live sessions that the connectors called `name` opened, oldest first.
     pub fn sessions_of(&self, name: &str) -> Vec<i64> {
         self.living(|session| session.name == name)
     }
@@ -79,17 +78,17 @@ impl MemoryZooKeeper {
         living.map(|(id, _)| *id).collect()
     }
 
-    /// A node as the leader has it.
+    /// Returns a node as the leader sees it.
     pub fn node(&self, path: &str) -> Option<Znode> {
         self.state().tree.get(path).cloned()
     }
 
-    /// Names of a node's children as the leader has them.
+    /// Returns the sorted names of a node's children as the leader sees them.
     pub fn children(&self, path: &str) -> Vec<String> {
         self.state().tree.children(path)
     }
 
-    /// Sets a persistent node's data; makes it and its parents if need be.
+    /// Sets a node's data. Missing nodes on the path are created as persistent nodes.
     pub fn put(&self, path: &str, data: &[u8]) {
         let mut state = self.state();
         let call = || ZkCall::new("put", path);
@@ -106,23 +105,23 @@ impl MemoryZooKeeper {
         state.changed(put);
     }
 
-    /// Makes an ephemeral node that is a session's, of this ensemble or of nobody's client; one that is there stays as
-    /// it is.
+    /// Creates an ephemeral node owned by `session`, which need not be a live session. Does nothing if the node exists
+    /// or its parent is missing.
     pub fn put_ephemeral(&self, path: &str, data: &[u8], session: i64) {
         let mut state = self.state();
         let made = state.tree.create(path, data.to_vec(), session, ZkCall::new("put", path));
         state.changed(made.unwrap_or_default());
     }
 
-    /// Deletes a node, whosever it is; one that has children or is not there stays as it is.
+    /// Deletes a node, whoever owns it. Does nothing if the node is missing or has children.
     pub fn remove(&self, path: &str) {
         let mut state = self.state();
         let gone = state.tree.delete(path, None, ZkCall::new("remove", path));
         state.changed(gone.unwrap_or_default());
     }
 
-    /// Takes the session's connection: its watches are lost, answers under way are too, and operations fail. It expires
-    /// after its timeout unless [`reconnect`](Self::reconnect)ed.
+    /// Drops a session's connection: its watches and pending responses are lost, and operations fail. The session
+    /// expires after its timeout unless you [`reconnect`](Self::reconnect) it.
     pub fn suspend(&self, id: i64) {
         let events = self.with(id, |session| (session.link == Link::Up).then(|| session.disconnect()));
         if let Some(events) = events.flatten() {
@@ -131,7 +130,7 @@ impl MemoryZooKeeper {
         }
     }
 
-    /// Connects the session again, to a server that is up to date; a client whose session has expired learns of it.
+    /// Reconnects a session to an up-to-date server. If the session has expired, its client is notified.
     pub fn reconnect(&self, id: i64) {
         let mut state = self.state();
         let Some(session) = state.sessions.get_mut(&id).filter(|session| session.link == Link::Down) else {
@@ -149,7 +148,7 @@ impl MemoryZooKeeper {
         events(event);
     }
 
-    /// Expires the session and tells its client at once.
+    /// Expires a session and notifies its client immediately.
     pub fn expire(&self, id: i64) {
         let Some(events) = self.with(id, |session| session.events.clone()) else { return };
         events(ZkEvent::Expired);
@@ -158,13 +157,13 @@ impl MemoryZooKeeper {
         state.end(id);
     }
 
-    /// Runs the session's next operation, and loses its answer.
+    /// Drops the response to a session's next operation, which still takes effect.
     pub fn lose_reply(&self, id: i64) {
         self.with(id, |session| session.loses_reply = true);
     }
 
-    /// Puts the session's server behind its leader: it answers reads from what it has, and writes when it has caught
-    /// up.
+    /// Makes a session's server lag behind the leader: reads return stale data, and responses to writes wait for
+    /// [`catch_up`](Self::catch_up).
     pub fn lag(&self, id: i64) {
         let mut state = self.state();
         let tree = state.tree.clone();
@@ -173,8 +172,8 @@ impl MemoryZooKeeper {
         }
     }
 
-    /// Puts it apart from its leader: it answers reads from what it has, and no write; the leader does not hear of the
-    /// session.
+    /// Cuts a session's server off from the leader: reads return stale data, writes hang, and the session expires after
+    /// its timeout.
     pub fn cut_off(&self, id: i64) {
         self.lag(id);
         let cut = self
@@ -184,8 +183,8 @@ impl MemoryZooKeeper {
         }
     }
 
-    /// Ends [`lag`](Self::lag) or [`cut_off`](Self::cut_off): watches fire for what has changed meanwhile, and a client
-    /// whose session has expired learns of it.
+    /// Ends [`lag`](Self::lag) or [`cut_off`](Self::cut_off). Watches fire for the missed changes; if the session has
+    /// expired, its client is notified instead.
     pub fn catch_up(&self, id: i64) {
         let mut state = self.state();
         let Some(session) = state.sessions.get_mut(&id).filter(|session| session.link == Link::Up) else {
@@ -200,14 +199,14 @@ impl MemoryZooKeeper {
         events(ZkEvent::Expired);
     }
 
-    /// The processes of that name are gone without a word: nothing of theirs runs on, their sessions expire in time.
+    /// Simulates a crash of the clients called `name`: their tasks stop, and their sessions expire after the timeout.
     pub fn vanish(&self, name: &str) {
         for id in self.sessions_of(name) {
             self.abandon(id);
         }
     }
 
-    /// The client is gone, and has not closed its session.
+    /// Removes the client without closing its session.
     fn abandon(&self, id: i64) {
         let was_heard = self.with(id, |session| {
             let was_heard = session.link == Link::Up && !session.cut_off;
@@ -229,7 +228,7 @@ impl MemoryZooKeeper {
         self.state().sessions.get_mut(&id).map(what)
     }
 
-    /// The leader hears of the session no more: it expires after its timeout.
+    /// Expires the session after its timeout, unless the leader hears from it first.
     fn expect_silence(&self, id: i64) {
         let Some((timeout, heard)) = self.with(id, |session| (session.timeout, session.heard)) else {
             return;
@@ -254,13 +253,13 @@ impl fmt::Debug for MemoryZooKeeper {
 }
 
 impl Ensemble {
-    /// When what is sent now is there.
+    /// When a message that is sent now arrives.
     fn arrival(&self) -> Instant {
         let delay = self.pace.as_ref().map_or(Duration::ZERO, |pace| pace());
         Instant::now() + delay
     }
 
-    /// Tells watches and the observer of changes to the leader's tree.
+    /// Notifies watches and the observer of changes to the leader's tree.
     fn changed(&mut self, changes: Changes) {
         for (path, change) in changes {
             if let Some(observer) = self.observer.as_ref().filter(|_| change != NodeChange::Children) {
@@ -297,7 +296,7 @@ impl Ensemble {
         session.is_heard();
     }
 
-    /// Ends a session: its nodes go. Its client, if there is one, learns of it later.
+    /// Ends a session and deletes its ephemeral nodes, without notifying the client.
     fn end(&mut self, id: i64) {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.expired = true;
@@ -309,7 +308,7 @@ impl Ensemble {
         self.changed(changes);
     }
 
-    /// The client knows that it is over.
+    /// Drops a session that no client will use again.
     fn forget(&mut self, id: i64) {
         if let Some(mut session) = self.sessions.remove(&id) {
             session.end_tasks();

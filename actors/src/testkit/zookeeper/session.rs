@@ -29,30 +29,30 @@ pub(super) struct Session {
     pub(super) servers: ConnectString,
     pub(super) timeout: Duration,
     pub(super) link: Link,
-    /// Counts connections: what belongs to an earlier one is of no effect.
+    /// The number of the current connection. Messages of earlier connections are dropped.
     pub(super) connection: u64,
-    /// Counts the times that the leader heard of the session again.
+    /// How often the session regained contact with the leader. A change cancels a pending expiry.
     pub(super) heard: u64,
-    /// The ensemble has ended it, and its client does not know.
+    /// The ensemble has ended the session, but the client does not know yet.
     pub(super) expired: bool,
-    /// Its client has ended it.
+    /// The client has closed the session.
     pub(super) closed: bool,
-    /// The next operation runs, but its answer is lost.
+    /// The next operation takes effect, but its response is lost.
     pub(super) loses_reply: bool,
-    /// What its server has while it lags behind the leader.
+    /// The server's stale tree while it lags behind the leader.
     pub(super) view: Option<Tree>,
-    /// Its server cannot reach the leader.
+    /// The server cannot reach the leader.
     pub(super) cut_off: bool,
     pub(super) data_watches: BTreeSet<String>,
     pub(super) child_watches: BTreeSet<String>,
     pub(super) requests: UnboundedSender<Request>,
     answers: UnboundedSender<Answer>,
-    /// Something changed for whom a request waits.
+    /// Wakes a request that waits for contact with the leader.
     turned: Arc<Notify>,
     tasks: Vec<AbortHandle>,
 }
 
-/// A request on its way to the server. It is run there, and gives its answer, which is run at the client.
+/// A request in transit. The server calls `run`, and the client calls the delivery that it returns.
 pub(super) struct Request {
     pub(super) arrives: Instant,
     pub(super) connection: u64,
@@ -62,7 +62,7 @@ pub(super) struct Request {
 
 pub(super) type Delivery = Box<dyn FnOnce() + Send>;
 
-/// Something on its way to the client.
+/// A response or watch event in transit.
 struct Answer {
     arrives: Instant,
     connection: u64,
@@ -70,7 +70,7 @@ struct Answer {
 }
 
 impl Session {
-    /// A session with its connection, which is served by tasks of the present runtime.
+    /// Opens a session and spawns the tasks of its connection on the current runtime.
     pub(super) fn open(
         ensemble: &MemoryZooKeeper,
         id: i64,
@@ -104,7 +104,7 @@ impl Session {
         }
     }
 
-    /// The connection is lost; gives the sink that is to hear of it. What the server has got already may still run.
+    /// Drops the connection and returns the sink to notify. Requests that were already sent may still run.
     pub(super) fn disconnect(&mut self) -> EventSink {
         (self.link, self.view) = (Link::Down, None);
         self.data_watches.clear();
@@ -112,7 +112,7 @@ impl Session {
         self.events.clone()
     }
 
-    /// A new connection, to a server that is up to date.
+    /// Opens a new connection to an up-to-date server.
     pub(super) fn connect(&mut self) {
         (self.link, self.view) = (Link::Up, None);
         self.connection += 1;
@@ -121,7 +121,7 @@ impl Session {
         self.is_heard();
     }
 
-    /// The leader hears of the session.
+    /// Restores contact with the leader.
     pub(super) fn is_heard(&mut self) {
         self.cut_off = false;
         self.heard += 1;
@@ -139,7 +139,7 @@ impl Session {
     }
 
     fn send(&self, connection: u64, arrives: Instant, deliver: Delivery) {
-        // an error: the client is gone
+        // fails only if the client is gone
         let _ = self.answers.send(Answer { arrives, connection, deliver });
     }
 
@@ -157,7 +157,7 @@ impl Session {
 async fn serve(ensemble: MemoryZooKeeper, id: i64, mut requests: UnboundedReceiver<Request>) {
     while let Some(Request { arrives, connection, writes, run }) = requests.recv().await {
         pause_until(arrives).await;
-        // nobody runs the requests of a session that has expired; but a server that is apart does not know
+        // An expired session is not served, except for reads on a cut-off server, which is unaware of the expiry.
         let is_apart = |session: &Session| {
             if session.cut_off { writes } else { session.expired }
         };
@@ -165,7 +165,7 @@ async fn serve(ensemble: MemoryZooKeeper, id: i64, mut requests: UnboundedReceiv
             continue;
         }
         let deliver = run(&mut ensemble.state());
-        // its own server has to have the write before it answers
+        // the session's server must apply a write before it responds
         let is_behind = |session: &Session| writes && session.view.is_some();
         if wait_while(&ensemble, id, connection, is_behind).await {
             let state = ensemble.state();
@@ -177,7 +177,7 @@ async fn serve(ensemble: MemoryZooKeeper, id: i64, mut requests: UnboundedReceiv
     }
 }
 
-/// Waits while `hindered`; false when the request has been overtaken by a new connection or the session's end.
+/// Waits while `hindered` holds. Returns false if the connection was replaced or the session is gone.
 async fn wait_while(
     ensemble: &MemoryZooKeeper,
     id: i64,
@@ -201,7 +201,7 @@ async fn wait_while(
     }
 }
 
-/// Delivers what comes over a session's connections, in order.
+/// Delivers a session's responses and watch events, in order.
 async fn deliver(ensemble: MemoryZooKeeper, id: i64, mut answers: UnboundedReceiver<Answer>) {
     while let Some(Answer { arrives, connection, deliver }) = answers.recv().await {
         pause_until(arrives).await;

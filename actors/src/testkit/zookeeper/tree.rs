@@ -1,4 +1,4 @@
-//! Nodes and what can be done with them, as one server sees them.
+//! One server's tree of nodes and the operations on it.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +6,19 @@ use crate::base::clock;
 use crate::clients::zookeeper::port::{NodeChange, Stat};
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
-/// A node as it stands.
+/// A snapshot of a ZooKeeper node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Znode {
-    /// What it holds.
+    /// The node's data.
     pub data: Vec<u8>,
-    /// Versions and owner.
+    /// The node's version, timestamps and ephemeral owner.
     pub stat: Stat,
     /// Transaction that last created or deleted a child.
     pub(super) children_zxid: i64,
 }
 
-/// All nodes by their full path; the root always is.
+/// All nodes by their full path. The root exists implicitly.
 #[derive(Clone, Default)]
 pub(super) struct Tree {
     nodes: BTreeMap<String, Znode>,
@@ -129,7 +129,7 @@ impl Tree {
         vec![(full.to_owned(), change), (parent, NodeChange::Children)]
     }
 
-    /// What a watch on the data of `full` that was armed here would have told by `later`.
+    /// The event that a data watch on `full`, set on this tree, has fired by the time of `later`.
     pub(super) fn data_change(&self, later: &Self, full: &str) -> Option<NodeChange> {
         match (self.nodes.get(full), later.nodes.get(full)) {
             (None, None) => None,
@@ -141,7 +141,7 @@ impl Tree {
         }
     }
 
-    /// The same for a watch on its children.
+    /// The event that a child watch on `full`, set on this tree, has fired by the time of `later`.
     pub(super) fn children_change(&self, later: &Self, full: &str) -> Option<NodeChange> {
         match (self.nodes.get(full), later.nodes.get(full)) {
             (Some(now), Some(then)) if now.stat.czxid == then.stat.czxid => {
