@@ -1,15 +1,15 @@
-//! Streams that are pulled, by consumers that give up asking at any moment.
+//! Pulled streams, whose futures may be cancelled at any moment.
 
 use std::task::{Context as Task, Poll, Waker};
 
 use futures_util::FutureExt as _;
-use kafka_troupe_actors::{ConsumeError, RecordBatch};
+use kafka_troupe_actors::ConsumeError;
 
 use super::*;
 
-/// What is stored, or acknowledged, by the status.
+/// The acknowledged offset that the status reports.
 async fn acked(handle: &ConsumerHandle) -> i64 {
-    let status = handle.metrics().await.expect("it is alive");
+    let status = handle.metrics().await.unwrap();
     status.partitions.first().map_or(0, |partition| partition.acked)
 }
 
@@ -18,7 +18,7 @@ async fn poll_at_most(stream: &mut KafkaStream, polls: u32) -> Option<String> {
     let mut next = stream.next();
     for _ in 0..polls {
         if let Poll::Ready(item) = next.poll_unpin(&mut Task::from_waker(Waker::noop())) {
-            let record = item.expect("no end").expect("it can be read");
+            let record = item.unwrap().unwrap();
             return Some(record.text().into_owned());
         }
         tokio::task::yield_now().await;
@@ -26,20 +26,19 @@ async fn poll_at_most(stream: &mut KafkaStream, polls: u32) -> Option<String> {
     None
 }
 
-/// The future is dropped at every point where it waits: before it has asked for a chunk, while it is asked for, when it
-/// is there and nobody has looked, between chunks.
+/// The future is dropped at each point where it can be pending.
 #[test]
-fn a_future_of_next_that_is_dropped_loses_nothing_and_acknowledges_nothing_early() {
-    on_paused_clock(async |world| {
-        let (handle, mut stream) = world.pulling().await;
+fn cancelling_next_loses_nothing_and_acknowledges_nothing_early() {
+    run(async |cluster| {
+        let (handle, mut stream) = pull(cluster, &[]).await;
         let (mut produced, mut given, mut dropped) = (0, 0, 0);
         for round in 0u32..6_000 {
             if round.is_multiple_of(5) {
-                world.produce(&produced.to_string());
+                produce(cluster, &[&produced.to_string()]);
                 produced += 1;
             }
             if round.is_multiple_of(7) {
-                tokio::time::sleep(Duration::from_millis(u64::from(round % 4))).await;
+                sleep(millis(u64::from(round % 4))).await;
             }
             match poll_at_most(&mut stream, round % 4).await {
                 Some(text) => {
@@ -55,26 +54,25 @@ fn a_future_of_next_that_is_dropped_loses_nothing_and_acknowledges_nothing_early
             }
         }
         assert!(dropped > 3_000, "only {dropped} were dropped");
-        world.produce(&produced.to_string());
+        produce(cluster, &[&produced.to_string()]);
         produced += 1;
         while given < produced {
             assert_eq!(next(&mut stream).await, given.to_string());
             given += 1;
         }
-        // in hand, and so not handled
+        // in flight, and so not handled
         assert_eq!(acked(&handle).await, given - 1);
         stream.ack();
-        handle.shutdown().await;
-        assert_eq!(world.stored(), Some(produced.to_string()));
+        assert_eq!(shut_down(cluster, &handle).await, Some(produced));
         assert!(stream.next().await.is_none());
-        assert!(stream.next().await.is_none(), "an end is an end");
+        assert!(stream.next().await.is_none(), "the stream stays ended");
     });
 }
 
 #[test]
-fn a_loop_that_selects_loses_nothing_whatever_else_is_ready() {
-    on_paused_clock(async |world| {
-        let (handle, mut stream) = world.pulling().await;
+fn a_select_loop_loses_nothing() {
+    run(async |cluster| {
+        let (handle, mut stream) = pull(cluster, &[]).await;
         let mut ticks = tokio::time::interval(Duration::from_micros(700));
         let (mut given, mut produced, mut ticked, mut rounds) = (0, 0, 0, 0u64);
         while given < 2_000 {
@@ -83,56 +81,51 @@ fn a_loop_that_selects_loses_nothing_whatever_else_is_ready() {
                 _ = ticks.tick() => {
                     ticked += 1;
                     if produced < 2_000 {
-                        world.produce(&produced.to_string());
+                        produce(cluster, &[&produced.to_string()]);
                         produced += 1;
                     }
                 }
                 item = stream.next() => {
-                    let record = item.expect("no end").expect("it can be read");
+                    let record = item.unwrap().unwrap();
                     assert_eq!(record.text(), given.to_string());
                     given += 1;
                 }
-                // ready at once, two times of three: what was asked for is dropped again and again
-                () = tokio::time::sleep(Duration::from_millis(rounds % 3 / 2)) => {}
+                // ready two times out of three, which cancels the pending `next`
+                () = sleep(millis(rounds % 3 / 2)) => {}
             }
         }
         assert!(ticked >= 2_000 && rounds > 2 * given, "{ticked} of {rounds}");
         stream.ack();
-        handle.shutdown().await;
-        assert_eq!(world.stored(), Some("2000".to_owned()));
+        assert_eq!(shut_down(cluster, &handle).await, Some(2000));
     });
 }
 
-/// Also one that was not asked for its next record, or is held by somebody who never asks.
 #[test]
-fn a_stream_that_is_dropped_with_a_record_in_hand_acknowledges_it_not() {
-    on_paused_clock(async |world| {
-        let (handle, mut stream) = world.pulling().await;
-        for value in ["0", "1"] {
-            world.produce(value);
-        }
+fn dropping_a_stream_does_not_acknowledge_its_last_record() {
+    run(async |cluster| {
+        let (handle, mut stream) = pull(cluster, &[]).await;
+        produce(cluster, &["0", "1"]);
         assert_eq!(next(&mut stream).await, "0");
         assert_eq!(next(&mut stream).await, "1");
         drop(stream);
         let began = Instant::now();
         assert!(handle.shutdown().await.is_complete());
-        assert!(began.elapsed() < Duration::from_secs(1), "nothing is in hand: {:?}", began.elapsed());
-        assert_eq!(world.stored(), Some("1".to_owned()));
+        assert!(began.elapsed() < secs(1), "nothing is in flight: {:?}", began.elapsed());
+        assert_eq!(committed(cluster, 0), Some(1));
     });
 }
 
-/// In batches, one by one, and dropped in between.
 #[test]
-fn batches_and_single_records_may_be_asked_for_in_turn_and_each_comes_once() {
-    on_paused_clock(async |world| {
-        let (handle, mut stream) = world.pulling().await;
+fn alternating_batches_and_single_records_delivers_each_record_once() {
+    run(async |cluster| {
+        let (handle, mut stream) = pull(cluster, &[]).await;
         let (mut produced, mut given) = (0u32, 0u32);
         for round in 0..3_000u32 {
             if round.is_multiple_of(3) {
                 let values: Vec<String> =
                     (produced..produced + round % 11).map(|it| it.to_string()).collect();
                 let values: Vec<&str> = values.iter().map(String::as_str).collect();
-                world.brokers.append(&TopicPartition::new("orders", 0), &values);
+                produce_batch(cluster, &values);
                 produced += round % 11;
             }
             let (before, most) = (given, 1 + round as usize % 7);
@@ -143,7 +136,7 @@ fn batches_and_single_records_may_be_asked_for_in_turn_and_each_comes_once() {
                     stream.next_batch(most).now_or_never().map(|batch| given += check(batch, given, most)),
                 ),
                 _ => {
-                    let next = timeout(Duration::from_millis(50), stream.next_batch(most)).await;
+                    let next = timeout(millis(50), stream.next_batch(most)).await;
                     given += next.map_or(0, |batch| check(batch, given, most));
                 }
             }
@@ -160,15 +153,14 @@ fn batches_and_single_records_may_be_asked_for_in_turn_and_each_comes_once() {
             given += check(stream.next_batch(100).await, given, 100);
         }
         stream.ack();
-        handle.shutdown().await;
-        assert_eq!(world.stored(), Some(produced.to_string()));
+        assert_eq!(shut_down(cluster, &handle).await, Some(produced.into()));
         assert!(stream.next_batch(1).await.is_none());
     });
 }
 
-/// Walks a batch that begins with this record; how many there were.
+/// Checks that a batch counts up from `first`, and returns its length.
 fn check(batch: Option<Result<RecordBatch, ConsumeError>>, first: u32, most: usize) -> u32 {
-    let batch = batch.expect("no end").expect("it can be read");
+    let batch = batch.unwrap().unwrap();
     assert!((1..=most).contains(&batch.len()), "{} of {most}", batch.len());
     let texts: Vec<String> = batch.records().map(|record| record.text().into_owned()).collect();
     let expected: Vec<String> = (first..).take(batch.len()).map(|it| it.to_string()).collect();
@@ -176,27 +168,23 @@ fn check(batch: Option<Result<RecordBatch, ConsumeError>>, first: u32, most: usi
     batch.len() as u32
 }
 
-/// What lies behind a batch and cannot be read is told to whoever asks next, however it is asked.
 #[test]
-fn a_batch_ends_before_what_cannot_be_read_and_the_next_one_asked_for_is_the_error() {
+fn a_batch_ends_before_unreadable_data_and_the_next_pull_returns_the_error() {
     for in_batches in [true, false] {
-        on_paused_clock(async |world| {
-            let (handle, mut stream) = world.pulling().await;
-            for value in ["0", "1", "2", "3"] {
-                world.produce(value);
-            }
-            world.brokers.damage(&TopicPartition::new("orders", 0), 2);
+        run(async |cluster| {
+            let (handle, mut stream) = pull(cluster, &[]).await;
+            produce(cluster, &["0", "1", "2", "3"]);
+            cluster.brokers().damage(&orders(0), 2);
             assert_eq!(check(stream.next_batch(100).await, 0, 100), 2);
             let error = match in_batches {
-                true => stream.next_batch(100).await.expect("no end").err(),
-                false => stream.next().await.expect("no end").err(),
+                true => stream.next_batch(100).await.unwrap().err(),
+                false => stream.next().await.unwrap().err(),
             };
             assert_eq!(error.map(|error| (error.offset, error.resume_at)), Some((2, 3)));
-            handle.seek("orders", 0, 3).await.expect("it is stepped over");
+            handle.seek("orders", 0, 3).await.unwrap();
             assert_eq!(check(stream.next_batch(100).await, 3, 100), 1);
             stream.ack();
-            handle.shutdown().await;
-            assert_eq!(world.stored(), Some("4".to_owned()));
+            assert_eq!(shut_down(cluster, &handle).await, Some(4));
         });
     }
 }

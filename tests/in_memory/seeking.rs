@@ -1,4 +1,4 @@
-//! Records that cannot be read, and the way past them: another position.
+//! Seeks, and the unreadable batches that they skip.
 
 use kafka_troupe_actors::ConsumeError;
 use kafka_troupe_actors::consumer_system::SeekError;
@@ -7,152 +7,129 @@ use kafka_troupe_proto::schemas::status::v1::UnreadablePartition;
 
 use super::*;
 
-impl World {
-    fn orders() -> TopicPartition {
-        TopicPartition::new("orders", 0)
+/// Batches of 2, 2 and 1 records, the second of them damaged.
+fn with_damage(cluster: &TestCluster) {
+    for values in [&["0", "1"][..], &["2", "3"], &["4"]] {
+        produce_batch(cluster, values);
     }
+    cluster.brokers().damage(&orders(0), 2);
+}
 
-    /// Batches of 2, 2 and 1 records, the second of them damaged.
-    fn with_damage(&self) {
-        for values in [&["0", "1"][..], &["2", "3"], &["4"]] {
-            self.brokers.append(&Self::orders(), values);
-        }
-        self.brokers.damage(&Self::orders(), 2);
-    }
-
-    /// A member that has read and acknowledged the first three records, of a ZooKeeper that takes its time.
-    async fn having_read_three_slowly(&self, id: &str) -> (ConsumerHandle, KafkaStream) {
-        self.zookeeper.set_pace(Arc::new(|| Duration::from_millis(4)));
-        ["0", "1", "2"].iter().for_each(|value| self.produce(value));
-        let handle = self.builder(id).pull("orders", 1).start().await.expect("it starts");
-        let mut stream = handle.streams("orders").remove(0);
-        for value in ["0", "1", "2"] {
-            assert_eq!(next(&mut stream).await, value);
-        }
-        stream.ack();
-        (handle, stream)
-    }
+/// A member that has read and acknowledged the first three records, of a ZooKeeper that takes its time.
+async fn having_read_three_slowly(cluster: &TestCluster, id: &str) -> (ConsumerHandle, KafkaStream) {
+    cluster.zookeeper().set_pace(Arc::new(|| millis(4)));
+    produce(cluster, &["0", "1", "2"]);
+    let (handle, mut stream) = pull_from(builder(cluster, id, &[]), "orders").await;
+    assert_eq!(take(&mut stream, 3).await, ["0", "1", "2"]);
+    stream.ack();
+    (handle, stream)
 }
 
 async fn error(stream: &mut KafkaStream) -> ConsumeError {
-    let item = timeout(PATIENCE, stream.next()).await.expect("an item in time").expect("no end");
+    let item = timeout(PATIENCE, stream.next()).await.expect("an item in time").unwrap();
     item.expect_err("it cannot be read")
 }
 
 async fn unreadable(handle: &ConsumerHandle) -> Vec<UnreadablePartition> {
-    handle.metrics().await.expect("it runs").streams.remove(0).unreadable
+    handle.metrics().await.unwrap().streams.remove(0).unreadable
 }
 
 #[test]
-fn a_puller_gets_what_is_before_a_damaged_batch_nothing_after_it_and_steps_over_it() {
-    on_paused_clock(async |world| {
-        world.with_damage();
-        let (handle, mut stream) = world.pulling().await;
+fn a_pulled_stream_stops_at_a_damaged_batch_until_a_seek_skips_it() {
+    run(async |cluster| {
+        with_damage(cluster);
+        let (handle, mut stream) = pull(cluster, &[]).await;
         assert_eq!(next(&mut stream).await, "0");
         assert_eq!(next(&mut stream).await, "1");
         let error_met = error(&mut stream).await;
         assert_eq!((&*error_met.topic, error_met.partition), ("orders", 0));
         assert_eq!((error_met.offset, error_met.resume_at), (2, 4));
         assert_eq!(error(&mut stream).await, error_met, "it is met again, and nothing is skipped");
-        handle.seek("orders", 0, error_met.resume_at).await.expect("it is ours");
-        assert_eq!(world.stored().as_deref(), Some("4"));
+        handle.seek("orders", 0, error_met.resume_at).await.unwrap();
+        assert_eq!(committed(cluster, 0), Some(4));
         assert_eq!(next(&mut stream).await, "4");
-        world.produce("5");
+        produce(cluster, &["5"]);
         assert_eq!(next(&mut stream).await, "5");
         assert_eq!(unreadable(&handle).await, []);
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("5"), "the last one is not acknowledged");
+        assert_eq!(shut_down(cluster, &handle).await, Some(5), "the last one is not acknowledged");
     });
 }
 
 #[test]
-fn a_handler_goes_on_by_itself_when_what_was_damaged_is_whole_again() {
-    on_paused_clock(async |world| {
-        world.with_damage();
-        let (tell, mut told) = unbounded_channel();
-        let builder = world.builder("a").handle("orders", 1, move || Teller(tell.clone()));
-        let handle = builder.start().await.expect("it starts");
-        assert_eq!([heard(&mut told).await, heard(&mut told).await], ["0", "1"]);
-        tokio::time::sleep(Duration::from_secs(100)).await;
-        assert!(told.try_recv().is_err(), "nothing is handed over past what cannot be read");
+fn a_handler_continues_when_a_damaged_batch_is_repaired() {
+    run(async |cluster| {
+        with_damage(cluster);
+        let (seen, make) = recording();
+        let handle = start(cluster, &[], topic().handle(make)).await;
+        assert_eq!(seen.take(2).await, ["0", "1"]);
+        sleep(secs(100)).await;
+        assert!(seen.unread().is_empty(), "nothing is delivered past what cannot be read");
         let met = unreadable(&handle).await.remove(0);
         assert_eq!((&*met.topic, met.partition, met.offset, met.resume_at), ("orders", 0, 2, 4));
         assert!(met.why.contains("checksum"), "{}", met.why);
         // after 1, 3, 7, 15, 31, 61 and 91 s
         assert!((7..=8).contains(&met.attempts), "{} attempts", met.attempts);
-        assert_eq!(world.stored().as_deref(), Some("2"));
-        world.brokers.damage(&World::orders(), 2);
-        for value in ["2", "3", "4"] {
-            assert_eq!(heard(&mut told).await, value);
-        }
+        assert_eq!(committed(cluster, 0), Some(2));
+        cluster.brokers().damage(&orders(0), 2);
+        assert_eq!(seen.take(3).await, ["2", "3", "4"]);
         assert_eq!(unreadable(&handle).await, []);
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("5"));
+        assert_eq!(shut_down(cluster, &handle).await, Some(5));
     });
 }
 
 #[test]
-fn another_partition_of_the_stream_goes_on_beside_one_that_cannot_be_read() {
-    on_paused_clock(async |world| {
-        world.brokers.create_topic("orders", 2);
-        world.with_damage();
-        world.brokers.damage(&World::orders(), 0);
-        let (handle, mut stream) = world.pulling().await;
+fn an_unreadable_batch_blocks_only_its_partition() {
+    run(async |cluster| {
+        cluster.create_topic("orders", 2);
+        with_damage(cluster);
+        cluster.brokers().damage(&orders(0), 0);
+        let (handle, mut stream) = pull(cluster, &[]).await;
         assert_eq!(error(&mut stream).await.offset, 0);
-        world.brokers.append(&TopicPartition::new("orders", 1), &["other"]);
+        cluster.brokers().append(&orders(1), &["other"]);
         assert_eq!(next(&mut stream).await, "other");
         handle.shutdown().await;
     });
 }
 
 #[test]
-fn a_seek_goes_back_as_well_and_is_stored_at_once() {
-    on_paused_clock(async |world| {
-        ["0", "1", "2", "3"].iter().for_each(|value| world.produce(value));
-        let (handle, mut stream) = world.pulling().await;
-        for value in ["0", "1", "2"] {
-            assert_eq!(next(&mut stream).await, value);
-        }
+fn a_backward_seek_is_committed_immediately() {
+    run(async |cluster| {
+        produce(cluster, &["0", "1", "2", "3"]);
+        let (handle, mut stream) = pull(cluster, &[]).await;
+        assert_eq!(take(&mut stream, 3).await, ["0", "1", "2"]);
         stream.ack();
         assert_eq!(handle.commit().await.unwrap().all(), Ok(1));
-        assert_eq!(world.stored().as_deref(), Some("3"));
-        handle.seek("orders", 0, 1).await.expect("it is ours");
-        assert_eq!(world.stored().as_deref(), Some("1"));
-        for value in ["1", "2", "3"] {
-            assert_eq!(next(&mut stream).await, value);
-        }
+        assert_eq!(committed(cluster, 0), Some(3));
+        handle.seek("orders", 0, 1).await.unwrap();
+        assert_eq!(committed(cluster, 0), Some(1));
+        assert_eq!(take(&mut stream, 3).await, ["1", "2", "3"]);
         stream.ack();
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("4"));
+        assert_eq!(shut_down(cluster, &handle).await, Some(4));
     });
 }
 
 #[test]
 fn without_automatic_commit_a_seek_is_stored_by_the_next_commit() {
-    on_paused_clock(async |world| {
-        ["0", "1", "2"].iter().for_each(|value| world.produce(value));
-        let properties = [("auto.offset.reset", "smallest"), ("auto.commit.enable", "false")];
-        let handle = world.builder_of("a", &properties).pull("orders", 1).start().await.expect("it starts");
-        let mut stream = handle.streams("orders").remove(0);
-        for value in ["0", "1", "2"] {
-            assert_eq!(next(&mut stream).await, value);
-        }
+    run(async |cluster| {
+        produce(cluster, &["0", "1", "2"]);
+        let (handle, mut stream) = pull(cluster, &[NO_AUTO_COMMIT]).await;
+        assert_eq!(take(&mut stream, 3).await, ["0", "1", "2"]);
         stream.ack();
         assert_eq!(handle.commit().await.unwrap().all(), Ok(1));
-        handle.seek("orders", 0, 1).await.expect("it is ours");
-        assert_eq!(world.stored().as_deref(), Some("3"));
+        handle.seek("orders", 0, 1).await.unwrap();
+        assert_eq!(committed(cluster, 0), Some(3));
         assert_eq!(handle.commit().await.unwrap().all(), Ok(1));
-        assert_eq!(world.stored().as_deref(), Some("1"));
+        assert_eq!(committed(cluster, 0), Some(1));
         assert_eq!(next(&mut stream).await, "1");
         handle.shutdown().await;
     });
 }
 
 #[test]
-fn a_seek_that_makes_no_sense_says_so_and_changes_nothing() {
-    on_paused_clock(async |world| {
-        world.produce("0");
-        let (handle, mut stream) = world.pulling().await;
+fn an_invalid_seek_fails_and_changes_nothing() {
+    run(async |cluster| {
+        produce(cluster, &["0"]);
+        let (handle, mut stream) = pull(cluster, &[]).await;
         assert_eq!(next(&mut stream).await, "0");
         stream.ack();
         let negative = handle.seek("orders", 0, -1).await;
@@ -161,7 +138,7 @@ fn a_seek_that_makes_no_sense_says_so_and_changes_nothing() {
             let not_ours = handle.seek(topic, partition, 0).await;
             assert!(matches!(not_ours, Err(SeekError::NotOwned(_))), "{not_ours:?}");
         }
-        world.produce("1");
+        produce(cluster, &["1"]);
         assert_eq!(next(&mut stream).await, "1");
         handle.shutdown().await;
         let ended = handle.seek("orders", 0, 0).await;
@@ -169,115 +146,89 @@ fn a_seek_that_makes_no_sense_says_so_and_changes_nothing() {
     });
 }
 
-/// As `auto.offset.reset` says for every position that is not in the log.
 #[test]
-fn a_seek_beyond_the_log_goes_by_the_reset_policy() {
-    on_paused_clock(async |world| {
-        world.produce("0");
-        let (handle, mut stream) = world.pulling().await;
+fn a_seek_beyond_the_log_follows_the_reset_policy() {
+    run(async |cluster| {
+        produce(cluster, &["0"]);
+        let (handle, mut stream) = pull(cluster, &[]).await;
         assert_eq!(next(&mut stream).await, "0");
         stream.ack();
-        handle.seek("orders", 0, 1000).await.expect("it is ours");
+        handle.seek("orders", 0, 1000).await.unwrap();
         assert_eq!(next(&mut stream).await, "0");
         handle.shutdown().await;
     });
 }
 
 #[test]
-fn a_seek_is_for_the_added_member_that_owns_the_partition() {
-    on_paused_clock(async |world| {
-        world.brokers.create_topic("more", 1);
+fn a_seek_reaches_the_added_member_that_owns_the_partition() {
+    run(async |cluster| {
+        cluster.create_topic("more", 1);
         let more = TopicPartition::new("more", 0);
-        world.brokers.append(&more, &["0", "1"]);
-        let (handle, _stream) = world.pulling().await;
-        let added = handle.subscribe().pull("more", 1).start().await.expect("it starts");
-        let mut stream = added.streams("more").remove(0);
-        assert_eq!([next(&mut stream).await, next(&mut stream).await], ["0", "1"]);
+        cluster.brokers().append(&more, &["0", "1"]);
+        let (handle, _stream) = pull(cluster, &[]).await;
+        let (_added, mut stream) = pull_from(handle.subscribe(), "more").await;
+        assert_eq!(take(&mut stream, 2).await, ["0", "1"]);
         stream.ack();
-        handle.seek("more", 0, 1).await.expect("it is ours");
+        handle.seek("more", 0, 1).await.unwrap();
         assert_eq!(next(&mut stream).await, "1");
         handle.shutdown().await;
     });
 }
 
-/// Takes its time for the first record.
-struct Slow(UnboundedSender<String>, bool);
-
-impl Actor for Slow {
-    type Context = Context<Self>;
-}
-
-impl Handler<Record> for Slow {
-    type Result = ResponseFuture<HandlerResult>;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
-        let (tell, is_first) = (self.0.clone(), !std::mem::replace(&mut self.1, true));
-        Box::pin(async move {
-            if is_first {
-                tokio::time::sleep(Duration::from_secs(2)).await;
-            }
-            tell.send(record.text().into_owned())?;
-            Ok(())
-        })
-    }
-}
-
 #[test]
-fn a_seek_waits_for_the_record_in_hand_and_drops_what_is_queued_behind_it() {
-    on_paused_clock(async |world| {
-        world.brokers.append(&World::orders(), &["0", "1", "2", "3"]);
-        let (tell, mut told) = unbounded_channel();
-        let builder = world.builder("a").handle("orders", 1, move || Slow(tell.clone(), false));
-        let handle = builder.start().await.expect("it starts");
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        handle.seek("orders", 0, 3).await.expect("it is ours");
-        assert_eq!(told.try_recv().expect("it is done"), "0");
-        assert_eq!(heard(&mut told).await, "3");
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("4"));
+fn a_seek_waits_for_the_record_in_flight_and_drops_queued_records() {
+    run(async |cluster| {
+        produce_batch(cluster, &["0", "1", "2", "3"]);
+        let script = Script::on("0", Action::Sleep(secs(2)));
+        let handle = start(cluster, &[], topic().handle(script.factory())).await;
+        sleep(secs(1)).await;
+        handle.seek("orders", 0, 3).await.unwrap();
+        assert_eq!(script.done.unread()[0], "0");
+        script.done.reaches(2).await;
+        assert_eq!(script.done.all(), ["0", "3"]);
+        assert_eq!(shut_down(cluster, &handle).await, Some(4));
     });
 }
 
 #[test]
 fn a_seek_that_cannot_be_stored_leaves_the_position_as_it_was() {
-    on_paused_clock(async |world| {
-        ["0", "1"].iter().for_each(|value| world.produce(value));
-        let (handle, mut stream) = world.pulling().await;
-        assert_eq!([next(&mut stream).await, next(&mut stream).await], ["0", "1"]);
+    run(async |cluster| {
+        produce(cluster, &["0", "1"]);
+        let (handle, mut stream) = pull(cluster, &[]).await;
+        assert_eq!(take(&mut stream, 2).await, ["0", "1"]);
         stream.ack();
-        let session = world.zookeeper.sessions_of("a")[0];
-        world.zookeeper.suspend(session);
+        let session = cluster.zookeeper().sessions_of("a")[0];
+        cluster.zookeeper().suspend(session);
         let refused = handle.seek("orders", 0, 0).await;
         assert!(matches!(refused, Err(SeekError::NotStored { offset: 0, .. })), "{refused:?}");
-        world.zookeeper.reconnect(session);
-        world.produce("2");
+        cluster.zookeeper().reconnect(session);
+        produce(cluster, &["2"]);
         assert_eq!(next(&mut stream).await, "2");
         handle.shutdown().await;
     });
 }
 
-/// An actor panics at some moment of it: all from the new position on is delivered, or all from the one before.
 #[test]
-fn a_seek_during_which_an_actor_dies_is_done_or_not() {
+fn a_seek_is_atomic_when_an_actor_panics() {
     let mut done = Vec::new();
     for child in ["offset-committer", "stream-queue/orders-0", "fetcher-manager", "zk-session"] {
         for delay in (0..30).step_by(3) {
-            on_paused_clock(async |world| done.push(is_sought_while_one_dies(&world, child, delay).await));
+            run(async |cluster| done.push(is_sought_while_one_dies(cluster, child, delay).await));
         }
     }
     assert!(done.contains(&true) && done.contains(&false), "{done:?}");
 }
 
-async fn is_sought_while_one_dies(world: &World, child: &str, delay: u64) -> bool {
-    let (handle, mut stream) = world.having_read_three_slowly("a").await;
+async fn is_sought_while_one_dies(cluster: &TestCluster, child: &str, delay: u64) -> bool {
+    let (handle, mut stream) = having_read_three_slowly(cluster, "a").await;
     let sought = {
         let handle = handle.clone();
         actix::spawn(async move { handle.seek("orders", 0, 1).await })
     };
-    tokio::time::sleep(Duration::from_millis(delay)).await;
+    sleep(millis(delay)).await;
     crash(&handle, child);
-    let sought = sought.await.expect("it does not panic");
-    world.produce("3");
+    let sought = sought.await.unwrap();
+    produce(cluster, &["3"]);
     let first = next(&mut stream).await;
     match &sought {
         Ok(()) => assert_eq!(first, "1", "{child} after {delay} ms"),
@@ -290,38 +241,35 @@ async fn is_sought_while_one_dies(world: &World, child: &str, delay: u64) -> boo
         assert_eq!(next(&mut stream).await, *value, "{child} after {delay} ms");
     }
     stream.ack();
-    while handle.commit().await.and_then(|outcome| outcome.all()).is_err() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    assert_eq!(world.stored().as_deref(), Some("4"), "{child} after {delay} ms");
+    until_async("a commit succeeds", async || handle.commit().await.is_ok_and(|it| it.all().is_ok())).await;
+    assert_eq!(committed(cluster, 0), Some(4), "{child} after {delay} ms");
     handle.shutdown().await;
     sought.is_ok()
 }
 
-/// The partition is to move while its position is set: nothing is passed over, whoever delivers it.
 #[test]
-fn a_seek_of_a_partition_that_moves_away_is_done_before_it_goes_or_not() {
+fn a_seek_is_atomic_during_a_rebalance() {
     let mut done = Vec::new();
     for delay in (0..400).step_by(10) {
-        on_paused_clock(async |world| done.push(is_sought_before_it_moves(&world, delay).await));
+        run(async |cluster| done.push(is_sought_before_it_moves(cluster, delay).await));
     }
     assert!(done.contains(&true) && done.contains(&false), "{done:?}");
 }
 
-async fn is_sought_before_it_moves(world: &World, delay: u64) -> bool {
-    let (first, stream) = world.having_read_three_slowly("b").await;
-    // it comes before the other in the order, and so gets the partition
-    let builder = world.builder("a").pull("orders", 1);
-    let second = actix::spawn(async move { builder.start().await.expect("it starts") });
-    tokio::time::sleep(Duration::from_millis(delay)).await;
+async fn is_sought_before_it_moves(cluster: &TestCluster, delay: u64) -> bool {
+    let (first, stream) = having_read_three_slowly(cluster, "b").await;
+    // this member sorts first, so it gets the partition
+    let builder = builder(cluster, "a", &[]).pull("orders", 1);
+    let second = actix::spawn(async move { builder.start().await.unwrap() });
+    sleep(millis(delay)).await;
     let sought = first.seek("orders", 0, 1).await;
-    let second = second.await.expect("it does not panic");
-    world.produce("3");
+    let second = second.await.unwrap();
+    produce(cluster, &["3"]);
     let mut both = futures_util::stream::select(stream, second.streams("orders").remove(0));
     let mut seen = Vec::new();
     while seen.last().is_none_or(|last| last != "3") {
-        let record = timeout(PATIENCE, both.next()).await.expect("a record in time").expect("no end");
-        seen.push(record.expect("it can be read").text().into_owned());
+        let record = timeout(PATIENCE, both.next()).await.expect("a record in time").unwrap();
+        seen.push(record.unwrap().text().into_owned());
     }
     match &sought {
         Ok(()) => {
@@ -331,29 +279,29 @@ async fn is_sought_before_it_moves(world: &World, delay: u64) -> bool {
         Err(SeekError::NotOwned(_)) => assert_eq!(seen, ["3"], "after {delay} ms"),
         Err(error) => panic!("{error}"),
     }
-    until("the second owns it", || world.owner(0).as_deref() == Some("g_a-0")).await;
+    until("the second owns it", || owner(cluster, 0).as_deref() == Some("g_a-0")).await;
     second.shutdown().await;
     first.shutdown().await;
     sought.is_ok()
 }
 
-/// The fetcher meets it: not even its extent can be told, so no stream gets it.
+/// The fetcher cannot determine the batch's extent, so no stream receives it.
 #[test]
-fn a_batch_whose_head_is_spoilt_is_told_in_the_metrics_and_stepped_over_by_a_seek() {
+fn a_corrupt_batch_header_is_reported_and_a_seek_skips_it() {
     for spoilt in [Spoilt::Format, Spoilt::Size] {
-        on_paused_clock(async |world| {
+        run(async |cluster| {
             for values in [&["0", "1"][..], &["2", "3"], &["4"]] {
-                world.brokers.append(&World::orders(), values);
+                produce_batch(cluster, values);
             }
-            world.brokers.spoil(&World::orders(), 2, spoilt);
-            let (handle, mut stream) = world.pulling().await;
-            assert_eq!([next(&mut stream).await, next(&mut stream).await], ["0", "1"]);
+            cluster.brokers().spoil(&orders(0), 2, spoilt);
+            let (handle, mut stream) = pull(cluster, &[]).await;
+            assert_eq!(take(&mut stream, 2).await, ["0", "1"]);
             stream.ack();
-            assert!(timeout(Duration::from_secs(10), stream.next()).await.is_err(), "{spoilt:?}");
-            let waiting = handle.metrics().await.expect("it runs").waiting;
+            assert!(timeout(secs(10), stream.next()).await.is_err(), "{spoilt:?}");
+            let waiting = handle.metrics().await.unwrap().waiting;
             let why = waiting.first().map(|it| it.why.clone()).unwrap_or_default();
             assert!(why.contains("fetch at offset 2"), "{spoilt:?}: {waiting:?}");
-            handle.seek("orders", 0, 4).await.expect("it is ours");
+            handle.seek("orders", 0, 4).await.unwrap();
             assert_eq!(next(&mut stream).await, "4", "{spoilt:?}");
             handle.shutdown().await;
         });

@@ -69,7 +69,7 @@ async fn start(cluster: &TestCluster, books: &Books) -> ConsumerHandle {
 }
 
 #[test]
-fn what_is_produced_is_handled_and_committed() {
+fn produced_records_are_handled_and_committed() {
     testkit::run(async {
         let (cluster, books) = (TestCluster::new().topic("orders", 4), Books::default());
         let app = start(&cluster, &books).await;
@@ -97,7 +97,7 @@ fn what_is_produced_is_handled_and_committed() {
 }
 
 #[test]
-fn an_app_with_its_own_configuration_runs_here() {
+fn a_production_configuration_runs_on_the_test_cluster() {
     for storage in ["zookeeper.connect=zk-1:2181,zk-2:2181/kafka", "offsets.storage=kafka"] {
         testkit::run(async {
             let (cluster, books) = (TestCluster::new().topic("orders", 1), Books::default());
@@ -135,7 +135,7 @@ fn records_of_an_earlier_run_are_not_handled_again() {
 }
 
 #[test]
-fn a_lost_broker_s_partitions_go_on_at_another_and_one_alone_is_waited_for() {
+fn consumption_survives_the_loss_of_one_broker_and_of_all() {
     testkit::run(async {
         let (cluster, books) = (TestCluster::with_brokers(2).topic("orders", 2), Books::default());
         let app = start(&cluster, &books).await;
@@ -158,7 +158,7 @@ fn a_lost_broker_s_partitions_go_on_at_another_and_one_alone_is_waited_for() {
 }
 
 #[test]
-fn what_was_not_committed_when_the_session_expired_comes_again() {
+fn uncommitted_records_are_redelivered_after_a_session_expiry() {
     testkit::run(async {
         let (cluster, books) = (TestCluster::new().topic("orders", 1), Books::default());
         let app = start(&cluster, &books).await;
@@ -175,7 +175,7 @@ fn what_was_not_committed_when_the_session_expired_comes_again() {
 }
 
 #[test]
-fn a_fetch_that_fails_is_tried_again() {
+fn a_failed_fetch_is_retried() {
     testkit::run(async {
         let (cluster, books) = (TestCluster::new().topic("orders", 1), Books::default());
         let (app, group) = (start(&cluster, &books).await, cluster.group("billing"));
@@ -196,7 +196,7 @@ fn a_fetch_that_fails_is_tried_again() {
 }
 
 #[test]
-fn a_refused_record_comes_again_and_holds_what_is_behind_it() {
+fn a_failed_record_is_retried_and_blocks_later_ones() {
     testkit::run(async {
         let (cluster, books) = (TestCluster::new().topic("orders", 1), Books::default());
         let app = start(&cluster, &books).await;
@@ -216,7 +216,7 @@ async fn start_with(cluster: &TestCluster, books: &Books, policy: FailurePolicy)
 }
 
 #[test]
-fn a_record_that_is_given_up_is_a_dead_letter_and_the_next_is_handled() {
+fn a_record_is_dead_lettered_after_its_retries() {
     testkit::run(async {
         let cluster = TestCluster::new().topic("orders", 1).topic("orders.dead", 1);
         let (books, group) = (Books::default(), cluster.group("billing"));
@@ -238,7 +238,7 @@ fn a_record_that_is_given_up_is_a_dead_letter_and_the_next_is_handled() {
 }
 
 #[test]
-fn a_partition_that_a_record_stops_goes_on_when_it_is_sought_past_it() {
+fn a_seek_past_the_failed_record_resumes_a_stopped_partition() {
     testkit::run(async {
         let (cluster, books) = (TestCluster::new().topic("orders", 1), Books::default());
         let app = start_with(&cluster, &books, FailurePolicy::retry(1)).await;
@@ -256,18 +256,18 @@ fn a_partition_that_a_record_stops_goes_on_when_it_is_sought_past_it() {
     });
 }
 
-/// In a word, and with which partitions.
+/// The kind of a call and its partitions.
 type Call = (&'static str, Vec<i32>);
 
-/// What a rebalance listener was told, with the partitions.
+/// A rebalance listener that records its calls.
 #[derive(Clone, Default)]
-struct Told(Arc<Mutex<Vec<Call>>>);
+struct Listener(Arc<Mutex<Vec<Call>>>);
 
-impl Actor for Told {
+impl Actor for Listener {
     type Context = Context<Self>;
 }
 
-impl Told {
+impl Listener {
     fn note(&self, what: &'static str, partitions: impl IntoIterator<Item = i32>) {
         self.0.lock().unwrap().push((what, partitions.into_iter().collect()));
     }
@@ -282,7 +282,7 @@ impl Told {
     }
 }
 
-impl Handler<BeforeStartingPartitions> for Told {
+impl Handler<BeforeStartingPartitions> for Listener {
     type Result = ();
 
     fn handle(&mut self, starting: BeforeStartingPartitions, _: &mut Context<Self>) {
@@ -290,7 +290,7 @@ impl Handler<BeforeStartingPartitions> for Told {
     }
 }
 
-impl Handler<BeforeReleasingPartitions> for Told {
+impl Handler<BeforeReleasingPartitions> for Listener {
     type Result = ();
 
     fn handle(&mut self, releasing: BeforeReleasingPartitions, _: &mut Context<Self>) {
@@ -298,7 +298,7 @@ impl Handler<BeforeReleasingPartitions> for Told {
     }
 }
 
-impl Handler<OwnershipLost> for Told {
+impl Handler<OwnershipLost> for Listener {
     type Result = ();
 
     fn handle(&mut self, lost: OwnershipLost, _: &mut Context<Self>) {
@@ -307,34 +307,34 @@ impl Handler<OwnershipLost> for Told {
 }
 
 #[test]
-fn a_rebalance_listener_is_told_when_another_member_joins_and_leaves_and_when_a_session_expires() {
+fn a_listener_is_notified_of_joins_departures_and_session_expiries() {
     testkit::run(async {
         let (cluster, books) = (TestCluster::new().topic("orders", 4), Books::default());
-        let (group, told) = (cluster.group("billing"), Told::default());
+        let (group, listener) = (cluster.group("billing"), Listener::default());
         let config = |id: &str| cluster.config("billing").consumer_id(id).build().unwrap();
         let builder = consumers(cluster.builder(config("a")), &books);
-        let app = builder.rebalance_listener(told.clone().start()).start().await.unwrap();
+        let app = builder.rebalance_listener(listener.clone().start()).start().await.unwrap();
         group.until_owned("orders").await;
-        assert_eq!(told.by_kind(), BTreeMap::from([("start", vec![0, 1, 2, 3])]));
+        assert_eq!(listener.by_kind(), BTreeMap::from([("start", vec![0, 1, 2, 3])]));
 
         let other = cluster.builder(config("b")).pull("orders", 2).start().await.unwrap();
         let of_other = |partition| group.owner("orders", partition).is_some_and(|it| it.contains("_b-"));
         testkit::until("the other has its share", || of_other(2) && of_other(3)).await;
         group.until_owned("orders").await;
         // 1 is for the other stream
-        assert_eq!(told.by_kind(), BTreeMap::from([("release", vec![1, 2, 3]), ("start", vec![1])]));
+        assert_eq!(listener.by_kind(), BTreeMap::from([("release", vec![1, 2, 3]), ("start", vec![1])]));
         assert_eq!(group.members(), ["billing_a", "billing_b"]);
 
         other.shutdown().await;
         testkit::until("all is the first's", || (0..4).all(|it| !of_other(it))).await;
         group.until_owned("orders").await;
-        assert_eq!(told.by_kind(), BTreeMap::from([("release", vec![1]), ("start", vec![1, 2, 3])]));
+        assert_eq!(listener.by_kind(), BTreeMap::from([("release", vec![1]), ("start", vec![1, 2, 3])]));
 
         cluster.expire_session(&app).await;
-        testkit::until("it is told", || !told.0.lock().unwrap().is_empty()).await;
+        testkit::until("the listener is called", || !listener.0.lock().unwrap().is_empty()).await;
         group.until_owned("orders").await;
         let all = vec![0, 1, 2, 3];
-        assert_eq!(told.by_kind(), BTreeMap::from([("lost", all.clone()), ("start", all)]));
+        assert_eq!(listener.by_kind(), BTreeMap::from([("lost", all.clone()), ("start", all)]));
         app.shutdown().await;
     });
 }
@@ -348,7 +348,7 @@ fn panic_of(test: impl AsyncFnOnce(TestCluster)) -> String {
 }
 
 #[test]
-fn what_waits_in_vain_says_where_and_what_is_missing() {
+fn a_wait_that_times_out_reports_its_location_and_what_is_pending() {
     let nobody = panic_of(async |cluster| {
         cluster.produce("orders", TestRecord::value("a book").partition(1));
         cluster.group("billing").until_handled("orders").await;
@@ -369,11 +369,14 @@ fn what_waits_in_vain_says_where_and_what_is_missing() {
     assert!(refused.contains(missing) && refused.contains("an order of nothing"), "{refused}");
 
     let own = panic_of(async |_| testkit::until("the moon is full", || false).await);
-    assert!(own.starts_with(concat!(file!(), ":")) && own.ends_with("the moon is full"), "{own}");
+    let hung = panic_of(async |_| testkit::until_async("the moon is full", std::future::pending).await);
+    for text in [own, hung] {
+        assert!(text.starts_with(concat!(file!(), ":")) && text.ends_with("the moon is full"), "{text}");
+    }
 }
 
 #[test]
-fn what_is_in_a_topic_can_be_read() {
+fn the_records_of_a_topic_can_be_inspected() {
     testkit::run(async {
         let cluster = TestCluster::new().topic("orders", 2);
         let full = TestRecord::value("a book").key("k").partition(1).header("h", "v").timestamp(5);

@@ -1,138 +1,78 @@
-//! Whole members over brokers in memory of several generations, on a clock that stands.
+//! Fetching from brokers of several Kafka versions.
 
 mod leaders;
 mod resets;
 
-use std::collections::BTreeMap;
-use std::ops::Deref;
-use std::sync::Mutex;
-
-use kafka_troupe_actors::testkit::{Generation, RequestSeen};
-
 use super::*;
 
-const FETCH: i16 = 1;
-
-struct Watched {
-    world: World,
-    /// Requests, with the time since the test began.
-    seen: Arc<Mutex<Vec<(Duration, RequestSeen)>>>,
-}
-
-impl Deref for Watched {
-    type Target = World;
-
-    fn deref(&self) -> &World {
-        &self.world
-    }
-}
-
-/// A member that pulls, with what it got so far by partition.
-struct Member {
-    handle: ConsumerHandle,
-    stream: KafkaStream,
-    got: BTreeMap<i32, Vec<i64>>,
-}
-
-/// Runs a test in one thread, on a paused clock, with one broker and one topic.
-fn watched(generation: Generation, partitions: usize, test: impl AsyncFnOnce(Watched)) {
-    clock::on_paused_clock(async {
-        let (zookeeper, brokers) = (MemoryZooKeeper::default(), MemoryBrokers::new(1));
-        brokers.set_generation(0, generation);
-        brokers.register(&zookeeper);
-        brokers.create_topic("orders", partitions);
-        let (seen, began) = (Arc::<Mutex<Vec<_>>>::default(), Instant::now());
-        let told = Arc::clone(&seen);
-        brokers.set_watch(Arc::new(move |request| {
-            told.lock().expect("no test panics with it").push((began.elapsed(), request));
-        }));
-        test(Watched { world: World { zookeeper, brokers, bootstrap: false }, seen }).await;
+/// Runs a test with one broker of this generation.
+fn run_with(generation: Generation, partitions: usize, test: impl AsyncFnOnce(&TestCluster)) {
+    run(async |cluster| {
+        cluster.brokers().set_generation(0, generation);
+        cluster.create_topic("orders", partitions);
+        test(cluster).await;
     });
 }
 
-fn key(partition: i32) -> TopicPartition {
-    TopicPartition::new("orders", partition)
+/// Appends records whose values are their offsets.
+fn produce_range(cluster: &TestCluster, offsets: std::ops::Range<i64>) {
+    offsets.for_each(|offset| produce(cluster, &[&offset.to_string()]));
 }
 
-impl Watched {
-    async fn member(&self, properties: &str) -> Member {
-        let own = properties.lines().filter_map(|line| line.split_once('='));
-        let all: Vec<_> = [("auto.offset.reset", "smallest")].into_iter().chain(own).collect();
-        let handle = self.builder_of("a", &all).pull("orders", 1).start().await.expect("it starts");
-        let stream = handle.streams("orders").remove(0);
-        Member { handle, stream, got: BTreeMap::new() }
-    }
-
-    /// The fetches since this was asked last.
-    fn fetches(&self) -> Vec<(Duration, RequestSeen)> {
-        let seen = std::mem::take(&mut *self.seen.lock().expect("no test panics with it"));
-        seen.into_iter().filter(|(_, request)| request.api == FETCH).collect()
-    }
+/// Starts a member that has committed offset 5, and that skips to the end if it resets.
+async fn committed_at_5(
+    cluster: &TestCluster,
+    bootstrap: bool,
+    properties: &[Property<'_>],
+) -> (ConsumerHandle, KafkaStream) {
+    group(cluster).commit("orders", 0, 0);
+    let (handle, mut stream) = pull(cluster, &[&[LARGEST], discovery(bootstrap), properties].concat()).await;
+    sleep(secs(2)).await;
+    produce_range(cluster, 0..5);
+    assert_eq!(take(&mut stream, 5).await, ["0", "1", "2", "3", "4"]);
+    stream.ack();
+    handle.commit().await.unwrap().all().unwrap();
+    (handle, stream)
 }
 
-impl Member {
-    async fn take(&mut self, count: usize) {
-        for _ in 0..count {
-            let record = timeout(PATIENCE, self.stream.next()).await.expect("a record in time");
-            let record = record.expect("no end").expect("it can be read");
-            self.got.entry(record.partition()).or_default().push(record.offset());
-        }
-    }
-
-    /// Partitions that are not fetched, and why.
-    async fn waiting(&self) -> Vec<(i32, String)> {
-        let metrics = self.handle.metrics().await.expect("it is alive");
-        metrics.waiting.into_iter().map(|it| (it.partition, it.why)).collect()
-    }
-}
-
-/// B12 of the field cases: a batch that a broker before 0.10.1 cuts off at the fetch size.
+/// Brokers before 0.10.1 truncate such a batch.
 #[test]
-fn a_batch_above_the_fetch_size_is_one_error_and_the_other_partitions_go_on() {
-    watched(Generation::Kafka0_8_2, 2, async |world| {
+fn a_batch_above_the_fetch_size_blocks_only_its_partition() {
+    run_with(Generation::Kafka0_8_2, 2, async |cluster| {
         let large = "x".repeat(5_000);
-        for value in ["a", "b", "c", "d", &large, "e"] {
-            world.brokers.append(&key(0), &[value]);
+        produce(cluster, &["a", "b", "c", "d", &large, "e"]);
+        let (handle, mut stream) = pull(cluster, &[("fetch.message.max.bytes", "1000")]).await;
+        assert_eq!(take(&mut stream, 4).await, ["a", "b", "c", "d"]);
+        sleep(secs(5)).await;
+        let waiting = status(&handle).await.waiting;
+        assert_eq!((waiting.len(), waiting[0].partition), (1, 0));
+        assert_mentions(&waiting[0].why, &["offset 4", "fetch.message.max.bytes (1000)", "of 50"]);
+        let before = cluster.brokers().fetches(&orders(0));
+        for _ in 0..20 {
+            cluster.brokers().append(&orders(1), &["other"]);
+            assert_eq!(next(&mut stream).await, "other");
+            sleep(secs(1)).await;
         }
-        let mut member = world.member("fetch.message.max.bytes=1000").await;
-        member.take(4).await;
-        tokio::time::sleep(Duration::from_secs(5)).await;
-        let waiting = member.waiting().await;
-        let [(0, why)] = &waiting[..] else { panic!("{waiting:?}") };
-        for told in ["offset 4", "fetch.message.max.bytes (1000)", "of 50"] {
-            assert!(why.contains(told), "{why}");
-        }
-        let before = world.brokers.fetches(&key(0));
-        for round in 0..20 {
-            world.brokers.append(&key(1), &["other"]);
-            member.take(1).await;
-            assert_eq!(member.got[&1].len(), round + 1);
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-        let tries = world.brokers.fetches(&key(0)) - before;
+        let tries = cluster.brokers().fetches(&orders(0)) - before;
         assert!((1..=40).contains(&tries), "{tries} tries in 20 s");
 
         // retention takes it away
-        world.brokers.delete_before(&key(0), 5);
-        member.take(1).await;
-        assert_eq!(member.got[&0], [0, 1, 2, 3, 5]);
-        member.handle.shutdown().await;
+        cluster.brokers().delete_before(&orders(0), 5);
+        assert_eq!(next(&mut stream).await, "e");
+        handle.shutdown().await;
     });
 }
 
 #[test]
-fn a_batch_above_the_fetch_size_comes_where_the_fetch_may_grow() {
-    watched(Generation::Kafka0_8_2, 2, async |world| {
+fn a_batch_above_the_fetch_size_arrives_if_the_size_may_grow() {
+    run_with(Generation::Kafka0_8_2, 2, async |cluster| {
         let large = "x".repeat(5_000);
-        for value in ["a", &large, "b", &large, "c"] {
-            world.brokers.append(&key(0), &[value]);
-        }
-        let limits = "fetch.message.max.bytes=1000\ntroupe.fetch.message.max.bytes.limit=6000";
-        let mut member = world.member(limits).await;
-        member.take(5).await;
-        assert_eq!(member.got[&0], [0, 1, 2, 3, 4]);
-        assert!(member.waiting().await.is_empty());
-        member.handle.shutdown().await;
+        produce(cluster, &["a", &large, "b", &large, "c"]);
+        let limits = [("fetch.message.max.bytes", "1000"), ("troupe.fetch.message.max.bytes.limit", "6000")];
+        let (handle, mut stream) = pull(cluster, &limits).await;
+        assert_eq!(take(&mut stream, 5).await, ["a", &large, "b", &large, "c"]);
+        assert!(status(&handle).await.waiting.is_empty());
+        handle.shutdown().await;
     });
 }
 
@@ -144,148 +84,141 @@ fn an_upgrade_in_place_under_a_running_member_needs_no_restart() {
         (Generation::Kafka1_1, Generation::Latest, 11),
         (Generation::Latest, Generation::Kafka4, 11),
     ] {
-        watched(before, 1, async |world| {
-            world.brokers.append(&key(0), &["a"]);
-            let mut member = world.member("").await;
-            member.take(1).await;
-            world.fetches();
-            world.brokers.stop(0);
-            tokio::time::sleep(Duration::from_secs(3)).await;
-            world.brokers.set_generation(0, after);
-            world.brokers.start(0);
-            world.brokers.elect();
-            world.brokers.append(&key(0), &["b"]);
+        run_with(before, 1, async |cluster| {
+            produce_batch(cluster, &["a"]);
+            let (handle, mut stream) = pull(cluster, &[]).await;
+            next(&mut stream).await;
+            let fetches = requests(cluster, ApiKey::Fetch);
+            cluster.brokers().stop(0);
+            sleep(secs(3)).await;
+            cluster.brokers().set_generation(0, after);
+            cluster.start_broker(0);
+            produce_batch(cluster, &["b"]);
             let up = Instant::now();
-            member.take(1).await;
-            assert!(up.elapsed() < Duration::from_secs(5), "{before:?} to {after:?}: {:?}", up.elapsed());
-            let versions: Vec<_> = world.fetches().into_iter().map(|(_, it)| it.version).collect();
+            next(&mut stream).await;
+            assert!(up.elapsed() < secs(5), "{before:?} to {after:?}: {:?}", up.elapsed());
+            let versions: Vec<_> = fetches.unread().into_iter().map(|(_, it)| it.version).collect();
             assert_eq!(versions.last(), Some(&fetch_version), "{before:?} to {after:?}");
-            member.handle.shutdown().await;
+            handle.shutdown().await;
         });
     }
 }
 
-/// B15 of the field cases.
 #[test]
-fn the_first_record_of_an_old_broker_comes_soon() {
-    let seconds = Duration::from_secs;
-    for (generation, limit) in [
-        (Generation::Kafka0_8_2, seconds(5)),
-        (Generation::Kafka0_9, seconds(15)),
-        (Generation::Kafka4, seconds(5)),
-    ] {
-        watched(generation, 1, async |world| {
-            world.brokers.append(&key(0), &["a"]);
+fn the_first_record_arrives_promptly_from_old_and_new_brokers() {
+    for (generation, limit) in
+        [(Generation::Kafka0_8_2, secs(5)), (Generation::Kafka0_9, secs(15)), (Generation::Kafka4, secs(5))]
+    {
+        run_with(generation, 1, async |cluster| {
+            produce_batch(cluster, &["a"]);
             let began = Instant::now();
-            let mut member = world.member("").await;
-            member.take(1).await;
+            let (handle, mut stream) = pull(cluster, &[]).await;
+            next(&mut stream).await;
             assert!(began.elapsed() < limit, "{generation:?}: {:?}", began.elapsed());
-            member.handle.shutdown().await;
+            handle.shutdown().await;
         });
     }
 }
 
 #[test]
-fn idle_partitions_cost_a_few_bytes_and_each_is_still_heard_of() {
-    watched(Generation::Latest, 1_000, async |world| {
-        let mut member = world.member("").await;
-        tokio::time::sleep(Duration::from_secs(5)).await;
-        world.fetches();
-        tokio::time::sleep(Duration::from_secs(10)).await;
-        let idle = world.fetches();
+fn idle_partitions_cost_few_bytes_and_still_deliver() {
+    run_with(Generation::Latest, 1_000, async |cluster| {
+        let (handle, mut stream) = pull(cluster, &[]).await;
+        sleep(secs(5)).await;
+        let fetches = requests(cluster, ApiKey::Fetch);
+        sleep(secs(10)).await;
+        let idle = fetches.unread();
         assert!(idle.len() > 50 && idle.iter().all(|(_, it)| it.bytes < 80), "{:?}", idle.last());
-        for partition in [3, 997, 3] {
-            world.brokers.append(&key(partition), &["a"]);
-            member.take(1).await;
+        for (partition, offset) in [(3, 0), (997, 0), (3, 1)] {
+            produce_to(cluster, partition, &["a"]);
+            let record = next_record(&mut stream).await;
+            assert_eq!((record.partition(), record.offset()), (partition, offset));
         }
-        assert_eq!(member.got, BTreeMap::from([(3, vec![0, 1]), (997, vec![0])]));
-        assert!(world.fetches().iter().all(|(_, it)| it.bytes < 200));
+        assert!(fetches.unread().iter().all(|(_, it)| it.bytes < 200));
 
-        // the broker lost them: all is told once more, and nothing fails
-        world.brokers.forget_sessions(0);
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        world.brokers.append(&key(5), &["a"]);
-        member.take(1).await;
-        let sizes: Vec<_> = world.fetches().iter().map(|(_, it)| it.bytes).filter(|it| *it > 200).collect();
+        // a lost fetch session costs one full request and no error
+        cluster.brokers().forget_sessions(0);
+        sleep(secs(1)).await;
+        cluster.brokers().append(&orders(5), &["a"]);
+        next(&mut stream).await;
+        let sizes: Vec<_> = fetches.unread().iter().map(|(_, it)| it.bytes).filter(|it| *it > 200).collect();
         assert!(sizes.len() == 1 && sizes[0] > 28_000, "{sizes:?}");
-        assert!(member.waiting().await.is_empty());
-        member.handle.shutdown().await;
+        assert!(status(&handle).await.waiting.is_empty());
+        handle.shutdown().await;
     });
 }
 
-/// B30 (d) of the field cases.
 #[test]
-fn a_broker_that_answers_with_nothing_at_once_is_asked_20_times_a_second_at_most() {
+fn immediate_empty_responses_cause_at_most_20_fetches_a_second() {
     for generation in [Generation::Kafka0_8_2, Generation::Kafka1_1, Generation::Latest] {
-        watched(generation, 3, async |world| {
-            world.brokers.set_hasty(true);
-            let mut member = world.member("").await;
-            tokio::time::sleep(Duration::from_secs(5)).await;
-            world.fetches();
-            tokio::time::sleep(Duration::from_secs(10)).await;
-            let fetches = world.fetches().len();
+        run_with(generation, 3, async |cluster| {
+            cluster.brokers().set_hasty(true);
+            let (handle, mut stream) = pull(cluster, &[]).await;
+            sleep(secs(5)).await;
+            let fetches = requests(cluster, ApiKey::Fetch);
+            sleep(secs(10)).await;
+            let fetches = fetches.unread().len();
             assert!((50..=200).contains(&fetches), "{generation:?}: {fetches} fetches in 10 s");
-            world.brokers.append(&key(1), &["a"]);
-            member.take(1).await;
-            member.handle.shutdown().await;
+            cluster.brokers().append(&orders(1), &["a"]);
+            next(&mut stream).await;
+            handle.shutdown().await;
         });
     }
 }
 
 #[test]
-fn a_throttled_fetcher_asks_when_the_broker_listens_again() {
-    // those of 1.1 have waited before they answer
+fn a_throttled_fetcher_waits_for_the_throttle_time() {
+    // Kafka 1.1 delays the response itself
     for (generation, pauses) in [(Generation::Latest, true), (Generation::Kafka1_1, false)] {
-        watched(generation, 1, async |world| {
-            world.brokers.set_throttle(Duration::from_secs(2));
-            let mut member = world.member("").await;
-            let mut times = Vec::new();
+        run_with(generation, 1, async |cluster| {
+            let fetches = requests(cluster, ApiKey::Fetch);
+            cluster.brokers().set_throttle(secs(2));
+            let (handle, mut stream) = pull(cluster, &[]).await;
             for value in ["a", "b", "c"] {
-                world.brokers.append(&key(0), &[value]);
-                member.take(1).await;
+                produce_batch(cluster, &[value]);
+                next(&mut stream).await;
             }
-            times.extend(world.fetches().into_iter().map(|(at, _)| at));
+            let times = Vec::from_iter(fetches.unread().into_iter().map(|(at, _)| at));
             let least = times.windows(2).map(|two| two[1] - two[0]).min().expect("more than one");
-            assert_eq!(least >= Duration::from_secs(2), pauses, "{generation:?}: {times:?}");
-            member.handle.shutdown().await;
+            assert_eq!(least >= secs(2), pauses, "{generation:?}: {times:?}");
+            handle.shutdown().await;
         });
     }
 }
 
 #[test]
 fn records_that_take_longer_to_read_than_the_fetch_wait_arrive() {
-    for read_time in [Duration::from_millis(150), Duration::from_secs(3)] {
-        watched(Generation::Latest, 2, async |world| {
-            world.brokers.set_read_time(&key(0), read_time);
-            world.produce_range(0..20);
-            let mut member = world.member("fetch.message.max.bytes=100").await;
-            member.take(20).await;
-            let fetches = world.brokers.fetches(&key(0));
+    for read_time in [millis(150), secs(3)] {
+        run_with(Generation::Latest, 2, async |cluster| {
+            cluster.brokers().set_read_time(&orders(0), read_time);
+            produce_range(cluster, 0..20);
+            let (handle, mut stream) = pull(cluster, &[("fetch.message.max.bytes", "100")]).await;
+            take(&mut stream, 20).await;
+            let fetches = cluster.brokers().fetches(&orders(0));
             assert!(fetches < 30, "the longer wait is kept while it is needed: {fetches} fetches");
-            world.fetches();
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            assert!(world.fetches().len() >= 8, "the normal wait applies at the log's end");
-            member.handle.shutdown().await;
+            let fetches = requests(cluster, ApiKey::Fetch);
+            sleep(secs(1)).await;
+            assert!(fetches.unread().len() >= 8, "the normal wait applies at the log's end");
+            handle.shutdown().await;
         });
     }
 }
 
 #[test]
-fn records_that_no_wait_brings_leave_time_for_other_partitions_and_are_retried() {
-    watched(Generation::Latest, 2, async |world| {
-        world.brokers.set_read_time(&key(0), Duration::from_secs(3600));
-        world.produce("remote");
-        let mut member = world.member("").await;
-        tokio::time::sleep(Duration::from_secs(40)).await;
+fn records_that_never_arrive_are_retried_without_delaying_other_partitions() {
+    run_with(Generation::Latest, 2, async |cluster| {
+        cluster.brokers().set_read_time(&orders(0), secs(3600));
+        produce(cluster, &["remote"]);
+        let (handle, mut stream) = pull(cluster, &[]).await;
+        sleep(secs(40)).await;
         let began = Instant::now();
         for _ in 0..10 {
-            world.produce_to("orders", 1, "local");
-            member.take(1).await;
+            produce_to(cluster, 1, &["local"]);
+            next(&mut stream).await;
         }
-        assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
-        world.brokers.set_read_time(&key(0), Duration::from_secs(1));
-        member.take(1).await;
-        assert_eq!(member.got[&0], [0]);
-        member.handle.shutdown().await;
+        assert!(began.elapsed() < secs(3), "{:?}", began.elapsed());
+        cluster.brokers().set_read_time(&orders(0), secs(1));
+        assert_eq!(next(&mut stream).await, "remote");
+        handle.shutdown().await;
     });
 }

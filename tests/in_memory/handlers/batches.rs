@@ -1,38 +1,27 @@
 //! Handlers of batches.
 
-use std::sync::Mutex;
+use std::sync::atomic::AtomicU32;
+use std::sync::{Mutex, OnceLock};
 
 use super::*;
 
-/// What each batch was: its partition, and its values.
-type Batches = Arc<Mutex<Vec<(i32, Vec<String>)>>>;
-
-/// A handler that notes each batch, and fails, or panics, with it as it is told to.
-fn noting(
-    batches: &Batches,
-    ends: impl Fn(&RecordBatch) -> HandlerResult + Clone + Send + Sync + 'static,
-) -> impl Fn() -> Does<RecordBatch, Box<dyn Fn(RecordBatch) -> HandlerResult>> + Send + Sync + 'static {
-    let batches = Arc::clone(batches);
-    move || {
-        let (batches, ends) = (Arc::clone(&batches), ends.clone());
-        does(Box::new(move |batch: RecordBatch| {
-            let values: Vec<_> = batch.records().map(|record| record.text().into_owned()).collect();
-            assert_eq!(values.len(), batch.len());
-            batches.lock().unwrap().push((batch.partition(), values));
-            ends(&batch)
-        }))
-    }
+/// Starts a member that handles batches with `handle`. Also returns the concatenated values of each batch.
+async fn batching(
+    cluster: &TestCluster,
+    policy: FailurePolicy,
+    most: usize,
+    handle: impl Fn(&RecordBatch) -> HandlerResult + Send + Sync + 'static,
+) -> (ConsumerHandle, Recorder) {
+    let (batches, sink) = Recorder::pair();
+    let make = sync(move |batch: RecordBatch, _| {
+        assert_eq!(batch.records().filter(|it| it.partition() == batch.partition()).count(), batch.len());
+        sink.push(batch.records().map(|record| record.text().into_owned()).collect());
+        handle(&batch)
+    });
+    (start(cluster, &[], topic().on_failure(policy).handle_batches(most, make)).await, batches)
 }
 
-fn of(batches: &Batches) -> Vec<String> {
-    batches.lock().unwrap().iter().map(|(_, values)| values.concat()).collect()
-}
-
-fn subscription(policy: FailurePolicy) -> Subscription {
-    Subscription::topic("orders").on_failure(policy)
-}
-
-/// Fails at a record.
+/// Fails at the record with this value.
 fn failing_at(value: &'static str) -> impl Fn(&RecordBatch) -> HandlerResult + Clone + Send + Sync {
     move |batch| {
         batch.try_for_each(|record| if record.text() == value { Err("it is bad".into()) } else { Ok(()) })
@@ -40,262 +29,222 @@ fn failing_at(value: &'static str) -> impl Fn(&RecordBatch) -> HandlerResult + C
 }
 
 #[test]
-fn a_batch_spans_batches_of_the_producer_has_at_most_so_many_and_waits_for_no_more() {
-    on_paused_clock(async |world| {
+fn a_batch_merges_producer_batches_up_to_its_limit_without_waiting() {
+    run(async |cluster| {
         for values in [&["0", "1"][..], &["2"], &["3", "4", "5"], &["6", "7", "8", "9", "a"], &["b"]] {
-            world.produce_batch(values);
+            produce_batch(cluster, values);
         }
-        let batches = Batches::default();
-        let make = noting(&batches, |_| Ok(()));
-        let handle = world.subscribed(subscription(soon(0)).handle_batches(4, make)).await;
-        until("all is handled", || of(&batches).concat() == "0123456789ab").await;
-        world.produce_batch(&["c"]);
-        until("one more is", || of(&batches).concat() == "0123456789abc").await;
-        // whole batches of the producer's while they fit; one that alone is too large is cut
-        assert_eq!(of(&batches), ["012", "345", "6789", "ab", "c"]);
+        let (handle, batches) = batching(cluster, retry(0), 4, |_| Ok(())).await;
+        until("every record is handled", || batches.all().concat() == "0123456789ab").await;
+        produce_batch(cluster, &["c"]);
+        until("one more is", || batches.all().concat() == "0123456789abc").await;
+        // producer batches stay whole unless one alone exceeds the limit
+        assert_eq!(batches.all(), ["012", "345", "6789", "ab", "c"]);
         let partition = &status(&handle).await.partitions[0];
         assert_eq!((partition.acked, partition.records), (13, 13));
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("13"));
+        assert_eq!(shut_down(cluster, &handle).await, Some(13));
     });
 }
 
 #[test]
-fn a_batch_is_of_one_partition_and_its_records_are_in_order() {
-    on_paused_clock(async |world| {
-        world.brokers.create_topic("orders", 3);
+fn a_batch_holds_ordered_records_of_one_partition() {
+    run(async |cluster| {
+        cluster.create_topic("orders", 3);
         for round in 0..20 {
             for partition in 0..3 {
-                world.produce_to("orders", partition, &format!("{partition}.{round} "));
+                produce_to(cluster, partition, &[&format!("{partition}.{round} ")]);
             }
         }
-        let batches = Batches::default();
-        let make = noting(&batches, |_| Ok(()));
-        let handle = world.subscribed(subscription(soon(0)).handle_batches(7, make)).await;
-        until("all is handled", || batches.lock().unwrap().iter().map(|it| it.1.len()).sum::<usize>() == 60)
-            .await;
+        let (handle, batches) = batching(cluster, retry(0), 7, |_| Ok(())).await;
+        group(cluster).until_handled("orders").await;
         for partition in 0..3 {
-            let its =
-                batches.lock().unwrap().iter().filter(|it| it.0 == partition).cloned().collect::<Vec<_>>();
-            let values: Vec<_> = its.into_iter().flat_map(|(_, values)| values).collect();
-            let expected: Vec<_> = (0..20).map(|round| format!("{partition}.{round} ")).collect();
-            assert_eq!(values, expected);
+            let values: String =
+                batches.all().into_iter().filter(|it| it.starts_with(&format!("{partition}."))).collect();
+            assert_eq!(values, (0..20).map(|round| format!("{partition}.{round} ")).collect::<String>());
         }
         handle.shutdown().await;
     });
 }
 
 #[test]
-fn a_record_at_which_a_batch_fails_comes_again_alone_at_its_front_and_what_is_before_is_acknowledged() {
-    on_paused_clock(async |world| {
-        world.produce_batch(&["0", "1", "x", "3", "4"]);
-        let batches = Batches::default();
-        let make = noting(&batches, failing_at("x"));
-        let handle = world.subscribed(subscription(soon(2).then(Then::Skip)).handle_batches(10, make)).await;
-        until("all is handled", || of(&batches).last().is_some_and(|last| last == "34")).await;
-        assert_eq!(of(&batches), ["01x34", "x34", "x34", "34"], "two retries, then it is skipped");
-        let stream = status(&handle).await.streams.remove(0);
-        let skipped = stream.last_skipped.expect("one was");
-        assert_eq!((stream.skipped, skipped.offset, skipped.attempts), (1, 2, 3));
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("5"));
+fn a_batch_is_retried_from_the_record_at_which_it_failed() {
+    run(async |cluster| {
+        produce_batch(cluster, &["0", "1", "x", "3", "4"]);
+        let (handle, batches) = batching(cluster, retry(2).then(Then::Skip), 10, failing_at("x")).await;
+        until("every record is handled", || batches.all().last().is_some_and(|last| last == "34")).await;
+        assert_eq!(batches.all(), ["01x34", "x34", "x34", "34"], "two retries, then it is skipped");
+        assert_eq!(skipped(&handle).await, (1, 2, 3));
+        assert_eq!(shut_down(cluster, &handle).await, Some(5));
     });
 }
 
 #[test]
-fn a_batch_that_stops_its_partition_at_a_record_has_committed_what_is_before_it_and_no_more() {
-    on_paused_clock(async |world| {
-        world.produce_batch(&["0", "1", "x", "3"]);
-        let batches = Batches::default();
-        let make = noting(&batches, failing_at("x"));
-        let handle = world.subscribed(subscription(soon(0)).handle_batches(10, make)).await;
-        until("it failed", || of(&batches) == ["01x3"]).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
+fn a_batch_that_stops_its_partition_commits_up_to_the_failed_record() {
+    run(async |cluster| {
+        produce_batch(cluster, &["0", "1", "x", "3"]);
+        let (handle, batches) = batching(cluster, retry(0), 10, failing_at("x")).await;
+        until("it failed", || batches.all() == ["01x3"]).await;
+        sleep(secs(1)).await;
         let halted = halted(&handle).await;
         assert_eq!((&*halted.reason, halted.offset, halted.attempts), ("failed", 2, 1));
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("2"));
-        assert_eq!(of(&batches), ["01x3"]);
+        assert_eq!(shut_down(cluster, &handle).await, Some(2));
+        assert_eq!(batches.all(), ["01x3"]);
     });
 }
 
 #[test]
-fn an_error_without_a_place_is_one_of_the_whole_batch() {
-    on_paused_clock(async |world| {
-        world.produce_batch(&["0", "1", "2"]);
-        let batches = Batches::default();
-        let make = noting(&batches, |_| Err("no disk".into()));
-        let handle = world.subscribed(subscription(soon(1)).handle_batches(2, make)).await;
-        until("it failed twice", || of(&batches) == ["01", "01"]).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
+fn an_error_that_names_no_record_fails_the_whole_batch() {
+    run(async |cluster| {
+        produce_batch(cluster, &["0", "1", "2"]);
+        let (handle, batches) = batching(cluster, retry(1), 2, |_| Err("no disk".into())).await;
+        until("it failed twice", || batches.all() == ["01", "01"]).await;
+        sleep(secs(1)).await;
         assert_eq!(halted(&handle).await.offset, 0);
-        handle.shutdown().await;
-        assert_eq!(world.stored().unwrap_or_default(), "0", "of the position that was made");
+        assert_eq!(shut_down(cluster, &handle).await, Some(0));
     });
 }
 
-/// The place that an error names may be of a record that this batch does not have.
 #[test]
-fn a_place_outside_of_the_batch_is_none() {
-    on_paused_clock(async |world| {
-        world.brokers.create_topic("orders", 2);
-        world.produce_batch(&["0"]);
-        let batches = Batches::default();
-        let kept: Arc<Mutex<Option<Record>>> = Arc::default();
-        let make = noting(&batches, move |batch| {
-            let mut kept = kept.lock().unwrap();
-            let first = kept.get_or_insert_with(|| batch.records().next().unwrap());
+fn an_error_that_names_a_foreign_record_fails_the_whole_batch() {
+    run(async |cluster| {
+        cluster.create_topic("orders", 2);
+        produce_batch(cluster, &["0"]);
+        let kept = OnceLock::new();
+        let handler = move |batch: &RecordBatch| {
+            let first = kept.get_or_init(|| batch.records().next().unwrap());
             if first.partition() == batch.partition() {
                 Ok(())
             } else {
                 Err(HandlerError::at(first, "of another"))
             }
-        });
-        let handle = world.subscribed(subscription(soon(0)).handle_batches(2, make)).await;
-        until("the first is handled", || of(&batches) == ["0"]).await;
-        world.produce_to("orders", 1, "1");
-        until("the second failed", || of(&batches) == ["0", "1"]).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        };
+        let (handle, batches) = batching(cluster, retry(0), 2, handler).await;
+        until("the first is handled", || batches.all() == ["0"]).await;
+        produce_to(cluster, 1, &["1"]);
+        until("the second failed", || batches.all() == ["0", "1"]).await;
+        sleep(secs(1)).await;
         assert_eq!((halted(&handle).await.partition, halted(&handle).await.offset), (1, 0));
         handle.shutdown().await;
     });
 }
 
-/// The error of a decoder, of a record that is none of the batch's: it may be another the next time.
 #[test]
-fn a_record_of_elsewhere_that_cannot_be_decoded_makes_no_batch_undecodable() {
-    on_paused_clock(async |world| {
-        world.brokers.create_topic("orders", 2);
-        world.produce_batch(&["0"]);
-        let batches = Batches::default();
-        let kept: Arc<Mutex<Option<Record>>> = Arc::default();
-        let make = noting(&batches, move |batch| {
-            let mut kept = kept.lock().unwrap();
-            let first = kept.get_or_insert_with(|| batch.records().next().unwrap()).clone();
+fn a_decode_error_of_a_foreign_record_is_retried_like_any_other_error() {
+    run(async |cluster| {
+        cluster.create_topic("orders", 2);
+        produce_batch(cluster, &["0"]);
+        let kept = OnceLock::new();
+        let handler = move |batch: &RecordBatch| {
+            let first = kept.get_or_init(|| batch.records().next().unwrap()).clone();
             if first.partition() != batch.partition() {
                 first.decode_with(&|_: &Record| Err::<(), _>("no such thing"))?;
             }
             Ok(())
-        });
-        let policy = soon(1).undecodable(Then::Skip);
-        let handle = world.subscribed(subscription(policy).handle_batches(2, make)).await;
-        until("the first is handled", || of(&batches) == ["0"]).await;
-        world.produce_to("orders", 1, "1");
-        until("the second failed twice", || of(&batches) == ["0", "1", "1"]).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        };
+        let policy = retry(1).undecodable(Then::Skip);
+        let (handle, batches) = batching(cluster, policy, 2, handler).await;
+        until("the first is handled", || batches.all() == ["0"]).await;
+        produce_to(cluster, 1, &["1"]);
+        until("the second failed twice", || batches.all() == ["0", "1", "1"]).await;
+        sleep(secs(1)).await;
         assert_eq!((halted(&handle).await.partition, halted(&handle).await.attempts), (1, 2));
         handle.shutdown().await;
     });
 }
 
 #[test]
-fn a_batch_that_fails_now_at_a_record_and_now_as_a_whole_gives_up_that_record_alone() {
-    on_paused_clock(async |world| {
-        world.produce_batch(&["0", "1", "2", "3", "4"]);
-        let batches = Batches::default();
-        let count = Arc::<std::sync::atomic::AtomicU32>::default();
-        let make = noting(&batches, move |batch| {
+fn mixed_record_and_batch_errors_skip_only_the_named_record() {
+    run(async |cluster| {
+        produce_batch(cluster, &["0", "1", "2", "3", "4"]);
+        let count = AtomicU32::new(0);
+        let handler = move |batch: &RecordBatch| {
             let first = batch.records().next().unwrap();
-            match count.fetch_add(1, std::sync::atomic::Ordering::SeqCst) {
+            match count.fetch_add(1, SeqCst) {
                 0 | 1 => Err(HandlerError::at(&first, "it is bad")),
                 2 => Err("no disk".into()),
                 _ => Ok(()),
             }
-        });
-        let policy = soon(2).then(Then::Skip);
-        let handle = world.subscribed(subscription(policy).handle_batches(5, make)).await;
-        until("the others are handled", || of(&batches).len() == 4).await;
-        assert_eq!(of(&batches), ["01234", "01234", "01234", "1234"]);
+        };
+        let policy = retry(2).then(Then::Skip);
+        let (handle, batches) = batching(cluster, policy, 5, handler).await;
+        until("the others are handled", || batches.all().len() == 4).await;
+        assert_eq!(batches.all(), ["01234", "01234", "01234", "1234"]);
         assert_eq!(status(&handle).await.streams[0].skipped, 1);
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("5"));
+        assert_eq!(shut_down(cluster, &handle).await, Some(5));
     });
 }
 
 #[test]
-fn records_that_join_a_batch_between_two_tries_are_not_given_up_with_it() {
-    on_paused_clock(async |world| {
-        world.produce_batch(&["0", "1"]);
-        let batches = Batches::default();
-        let make = noting(&batches, |batch| match batch.records().next() {
+fn records_that_join_a_batch_between_attempts_are_not_skipped_with_it() {
+    run(async |cluster| {
+        produce_batch(cluster, &["0", "1"]);
+        let handler = |batch: &RecordBatch| match batch.records().next() {
             Some(first) if first.text() == "0" => Err("no disk".into()),
             _ => Ok(()),
-        });
-        let policy = FailurePolicy::retry(1).backoff(Duration::from_secs(10), Duration::from_secs(10));
-        let subscription = subscription(policy.then(Then::Skip));
-        let handle = world.subscribed(subscription.handle_batches(500, make)).await;
-        until("it failed", || of(&batches) == ["01"]).await;
-        world.produce_batch(&["2", "3"]);
-        handle.pause([order(0)]).await.expect("it is ours");
-        handle.resume([order(0)]).await.expect("it is ours");
-        until("the others are handled", || of(&batches).last().is_some_and(|last| last == "23")).await;
-        assert_eq!(of(&batches), ["01", "0123", "23"]);
+        };
+        let policy = FailurePolicy::retry(1).backoff(secs(10), secs(10));
+        let (handle, batches) = batching(cluster, policy.then(Then::Skip), 500, handler).await;
+        until("it failed", || batches.all() == ["01"]).await;
+        produce_batch(cluster, &["2", "3"]);
+        handle.pause([orders(0)]).await.unwrap();
+        handle.resume([orders(0)]).await.unwrap();
+        until("the others are handled", || batches.all().last().is_some_and(|last| last == "23")).await;
+        assert_eq!(batches.all(), ["01", "0123", "23"]);
         assert_eq!(status(&handle).await.streams[0].skipped, 2);
         handle.shutdown().await;
     });
 }
 
 #[test]
-fn a_batch_with_which_its_handler_panics_comes_again_and_nothing_of_it_is_acknowledged_meanwhile() {
-    on_paused_clock(async |world| {
-        world.produce_batch(&["0", "1", "2", "3"]);
-        let batches = Batches::default();
-        let seen = Arc::clone(&batches);
-        let make = noting(&batches, move |_| {
-            let times = seen.lock().unwrap().len();
-            assert_ne!(times, 2, "the second time it panics");
+fn a_batch_that_panics_is_retried_before_it_is_acknowledged() {
+    run(async |cluster| {
+        produce_batch(cluster, &["0", "1", "2", "3"]);
+        let calls = AtomicU32::new(1);
+        let handler = move |_: &RecordBatch| {
+            assert_ne!(calls.fetch_add(1, SeqCst), 2, "the second time it panics");
             Ok(())
-        });
-        let handle = world.subscribed(subscription(soon(3)).handle_batches(2, make)).await;
-        until("it panicked", || of(&batches).len() == 2).await;
+        };
+        let (handle, batches) = batching(cluster, retry(3), 2, handler).await;
+        until("it panicked", || batches.all().len() == 2).await;
         tokio::task::yield_now().await;
         assert_eq!(status(&handle).await.partitions[0].acked, 2);
-        until("all is handled", || of(&batches) == ["01", "23", "23"]).await;
+        until("every record is handled", || batches.all() == ["01", "23", "23"]).await;
         assert_eq!(status(&handle).await.streams[0].handler_restarts, 1);
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("4"));
+        assert_eq!(shut_down(cluster, &handle).await, Some(4));
     });
 }
 
 #[test]
-fn a_batch_ends_before_what_cannot_be_read_and_nothing_past_it_is_acknowledged() {
-    on_paused_clock(async |world| {
+fn a_batch_ends_before_unreadable_data() {
+    run(async |cluster| {
         for values in [&["0", "1"][..], &["2", "3"], &["4"]] {
-            world.produce_batch(values);
+            produce_batch(cluster, values);
         }
-        world.brokers.damage(&TopicPartition::new("orders", 0), 2);
-        let batches = Batches::default();
-        let make = noting(&batches, |_| Ok(()));
-        let handle = world.subscribed(subscription(soon(0)).handle_batches(100, make)).await;
-        until("it cannot be read on", || !of(&batches).is_empty()).await;
-        tokio::time::sleep(Duration::from_secs(10)).await;
-        assert_eq!(of(&batches), ["01"]);
+        cluster.brokers().damage(&orders(0), 2);
+        let (handle, batches) = batching(cluster, retry(0), 100, |_| Ok(())).await;
+        until("it cannot be read on", || !batches.all().is_empty()).await;
+        sleep(secs(10)).await;
+        assert_eq!(batches.all(), ["01"]);
         assert_eq!(halted(&handle).await.reason, "unreadable");
-        handle.seek("orders", 0, 4).await.expect("it is ours");
-        until("it is stepped over", || of(&batches) == ["01", "4"]).await;
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("5"));
+        handle.seek("orders", 0, 4).await.unwrap();
+        until("it is stepped over", || batches.all() == ["01", "4"]).await;
+        assert_eq!(shut_down(cluster, &handle).await, Some(5));
     });
 }
 
-/// Handled means all of it, walked or not; and a batch may be kept for as long as one likes.
 #[test]
-fn a_batch_that_is_not_walked_is_handled_and_one_that_is_kept_can_be_walked_later() {
-    on_paused_clock(async |world| {
-        world.produce_batch(&["0", "1", "2"]);
+fn an_unread_batch_is_acknowledged_and_stays_readable() {
+    run(async |cluster| {
+        produce_batch(cluster, &["0", "1", "2"]);
         let kept: Arc<Mutex<Vec<RecordBatch>>> = Arc::default();
         let keep = Arc::clone(&kept);
-        let make = move || {
-            let keep = Arc::clone(&keep);
-            does(move |batch: RecordBatch| {
-                keep.lock().unwrap().push(batch);
-                Ok(())
-            })
-        };
-        let handle = world.subscribed(subscription(soon(0)).handle_batches(100, make)).await;
+        let make = sync(move |batch: RecordBatch, _| {
+            keep.lock().unwrap().push(batch);
+            Ok(())
+        });
+        let handle = start(cluster, &[], topic().handle_batches(100, make)).await;
         until("it is handled", || kept.lock().unwrap().len() == 1).await;
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("3"));
+        assert_eq!(shut_down(cluster, &handle).await, Some(3));
         let batch = kept.lock().unwrap().remove(0);
         assert!(batch.is_fenced());
         assert_eq!((batch.first_offset(), batch.next_offset()), (0, 3));
@@ -305,22 +254,20 @@ fn a_batch_that_is_not_walked_is_handled_and_one_that_is_kept_can_be_walked_late
     });
 }
 
-/// It is the same batch each time, and no larger, so that nothing is passed over that was not tried.
+/// The batch must not grow between attempts, or untried records would be skipped.
 #[test]
-fn a_batch_that_ends_its_handler_each_time_falls_under_the_policy() {
-    on_paused_clock(async |world| {
-        world.produce_batch(&["0", "x"]);
-        let batches = Batches::default();
-        let make = noting(&batches, |batch| {
+fn the_policy_applies_to_a_batch_that_always_panics() {
+    run(async |cluster| {
+        produce_batch(cluster, &["0", "x"]);
+        let handler = |batch: &RecordBatch| {
             assert!(batch.records().all(|record| record.text() != "x"), "a bad one");
             Ok(())
-        });
-        let handle = world.subscribed(subscription(soon(2).then(Then::Skip)).handle_batches(3, make)).await;
-        until("it is tried", || of(&batches) == ["0x"]).await;
-        world.produce_batch(&["2", "3"]);
-        until("the rest is handled", || of(&batches).last().is_some_and(|last| last == "23")).await;
-        assert_eq!(of(&batches), ["0x", "0x", "0x", "23"]);
-        handle.shutdown().await;
-        assert_eq!(world.stored().as_deref(), Some("4"));
+        };
+        let (handle, batches) = batching(cluster, retry(2).then(Then::Skip), 3, handler).await;
+        until("it is tried", || batches.all() == ["0x"]).await;
+        produce_batch(cluster, &["2", "3"]);
+        until("the rest is handled", || batches.all().last().is_some_and(|last| last == "23")).await;
+        assert_eq!(batches.all(), ["0x", "0x", "0x", "23"]);
+        assert_eq!(shut_down(cluster, &handle).await, Some(4));
     });
 }

@@ -1,4 +1,4 @@
-//! What handlers did, seen from outside, and what must be true of it at every moment.
+//! Records what handlers do, and checks limits, key order and commits as they happen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -20,8 +20,10 @@ struct Inner {
     /// How often each record began.
     begun: BTreeMap<Place, u32>,
     done: BTreeSet<Place>,
-    /// Keys, of all that ever began.
-    keys: BTreeMap<Place, Option<String>>,
+    /// The keys of records that began and were never done.
+    unfinished: BTreeMap<Place, Option<String>>,
+    /// The first offset of each partition that was never done.
+    handled: BTreeMap<i32, i64>,
     most: usize,
     /// In which order records were done.
     order: Vec<Place>,
@@ -49,7 +51,9 @@ impl Journal {
         }
         inner.most = inner.most.max(count);
         *inner.begun.entry(place).or_default() += 1;
-        inner.keys.insert(place, key);
+        if !inner.done.contains(&place) {
+            inner.unfinished.insert(place, key);
+        }
         inner.first.get_or_insert_with(Instant::now);
         Running { journal: self.clone(), member: member.to_owned(), place }
     }
@@ -94,7 +98,7 @@ impl Journal {
         self.inner().begun.values().filter(|count| **count > 1).count()
     }
 
-    /// Nothing was wrong.
+    /// Asserts that no limit, key order or commit rule was violated.
     pub fn check(&self) {
         let inner = self.inner();
         assert!(inner.wrong.is_empty(), "{:#?}", &inner.wrong[..inner.wrong.len().min(10)]);
@@ -103,10 +107,10 @@ impl Journal {
 
 impl Inner {
     fn handled(&self, partition: i32) -> i64 {
-        (0..).find(|offset| !self.done.contains(&(partition, *offset))).unwrap_or_default()
+        self.handled.get(&partition).copied().unwrap_or_default()
     }
 
-    /// Whatever came between, those of one key before it are done, and none of them is with the same member's handler.
+    /// Earlier records with the same key must be done, and none may be in flight at this member.
     fn check_key(&mut self, member: &str, limit: InFlight, place: Place, key: Option<&String>) {
         if key.is_none() || !(limit.is_by_key() || limit.is_one()) {
             return;
@@ -117,8 +121,8 @@ impl Inner {
         if let Some((at, _)) = beside {
             self.wrong.push(format!("{place:?} of {key:?} began at {member} while {at:?} was in flight"));
         }
-        let early = self.keys.iter().filter(|(at, key)| at.1 < place.1 && same(at, key));
-        let early: Vec<_> = early.map(|(at, _)| *at).filter(|at| !self.done.contains(at)).collect();
+        let early = self.unfinished.iter().filter(|(at, key)| at.1 < place.1 && same(at, key));
+        let early: Vec<_> = early.map(|(at, _)| *at).collect();
         if !early.is_empty() {
             self.wrong.push(format!("{place:?} of {key:?} began before {early:?}"));
         }
@@ -133,10 +137,14 @@ pub struct Running {
 }
 
 impl Running {
-    /// It is handled.
     pub fn done(self) {
         let mut inner = self.journal.inner();
         inner.done.insert(self.place);
+        inner.unfinished.remove(&self.place);
+        let partition = self.place.0;
+        while inner.done.contains(&(partition, inner.handled(partition))) {
+            *inner.handled.entry(partition).or_default() += 1;
+        }
         inner.order.push(self.place);
         inner.last = Some(Instant::now());
     }

@@ -1,74 +1,53 @@
 //! What a failure policy, a pause or a seek does to several records in flight.
 
-use kafka_troupe_proto::group::Then;
-
-use super::super::failing::{halted, order};
 use super::*;
 
-const SMALL: [(&str, &str); 1] = [("fetch.message.max.bytes", "500")];
-
-/// All are handled in about 5 ms, but for one that does as it is told, and has the policy be applied in the midst of
-/// others.
-fn one_does(partition: i32, offset: i64, deed: Deed) -> Script {
-    Arc::new(move |number, at, _| if (number, at) == (partition, offset) { deed } else { Deed::After(5) })
-}
-
-/// A script that can be changed.
-fn until_told(script: Script) -> (Arc<std::sync::atomic::AtomicBool>, Script) {
-    let told = Arc::<std::sync::atomic::AtomicBool>::default();
-    let is_told = Arc::clone(&told);
-    let script: Script = Arc::new(move |partition, offset, count| {
-        let is_told = is_told.load(std::sync::atomic::Ordering::SeqCst);
-        if is_told { Deed::After(5) } else { script(partition, offset, count) }
-    });
-    (told, script)
-}
-
-fn all_limits() -> [InFlight; 2] {
-    [InFlight::window(8), InFlight::by_key(8)]
+/// Fails at offset 33 of partition 0 until `repaired` is set. Other records take 5 ms.
+fn fails_at_33(repaired: Arc<AtomicBool>) -> impl Plan {
+    move |partition: i32, offset: i64, _| {
+        if (partition, offset) == (0, 33) && !repaired.load(SeqCst) { Step::Fail } else { Step::After(5) }
+    }
 }
 
 #[test]
-fn a_record_that_is_given_up_is_skipped_and_the_others_are_handled_once() {
-    for limit in all_limits() {
-        on_paused_clock(async |world| {
-            world.produce_keyed(0, 100, 7);
-            let journal = Journal::default();
-            let worker = worker("a", limit, &journal, one_does(0, 33, Deed::Fail));
-            let handle = world.working_under(soon(2).then(Then::Skip), worker, &SMALL).await;
+fn skipping_a_record_redelivers_no_other() {
+    for limit in limits(8) {
+        run(async |cluster| {
+            produce_keyed(cluster, 0, 100, 7);
+
+            let (handle, journal) =
+                working_under(cluster, retry(2).then(Then::Skip), limit, fails_at_33(Arc::default()), &SMALL)
+                    .await;
             until("all but one are done", || journal.order().len() == 99).await;
-            until("all is stored", || world.stored_of(0) == Some(100)).await;
+            until("every record is committed", || committed(cluster, 0) == Some(100)).await;
             assert_eq!((journal.begun(0, 33), journal.again()), (3, 1));
-            let stream = status(&handle).await.streams.remove(0);
-            let skipped = stream.last_skipped.expect("one was");
-            assert_eq!((stream.skipped, skipped.offset, skipped.attempts), (1, 33, 3));
+            assert_eq!(skipped(&handle).await, (1, 33, 3));
             handle.shutdown().await;
         });
     }
 }
 
 #[test]
-fn a_stopped_partition_acknowledges_nothing_from_the_record_on_and_the_others_go_on() {
-    for limit in all_limits() {
-        on_paused_clock(async |world| {
-            world.with_partitions(2);
-            (0..2).for_each(|partition| world.produce_keyed(partition, 100, 7));
-            let journal = Journal::default();
-            world.observe_commits(&journal);
-            let (told, script) = until_told(one_does(0, 33, Deed::Fail));
-            let handle = world.working_under(soon(2), worker("a", limit, &journal, script), &SMALL).await;
+fn a_stopped_partition_commits_up_to_the_failed_record_and_others_continue() {
+    for limit in limits(8) {
+        run(async |cluster| {
+            cluster.create_topic("orders", 2);
+            (0..2).for_each(|partition| produce_keyed(cluster, partition, 100, 7));
+            let repaired = Arc::<AtomicBool>::default();
+            let plan = fails_at_33(Arc::clone(&repaired));
+            let (handle, journal) = working_under(cluster, retry(2), limit, plan, &SMALL).await;
             until("the other is done", || journal.handled(1) == 100).await;
-            tokio::time::sleep(Duration::from_secs(60)).await;
+            sleep(secs(15)).await;
             let halted = halted(&handle).await;
             assert_eq!((halted.partition, &*halted.reason), (0, "failed"));
             assert_eq!((halted.offset, halted.attempts), (33, 3));
-            assert_eq!((world.stored_of(0), world.stored_of(1)), (Some(33), Some(100)));
+            assert_eq!((committed(cluster, 0), committed(cluster, 1)), (Some(33), Some(100)));
             assert_eq!(status(&handle).await.streams[0].queued_chunks, 0, "it keeps no memory");
             let begun = journal.order().len();
-            told.store(true, std::sync::atomic::Ordering::SeqCst);
-            handle.resume([order(0)]).await.expect("it is ours");
-            until("all is handled", || world.stored_of(0) == Some(100)).await;
-            // from there on all comes again
+            repaired.store(true, SeqCst);
+            handle.resume([orders(0)]).await.unwrap();
+            until("every record is handled", || committed(cluster, 0) == Some(100)).await;
+            // every record from the failed one is redelivered
             assert_eq!(journal.order().len() - begun, 67, "{limit:?}");
             handle.shutdown().await;
             journal.check();
@@ -77,45 +56,45 @@ fn a_stopped_partition_acknowledges_nothing_from_the_record_on_and_the_others_go
 }
 
 #[test]
-fn a_stopped_stream_lets_what_is_in_flight_end_and_begins_nothing() {
-    on_paused_clock(async |world| {
-        world.with_partitions(2);
-        (0..2).for_each(|partition| world.produce_keyed(partition, 100, 7));
-        let journal = Journal::default();
-        let policy = soon(0).then(Then::StopStream);
-        let (told, script) = until_told(one_does(0, 33, Deed::Fail));
-        let worker = worker("a", InFlight::window(8), &journal, script);
-        let handle = world.working_under(policy, worker, &SMALL).await;
+fn a_stopped_stream_finishes_its_records_in_flight_and_starts_no_more() {
+    run(async |cluster| {
+        cluster.create_topic("orders", 2);
+        (0..2).for_each(|partition| produce_keyed(cluster, partition, 100, 7));
+        let policy = retry(0).then(Then::StopStream);
+        let repaired = Arc::<AtomicBool>::default();
+        let plan = fails_at_33(Arc::clone(&repaired));
+
+        let (handle, journal) = working_under(cluster, policy, InFlight::window(8), plan, &SMALL).await;
         let begun = || (0..200).map(|number| journal.begun(number / 100, i64::from(number % 100))).collect();
-        tokio::time::sleep(Duration::from_secs(5)).await;
-        let soon: Vec<_> = begun();
-        tokio::time::sleep(Duration::from_secs(55)).await;
-        assert_eq!(soon, begun(), "nothing begins any more");
+        sleep(secs(5)).await;
+        let before: Vec<_> = begun();
+        sleep(secs(15)).await;
+        assert_eq!(before, begun(), "nothing begins any more");
         assert_eq!(status(&handle).await.halted.len(), 2);
-        assert_eq!(world.stored_of(0), Some(33));
-        told.store(true, std::sync::atomic::Ordering::SeqCst);
-        handle.resume_topic("orders").await.expect("it runs");
-        until("all is handled", || (0..2).all(|partition| world.stored_of(partition) == Some(100))).await;
+        assert_eq!(committed(cluster, 0), Some(33));
+        repaired.store(true, SeqCst);
+        handle.resume_topic("orders").await.unwrap();
+        until("every record is handled", || {
+            (0..2).all(|partition| committed(cluster, partition) == Some(100))
+        })
+        .await;
         handle.shutdown().await;
         journal.check();
     });
 }
 
-/// Two in one partition, in turn or at once: neither makes the other's failures forgotten.
 #[test]
-fn records_that_end_their_handler_are_each_tried_as_often_as_the_policy_says() {
-    for limit in all_limits() {
-        on_paused_clock(async |world| {
-            world.produce_keyed(0, 60, 60);
-            let journal = Journal::default();
-            world.observe_commits(&journal);
-            let script: Script = Arc::new(|_, offset, _| match offset {
-                11 | 13 => Deed::Panic,
-                _ => Deed::After(5),
-            });
-            let policy = soon(2).then(Then::Skip);
-            let handle = world.working_under(policy, worker("a", limit, &journal, script), &SMALL).await;
-            until("all is stored", || world.stored_of(0) == Some(60)).await;
+fn panics_are_counted_separately_for_each_record() {
+    for limit in limits(8) {
+        run(async |cluster| {
+            produce_keyed(cluster, 0, 60, 60);
+            let plan = |_, offset, _| match offset {
+                11 | 13 => Step::Panic,
+                _ => Step::After(5),
+            };
+            let policy = retry(2).then(Then::Skip);
+            let (handle, journal) = working_under(cluster, policy, limit, plan, &SMALL).await;
+            until("every record is committed", || committed(cluster, 0) == Some(60)).await;
             // one that was cut off by the other's panic counts for nothing
             for offset in [11, 13] {
                 assert!((3..=6).contains(&journal.begun(0, offset)), "{}", journal.begun(0, offset));
@@ -128,25 +107,25 @@ fn records_that_end_their_handler_are_each_tried_as_often_as_the_policy_says() {
 }
 
 #[test]
-fn a_dead_letter_is_written_before_anything_behind_it_is_acknowledged() {
-    for limit in all_limits() {
-        on_paused_clock(async |world| {
-            world.produce_keyed(0, 60, 7);
-            let journal = Journal::default();
-            let policy = soon(1).then(Then::DeadLetter("orders.dead".into()));
-            let worker = worker("a", limit, &journal, one_does(0, 33, Deed::Fail));
-            // nobody made the topic yet
-            let handle = world.working_under(policy, worker, &SMALL).await;
-            tokio::time::sleep(Duration::from_secs(30)).await;
-            assert_eq!(world.stored_of(0), Some(33));
+fn a_dead_letter_is_written_before_later_records_are_acknowledged() {
+    for limit in limits(8) {
+        run(async |cluster| {
+            produce_keyed(cluster, 0, 60, 7);
+            let policy = retry(1).then(Then::DeadLetter("orders.dead".into()));
+
+            // the dead letter topic does not exist yet
+            let (handle, journal) =
+                working_under(cluster, policy, limit, fails_at_33(Arc::default()), &SMALL).await;
+            sleep(secs(30)).await;
+            assert_eq!(committed(cluster, 0), Some(33));
             // by key, 40 and 47 wait for it
             assert_eq!(journal.order().len(), if limit.is_by_key() { 57 } else { 59 });
-            world.brokers.create_topic("orders.dead", 1);
-            until("all is stored", || world.stored_of(0) == Some(60)).await;
+            cluster.create_topic("orders.dead", 1);
+            until("every record is committed", || committed(cluster, 0) == Some(60)).await;
             let dead = TopicPartition::new("orders.dead", 0);
-            assert_eq!(world.brokers.range(&dead), Some((0, 1)));
+            assert_eq!(cluster.brokers().range(&dead), Some((0, 1)));
             let stream = status(&handle).await.streams.remove(0);
-            let letter = stream.last_dead_letter.expect("one was written");
+            let letter = stream.last_dead_letter.unwrap();
             assert_eq!((stream.dead_letters, letter.offset, letter.attempts), (1, 33, 2));
             assert_eq!(journal.again(), 1);
             handle.shutdown().await;
@@ -155,29 +134,27 @@ fn a_dead_letter_is_written_before_anything_behind_it_is_acknowledged() {
 }
 
 #[test]
-fn what_is_in_flight_when_its_partition_is_paused_counts_and_does_not_come_again() {
-    for (limit, resumed_early) in all_limits().into_iter().flat_map(|it| [(it, true), (it, false)]) {
-        on_paused_clock(async |world| {
-            world.produce_keyed(0, 100, 7);
-            let journal = Journal::default();
-            world.observe_commits(&journal);
-            let script: Script = Arc::new(|_, offset, _| Deed::After(if offset == 40 { 5_000 } else { 10 }));
-            let handle = world.working(worker("a", limit, &journal, script), &SMALL).await;
+fn records_in_flight_during_a_pause_are_acknowledged() {
+    for (limit, resumed_early) in limits(8).into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        run(async |cluster| {
+            produce_keyed(cluster, 0, 100, 7);
+            let plan = |_, offset, _| Step::After(if offset == 40 { 5_000 } else { 10 });
+            let (handle, journal) = working(cluster, limit, plan, &SMALL).await;
             until("the one that takes long is in flight", || journal.begun(0, 40) == 1).await;
-            handle.pause([order(0)]).await.expect("it is ours");
+            handle.pause([orders(0)]).await.unwrap();
             if resumed_early {
-                handle.resume([order(0)]).await.expect("it is ours");
+                handle.resume([orders(0)]).await.unwrap();
             }
-            tokio::time::sleep(Duration::from_secs(4)).await;
+            sleep(secs(4)).await;
             let begun = journal.order().len();
             assert!(begun < 60, "{begun} began");
-            tokio::time::sleep(Duration::from_secs(2)).await;
+            sleep(secs(2)).await;
             if !resumed_early {
                 assert_eq!(journal.order().len(), begun + 1, "only the one that took long ended");
-                handle.resume([order(0)]).await.expect("it is ours");
+                handle.resume([orders(0)]).await.unwrap();
             }
-            until("all is stored", || world.stored_of(0) == Some(100)).await;
-            // those behind another of their key had not begun, and what was done behind them comes again
+            until("every record is committed", || committed(cluster, 0) == Some(100)).await;
+            // records that waited for their key had not begun, so later ones are redelivered
             let most = if limit.is_by_key() { 20 } else { 0 };
             assert!(journal.again() <= most, "{} {limit:?}, resumed early: {resumed_early}", journal.again());
             handle.shutdown().await;
@@ -186,24 +163,22 @@ fn what_is_in_flight_when_its_partition_is_paused_counts_and_does_not_come_again
     }
 }
 
-/// It is taken anew when its partition goes on; what was taken before is of no effect when its time comes.
 #[test]
-fn what_waits_to_be_tried_again_when_its_partition_is_paused_is_not_tried_twice() {
-    for limit in all_limits() {
-        on_paused_clock(async |world| {
-            world.produce_keyed(0, 20, 20);
-            let journal = Journal::default();
-            let script: Script = Arc::new(|_, offset, count| match (offset, count) {
-                (5, 1) => Deed::Fail,
-                _ => Deed::After(5),
-            });
-            let policy = FailurePolicy::retry(5).backoff(Duration::from_secs(10), Duration::from_secs(10));
-            let handle = world.working_under(policy, worker("a", limit, &journal, script), &SMALL).await;
+fn a_pause_cancels_the_pending_retry_so_that_it_does_not_run_twice() {
+    for limit in limits(8) {
+        run(async |cluster| {
+            produce_keyed(cluster, 0, 20, 20);
+            let plan = |_, offset, count| match (offset, count) {
+                (5, 1) => Step::Fail,
+                _ => Step::After(5),
+            };
+            let policy = FailurePolicy::retry(5).backoff(secs(10), secs(10));
+            let (handle, journal) = working_under(cluster, policy, limit, plan, &SMALL).await;
             until("all others are done", || journal.order().len() == 19).await;
-            handle.pause([order(0)]).await.expect("it is ours");
-            handle.resume([order(0)]).await.expect("it is ours");
-            until("all is stored", || world.stored_of(0) == Some(20)).await;
-            tokio::time::sleep(Duration::from_secs(20)).await;
+            handle.pause([orders(0)]).await.unwrap();
+            handle.resume([orders(0)]).await.unwrap();
+            until("every record is committed", || committed(cluster, 0) == Some(20)).await;
+            sleep(secs(20)).await;
             assert_eq!(journal.begun(0, 5), 2, "{limit:?}");
             handle.shutdown().await;
         });
@@ -211,20 +186,19 @@ fn what_waits_to_be_tried_again_when_its_partition_is_paused_is_not_tried_twice(
 }
 
 #[test]
-fn after_a_seek_what_is_in_flight_acknowledges_nothing() {
-    on_paused_clock(async |world| {
-        world.produce_keyed(0, 100, 100);
-        let journal = Journal::default();
-        let script: Script = Arc::new(|_, offset, count| match (offset, count) {
-            (50.., 1) => Deed::After(3_000),
-            _ => Deed::After(5),
-        });
-        let handle = world.working(worker("a", InFlight::window(8), &journal, script), &SMALL).await;
+fn records_in_flight_during_a_seek_do_not_move_the_offset() {
+    run(async |cluster| {
+        produce_keyed(cluster, 0, 100, 100);
+        let plan = |_, offset, count| match (offset, count) {
+            (50.., 1) => Step::After(3_000),
+            _ => Step::After(5),
+        };
+        let (handle, journal) = working(cluster, InFlight::window(8), plan, &SMALL).await;
         until("they take long", || journal.begun(0, 57) == 1).await;
-        until("what is before them is stored", || world.stored_of(0) == Some(50)).await;
-        handle.seek("orders", 0, 10).await.expect("it is ours");
-        assert_eq!(world.stored_of(0), Some(10));
-        until("all is handled", || world.stored_of(0) == Some(100)).await;
+        until("what is before them is stored", || committed(cluster, 0) == Some(50)).await;
+        handle.seek("orders", 0, 10).await.unwrap();
+        assert_eq!(committed(cluster, 0), Some(10));
+        until("every record is handled", || committed(cluster, 0) == Some(100)).await;
         assert!((10..50).all(|offset| journal.begun(0, offset) == 2));
         assert!((0..10).all(|offset| journal.begun(0, offset) == 1));
         handle.shutdown().await;

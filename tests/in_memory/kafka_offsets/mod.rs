@@ -1,318 +1,273 @@
-//! Offsets stored in Kafka, by whole members over brokers in memory, on a clock that stands.
+//! Offsets stored in Kafka.
 
-mod asked_for;
-mod restarted;
+mod explicit;
 mod retention;
 
-use std::ops::Deref;
-use std::sync::Mutex;
-
-use kafka_troupe_actors::offset_committer::CommitError;
-use kafka_troupe_actors::testkit::{Generation, OffsetStored, OffsetsFault};
+use kafka_troupe::actors::testkit::{OffsetStored, OffsetsFault};
 
 use super::*;
 
-const FIND_COORDINATOR: i16 = 10;
-const OFFSET_FETCH: i16 = 9;
-const LIST_OFFSETS: i16 = 2;
-/// `auto.commit.interval.ms` here.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// The `auto.commit.interval.ms` of these tests.
+const INTERVAL: Duration = secs(1);
 
-struct Stored {
-    world: World,
-    /// Requests by api, with the broker and the time since the test began.
-    seen: Arc<Mutex<Vec<(i16, i32, Duration)>>>,
-    /// All that was stored in Kafka.
-    written: Arc<Mutex<Vec<OffsetStored>>>,
-}
-
-impl Deref for Stored {
-    type Target = World;
-
-    fn deref(&self) -> &World {
-        &self.world
-    }
-}
-
-/// Two brokers, and a topic of so many partitions with 150 records in each.
-fn stored(generation: Generation, partitions: usize, test: impl AsyncFnOnce(Stored)) {
-    clock::on_paused_clock(async {
-        let (zookeeper, brokers) = (MemoryZooKeeper::default(), MemoryBrokers::new(2));
-        (0..2).for_each(|broker| brokers.set_generation(broker, generation));
-        brokers.register(&zookeeper);
-        brokers.create_topic("orders", partitions);
-        for partition in 0..partitions as i32 {
-            brokers.append(&key(partition), &["x"; 150]);
+/// Runs a test with two brokers and 150 records in each partition.
+fn run_with(generation: Generation, partitions: i32, test: impl AsyncFnOnce(&TestCluster)) {
+    let two_brokers = || TestCluster::with_brokers(2);
+    run_on(two_brokers, async |cluster| {
+        (0..2).for_each(|broker| cluster.brokers().set_generation(broker, generation));
+        cluster.create_topic("orders", partitions as usize);
+        for partition in 0..partitions {
+            cluster.brokers().append(&orders(partition), &["x"; 150]);
         }
-        let (seen, began) = (Arc::<Mutex<Vec<_>>>::default(), Instant::now());
-        let told = Arc::clone(&seen);
-        brokers.set_watch(Arc::new(move |request| {
-            let mut seen = told.lock().expect("no test panics with it");
-            seen.push((request.api, request.broker, began.elapsed()));
-        }));
-        let written = Arc::<Mutex<Vec<_>>>::default();
-        let told = Arc::clone(&written);
-        brokers.observe_offsets(move |stored| {
-            told.lock().expect("no test panics with it").push(stored.clone());
-        });
-        let world = World { zookeeper, brokers, bootstrap: false };
-        test(Stored { world, seen, written }).await;
+        test(cluster).await;
     });
 }
 
-fn key(partition: i32) -> TopicPartition {
-    TopicPartition::new("orders", partition)
+async fn member(
+    cluster: &TestCluster,
+    id: &str,
+    dual: bool,
+    properties: &[Property<'_>],
+) -> (ConsumerHandle, KafkaStream) {
+    let own = [
+        ("offsets.storage", "kafka"),
+        ("dual.commit.enabled", if dual { "true" } else { "false" }),
+        ("auto.commit.interval.ms", "1000"),
+        ("client.id", id),
+    ];
+    pull_from(builder(cluster, id, &[&own, properties].concat()), "orders").await
 }
 
-impl Stored {
-    async fn member(&self, dual: bool, properties: &[(&str, &str)]) -> (ConsumerHandle, KafkaStream) {
-        self.member_as("a", dual, properties).await
-    }
-
-    async fn member_as(
-        &self,
-        id: &str,
-        dual: bool,
-        properties: &[(&str, &str)],
-    ) -> (ConsumerHandle, KafkaStream) {
-        let own = [
-            ("offsets.storage", "kafka"),
-            ("dual.commit.enabled", if dual { "true" } else { "false" }),
-            ("auto.offset.reset", "smallest"),
-            ("auto.commit.interval.ms", "1000"),
-            ("client.id", id),
-        ];
-        let all: Vec<_> = own.into_iter().chain(properties.iter().copied()).collect();
-        let handle = self.builder_of(id, &all).pull("orders", 1).start().await.expect("it starts");
-        let stream = handle.streams("orders").remove(0);
-        (handle, stream)
-    }
-
-    fn asked(&self, api: i16) -> Vec<(i32, Duration)> {
-        let seen = self.seen.lock().expect("no test panics with it");
-        seen.iter().filter(|(its, ..)| *its == api).map(|(_, broker, at)| (*broker, *at)).collect()
-    }
-
-    fn in_kafka(&self, partition: i32) -> Option<i64> {
-        self.brokers.stored_offset("g", &key(partition))
-    }
-
-    fn writes(&self, partition: i32) -> usize {
-        let written = self.written.lock().expect("no test panics with it");
-        written.iter().filter(|stored| stored.partition == key(partition)).count()
-    }
-
-    fn node_version(&self) -> i32 {
-        self.zookeeper.node("/consumers/g/offsets/orders/0").expect("it is there").stat.version
-    }
-
-    fn put_in_zookeeper(&self, offset: &str) {
-        self.zookeeper.put("/consumers/g/offsets/orders/0", offset.as_bytes());
-    }
-
-    fn nothing_negative_was_written(&self) {
-        let written = self.written.lock().expect("no test panics with it");
-        assert!(written.iter().all(|stored| stored.offset >= 0), "{written:?}");
-    }
+fn in_kafka(cluster: &TestCluster, partition: i32) -> Option<i64> {
+    cluster.brokers().stored_offset("g", &orders(partition))
 }
 
-/// How many offsets were written by a commit of all.
-async fn committed(handle: &ConsumerHandle) -> Result<usize, CommitError> {
+/// Records the offsets that Kafka stores from now on.
+fn observe_writes(cluster: &TestCluster) -> Recorder<OffsetStored> {
+    let (writes, sink) = Recorder::pair();
+    cluster.brokers().observe_offsets(move |stored| sink.push(stored.clone()));
+    writes
+}
+
+fn node_version(cluster: &TestCluster) -> i32 {
+    cluster.zookeeper().node(OFFSET).unwrap().stat.version
+}
+
+/// Commits every partition and returns how many offsets were written.
+async fn commit(handle: &ConsumerHandle) -> Result<usize, CommitError> {
     handle.commit().await?.all()
 }
 
 async fn next_offset(stream: &mut KafkaStream) -> i64 {
-    let record = timeout(PATIENCE, stream.next()).await.expect("a record in time").expect("no end");
-    record.expect("it can be read").offset()
+    next_record(stream).await.offset()
 }
 
-/// B23 (a) of the field cases. Brokers before 0.10.2 say it for each partition, later ones for the whole request, with
-/// an empty list.
+/// Brokers before 0.10.2 report the error per partition, later ones for the whole request with an empty list.
 #[test]
-fn a_coordinator_that_loads_or_is_not_there_or_has_moved_is_no_missing_offset() {
+fn a_coordinator_error_is_not_mistaken_for_a_missing_offset() {
     for generation in [Generation::Kafka0_9, Generation::Kafka1_1, Generation::Latest, Generation::Kafka4] {
-        stored(generation, 1, async |world| {
-            world.brokers.store_offset("g", &key(0), 100);
+        run_with(generation, 1, async |cluster| {
+            cluster.brokers().store_offset("g", &orders(0), 100);
+            let (writes, (apis, sink)) = (observe_writes(cluster), Recorder::pair());
+            cluster.brokers().set_watch(Arc::new(move |request| sink.push(request.api)));
+            let count = |api: ApiKey| apis.all().iter().filter(|it| **it == api.code()).count();
             let began = Instant::now();
             let trouble = async {
                 let mut looked_up = Vec::new();
                 for (code, seconds) in [(14, 2), (15, 2), (16, 1)] {
-                    let before = world.asked(FIND_COORDINATOR).len();
-                    world.brokers.refuse_offsets(code, Duration::from_secs(seconds));
-                    tokio::time::sleep(Duration::from_secs(seconds)).await;
-                    looked_up.push(world.asked(FIND_COORDINATOR).len() - before);
+                    let before = count(ApiKey::FindCoordinator);
+                    cluster.brokers().refuse_offsets(code, secs(seconds));
+                    sleep(secs(seconds)).await;
+                    looked_up.push(count(ApiKey::FindCoordinator) - before);
                 }
                 looked_up
             };
             let start = async {
-                let (handle, mut stream) = world.member(false, &[]).await;
+                let (handle, mut stream) = member(cluster, "a", false, &[]).await;
                 assert_eq!(next_offset(&mut stream).await, 100, "{generation:?}");
                 (handle, stream, began.elapsed())
             };
             let (looked_up, (handle, _stream, took)) = tokio::join!(trouble, start);
-            assert_eq!(looked_up[0], 1, "who loads is asked again: {generation:?}");
-            // after a pause each, so perhaps in the time of the next
-            let looked_up = world.asked(FIND_COORDINATOR).len();
+            assert_eq!(looked_up[0], 1, "a loading coordinator needs no new lookup: {generation:?}");
+            // a lookup follows a backoff, so it may fall into the next phase
+            let looked_up = count(ApiKey::FindCoordinator);
             assert!(looked_up >= 3, "after 15 and after 16 again, {looked_up} with {generation:?}");
             assert!((5..10).contains(&took.as_secs()), "{took:?} with {generation:?}");
-            assert!(world.asked(OFFSET_FETCH).len() > 3, "it was tried again: {generation:?}");
+            assert!(count(ApiKey::OffsetFetch) > 3, "it was tried again: {generation:?}");
             handle.shutdown().await;
-            // a position that is made is stored, and a reset would have made 0
-            let written = world.written.lock().expect("no test panics with it");
+            // a reset would have committed 0
+            let written = writes.all();
             assert!(written.iter().all(|stored| stored.offset >= 100), "{written:?} with {generation:?}");
         });
     }
 }
 
-/// As that one, but for good: what cannot be read is told, and nothing is delivered.
 #[test]
-fn a_partition_whose_offset_may_not_be_read_is_not_started_anywhere_else() {
+fn a_partition_whose_offset_cannot_be_fetched_is_not_reset() {
     for code in [29, 30, 3, -1, 42] {
-        stored(Generation::Latest, 1, async |world| {
-            world.brokers.store_offset("g", &key(0), 100);
+        run_with(Generation::Latest, 1, async |cluster| {
+            cluster.brokers().store_offset("g", &orders(0), 100);
+            let resets = requests(cluster, ApiKey::ListOffsets);
             for _ in 0..40 {
-                world.brokers.spoil_offsets(OffsetsFault::FetchRefused(key(0), code));
+                cluster.brokers().spoil_offsets(OffsetsFault::FetchRefused(orders(0), code));
             }
-            let (handle, mut stream) = world.member(false, &[]).await;
-            let early = timeout(Duration::from_secs(5), stream.next()).await;
+            let (handle, mut stream) = member(cluster, "a", false, &[]).await;
+            let early = timeout(secs(5), stream.next()).await;
             assert!(early.is_err(), "delivered after {code}: {early:?}");
-            assert!(world.asked(LIST_OFFSETS).is_empty(), "a reset after {code}");
-            world.brokers.heal_offsets();
+            assert_eq!(resets.count(), 0, "a reset after {code}");
+            cluster.brokers().heal_offsets();
             assert_eq!(next_offset(&mut stream).await, 100, "after {code}");
             handle.shutdown().await;
         });
     }
 }
 
-/// B23 (c): the old consumer stores it.
+/// The Scala consumer stores -1.
 #[test]
-fn a_stored_minus_one_is_no_offset_and_none_is_ever_stored() {
+fn minus_one_is_read_as_no_offset_and_never_written() {
     for (dual, reset, first) in
         [(false, "smallest", 0), (false, "largest", 150), (true, "smallest", 0), (true, "largest", 150)]
     {
-        stored(Generation::Latest, 1, async |world| {
-            world.put_in_zookeeper("-1");
-            world.brokers.store_offset("g", &key(0), -1);
-            world.written.lock().expect("no test panics with it").clear();
-            let (handle, mut stream) = world.member(dual, &[("auto.offset.reset", reset)]).await;
-            until("the position is stored", || world.in_kafka(0) == Some(first)).await;
-            world.produce("new");
+        run_with(Generation::Latest, 1, async |cluster| {
+            group(cluster).commit("orders", 0, -1);
+            cluster.brokers().store_offset("g", &orders(0), -1);
+            let writes = observe_writes(cluster);
+            let (handle, mut stream) = member(cluster, "a", dual, &[("auto.offset.reset", reset)]).await;
+            until("the position is stored", || in_kafka(cluster, 0) == Some(first)).await;
+            produce(cluster, &["new"]);
             assert_eq!(next_offset(&mut stream).await, first);
             handle.shutdown().await;
-            world.nothing_negative_was_written();
+            assert!(writes.all().iter().all(|it| it.offset >= 0), "{:?}", writes.all());
         });
     }
 }
 
-/// B22 (b) and (c): ten intervals of idle partitions.
 #[test]
-fn what_is_unchanged_is_refreshed_in_kafka_and_not_written_again_in_zookeeper() {
+fn unchanged_offsets_are_rewritten_in_kafka_but_not_in_zookeeper() {
     for dual in [false, true] {
-        stored(Generation::Latest, 3, async |world| {
-            let (handle, mut stream) = world.member(dual, &[]).await;
-            for _ in 0..450 {
-                next_offset(&mut stream).await;
-            }
+        run_with(Generation::Latest, 3, async |cluster| {
+            let (handle, mut stream) = member(cluster, "a", dual, &[]).await;
+            take(&mut stream, 450).await;
             // nothing more comes: that acknowledges the last
             assert!(timeout(INTERVAL * 3, stream.next()).await.is_err());
-            let before: Vec<_> = (0..3).map(|partition| world.writes(partition)).collect();
-            let version = dual.then(|| world.node_version());
-            tokio::time::sleep(INTERVAL * 10).await;
+            let writes = observe_writes(cluster);
+            let version = dual.then(|| node_version(cluster));
+            sleep(INTERVAL * 10).await;
             for partition in 0..3 {
-                assert_eq!(world.in_kafka(partition), Some(150));
-                let writes = world.writes(partition) - before[partition as usize];
+                assert_eq!(in_kafka(cluster, partition), Some(150));
+                let writes = writes.all().iter().filter(|it| it.partition == orders(partition)).count();
                 assert!((9..=11).contains(&writes), "{writes} records of partition {partition}");
             }
-            assert_eq!(dual.then(|| world.node_version()), version);
+            assert_eq!(dual.then(|| node_version(cluster)), version);
             handle.shutdown().await;
         });
     }
 }
 
-/// B22 (b) with ZooKeeper alone.
 #[test]
-fn an_unchanged_offset_node_is_not_written_again() {
-    stored(Generation::Latest, 1, async |world| {
-        let (handle, mut stream) = world.member(true, &[("offsets.storage", "zookeeper")]).await;
-        for _ in 0..150 {
-            next_offset(&mut stream).await;
-        }
+fn an_unchanged_offset_node_is_not_rewritten() {
+    run_with(Generation::Latest, 1, async |cluster| {
+        let lookups = requests(cluster, ApiKey::FindCoordinator);
+        let (handle, mut stream) = member(cluster, "a", true, &[("offsets.storage", "zookeeper")]).await;
+        take(&mut stream, 150).await;
         assert!(timeout(INTERVAL * 3, stream.next()).await.is_err());
-        let version = world.node_version();
-        tokio::time::sleep(INTERVAL * 10).await;
-        assert_eq!((world.node_version(), world.stored().as_deref()), (version, Some("150")));
-        assert!(world.asked(FIND_COORDINATOR).is_empty());
+        let version = node_version(cluster);
+        sleep(INTERVAL * 10).await;
+        assert_eq!((node_version(cluster), committed(cluster, 0)), (version, Some(150)));
+        assert_eq!(lookups.count(), 0);
         handle.shutdown().await;
     });
 }
 
-/// What only Kafka stores is not fenced: a commit that its member has given up may be carried out yet.
+/// Commits to Kafka are not fenced, so one that timed out may still be applied.
 #[test]
-fn a_commit_that_is_carried_out_late_is_written_over_by_the_next() {
-    stored(Generation::Latest, 1, async |world| {
+fn a_commit_that_is_applied_late_is_overwritten_by_the_next() {
+    run_with(Generation::Latest, 1, async |cluster| {
+        let writes = observe_writes(cluster);
         let impatient = [("offsets.channel.socket.timeout.ms", "500"), ("offsets.commit.max.retries", "0")];
-        let (first, mut stream) = world.member(false, &impatient).await;
-        for _ in 0..11 {
-            next_offset(&mut stream).await;
-        }
-        world.brokers.spoil_offsets(OffsetsFault::CommitLate(Duration::from_secs(20)));
-        assert!(committed(&first).await.is_err());
+        let (first, mut stream) = member(cluster, "a", false, &impatient).await;
+        take(&mut stream, 11).await;
+        cluster.brokers().spoil_offsets(OffsetsFault::CommitLate(secs(20)));
+        assert!(commit(&first).await.is_err());
         first.shutdown().await;
         drop(stream);
-        let (second, mut stream) = world.member_as("b", false, &[]).await;
-        for _ in 0..50 {
-            next_offset(&mut stream).await;
-        }
-        until("it is carried out", || world.written.lock().is_ok_and(|it| it.iter().any(|it| it.late))).await;
-        assert_eq!(world.in_kafka(0), Some(10));
-        until("the next commit is above it", || world.in_kafka(0).is_some_and(|it| it > 50)).await;
+        let (second, mut stream) = member(cluster, "b", false, &[]).await;
+        take(&mut stream, 50).await;
+        while !writes.next().await.late {}
+        assert_eq!(in_kafka(cluster, 0), Some(10));
+        until("the next commit is above it", || in_kafka(cluster, 0).is_some_and(|it| it > 50)).await;
         second.shutdown().await;
     });
 }
 
-/// Members of Kafka's own group protocol have the group's name: nothing helps but another name, or theirs to end.
 #[test]
-fn a_group_of_kafkas_own_members_is_named_as_the_reason() {
+fn a_commit_refused_by_an_active_broker_managed_group_is_reported() {
     for code in [25, 22] {
-        stored(Generation::Latest, 1, async |world| {
-            world.brokers.store_offset("g", &key(0), 100);
-            let (handle, mut stream) = world.member(false, &[("auto.commit.enable", "false")]).await;
+        run_with(Generation::Latest, 1, async |cluster| {
+            cluster.brokers().store_offset("g", &orders(0), 100);
+            let (handle, mut stream) = member(cluster, "a", false, &[NO_AUTO_COMMIT]).await;
             assert_eq!(next_offset(&mut stream).await, 100);
             assert_eq!(next_offset(&mut stream).await, 101);
-            world.brokers.set_active_group("g", Some(code));
-            let error = committed(&handle).await.expect_err("it is refused").to_string();
-            for told in ["orders", "g", &format!("broker-{}:9092", world.brokers.coordinator().unwrap())] {
-                assert!(error.contains(told), "{error}");
-            }
-            assert_eq!(world.in_kafka(0), Some(100));
-            world.brokers.set_active_group("g", None);
-            assert_eq!(committed(&handle).await, Ok(1));
-            assert_eq!(world.in_kafka(0), Some(101));
+            cluster.brokers().set_active_group("g", Some(code));
+            let error = commit(&handle).await.expect_err("it is refused").to_string();
+            assert_mentions(
+                &error,
+                &["orders", "g", &format!("broker-{}:9092", cluster.brokers().coordinator().unwrap())],
+            );
+            assert_eq!(in_kafka(cluster, 0), Some(100));
+            cluster.brokers().set_active_group("g", None);
+            assert_eq!(commit(&handle).await, Ok(1));
+            assert_eq!(in_kafka(cluster, 0), Some(101));
             handle.shutdown().await;
         });
     }
 }
 
-/// Nothing fences it, so it would overwrite what the next owner has committed (seed 66 of the simulation).
+/// The commit is not fenced, so it could otherwise overwrite the next owner's.
 #[test]
-fn a_commit_by_hand_is_answered_before_its_partition_is_the_next_owners() {
-    stored(Generation::Latest, 1, async |world| {
-        let by_hand = [("auto.commit.enable", "false")];
-        world.brokers.store_offset("g", &key(0), 140);
-        let (first, mut stream) = world.member_as("b", false, &by_hand).await;
-        for _ in 0..10 {
-            next_offset(&mut stream).await;
-        }
-        // nothing more comes, and nothing is in hand
+fn a_release_waits_for_a_pending_explicit_commit() {
+    run_with(Generation::Latest, 1, async |cluster| {
+        let manual = [NO_AUTO_COMMIT];
+        cluster.brokers().store_offset("g", &orders(0), 140);
+        let (first, mut stream) = member(cluster, "b", false, &manual).await;
+        take(&mut stream, 10).await;
+        // nothing more comes, and nothing is in flight
         assert!(timeout(INTERVAL, stream.next()).await.is_err());
-        world.brokers.spoil_offsets(OffsetsFault::CommitLate(Duration::from_secs(2)));
-        let (commit, next_owner) = tokio::join!(committed(&first), async {
-            let member = world.member_as("a", false, &by_hand).await;
-            until("it has moved", || world.owner(0).as_deref() == Some("g_a-0")).await;
-            (member, world.in_kafka(0))
+        cluster.brokers().spoil_offsets(OffsetsFault::CommitLate(secs(2)));
+        let (commit, next_owner) = tokio::join!(commit(&first), async {
+            let member = member(cluster, "a", false, &manual).await;
+            until("it has moved", || owner(cluster, 0).as_deref() == Some("g_a-0")).await;
+            (member, in_kafka(cluster, 0))
         });
         let ((second, _stream), in_kafka) = next_owner;
         assert_eq!((commit, in_kafka), (Ok(1), Some(150)));
+        second.shutdown().await;
+        first.shutdown().await;
+    });
+}
+
+#[test]
+fn a_restarted_rebalance_coordinator_waits_for_the_pending_final_commit() {
+    run_with(Generation::Latest, 1, async |cluster| {
+        let commits = requests(cluster, ApiKey::OffsetCommit);
+        let seldom = [DAILY_COMMIT];
+        cluster.brokers().store_offset("g", &orders(0), 140);
+        let (first, mut stream) = member(cluster, "b", false, &seldom).await;
+        take(&mut stream, 10).await;
+        // nothing more comes, and nothing is in flight
+        assert!(timeout(INTERVAL, stream.next()).await.is_err());
+        cluster.brokers().spoil_offsets(OffsetsFault::CommitLate(secs(3)));
+        let crashed = async {
+            commits.next().await;
+            crash(&first, "rebalance-coordinator");
+        };
+        let next_owner = async {
+            let member = member(cluster, "a", false, &seldom).await;
+            until("it has moved", || owner(cluster, 0).as_deref() == Some("g_a-0")).await;
+            (member, in_kafka(cluster, 0))
+        };
+        let ((), ((second, _stream), in_kafka)) = tokio::join!(crashed, next_owner);
+        assert_eq!(in_kafka, Some(150));
         second.shutdown().await;
         first.shutdown().await;
     });

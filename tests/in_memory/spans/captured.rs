@@ -24,7 +24,7 @@ pub(super) struct Span {
     pub(super) name: String,
     pub(super) fields: Fields,
     pub(super) is_closed: bool,
-    /// What was told directly in it: the message.
+    /// The messages of the events directly inside this span.
     pub(super) events: Vec<String>,
 }
 
@@ -40,7 +40,7 @@ impl Span {
 pub(super) struct Captured(Arc<Mutex<Vec<Span>>>);
 
 impl Captured {
-    /// From now on, until the guard is dropped, what is of this level or above.
+    /// Captures this level and above until the guard is dropped.
     pub(super) fn begin(level: LevelFilter) -> (Self, DefaultGuard) {
         let captured = Self::default();
         let subscriber = tracing_subscriber::registry().with(captured.clone().with_filter(level));
@@ -51,13 +51,13 @@ impl Captured {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Those of a name that have ended.
+    /// The closed spans with this name.
     pub(super) fn ended(&self, name: &str) -> Vec<Span> {
         self.spans().iter().filter(|span| span.name == name && span.is_closed).cloned().collect()
     }
 
     fn change(&self, id: &Id, change: impl FnOnce(&mut Span)) {
-        // ids come again: the last one counts
+        // ids are reused, so search from the end
         if let Some(span) = self.spans().iter_mut().rev().find(|span| span.id == id.into_u64()) {
             change(span);
         }

@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use futures_util::FutureExt as _;
-use kafka_troupe_proto::group::InFlight;
-use tokio::time::sleep;
 
 use super::*;
 
@@ -40,7 +37,7 @@ impl Work {
             return Err("it is bad".into());
         }
         // the first poll moves the clock, and no other task runs meanwhile
-        tokio::time::advance(Duration::from_millis(20)).now_or_never();
+        tokio::time::advance(millis(20)).now_or_never();
         self.handled.lock().unwrap().entry(record.partition()).or_default().push(record.offset());
         Ok(())
     }
@@ -51,16 +48,15 @@ impl Work {
 
     async fn start(
         &self,
-        world: &World,
+        cluster: &TestCluster,
         way: Way,
         policy: FailurePolicy,
         more: &[(&str, &str)],
     ) -> ConsumerHandle {
         let (one, many, pulled) = (self.clone(), self.clone(), self.clone());
-        let one = move |record: Record| one.on(&record);
-        let many = move |batch: RecordBatch| batch.try_for_each(|record| many.on(record));
-        let (one, many) = (move || does(one.clone()), move || does(many.clone()));
-        let topic = Subscription::topic("orders").on_failure(policy);
+        let one = sync(move |record: Record, _| one.on(&record));
+        let many = sync(move |batch: RecordBatch, _| batch.try_for_each(|record| many.on(record)));
+        let topic = topic().on_failure(policy);
         let subscribed = match way {
             Way::Records => topic.handle(one),
             Way::Batches => topic.handle_batches(5, many),
@@ -70,9 +66,8 @@ impl Work {
             Way::Pulled | Way::PulledBatches => topic.pull(),
         };
         // the heartbeat shares the blocked thread here
-        let usual = [("auto.offset.reset", "smallest"), ("zookeeper.session.timeout.ms", "40000")];
-        let builder = world.builder_of("a", &[&usual, more].concat());
-        let handle = builder.subscription(subscribed).start().await.unwrap();
+        let usual = [("zookeeper.session.timeout.ms", "40000")];
+        let handle = start(cluster, &[&usual, more].concat(), subscribed).await;
         if let Some(mut stream) = handle.streams("orders").pop() {
             actix::spawn(async move {
                 while way == Way::Pulled
@@ -90,11 +85,11 @@ impl Work {
 }
 
 /// Appends batches of records of 100 bytes with one key.
-fn fill(world: &World, partition: i32, text: &str, batches: usize, records: usize) {
+fn fill(cluster: &TestCluster, partition: i32, text: &str, batches: usize, records: usize) {
     let value = format!("{text:100}");
     for _ in 0..batches {
         let batch = vec![(Some("key"), &*value); records];
-        world.brokers.append_keyed(&TopicPartition::new("orders", partition), &batch);
+        cluster.brokers().append_keyed(&orders(partition), &batch);
     }
 }
 
@@ -104,17 +99,17 @@ const LITTLE_MEMORY: [(&str, &str); 2] =
 /// Eight partitions have 250 records each, which is 5 s of work.
 fn check_that_none_starves(batches: usize, properties: &[(&str, &str)], most_bytes: u64) {
     for way in every_way() {
-        on_paused_clock(async |world| {
-            world.brokers.create_topic("orders", 8);
-            (0..8).for_each(|partition| fill(&world, partition, "good", batches, 250 / batches));
+        run(async |cluster| {
+            cluster.create_topic("orders", 8);
+            (0..8).for_each(|partition| fill(cluster, partition, "good", batches, 250 / batches));
             let (work, began) = (Work::default(), Instant::now());
-            let handle = work.start(&world, way, soon(0), properties).await;
+            let handle = work.start(cluster, way, retry(0), properties).await;
             until("every partition starts", || (0..8).all(|it| !work.offsets(it).is_empty())).await;
-            assert!(began.elapsed() < Duration::from_secs(5), "{way:?}: {:?}", began.elapsed());
+            assert!(began.elapsed() < secs(5), "{way:?}: {:?}", began.elapsed());
             while (0..8).any(|it| work.offsets(it).len() < 250) {
                 assert!(status(&handle).await.streams[0].queued_bytes <= most_bytes, "{way:?}");
                 assert!(began.elapsed() < PATIENCE, "{way:?}");
-                sleep(Duration::from_millis(200)).await;
+                sleep(millis(200)).await;
             }
             assert!(handle.shutdown().await.is_complete());
             (0..8).for_each(|it| assert_eq!(work.offsets(it), Vec::from_iter(0..250), "{way:?}"));
@@ -139,24 +134,25 @@ fn partitions_take_turns_when_one_batch_of_each_exceeds_the_memory() {
 
 /// Every record of the first `failing` partitions fails, and the next partition gets records later.
 fn check_that_failures_delay_no_other(ways: &[Way], failing: i32, properties: &[(&str, &str)]) {
-    let retries = FailurePolicy::retry(1_000).backoff(Duration::from_secs(5), Duration::from_secs(5));
-    for (policy, letters) in [(retries, false), (soon(0).then(Then::DeadLetter("dead".into())), true)] {
+    let retries = FailurePolicy::retry(1_000).backoff(secs(5), secs(5));
+    for (policy, letters) in [(retries, false), (retry(0).then(Then::DeadLetter("dead".into())), true)] {
         for &way in ways {
-            on_paused_clock(async |world| {
-                world.brokers.create_topic("orders", failing as usize + 1);
-                (0..failing).for_each(|partition| fill(&world, partition, "bad", 25, 10));
+            run(async |cluster| {
+                cluster.create_topic("orders", failing as usize + 1);
+                (0..failing).for_each(|partition| fill(cluster, partition, "bad", 25, 10));
                 let work = Work::default();
-                let handle = work.start(&world, way, policy.clone(), properties).await;
-                sleep(Duration::from_secs(3)).await;
-                fill(&world, failing, "good", 10, 10);
-                sleep(Duration::from_secs(4)).await;
+                let handle = work.start(cluster, way, policy.clone(), properties).await;
+                sleep(secs(3)).await;
+                fill(cluster, failing, "good", 10, 10);
+                sleep(secs(4)).await;
                 assert_eq!(work.offsets(failing), Vec::from_iter(0..100), "{way:?}, {policy:?}");
                 assert_eq!(status(&handle).await.partitions[0].acked, 0);
 
                 work.is_repaired.store(true, SeqCst);
-                world.brokers.create_topic("dead", 1);
-                sleep(PATIENCE).await;
-                let dead = world.brokers.records(&TopicPartition::new("dead", 0)).unwrap();
+                cluster.create_topic("dead", 1);
+                timeout(PATIENCE, group(cluster).until_handled("orders")).await.unwrap();
+                handle.shutdown().await;
+                let dead = cluster.records("dead");
                 let dead: Vec<_> = dead.iter().map(|it| it.dead_letter().unwrap()).collect();
                 assert_eq!(!dead.is_empty(), letters, "{way:?}");
                 for partition in 0..failing {
@@ -165,7 +161,6 @@ fn check_that_failures_delay_no_other(ways: &[Way], failing: i32, properties: &[
                     all.sort_unstable();
                     assert_eq!(all, Vec::from_iter(0..250), "{way:?}, {policy:?}");
                 }
-                handle.shutdown().await;
             });
         }
     }
@@ -188,20 +183,20 @@ struct Saving(#[source] std::io::Error);
 #[test]
 fn the_causes_of_an_error_are_reported_once_each() {
     let error = || Saving(std::io::Error::other("disk is full"));
-    let topic = || Subscription::topic("orders").on_failure(soon(0));
-    let fails = move || does(move |_: Record| Err(error().into()));
-    let batch_fails = move || does(move |batch: RecordBatch| batch.try_for_each(|_| Err(error().into())));
+    let topic = || topic().on_failure(retry(0));
+    let fails = move || sync(move |_: Record, _| Err(error().into()));
+    let batch_fails = sync(move |batch: RecordBatch, _| batch.try_for_each(|_| Err(error().into())));
     let undecodable = topic().decoder(move |_: &Record| Err::<(), _>(error()));
     for (subscribed, place) in [
-        (topic().handle(fails), ""),
-        (topic().in_flight(InFlight::window(2)).handle(fails), ""),
+        (topic().handle(fails()), ""),
+        (topic().in_flight(InFlight::window(2)).handle(fails()), ""),
         (topic().handle_batches(5, batch_fails), "orders-0 at offset 0: "),
-        (undecodable.handle(fails), "cannot decode the value of orders-0 at offset 0: "),
+        (undecodable.handle(fails()), "cannot decode the value of orders-0 at offset 0: "),
     ] {
-        on_paused_clock(async |world| {
-            world.produce("order");
-            let handle = world.builder("a").subscription(subscribed).start().await.unwrap();
-            sleep(Duration::from_secs(5)).await;
+        run(async |cluster| {
+            produce(cluster, &["order"]);
+            let handle = start(cluster, &[], subscribed).await;
+            sleep(secs(5)).await;
             assert_eq!(status(&handle).await.halted[0].why, format!("{place}saving the order: disk is full"));
             handle.shutdown().await;
         });

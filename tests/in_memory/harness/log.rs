@@ -7,11 +7,11 @@ use tracing::subscriber::{DefaultGuard, NoSubscriber};
 
 /// What was logged in this thread.
 #[derive(Clone, Default)]
-pub(crate) struct Log(Arc<Mutex<Vec<u8>>>);
+pub struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl Log {
-    /// From now on, until the guard is dropped.
-    pub(crate) fn begin() -> (Self, DefaultGuard) {
+    /// Captures the log until the guard is dropped.
+    pub fn begin() -> (Self, DefaultGuard) {
         // With only one subscriber alive, tracing caches the interest of the thread that reaches a callsite first, so
         // a test without a subscriber would disable that callsite for this one.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
@@ -22,7 +22,7 @@ impl Log {
         (log, tracing::subscriber::set_default(subscriber))
     }
 
-    pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
+    pub fn lines(&self) -> impl Iterator<Item = String> {
         let bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect::<Vec<_>>().into_iter()
     }

@@ -1,0 +1,189 @@
+//! Shorthands over the public testkit. Unless a test says otherwise, member `a` of group `g` consumes partition 0 of
+//! the topic `orders` from its beginning.
+
+mod handlers;
+mod log;
+mod recorder;
+
+pub use std::sync::Arc;
+pub use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+pub use std::time::Duration;
+
+pub use actix::prelude::*;
+pub use futures_util::StreamExt as _;
+use kafka_troupe::actors::chaos::CrashChild;
+pub use kafka_troupe::actors::testkit::RequestSeen;
+pub use kafka_troupe::proto::kafka::frame::ApiKey;
+use kafka_troupe::proto::schemas::status::v1::{ActorStatus, HaltedPartition};
+pub use kafka_troupe::testkit::{ErrorCode, Generation, TestCluster, TestGroup, until, until_async};
+pub use kafka_troupe::{
+    Builder, CommitError, ConsumerHandle, FailurePolicy, HandlerError, HandlerResult, Health, InFlight,
+    KafkaStream, Record, RecordBatch, StatusSnapshot, Subscribed, Subscription, Then, TopicFilter,
+    TopicPartition,
+};
+pub use tokio::time::{Instant, sleep, timeout};
+
+pub use self::{handlers::*, log::Log, recorder::Recorder};
+
+pub type Property<'a> = (&'a str, &'a str);
+
+pub const PATIENCE: Duration = secs(60);
+pub const OFFSET: &str = "/consumers/g/offsets/orders/0";
+pub const LARGEST: Property = ("auto.offset.reset", "largest");
+pub const NO_AUTO_COMMIT: Property = ("auto.commit.enable", "false");
+/// An interval that no test reaches.
+pub const DAILY_COMMIT: Property = ("auto.commit.interval.ms", "86400000");
+/// For tests that idle for long, where empty fetches would take most of the CPU time.
+pub const LONG_POLL: Property = ("fetch.wait.max.ms", "1000");
+
+pub const fn secs(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+pub const fn millis(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+/// Runs a test with one broker and one partition.
+pub fn run(test: impl AsyncFnOnce(&TestCluster)) {
+    run_on(TestCluster::new, test);
+}
+
+pub fn run_on(cluster: impl FnOnce() -> TestCluster, test: impl AsyncFnOnce(&TestCluster)) {
+    kafka_troupe::testkit::run(async { test(&cluster().topic("orders", 1)).await });
+}
+
+pub fn orders(partition: i32) -> TopicPartition {
+    TopicPartition::new("orders", partition)
+}
+
+/// Appends each value as a batch of its own.
+pub fn produce(cluster: &TestCluster, values: &[&str]) {
+    produce_to(cluster, 0, values);
+}
+
+pub fn produce_to(cluster: &TestCluster, partition: i32, values: &[&str]) {
+    for value in values {
+        cluster.brokers().append(&orders(partition), &[value]);
+    }
+}
+
+/// Appends the values as one batch, which is fetched in one chunk.
+pub fn produce_batch(cluster: &TestCluster, values: &[&str]) {
+    cluster.brokers().append(&orders(0), values);
+}
+
+pub fn group(cluster: &TestCluster) -> TestGroup {
+    cluster.group("g")
+}
+
+pub fn owner(cluster: &TestCluster, partition: i32) -> Option<String> {
+    group(cluster).owner("orders", partition)
+}
+
+pub fn committed(cluster: &TestCluster, partition: i32) -> Option<i64> {
+    group(cluster).committed("orders", partition)
+}
+
+/// Shuts a member down and returns the offset that is committed afterwards.
+pub async fn shut_down(cluster: &TestCluster, handle: &ConsumerHandle) -> Option<i64> {
+    handle.shutdown().await;
+    committed(cluster, 0)
+}
+
+/// Records the time of each later request of this kind. Replaces any earlier watch.
+pub fn requests(cluster: &TestCluster, api: ApiKey) -> Recorder<(Instant, RequestSeen)> {
+    let (seen, sink) = Recorder::pair();
+    cluster.brokers().set_watch(Arc::new(move |request| {
+        if request.api == api.code() {
+            sink.push((Instant::now(), request));
+        }
+    }));
+    seen
+}
+
+/// The properties with which a member finds brokers through `bootstrap.servers`, or else in ZooKeeper.
+pub fn discovery(bootstrap: bool) -> &'static [Property<'static>] {
+    if bootstrap { &[("bootstrap.servers", "broker-0:9092")] } else { &[] }
+}
+
+pub fn builder(cluster: &TestCluster, id: &str, properties: &[Property]) -> Builder {
+    let config = cluster.config("g").property("consumer.id", id);
+    let config = properties.iter().fold(config, |config, (key, value)| config.property(key, value));
+    cluster.builder(config.build().unwrap())
+}
+
+pub fn topic() -> Subscription {
+    Subscription::topic("orders")
+}
+
+/// A policy with short backoffs.
+pub fn retry(times: u32) -> FailurePolicy {
+    FailurePolicy::retry(times).backoff(millis(100), secs(1))
+}
+
+pub async fn start(
+    cluster: &TestCluster,
+    properties: &[Property<'_>],
+    subscribed: Subscribed,
+) -> ConsumerHandle {
+    builder(cluster, "a", properties).subscription(subscribed).start().await.unwrap()
+}
+
+pub async fn pull(cluster: &TestCluster, properties: &[Property<'_>]) -> (ConsumerHandle, KafkaStream) {
+    pull_from(builder(cluster, "a", properties), "orders").await
+}
+
+pub async fn pull_from(builder: Builder, topic: &str) -> (ConsumerHandle, KafkaStream) {
+    let handle = builder.pull(topic, 1).start().await.unwrap();
+    let stream = handle.streams(topic).remove(0);
+    (handle, stream)
+}
+
+pub async fn next_record(stream: &mut KafkaStream) -> Record {
+    timeout(PATIENCE, stream.next()).await.expect("no record arrived").expect("the stream ended").unwrap()
+}
+
+pub async fn next(stream: &mut KafkaStream) -> String {
+    next_record(stream).await.text().into_owned()
+}
+
+/// The values of the next `count` records.
+pub async fn take(stream: &mut KafkaStream, count: usize) -> Vec<String> {
+    let mut values = Vec::new();
+    for _ in 0..count {
+        values.push(next(stream).await);
+    }
+    values
+}
+
+pub async fn status(handle: &ConsumerHandle) -> StatusSnapshot {
+    handle.metrics().await.unwrap()
+}
+
+pub async fn actor(handle: &ConsumerHandle, name: &str) -> ActorStatus {
+    status(handle).await.actors.into_iter().find(|actor| actor.name == name).expect(name)
+}
+
+/// The member's only halted partition.
+pub async fn halted(handle: &ConsumerHandle) -> HaltedPartition {
+    let [halted] = status(handle).await.halted.try_into().expect("exactly one halted partition");
+    halted
+}
+
+/// How many records the first stream skipped, with the offset and the attempts of the last one.
+pub async fn skipped(handle: &ConsumerHandle) -> (u64, i64, u32) {
+    let stream = status(handle).await.streams.remove(0);
+    let last = stream.last_skipped.expect("no record was skipped");
+    (stream.skipped, last.offset, last.attempts)
+}
+
+/// Makes one of the member's actors panic.
+pub fn crash(handle: &ConsumerHandle, child: &str) {
+    handle.address().do_send(CrashChild(child.to_owned()));
+}
+
+#[track_caller]
+pub fn assert_mentions(text: &str, parts: &[&str]) {
+    assert!(parts.iter().all(|part| text.contains(part)), "{text:?} lacks one of {parts:?}");
+}

@@ -1,0 +1,304 @@
+//! Recreated topics, and invalid topic and broker nodes.
+
+use super::*;
+
+/// Longer than a member takes to notice a recreated topic.
+const QUIET: Duration = secs(15);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    ZooKeeper,
+    Metadata,
+}
+
+/// Runs a test with ten records in the topic.
+fn in_mode(mode: Mode, test: impl AsyncFnOnce(&TestCluster)) {
+    in_mode_with(mode, 10, test);
+}
+
+fn in_mode_with(mode: Mode, records: i64, test: impl AsyncFnOnce(&TestCluster)) {
+    let cluster = || if mode == Mode::ZooKeeper { TestCluster::new() } else { TestCluster::kraft(1) };
+    run_on(cluster, async |cluster| {
+        append(cluster, "old", 0..records);
+        test(cluster).await;
+    });
+}
+
+/// Starts a member that has read the old topic, and that skips to the end if it resets.
+async fn having_read_the_old(cluster: &TestCluster) -> (ConsumerHandle, KafkaStream) {
+    cluster.zookeeper().put(OFFSET, b"0");
+    let largest = [LARGEST, ("auto.commit.interval.ms", "100")];
+    let (handle, mut stream) = pull(cluster, &largest).await;
+    assert_eq!(all(&mut stream).await, named("old", 10));
+    assert_eq!(committed(cluster, 0), Some(10));
+    (handle, stream)
+}
+
+fn create(cluster: &TestCluster, name: &str, records: i64) {
+    cluster.create_topic("orders", 1);
+    append(cluster, name, 0..records);
+}
+
+fn append(cluster: &TestCluster, name: &str, offsets: std::ops::Range<i64>) {
+    for offset in offsets {
+        produce_batch(cluster, &[&format!("{name} {offset}")]);
+    }
+}
+
+fn recreate(cluster: &TestCluster, records: i64) {
+    cluster.delete_topic("orders");
+    create(cluster, "new", records);
+}
+
+/// Reads until the stream is quiet.
+async fn all(stream: &mut KafkaStream) -> Vec<String> {
+    let mut values = Vec::new();
+    while let Ok(Some(record)) = timeout(QUIET, stream.next()).await {
+        values.push(record.unwrap().text().into_owned());
+    }
+    values
+}
+
+fn named(name: &str, records: i64) -> Vec<String> {
+    (0..records).map(|offset| format!("{name} {offset}")).collect()
+}
+
+/// With more records than the old offset, the log itself does not reveal the recreation.
+#[test]
+fn a_restarted_group_reads_a_recreated_topic_from_its_beginning() {
+    for (mode, records) in [Mode::ZooKeeper, Mode::Metadata].into_iter().flat_map(|it| [(it, 5), (it, 20)]) {
+        in_mode(mode, async |cluster| {
+            let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+            assert_eq!(all(&mut stream).await, named("old", 10));
+            assert_eq!(shut_down(cluster, &handle).await, Some(10));
+            recreate(cluster, records);
+            let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+            assert_eq!(all(&mut stream).await, named("new", records));
+            assert_eq!(shut_down(cluster, &handle).await, Some(records));
+            // the new offset is not mistaken for one of the old topic
+            let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+            assert_eq!(all(&mut stream).await, named("", 0));
+            handle.shutdown().await;
+        });
+    }
+}
+
+#[test]
+fn a_running_member_reads_a_recreated_topic_from_its_beginning() {
+    for mode in [Mode::ZooKeeper, Mode::Metadata] {
+        for records in [5, 20] {
+            in_mode(mode, async |cluster| {
+                let (handle, mut stream) = having_read_the_old(cluster).await;
+                recreate(cluster, 0);
+                // written after it is noticed
+                assert_eq!(all(&mut stream).await, named("", 0));
+                create(cluster, "new", records);
+                assert_eq!(all(&mut stream).await, named("new", records), "{mode:?}");
+                assert_eq!(committed(cluster, 0), Some(records));
+                handle.shutdown().await;
+            });
+        }
+    }
+}
+
+/// The member must notice the recreation before `auto.offset.reset` applies.
+#[test]
+fn a_shorter_recreated_topic_is_read_exactly_once() {
+    for mode in [Mode::ZooKeeper, Mode::Metadata] {
+        in_mode(mode, async |cluster| {
+            let (handle, mut stream) = having_read_the_old(cluster).await;
+            recreate(cluster, 5);
+            assert_eq!(all(&mut stream).await, named("new", 5), "{mode:?}");
+            assert_eq!(committed(cluster, 0), Some(5));
+            handle.shutdown().await;
+        });
+    }
+}
+
+/// Records past the old offset may be delivered twice.
+#[test]
+fn a_longer_recreated_topic_is_read_completely() {
+    for mode in [Mode::ZooKeeper, Mode::Metadata] {
+        in_mode(mode, async |cluster| {
+            let (handle, mut stream) = having_read_the_old(cluster).await;
+            recreate(cluster, 20);
+            assert!(all(&mut stream).await.ends_with(&named("new", 20)), "{mode:?}");
+            assert_eq!(committed(cluster, 0), Some(20));
+            handle.shutdown().await;
+        });
+    }
+}
+
+#[test]
+fn a_deleted_topic_is_released_without_a_commit_and_claimed_when_recreated() {
+    for mode in [Mode::ZooKeeper, Mode::Metadata] {
+        in_mode_with(mode, 8, async |cluster| {
+            let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+            assert_eq!(all(&mut stream).await, named("old", 8));
+            handle.commit().await.unwrap().all().unwrap();
+            append(cluster, "old", 8..10);
+            assert_eq!(all(&mut stream).await, ["old 8", "old 9"]);
+            let position = committed(cluster, 0);
+            cluster.delete_topic("orders");
+            until("it is released", || owner(cluster, 0).is_none()).await;
+            assert_eq!(committed(cluster, 0), position, "{mode:?}: an offset of nothing");
+            sleep(QUIET).await;
+            create(cluster, "new", 20);
+            assert_eq!(all(&mut stream).await, named("new", 20), "{mode:?}");
+            assert_eq!(shut_down(cluster, &handle).await, Some(20));
+        });
+    }
+}
+
+#[test]
+fn uncommitted_progress_is_not_committed_to_the_recreated_topic() {
+    for mode in [Mode::ZooKeeper, Mode::Metadata] {
+        in_mode(mode, async |cluster| {
+            let (handle, mut stream) = pull(cluster, &[DAILY_COMMIT]).await;
+            assert_eq!(all(&mut stream).await, named("old", 10));
+            recreate(cluster, 0);
+            sleep(QUIET).await;
+            handle.commit().await.unwrap().all().unwrap();
+            assert_eq!(committed(cluster, 0), Some(0), "{mode:?}: its new position");
+            assert_eq!(shut_down(cluster, &handle).await, Some(0));
+        });
+    }
+}
+
+#[test]
+fn an_idle_stream_skips_nothing_of_a_recreated_topic() {
+    for by_batch in [false, true] {
+        in_mode(Mode::ZooKeeper, async |cluster| {
+            let (handle, mut stream) = pull(cluster, &[("auto.commit.interval.ms", "100")]).await;
+            match by_batch {
+                true => {
+                    let mut read = 0;
+                    while read < 10 {
+                        read += stream.next_batch(10).await.unwrap().unwrap().len();
+                    }
+                }
+                false => {
+                    assert_eq!(take(&mut stream, 10).await, named("old", 10));
+                }
+            }
+            stream.ack();
+            sleep(QUIET).await;
+            assert_eq!(committed(cluster, 0), Some(10));
+            recreate(cluster, 0);
+            sleep(QUIET).await;
+            append(cluster, "new", 0..20);
+            sleep(QUIET).await;
+            assert_eq!(committed(cluster, 0), Some(0), "nothing of it is handled");
+            assert_eq!(all(&mut stream).await, named("new", 20));
+            assert_eq!(shut_down(cluster, &handle).await, Some(20));
+        });
+    }
+}
+
+#[test]
+fn a_suspended_handler_skips_nothing_of_a_recreated_topic() {
+    for in_flight in [InFlight::one(), InFlight::window(4), InFlight::by_key(4)] {
+        in_mode(Mode::ZooKeeper, async |cluster| {
+            let (seen, sink) = Recorder::pair();
+            let make = sync(move |record: Record, ctx| {
+                if record.text() == "old 9" {
+                    ctx.wait(fut::wrap_future(sleep(QUIET * 3)));
+                }
+                sink.push(record.text().into_owned());
+                Ok(())
+            });
+            let handle = start(cluster, &[], topic().in_flight(in_flight).handle(make)).await;
+            assert_eq!(seen.take(10).await, named("old", 10));
+            recreate(cluster, 0);
+            sleep(QUIET).await;
+            append(cluster, "new", 0..20);
+            assert_eq!(seen.take(20).await, named("new", 20), "{in_flight:?}");
+            assert_eq!(shut_down(cluster, &handle).await, Some(20));
+        });
+    }
+}
+
+#[test]
+fn an_invalid_topic_node_does_not_affect_other_topics() {
+    for node in [&b""[..], b"{}", br#"{"version":1,"partitions":{}}"#, b"garbage"] {
+        in_mode(Mode::ZooKeeper, async |cluster| {
+            cluster.zookeeper().put("/brokers/topics/broken", node);
+            let builder = builder(cluster, "a", &[]).pull("broken", 1).pull("orders", 1);
+            let handle = builder.start().await.unwrap();
+            let mut stream = handle.streams("orders").remove(0);
+            assert_eq!(all(&mut stream).await, named("old", 10));
+            assert!(cluster.zookeeper().children("/consumers/g/owners/broken").is_empty());
+            cluster.create_topic("broken", 1);
+            cluster.brokers().append(&TopicPartition::new("broken", 0), &["whole"]);
+            assert_eq!(all(&mut handle.streams("broken").remove(0)).await, ["whole"]);
+            handle.shutdown().await;
+        });
+    }
+}
+
+#[test]
+fn unusable_broker_nodes_are_ignored_with_a_warning() {
+    in_mode(Mode::ZooKeeper, async |cluster| {
+        for (id, node) in [
+            (7, "kafka-1234:host:9092"),
+            (8, r#"{"endpoints":["SASL_SSL://h:9094"],"host":null,"port":-1,"version":4}"#),
+            (9, r#"{"host":null,"port":-1,"version":1}"#),
+            (10, "garbage"),
+        ] {
+            cluster.zookeeper().put(&format!("/brokers/ids/{id}"), node.as_bytes());
+        }
+        cluster.zookeeper().put("/brokers/ids/seed", b"not a number");
+        let (log, _logged) = Log::begin();
+        let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+        assert_eq!(all(&mut stream).await, named("old", 10));
+        handle.shutdown().await;
+        for why in [
+            "/brokers/ids/7 cannot be read: written by Kafka 0.7",
+            "broker 8 has no PLAINTEXT listener to connect to; it offers SASL_SSL://h:9094",
+            "broker 9 has no PLAINTEXT listener to connect to; it offers PLAINTEXT://(no host):-1",
+            "/brokers/ids/10 cannot be read: not JSON",
+        ] {
+            assert!(log.lines().any(|line| line.contains("WARN") && line.contains(why)), "{why}");
+        }
+    });
+}
+
+/// With `bootstrap.servers`, only the next poll reveals the recreation, and the skipped records are delivered then.
+#[test]
+fn a_topic_recreated_during_a_revocation_gets_no_final_commit() {
+    in_mode_with(Mode::ZooKeeper, 1, async |cluster| {
+        let first =
+            start(cluster, &[], topic().handle(Script::always(Action::Sleep(secs(2))).factory())).await;
+        until("it owns the partition", || owner(cluster, 0).is_some()).await;
+        sleep(millis(300)).await;
+        // this member sorts first, so it gets the partition
+        let builder = builder(cluster, "0", &[]).pull("orders", 1);
+        let second = actix::spawn(async move { builder.start().await.unwrap() });
+        sleep(millis(300)).await;
+        recreate(cluster, 20);
+        let second = second.await.unwrap();
+        assert_eq!(all(&mut second.streams("orders").remove(0)).await, named("new", 20));
+        second.shutdown().await;
+        first.shutdown().await;
+    });
+}
+
+/// Otherwise the broker would refuse every fetch for its unknown epoch.
+#[test]
+fn a_lower_leader_epoch_reveals_a_recreated_topic_without_an_id() {
+    for records in [5, 40] {
+        in_mode(Mode::Metadata, async |cluster| {
+            let partition = orders(0);
+            cluster.brokers().set_generation(0, Generation::Kafka2_4);
+            cluster.brokers().set_leader_epoch(&partition, 5);
+            append(cluster, "old", 10..20);
+            let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+            assert_eq!(all(&mut stream).await, named("old", 20));
+            recreate(cluster, 0);
+            cluster.brokers().set_leader_epoch(&partition, 0);
+            append(cluster, "new", 0..records);
+            assert_eq!(all(&mut stream).await, named("new", records));
+            assert_eq!(shut_down(cluster, &handle).await, Some(records));
+        });
+    }
+}
