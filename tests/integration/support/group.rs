@@ -1,165 +1,244 @@
-//! A group of processes that consume one topic.
+//! A consumer group and one of its topics, observed from outside.
 
-use std::collections::BTreeMap;
-use std::fs;
+use std::cell::RefCell;
 use std::path::PathBuf;
+use std::rc::Rc;
 
-use troupe_cluster::Cluster;
+use troupe_cluster::Proxy;
 
-use super::history::{Delivery, History};
-use super::member::Member;
-use super::wait::until;
-use super::zk_log::{GroupHistory, Node};
+use super::history::Journal;
+use super::load::Load;
+use super::zk_log::{Follower, Node};
+use super::*;
+
+/// Offsets by partition.
+pub type Offsets = BTreeMap<i32, i64>;
+
+/// A member that can leave its group cleanly.
+pub trait Leave {
+    type Report;
+
+    fn leave(self) -> Self::Report;
+}
 
 pub struct Group<'a> {
     pub cluster: &'a Cluster,
-    /// Of the group, and of its topic.
     pub name: String,
-    folder: PathBuf,
+    pub topic: String,
+    pub(super) journal: Arc<Mutex<Journal>>,
+    pub(super) load: RefCell<Option<Load>>,
+    zookeeper: Rc<RefCell<Follower>>,
 }
 
 impl<'a> Group<'a> {
-    /// A group and a topic, both new.
+    /// A group and a new topic of the same name, on the version's shared cluster.
+    pub fn shared(version: KafkaVersion, name: &str, partitions: i32) -> Self {
+        Self::new(Cluster::shared(version), name, partitions)
+    }
+
+    /// A group and a new topic of the same name.
     pub fn new(cluster: &'a Cluster, name: &str, partitions: i32) -> Self {
-        cluster.create_topic(name, partitions, 1).expect("a topic can be made");
-        Self::without_topic(cluster, name)
+        Self::without_topic(cluster, name).create(partitions)
     }
 
-    /// A group whose topic does not exist yet.
     pub fn without_topic(cluster: &'a Cluster, name: &str) -> Self {
-        let folder = cluster.folder().join(format!("members-of-{name}"));
-        fs::create_dir_all(&folder).expect("a folder can be made");
-        Self { cluster, name: name.to_owned(), folder }
+        let (journal, load) = Default::default();
+        let zookeeper = Rc::new(RefCell::new(Follower::new(cluster, name)));
+        Self { cluster, name: name.to_owned(), topic: name.to_owned(), journal, load, zookeeper }
     }
 
-    /// Starts a member from the beginning of the topic, with quick commits and session; `more` goes before.
-    pub fn join(&self, member: &str, threads: u32, more: &[&str]) -> Member {
-        self.join_through(&self.cluster.zookeeper_connect(), member, threads, more)
+    /// The same group, observed on another topic.
+    pub fn on(&self, topic: &str) -> Self {
+        let (journal, zookeeper) = (Arc::clone(&self.journal), Rc::clone(&self.zookeeper));
+        Self { topic: topic.to_owned(), journal, zookeeper, ..Self::without_topic(self.cluster, &self.name) }
     }
 
-    /// As [`join`](Self::join), by another way to ZooKeeper.
-    pub fn join_through(&self, connect: &str, member: &str, threads: u32, more: &[&str]) -> Member {
-        let properties = [
-            "auto.offset.reset=smallest",
-            "zookeeper.session.timeout.ms=6000",
-            "rebalance.backoff.ms=1000",
-            "auto.commit.interval.ms=100",
-        ];
-        let id = format!("consumer.id={member}");
-        let all = properties.into_iter().chain([id.as_str()]).chain(more.iter().copied());
-        self.start(connect, member, threads, all)
+    /// Creates the topic.
+    pub fn create(self, partitions: i32) -> Self {
+        self.cluster.create_topic(&self.topic, partitions, 1).unwrap();
+        self
     }
 
-    /// Starts a member with these properties only.
-    pub fn join_plainly<'b>(
-        &self,
-        member: &str,
-        threads: u32,
-        properties: impl IntoIterator<Item = &'b str>,
-    ) -> Member {
-        self.start(&self.cluster.zookeeper_connect(), member, threads, properties)
-    }
-
-    fn start<'b>(
-        &self,
-        connect: &str,
-        member: &str,
-        threads: u32,
-        properties: impl IntoIterator<Item = &'b str>,
-    ) -> Member {
-        let mut arguments: Vec<String> = Vec::new();
-        let mut add = |flag: &str, value: String| arguments.extend([flag.to_owned(), value]);
-        add("--zookeeper", connect.to_owned());
-        add("--group", self.name.clone());
-        add("--topic", self.name.clone());
-        add("--threads", threads.to_string());
-        // should nobody be there any more to end it
-        add("--timeout-ms", "120000".to_owned());
-        // the name of the member ends each line, which is written at once, so that the file has the true order
-        let output = ["print.partition=true", "print.offset=true", &format!("line.separator=\t{member}\n")]
-            .map(str::to_owned);
-        for property in output.into_iter().chain(properties.into_iter().map(str::to_owned)) {
-            add("--property", property);
+    /// A member's properties: read from the beginning and commit often. `more` overrides them.
+    pub fn properties(&self, member: &str, more: &[&str]) -> BTreeMap<String, String> {
+        let mut lines = format!(
+            "zookeeper.connect={} group.id={} consumer.id={member} {LONG_SESSION} auto.offset.reset=smallest \
+             rebalance.backoff.ms=1000 auto.commit.interval.ms=100",
+            self.cluster.zookeeper_connect(),
+            self.name
+        );
+        if self.cluster.broker(0).version().is_kraft() {
+            lines += &format!(" bootstrap.servers={} metadata.max.age.ms=500", self.cluster.bootstrap());
         }
-        Member::start(&arguments, &self.output(), self.folder.join(format!("{member}.log")))
+        let pairs = lines.split(' ').chain(more.iter().copied()).map(|line| line.split_once('=').unwrap());
+        pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
     }
 
-    /// Where all members append what they handle.
+    /// A proxy in front of ZooKeeper, and the property that sends a member through it.
+    pub fn zookeeper_proxy(&self) -> (Proxy, String) {
+        let proxy = Proxy::start(self.cluster.zookeeper().connect()).unwrap();
+        let property = format!("zookeeper.connect={}{}", proxy.address(), Cluster::CHROOT);
+        (proxy, property)
+    }
+
+    /// The file to which member processes append their deliveries.
     pub fn output(&self) -> PathBuf {
-        self.folder.join("output")
+        self.cluster.folder().join(format!("{}.{}.out", self.name, self.topic))
     }
 
-    /// What all members have printed so far.
+    /// The first segment file of a partition on broker 0.
+    pub fn segment(&self, partition: i32) -> PathBuf {
+        self.cluster.broker(0).data().join(format!("{}-{partition}/00000000000000000000.log", self.topic))
+    }
+
+    /// The topic's deliveries so far.
     pub fn history(&self) -> History {
-        let text = fs::read_to_string(self.output()).unwrap_or_default();
-        let whole = text.rfind('\n').map_or("", |end| &text[..end]);
-        let deliveries = whole.lines().map(|line| {
-            let fields: Vec<&str> = line.split('\t').collect();
-            let number = |index: usize, name: &str| {
-                let text = fields.get(index).and_then(|field| field.strip_prefix(name));
-                text.and_then(|text| text.parse::<i64>().ok()).unwrap_or_else(|| panic!("odd line: {line:?}"))
-            };
-            let (partition, offset) = (number(0, "Partition:"), number(1, "Offset:"));
-            let partition = i32::try_from(partition).expect("a partition");
-            Delivery { member: fields[fields.len() - 1].to_owned(), partition, offset, at: None }
-        });
-        History { topic: self.name.clone(), deliveries: deliveries.collect() }
+        self.journal.lock().unwrap().history(&self.topic, &self.output())
     }
 
-    /// The values of what all members have printed so far.
-    pub fn values(&self) -> Vec<String> {
-        let text = fs::read_to_string(self.output()).unwrap_or_default();
-        let whole = text.rfind('\n').map_or("", |end| &text[..end]);
-        whole.lines().map(|line| line.split('\t').nth(2).expect("a value").to_owned()).collect()
+    pub fn delivered(&self) -> usize {
+        self.history().deliveries.len()
     }
 
-    /// The registration of a member.
+    pub fn zookeeper(&self) -> Rc<GroupHistory> {
+        self.zookeeper.borrow_mut().read(self.cluster)
+    }
+
+    #[track_caller]
     pub fn registration(&self, member: &str) -> Node {
-        let zookeeper = self.zookeeper();
-        zookeeper.node(&format!("ids/{}_{member}", self.name)).expect("it is registered").clone()
+        self.zookeeper().node(&format!("ids/{}_{member}", self.name)).expect("not registered").clone()
     }
 
-    pub fn zookeeper(&self) -> GroupHistory {
-        GroupHistory::of(self.cluster, &self.name)
+    #[track_caller]
+    pub fn session(&self, member: &str) -> i64 {
+        self.registration(member).session.expect("a registration is ephemeral")
     }
 
-    /// Waits until the partitions are owned by these threads (`member-index`), in order.
+    /// The owning thread (`member-index`) of each owned partition, in order.
+    pub fn owners(&self) -> Vec<String> {
+        self.zookeeper().owners(&self.topic).into_values().collect()
+    }
+
+    /// All tenures of a partition, in order.
+    pub fn tenures(&self, partition: i32) -> Vec<Tenure> {
+        self.zookeeper().tenures_of(&self.topic, partition).cloned().collect()
+    }
+
+    pub fn ends(&self) -> Offsets {
+        (0..).zip(self.cluster.log_end_offsets(&self.topic).unwrap()).collect()
+    }
+
+    pub fn in_zookeeper(&self) -> Offsets {
+        self.zookeeper().committed(&self.topic)
+    }
+
+    pub fn in_kafka(&self) -> Offsets {
+        self.cluster.client().committed_offsets(&self.name, &self.topic).unwrap()
+    }
+
+    /// Every commit in `__consumer_offsets`, in order: the partition, and the offset or a tombstone.
+    pub fn kafka_commits(&self) -> Vec<(i32, Option<i64>)> {
+        let all = self.cluster.stored_offsets().unwrap().into_iter();
+        all.filter(|it| it.group == self.name && it.topic == self.topic)
+            .map(|it| (it.partition, it.offset))
+            .collect()
+    }
+
+    /// Waits until exactly these threads own the partitions from 0 on.
     #[track_caller]
     pub fn wait_for_owners(&self, threads: &[&str]) {
         let expected: BTreeMap<i32, String> = (0..).zip(threads.iter().map(|it| (*it).to_owned())).collect();
-        until(&format!("owners {expected:?}"), || {
-            let owners = self.zookeeper().owners(&self.name);
-            if owners == expected { Ok(()) } else { Err(format!("{owners:?}")) }
-        });
+        until_value(
+            &format!("owners {threads:?}"),
+            || self.zookeeper().owners(&self.topic),
+            |now| *now == expected,
+        );
     }
 
-    /// Waits until everything that stands in the topic is committed.
+    /// Waits until `store` ([`Self::in_zookeeper`] or [`Self::in_kafka`]) holds the log end offsets.
     #[track_caller]
-    pub fn wait_for_all_committed(&self) {
-        let ends = self.cluster.log_end_offsets(&self.name).expect("the topic has ends");
-        until(&format!("commits of {ends:?}"), || {
-            let committed: Vec<i64> = self.zookeeper().committed(&self.name).into_values().collect();
-            if committed == ends { Ok(()) } else { Err(format!("{committed:?}")) }
-        });
+    pub fn wait_for_ends(&self, store: fn(&Self) -> Offsets) {
+        let ends = self.ends();
+        until_value(&format!("commits of {ends:?}"), || store(self), |now| *now == ends);
     }
 
-    /// Waits until everything that stands in the topic was delivered.
+    /// Waits until `store` holds at least these offsets.
+    #[track_caller]
+    pub fn wait_for_offsets(&self, store: fn(&Self) -> Offsets, least: &Offsets) {
+        let reached = |now: &Offsets| least.iter().all(|(at, offset)| now.get(at) >= Some(offset));
+        until_value(&format!("commits of at least {least:?}"), || store(self), reached);
+    }
+
+    /// Waits until the offset of every partition has grown in `store`.
+    #[track_caller]
+    pub fn wait_for_growth(&self, store: fn(&Self) -> Offsets) {
+        let before = store(self);
+        let least = self.ends().into_keys().map(|at| (at, before.get(&at).unwrap_or(&0) + 1));
+        self.wait_for_offsets(store, &least.collect());
+    }
+
+    /// Waits until the whole topic has been delivered.
     #[track_caller]
     pub fn wait_for_all(&self) -> History {
-        let ends = self.cluster.log_end_offsets(&self.name).expect("the topic has ends");
-        until("delivery of all", || {
+        let ends = self.ends();
+        until("delivery of every record", || {
             let history = self.history();
             history.covers(&ends).map(|()| history)
         })
     }
 
-    /// Waits until so many records were delivered since now.
+    #[track_caller]
+    pub fn wait_for_total(&self, count: usize) {
+        until_value(&format!("{count} deliveries"), || self.delivered(), |now| *now >= count);
+    }
+
     #[track_caller]
     pub fn wait_for_more(&self, count: usize) {
-        let before = self.history().deliveries.len();
-        until(&format!("{count} more deliveries"), || {
-            let now = self.history().deliveries.len();
-            if now >= before + count { Ok(()) } else { Err(format!("{} more", now - before)) }
-        });
+        self.wait_for_total(self.delivered() + count);
+    }
+
+    /// Waits until a partition has had `count` deliveries in total.
+    #[track_caller]
+    pub fn wait_for_partition(&self, partition: i32, count: usize) {
+        let what = format!("{count} deliveries of partition {partition}");
+        until_value(&what, || self.history().of(partition).count(), |now| *now >= count);
+    }
+
+    /// Waits for 20 more deliveries of each of these partitions.
+    #[track_caller]
+    pub fn wait_for_flow(&self, partitions: std::ops::Range<i32>) {
+        let before = self.history();
+        for partition in partitions {
+            self.wait_for_partition(partition, before.of(partition).count() + 20);
+        }
+    }
+
+    /// Checks the invariants of [`History::check`] and returns the number of duplicates.
+    #[track_caller]
+    pub fn check(&self) -> usize {
+        let history = self.history();
+        history.check(&self.zookeeper());
+        history.duplicates()
+    }
+
+    /// Asserts that no registration and no owner node is left.
+    #[track_caller]
+    pub fn check_empty(&self) {
+        assert_eq!((self.zookeeper().children("ids"), self.owners()), (vec![], vec![]));
+    }
+
+    /// Stops the load, waits for every record, lets the members leave, and returns the result of [`Self::check`].
+    #[track_caller]
+    pub fn finish_at_least_once(&self, members: impl IntoIterator<Item: Leave>) -> usize {
+        self.stop_load();
+        self.wait_for_all();
+        members.into_iter().for_each(|member| drop(member.leave()));
+        self.check()
+    }
+
+    /// Like [`Self::finish_at_least_once`], but allows no duplicates.
+    #[track_caller]
+    pub fn finish(&self, members: impl IntoIterator<Item: Leave>) {
+        assert_eq!(self.finish_at_least_once(members), 0, "duplicates");
     }
 }

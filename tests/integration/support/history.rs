@@ -1,38 +1,76 @@
-//! What was delivered to whom, in the order in which it happened, held against who owned what.
+//! The order of deliveries, checked against the history of ownership.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{Seek, SeekFrom, read_to_string};
+use std::path::Path;
 
-use super::zk_log::{GroupHistory, Tenure};
+use super::*;
 
-/// One record in a member's hand.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Delivery {
     /// The `consumer.id` of the member.
     pub member: String,
-    pub partition: i32,
-    pub offset: i64,
-    /// Epoch milliseconds; none where only the order is known.
+    /// Epoch milliseconds. For a member process, only the order is known.
     pub at: Option<i64>,
+    pub record: JavaRecord,
 }
 
-/// All deliveries of one topic to the members of one group.
-#[derive(Clone, Debug, Default)]
+impl std::ops::Deref for Delivery {
+    type Target = JavaRecord;
+
+    fn deref(&self) -> &JavaRecord {
+        &self.record
+    }
+}
+
+/// A group's deliveries by topic, each with the number of bytes read from the topic's output file.
+#[derive(Default)]
+pub struct Journal(BTreeMap<String, (Vec<Arc<Delivery>>, u64)>);
+
+impl Journal {
+    pub fn add(&mut self, topic: &str, member: &str, record: JavaRecord, at: Option<i64>) {
+        let delivery = Delivery { member: member.to_owned(), at, record };
+        self.0.entry(topic.to_owned()).or_default().0.push(Arc::new(delivery));
+    }
+
+    /// Reads the lines that processes have appended to `output`, and returns all deliveries of the topic.
+    pub fn history(&mut self, topic: &str, output: &Path) -> History {
+        let (_, read) = self.0.entry(topic.to_owned()).or_default();
+        if let Ok(mut file) = File::open(output) {
+            file.seek(SeekFrom::Start(*read)).unwrap();
+            let text = read_to_string(file).unwrap();
+            let complete = text.trim_end_matches(|it| it != '\n');
+            *read += complete.len() as u64;
+            for line in complete.lines() {
+                let fields: Vec<&str> = line.split('\t').collect();
+                let record = JavaRecord {
+                    partition: fields[0].trim_start_matches("Partition:").parse().expect(line),
+                    offset: fields[1].trim_start_matches("Offset:").parse().expect(line),
+                    value: Some(fields[2].into()),
+                    ..JavaRecord::default()
+                };
+                self.add(topic, fields[3], record, None);
+            }
+        }
+        History { topic: topic.to_owned(), deliveries: self.0[topic].0.clone() }
+    }
+}
+
+/// All deliveries of one topic to one group, in order.
+#[derive(Clone, Debug)]
 pub struct History {
     pub topic: String,
-    pub deliveries: Vec<Delivery>,
+    pub deliveries: Vec<Arc<Delivery>>,
 }
 
 impl History {
-    /// Whether every record below these ends, by partition, was delivered; what is missing if not.
-    pub fn covers(&self, ends: &[i64]) -> Result<(), String> {
-        let seen: BTreeSet<_> = self.deliveries.iter().map(|it| (it.partition, it.offset)).collect();
-        for (partition, end) in (0..).zip(ends) {
-            if let Some(offset) = (0..*end).find(|offset| !seen.contains(&(partition, *offset))) {
-                let count = self.deliveries.len();
-                return Err(format!(
-                    "{}-{partition}@{offset} is missing of {ends:?}; {count} deliveries",
-                    self.topic
-                ));
+    /// Fails with the first record below `ends` that was not delivered.
+    pub fn covers(&self, ends: &Offsets) -> Result<(), String> {
+        for (partition, end) in ends {
+            let mut seen = vec![false; *end as usize];
+            self.of(*partition).filter(|it| it.offset < *end).for_each(|it| seen[it.offset as usize] = true);
+            if let Some(offset) = seen.iter().position(|seen| !seen) {
+                return Err(format!("{}-{partition}@{offset} is missing of {ends:?}", self.topic));
             }
         }
         Ok(())
@@ -44,15 +82,31 @@ impl History {
         self.deliveries.len() - distinct.len()
     }
 
-    /// Of one partition, in order.
-    pub fn of(&self, partition: i32) -> impl Iterator<Item = &Delivery> {
-        self.deliveries.iter().filter(move |delivery| delivery.partition == partition)
+    pub fn of(&self, partition: i32) -> impl DoubleEndedIterator<Item = &Delivery> {
+        self.deliveries.iter().map(Arc::as_ref).filter(move |delivery| delivery.partition == partition)
     }
 
-    /// Takes out, and counts, what a member was about to print when it was stopped and printed when it went on: the
-    /// record after its last, though another had begun. No lease can call back what is in a hand.
-    pub fn forgive_in_hand(&mut self, member: &str) -> usize {
-        // by partition: the member that delivered last, and where ours goes on
+    pub fn offsets(&self, partition: i32) -> Vec<i64> {
+        self.of(partition).map(|delivery| delivery.offset).collect()
+    }
+
+    pub fn values(&self) -> Vec<Vec<u8>> {
+        self.deliveries.iter().map(|delivery| delivery.value.clone().unwrap()).collect()
+    }
+
+    /// The times at which a member in this process received records of a partition.
+    pub fn times(&self, partition: i32, member: &str) -> Vec<i64> {
+        self.of(partition).filter(|it| it.member == member).map(|it| it.at.unwrap()).collect()
+    }
+
+    pub fn partitions(&self) -> BTreeSet<i32> {
+        self.deliveries.iter().map(|delivery| delivery.partition).collect()
+    }
+
+    /// Removes and counts the records that a member printed after the next owner had started, and that directly follow
+    /// its previous one. No lease can recall a record that the application already has.
+    pub fn remove_in_flight(&mut self, member: &str) -> usize {
+        // by partition: who delivered last, and the next offset of `member`
         let mut last: BTreeMap<i32, (String, i64)> = BTreeMap::new();
         let before = self.deliveries.len();
         self.deliveries.retain(|delivery| {
@@ -69,19 +123,29 @@ impl History {
         before - self.deliveries.len()
     }
 
-    /// What must hold in every run, whatever happens: records are never skipped, deliveries of two members never
-    /// mix, each member delivers only what it owns, and each begins where the one before it committed.
+    /// The invariants of every run: no record is skipped, a member delivers only while it owns the partition and
+    /// starts at the committed offset, and offsets never decrease.
     #[track_caller]
     pub fn check(&self, zookeeper: &GroupHistory) {
         self.check_nothing_is_skipped();
         for partition in self.partitions() {
-            self.check_one_at_a_time(partition, zookeeper);
+            for (first, tenure) in self.turns(partition, zookeeper, |_| true) {
+                let committed = zookeeper.committed_before(tenure.from.1, &self.topic, partition);
+                assert_eq!(first.offset, committed, "{first:?} is not at the committed offset");
+            }
         }
-        self.check_times(zookeeper);
+        for delivery in &self.deliveries {
+            let Some(at) = delivery.at else { continue };
+            let covers = |it: &Tenure| {
+                it.member() == delivery.member && it.from.0 <= at && it.to.is_none_or(|to| at <= to)
+            };
+            let owned = zookeeper.tenures_of(&self.topic, delivery.partition).any(covers);
+            assert!(owned, "{delivery:?} was not owned then: {:?}", zookeeper.tenures);
+        }
         zookeeper.check_commits_only_grow();
     }
 
-    /// No record is delivered before all that come before it in its partition were, from the first on.
+    /// Asserts that no partition has a gap after its first delivery.
     #[track_caller]
     pub fn check_nothing_is_skipped(&self) {
         let mut next = BTreeMap::new();
@@ -92,17 +156,8 @@ impl History {
         }
     }
 
-    /// The members that delivered a partition, one after the other, and each began where the group has committed.
-    #[track_caller]
-    fn check_one_at_a_time(&self, partition: i32, zookeeper: &GroupHistory) {
-        for (first, tenure) in self.turns(partition, zookeeper, |_| true) {
-            let committed = zookeeper.committed_before(tenure.from.1, &self.topic, partition);
-            assert_eq!(first.offset, committed, "{first:?} does not begin where its group has committed");
-        }
-    }
-
-    /// The first delivery of each run of one member's, with the tenure that it was in: the members that delivered a
-    /// partition, one after the other, must be found in this order among its owners; but for those that own nothing there.
+    /// Pairs the first delivery of each member's turn with its tenure. The members for which `owns` holds must deliver
+    /// in the order in which they owned the partition.
     #[track_caller]
     pub fn turns<'a>(
         &'a self,
@@ -110,53 +165,13 @@ impl History {
         zookeeper: &'a GroupHistory,
         owns: impl Fn(&str) -> bool,
     ) -> Vec<(&'a Delivery, &'a Tenure)> {
-        let mut runs: Vec<&Delivery> = self.of(partition).collect();
-        runs.dedup_by(|next, last| next.member == last.member);
-        let tenures: Vec<_> = self.tenures(zookeeper, partition).collect();
-        let mut left = tenures.iter();
-        let mut turn = |first: &'a Delivery| {
-            let its = left.find(|(member, _)| *member == first.member);
-            let (_, tenure) =
-                its.unwrap_or_else(|| panic!("{first:?} is out of turn: {runs:?}; owners: {tenures:?}"));
-            (first, *tenure)
+        let mut firsts: Vec<&Delivery> = self.of(partition).collect();
+        firsts.dedup_by(|next, last| next.member == last.member);
+        let mut tenures = zookeeper.tenures_of(&self.topic, partition);
+        let turn = |first: &'a Delivery| match tenures.find(|it| it.member() == first.member) {
+            Some(tenure) => (first, tenure),
+            None => panic!("{first:?} is out of turn: {firsts:?}; owners: {:?}", zookeeper.tenures),
         };
-        runs.iter().filter(|first| owns(&first.member)).map(|first| turn(first)).collect()
+        firsts.iter().copied().filter(|first| owns(&first.member)).map(turn).collect()
     }
-
-    /// The numbers of those with deliveries.
-    pub fn partitions(&self) -> BTreeSet<i32> {
-        self.deliveries.iter().map(|delivery| delivery.partition).collect()
-    }
-
-    /// Where times are known: each delivery within a tenure of its member.
-    #[track_caller]
-    pub fn check_times(&self, zookeeper: &GroupHistory) {
-        let mut tenures: BTreeMap<(i32, String), Vec<&Tenure>> = BTreeMap::new();
-        for tenure in zookeeper.tenures.iter().filter(|tenure| tenure.topic == self.topic) {
-            tenures.entry((tenure.partition, member_of(zookeeper, tenure))).or_default().push(tenure);
-        }
-        for delivery in &self.deliveries {
-            let Some(at) = delivery.at else { continue };
-            let its = tenures.get(&(delivery.partition, delivery.member.clone()));
-            let within = |tenure: &&Tenure| tenure.from.0 <= at && tenure.to.is_none_or(|to| at <= to);
-            let owned = its.is_some_and(|its| its.iter().any(within));
-            assert!(owned, "{delivery:?} was not owned then: {its:?}");
-        }
-    }
-
-    fn tenures<'a>(
-        &self,
-        zookeeper: &'a GroupHistory,
-        partition: i32,
-    ) -> impl Iterator<Item = (String, &'a Tenure)> + use<'a> {
-        let topic = self.topic.clone();
-        let its = move |tenure: &&Tenure| tenure.topic == topic && tenure.partition == partition;
-        zookeeper.tenures.iter().filter(its).map(|tenure| (member_of(zookeeper, tenure), tenure))
-    }
-}
-
-/// The `consumer.id` of an owner.
-fn member_of(zookeeper: &GroupHistory, tenure: &Tenure) -> String {
-    let thread = zookeeper.short(&tenure.thread);
-    thread.rsplit_once('-').map_or(thread.clone(), |(member, _)| member.to_owned())
 }

@@ -1,116 +1,97 @@
-//! A rebalance listener that writes down what it is told, and answers as it was told.
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+//! A rebalance listener that records its events, and whose replies a test can hold back.
 
 use actix::prelude::*;
 use kafka_troupe::proto::group::assignor::Plan;
 use kafka_troupe::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, ConsumerHandle, OwnershipLost, ReleaseReason,
+    BeforeReleasingPartitions, BeforeStartingPartitions, Builder, OwnershipLost, ReleaseReason,
     TopicPartition,
 };
-use tokio::sync::Semaphore;
+use tokio::sync::watch;
 
-use super::system::now_ms;
+use super::*;
 
-/// What a listener was told.
 #[derive(Clone, Debug, PartialEq)]
-pub enum What {
+pub enum Kind {
     Starting,
     Releasing(ReleaseReason),
     Lost(String),
 }
 
-/// How it answers.
-pub enum Answer {
-    AtOnce,
-    /// With the next permit.
-    When(Arc<Semaphore>),
-    AfterCommit(ConsumerHandle),
-    Never,
-    Panic,
-}
-
 #[derive(Clone, Debug)]
 pub struct Event {
     pub member: String,
-    pub what: What,
-    /// By partition number; none where a message has none.
+    pub kind: Kind,
     pub positions: BTreeMap<i32, Option<i64>>,
-    pub assignment: Arc<Plan>,
+    /// The assigned thread of each partition of the group, in a `Starting` event.
+    pub assignment: Vec<String>,
     /// Epoch milliseconds.
-    pub told: i64,
-    answered: Option<i64>,
+    pub at: i64,
 }
 
-/// In the order in which they came.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub enum Reply {
+    #[default]
+    Now,
+    /// Waits until the test sets another reply.
+    Hold,
+    Panic,
+}
+
+/// Clones share their state, so a test observes the actor through its own clone.
 #[derive(Clone, Default)]
-pub struct Events(Arc<Mutex<Vec<Event>>>);
-
-impl Events {
-    fn locked(&self) -> MutexGuard<'_, Vec<Event>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub fn all(&self) -> Vec<Event> {
-        self.locked().clone()
-    }
-
-    /// The partitions of some events, as often as they were named.
-    pub fn partitions_of(&self, which: impl Fn(&What) -> bool) -> Vec<i32> {
-        let all = self.all();
-        all.iter()
-            .filter(|event| which(&event.what))
-            .flat_map(|event| event.positions.keys().copied())
-            .collect()
-    }
-
-    /// When an event was answered.
-    pub fn answered(&self, event: &Event) -> i64 {
-        let all = self.all();
-        let same = |it: &&Event| it.told == event.told && it.positions == event.positions;
-        all.iter().find(same).and_then(|event| event.answered).expect("it was answered")
-    }
-}
-
 pub struct Listener {
-    events: Events,
-    answer: Box<dyn Fn(&What) -> Answer + Send>,
+    events: Arc<Mutex<Vec<Event>>>,
+    reply: watch::Sender<Reply>,
 }
 
 impl Listener {
-    /// Starts one where the caller runs.
-    pub fn start(events: &Events, answer: impl Fn(&What) -> Answer + Send + 'static) -> Addr<Self> {
-        Actor::start(Self { events: events.clone(), answer: Box::new(answer) })
+    /// Starts the actor and a member with it.
+    pub fn attach(builder: Builder, reply: Reply) -> (Local, Self) {
+        let listener = Self::default();
+        listener.reply(reply);
+        let (actor, system) = (listener.clone(), async { System::current() }.wait());
+        (builder.rebalance_listener(Self::start_in_arbiter(system.arbiter(), |_| actor)).started(), listener)
     }
 
-    fn told(
+    pub fn reply(&self, reply: Reply) {
+        self.reply.send_replace(reply);
+    }
+
+    pub fn events(&self) -> Vec<Event> {
+        self.events.lock().unwrap().clone()
+    }
+
+    #[track_caller]
+    pub fn wait_for(&self, kind: &Kind) -> Event {
+        let find = |events: &Vec<Event>| events.iter().find(|event| event.kind == *kind).cloned();
+        find(&until_value(&format!("{kind:?}"), || self.events(), |all| find(all).is_some())).unwrap()
+    }
+
+    /// Waits until the `Starting` events have named exactly these partitions. Returns the latest position of each.
+    #[track_caller]
+    pub fn wait_for_starts(&self, partitions: &[i32]) -> BTreeMap<i32, Option<i64>> {
+        let started = || {
+            let events = self.events().into_iter().filter(|event| event.kind == Kind::Starting);
+            let mut started: Vec<_> = events.flat_map(|event| event.positions).collect();
+            started.sort_by_key(|it| it.0);
+            started
+        };
+        until_value("starts", started, |all| all.iter().map(|it| &it.0).eq(partitions)).into_iter().collect()
+    }
+
+    fn record(
         &self,
         member: String,
-        what: What,
-        partitions: BTreeMap<TopicPartition, Option<i64>>,
-        assignment: Arc<Plan>,
+        kind: Kind,
+        positions: BTreeMap<TopicPartition, Option<i64>>,
+        plan: &Plan,
     ) -> ResponseFuture<()> {
-        let answer = (self.answer)(&what);
-        let positions = partitions.into_iter().map(|(tp, position)| (tp.partition, position)).collect();
-        let index = {
-            let mut events = self.events.locked();
-            events.push(Event { member, what, positions, assignment, told: now_ms(), answered: None });
-            events.len() - 1
-        };
-        assert!(!matches!(answer, Answer::Panic), "a listener's panic, as it should be");
-        let events = self.events.clone();
-        Box::pin(async move {
-            match answer {
-                Answer::AtOnce | Answer::Panic => {}
-                Answer::When(gate) => gate.acquire().await.expect("it is never closed").forget(),
-                Answer::AfterCommit(member) => {
-                    member.commit().await.unwrap().all().expect("it can be committed");
-                }
-                Answer::Never => std::future::pending().await,
-            }
-            events.locked()[index].answered = Some(now_ms());
-        })
+        let positions = positions.into_iter().map(|(key, position)| (key.partition, position)).collect();
+        let assignment = plan.values().map(ToString::to_string).collect();
+        self.events.lock().unwrap().push(Event { member, kind, positions, assignment, at: now_ms() });
+        let mut reply = self.reply.subscribe();
+        assert!(*reply.borrow() != Reply::Panic, "an intended panic");
+        Box::pin(async move { drop(reply.wait_for(|reply| *reply != Reply::Hold).await) })
     }
 }
 
@@ -122,7 +103,7 @@ impl Handler<BeforeStartingPartitions> for Listener {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, it: BeforeStartingPartitions, _: &mut Context<Self>) -> Self::Result {
-        self.told(it.consumer_id, What::Starting, it.partitions, it.assignment)
+        self.record(it.consumer_id, Kind::Starting, it.partitions, &it.assignment)
     }
 }
 
@@ -130,7 +111,7 @@ impl Handler<BeforeReleasingPartitions> for Listener {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, it: BeforeReleasingPartitions, _: &mut Context<Self>) -> Self::Result {
-        self.told(it.consumer_id, What::Releasing(it.why), it.partitions, Arc::default())
+        self.record(it.consumer_id, Kind::Releasing(it.why), it.partitions, &Plan::default())
     }
 }
 
@@ -138,8 +119,7 @@ impl Handler<OwnershipLost> for Listener {
     type Result = ();
 
     fn handle(&mut self, it: OwnershipLost, _: &mut Context<Self>) {
-        let partitions: BTreeSet<TopicPartition> = it.partitions;
-        let positions = partitions.into_iter().map(|tp| (tp, None)).collect();
-        drop(self.told(it.consumer_id, What::Lost(it.why), positions, Arc::default()));
+        let positions = it.partitions.into_iter().map(|key| (key, None)).collect();
+        drop(self.record(it.consumer_id, Kind::Lost(it.why), positions, &Plan::default()));
     }
 }

@@ -1,72 +1,93 @@
-//! Records that keep coming while something happens.
+//! Produces records, once or continuously.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
-use troupe_cluster::{Client, Cluster, ProduceRecord};
+use troupe_cluster::JavaProducer;
 
-/// Numbered values.
-pub fn numbered(count: u64) -> impl Iterator<Item = ProduceRecord> {
+use super::*;
+
+fn numbered(count: u64) -> impl Iterator<Item = ProduceRecord> {
     (0..count).map(|number| ProduceRecord::value(number.to_string()))
 }
 
-/// Batches of records that hold their own place, `partition:offset`, of a topic that nobody else writes to; so many
-/// for each of its partitions, of which there may come more.
-pub fn placed(each: i64, partitions: Arc<AtomicUsize>) -> impl FnMut() -> Vec<ProduceRecord> + Send {
-    let mut ends: Vec<i64> = Vec::new();
-    move || {
-        ends.resize(partitions.load(Ordering::SeqCst), 0);
-        let batch = (0..).zip(&ends).flat_map(|(partition, end)| {
-            (*end..*end + each).map(move |offset| ProduceRecord {
-                partition: Some(partition),
-                ..ProduceRecord::value(format!("{partition}:{offset}"))
-            })
-        });
-        let batch = batch.collect();
-        ends.iter_mut().for_each(|end| *end += each);
-        batch
-    }
+/// Ten records for each partition of a topic with these end offsets. Each value is its own `partition:offset`.
+fn placed(ends: Vec<i64>) -> impl Iterator<Item = ProduceRecord> {
+    (0..).zip(ends).flat_map(|(partition, end)| {
+        (end..end + 10).map(move |offset| ProduceRecord {
+            partition: Some(partition),
+            ..ProduceRecord::value(format!("{partition}:{offset}"))
+        })
+    })
 }
 
-/// Produces a few records at a time until it is ended.
-pub struct Load {
-    ended: Arc<AtomicBool>,
-    thread: JoinHandle<u64>,
-}
+/// A producer thread, which ends when the sender is dropped.
+pub struct Load(Sender<()>, JoinHandle<u64>);
 
-impl Load {
-    /// Begins at once, to all partitions that the topic has.
-    pub fn start(cluster: &Cluster, topic: &str) -> Self {
-        Self::of(cluster, topic, || numbered(40).collect())
+impl Group<'_> {
+    /// Produces numbered records, spread evenly over the partitions.
+    pub fn produce(&self, count: u64) {
+        self.cluster.produce(&self.topic, numbered(count)).unwrap();
     }
 
-    /// Begins at once, with a batch every 20 ms.
-    pub fn of(
-        cluster: &Cluster,
-        topic: &str,
-        mut batch: impl FnMut() -> Vec<ProduceRecord> + Send + 'static,
-    ) -> Self {
-        let ended = Arc::new(AtomicBool::new(false));
-        // of all brokers, for the one that runs may be restarted
-        let client = Client::new(cluster.bootstrap())
-            .of_version(cluster.broker(0).version(), cluster.zookeeper_connect());
-        let (topic, end) = (topic.to_owned(), Arc::clone(&ended));
+    pub fn produce_to(&self, partition: i32, count: u64) {
+        let records = numbered(count).map(|record| ProduceRecord { partition: Some(partition), ..record });
+        self.cluster.produce(&self.topic, records).unwrap();
+    }
+
+    /// Produces one round of [`placed`] records.
+    pub fn produce_placed(&self) {
+        self.cluster.produce(&self.topic, placed(self.ends().into_values().collect())).unwrap();
+    }
+
+    /// Sends values to partition 0 with the Java producer, and waits for their acknowledgement.
+    pub fn send(&self, producer: &mut JavaProducer, values: &[impl AsRef<[u8]>]) {
+        for value in values {
+            let record = JavaRecord { value: Some(value.as_ref().to_vec()), ..JavaRecord::default() };
+            producer.send(&self.topic, &record).unwrap();
+        }
+        assert_eq!(producer.flush().unwrap(), values.len() as u64);
+    }
+
+    pub fn with_records(self, count: u64) -> Self {
+        self.produce(count);
+        self
+    }
+
+    pub fn with_load(self) -> Self {
+        self.start_load();
+        self
+    }
+
+    /// Produces a round of [`placed`] records every 50 ms, to the partitions that the topic has now.
+    pub fn start_load(&self) {
+        self.stop_load();
+        let (client, topic) = (self.cluster.client(), self.topic.clone());
+        let mut ends: Vec<i64> = self.ends().into_values().collect();
+        let (stop, stopped) = mpsc::channel();
         let thread = std::thread::spawn(move || {
             let mut produced = 0;
-            while !end.load(Ordering::Relaxed) {
-                produced += client.produce(&topic, batch()).expect("records can be produced");
-                std::thread::sleep(Duration::from_millis(20));
+            while stopped.recv_timeout(Duration::from_millis(50)) == Err(RecvTimeoutError::Timeout) {
+                produced += client.produce(&topic, placed(ends.clone())).unwrap();
+                ends.iter_mut().for_each(|end| *end += 10);
             }
             produced
         });
-        Self { ended, thread }
+        self.load.replace(Some(Load(stop, thread)));
     }
 
-    /// Ends it; how many records were produced.
-    pub fn end(self) -> u64 {
-        self.ended.store(true, Ordering::Relaxed);
-        self.thread.join().expect("the load does not panic")
+    /// Returns the number of records that the load has produced.
+    pub fn stop_load(&self) -> u64 {
+        let Some(Load(stop, thread)) = self.load.take() else { return 0 };
+        drop(stop);
+        thread.join().unwrap()
+    }
+
+    /// Runs a load until 200 more records have been delivered.
+    #[track_caller]
+    pub fn run_load(&self) {
+        self.start_load();
+        self.wait_for_more(200);
+        self.stop_load();
     }
 }

@@ -1,23 +1,113 @@
-//! What the tests stand on: clusters, members as processes or in this process, and an observer outside of them all.
+//! The harness, which each test module imports whole. Tests are synchronous; [`Wait::wait`] runs a future.
 
-pub mod accounts;
-pub mod by_hand;
-pub mod clusters;
-pub mod exposition;
-pub mod group;
-pub mod history;
+mod group;
+mod history;
 pub mod listener;
-pub mod load;
-pub mod member;
-pub mod records;
-pub mod scala;
-pub mod stored;
-pub mod system;
-pub mod wait;
-pub mod walk;
-pub mod zk_log;
+mod load;
+mod local;
+mod process;
+mod scala;
+mod zk_client;
+mod zk_log;
 
-/// How often to do what is done a few times here, and 20 times to close an issue: `TROUPE_ROUNDS`, if set.
+pub use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+pub use std::sync::{Arc, Mutex};
+use std::sync::{LazyLock, mpsc};
+pub use std::time::{Duration, Instant};
+
+use actix::System;
+pub use kafka_troupe::{Record, StatusSnapshot};
+use tokio::runtime::Runtime;
+pub use troupe_cluster::KafkaVersion::{self, *};
+pub use troupe_cluster::{Cluster, JavaRecord, ProduceRecord, until};
+
+pub use group::{Group, Leave, Offsets};
+pub use history::History;
+pub use local::{Local, Start, blocks_at, next, white_list};
+pub use process::{Process, check_idle, consume};
+pub use zk_client::ZkClient;
+pub use zk_log::{GroupHistory, Tenure, was_created};
+
+/// A session that does not expire on a loaded machine.
+pub const LONG_SESSION: &str = "zookeeper.session.timeout.ms=20000";
+/// A session for a member that is meant to lose it.
+pub const SHORT_SESSION: &str = "zookeeper.session.timeout.ms=3000";
+pub const MANUAL_COMMITS: &str = "auto.commit.enable=false";
+pub const FINAL_COMMIT_ONLY: &str = "auto.commit.interval.ms=3600000";
+/// The owners of four partitions that two members share.
+pub const HALVES: [&str; 4] = ["m1-0", "m1-0", "m2-0", "m2-0"];
+
+/// Declares the test `function::VERSION` for each function and version. The `long` versions are ignored by default.
+macro_rules! on_versions {
+    ($normal:tt, long $long:tt: $($name:ident),+ $(,)?) => {
+        $(on_versions!(@ $name $normal $long);)+
+    };
+    (@ $name:ident [$($normal:ident),*] [$($long:ident),*]) => {
+        #[allow(non_snake_case, reason = "the tests are named after variants")]
+        mod $name {
+            $(#[test]
+            fn $normal() { super::$name(super::$normal); })*
+            $(#[test]
+            #[ignore = "long run"]
+            fn $long() { super::$name(super::$long); })*
+        }
+    };
+}
+pub(crate) use on_versions;
+
+pub trait Wait: Future + Sized {
+    /// Runs the future in the actix system that all tests share. `RUST_LOG` shows the members' logs.
+    #[track_caller]
+    fn wait(self) -> Self::Output {
+        static SHARED: LazyLock<(System, Runtime)> = LazyLock::new(|| {
+            let filter =
+                tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| "off".into());
+            tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+            let (sender, system) = mpsc::channel();
+            std::thread::spawn(move || {
+                let runner = System::new();
+                sender.send(System::current()).unwrap();
+                runner.run()
+            });
+            (system.recv().unwrap(), Runtime::new().unwrap())
+        });
+        System::set_current(SHARED.0.clone());
+        let limited = async { tokio::time::timeout(2 * troupe_cluster::PATIENCE, Box::pin(self)).await };
+        SHARED.1.block_on(limited).expect("the future timed out")
+    }
+}
+
+impl<F: Future> Wait for F {}
+
+/// Waits until `read` returns a value that `holds`. A timeout shows the last value.
+#[track_caller]
+pub fn until_value<T: Debug>(what: &str, mut read: impl FnMut() -> T, holds: impl Fn(&T) -> bool) -> T {
+    until(what, || {
+        let value = read();
+        if holds(&value) { Ok(value) } else { Err(format!("{value:?}")) }
+    })
+}
+
+/// Runs `action` and asserts that it keeps a deadline.
+#[track_caller]
+pub fn within_ms<T>(limit: u128, action: impl FnOnce() -> T) -> T {
+    let (begun, result) = (Instant::now(), action());
+    assert!(begun.elapsed().as_millis() < limit, "took {:?}, more than {limit} ms", begun.elapsed());
+    result
+}
+
+#[track_caller]
+pub fn assert_contains(text: &str, parts: &[&str]) {
+    assert!(parts.iter().all(|part| text.contains(part)), "expected {parts:?} in: {text}");
+}
+
+/// `TROUPE_ROUNDS`: how often repeated scenarios run. Setting it also tightens time limits to suit a quiet machine.
 pub fn rounds() -> Option<usize> {
     std::env::var("TROUPE_ROUNDS").ok().map(|rounds| rounds.parse().expect("TROUPE_ROUNDS is a number"))
+}
+
+/// Epoch milliseconds, the clock of ZooKeeper's transaction log.
+pub fn now_ms() -> i64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap()
 }

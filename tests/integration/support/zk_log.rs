@@ -1,47 +1,43 @@
-//! ZooKeeper's own history, replayed from its transaction log: every node as it was stored, byte by byte, and who
-//! owned what from when to when. Nothing of ours is asked, so it is a second opinion.
+//! Replays ZooKeeper's transaction log: the bytes of a group's nodes, and who owned each partition when.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-use troupe_cluster::{Change, Cluster, Transaction};
+use troupe_cluster::{Change, Cluster, Transaction, TransactionLog};
 
-use super::clusters::CHROOT;
-
-/// A node, as it is or was at its end.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Node {
-    /// None is null, which is not the same as empty.
-    pub data: Option<Vec<u8>>,
+    pub text: String,
     pub acl: Vec<(i32, String, String)>,
-    /// Its session, when it is ephemeral.
+    /// The session of an ephemeral node.
     pub session: Option<i64>,
-    /// Epoch milliseconds, and the transaction's number (`czxid`).
+    /// Epoch milliseconds and zxid.
     pub created: (i64, i64),
-    /// Values it was set to after it was made, with the transaction's number.
-    pub versions: Vec<(i64, Option<Vec<u8>>)>,
+    /// The number of writes after its creation.
+    pub version: usize,
 }
 
-impl Node {
-    pub fn text(&self) -> String {
-        String::from_utf8_lossy(self.data.as_deref().unwrap_or_default()).into_owned()
-    }
-}
-
-/// One life of an owner node with one value.
+/// The period in which an owner node named one thread.
 #[derive(Clone, Debug)]
 pub struct Tenure {
     pub topic: String,
     pub partition: i32,
-    /// The consumer thread id.
+    /// The consumer thread id without the group's prefix: `member-index`.
     pub thread: String,
-    /// Epoch milliseconds, and the transaction's number.
+    /// Epoch milliseconds and zxid.
     pub from: (i64, i64),
-    /// Epoch milliseconds; none while it lasts.
+    /// Epoch milliseconds, once the tenure has ended.
     pub to: Option<i64>,
 }
 
-/// In order. What most servers have written is committed; what fewer have may have been lost with its leader. One
-/// server alone may have a gap, filled by a snapshot when it came back.
+impl Tenure {
+    pub fn member(&self) -> &str {
+        self.thread.rsplit_once('-').unwrap().0
+    }
+}
+
+/// The transactions that a majority has written, in order. Others may have been lost with their leader, and a single
+/// server's log may have a gap that a snapshot filled.
 fn of_cluster(cluster: &Cluster) -> Vec<Transaction> {
     let servers = cluster.ensemble().servers();
     let mut written: BTreeMap<i64, (usize, Transaction)> = BTreeMap::new();
@@ -59,7 +55,7 @@ fn of_cluster(cluster: &Cluster) -> Vec<Transaction> {
     committed.map(|(_, transaction)| transaction).collect()
 }
 
-/// Whether a node, or one below it, was ever made; the path is absolute.
+/// Whether a node was ever created at or below a path, which includes the chroot.
 pub fn was_created(cluster: &Cluster, path: &str) -> bool {
     of_cluster(cluster).iter().any(|transaction| match &transaction.change {
         Change::Create { path: created, .. } => created.starts_with(path),
@@ -67,84 +63,86 @@ pub fn was_created(cluster: &Cluster, path: &str) -> bool {
     })
 }
 
-/// What ZooKeeper remembers of one group.
+/// Keeps a group's history current. A shared server's log is long, so each read continues the previous one.
+pub struct Follower(TransactionLog, Rc<GroupHistory>);
+
+impl Follower {
+    pub fn new(cluster: &Cluster, group: &str) -> Self {
+        let (group, root) = (group.to_owned(), format!("{}/consumers/{group}", Cluster::CHROOT));
+        Self(
+            cluster.zookeeper().transaction_log(),
+            Rc::new(GroupHistory { group, root, ..Default::default() }),
+        )
+    }
+
+    pub fn read(&mut self, cluster: &Cluster) -> Rc<GroupHistory> {
+        let transactions = if cluster.ensemble().servers().len() == 1 {
+            self.0.more().unwrap()
+        } else {
+            // an election can truncate logs
+            *self = Self::new(cluster, &self.1.group);
+            of_cluster(cluster)
+        };
+        transactions.into_iter().for_each(|transaction| Rc::make_mut(&mut self.1).apply(transaction));
+        Rc::clone(&self.1)
+    }
+}
+
+#[derive(Clone, Default)]
 pub struct GroupHistory {
+    group: String,
     root: String,
-    /// All nodes below `/consumers/<group>` and their parents, that exist now; paths without the chroot.
+    /// The existing nodes by absolute path: `/consumers`, the group's node, and all below that.
     pub nodes: BTreeMap<String, Node>,
-    /// Of all owner nodes, in order of their creation.
+    /// All tenures, in the order of their start.
     pub tenures: Vec<Tenure>,
-    /// When sessions ended, in epoch milliseconds.
+    /// When each session ended, in epoch milliseconds.
     pub ended: BTreeMap<i64, i64>,
-    /// Every write of an offset: transaction, topic/partition, value.
-    pub commits: Vec<(i64, String, i64)>,
+    /// Every write of an offset, by topic and partition: zxid and offset.
+    pub commits: BTreeMap<(String, i32), Vec<(i64, i64)>>,
 }
 
 impl GroupHistory {
-    /// Up to now.
-    pub fn of(cluster: &Cluster, group: &str) -> Self {
-        let root = format!("/consumers/{group}");
-        let mut history = Self {
-            root,
-            nodes: BTreeMap::new(),
-            tenures: Vec::new(),
-            ended: BTreeMap::new(),
-            commits: Vec::new(),
-        };
-        for transaction in of_cluster(cluster) {
-            let at = (transaction.time, transaction.zxid);
-            history.apply(transaction.session, at, transaction.change);
-        }
-        history
-    }
-
-    fn apply(&mut self, session: i64, at: (i64, i64), change: Change) {
+    fn apply(&mut self, Transaction { session, zxid, time, change }: Transaction) {
         match change {
-            Change::Create { path, data, acl, ephemeral } => {
-                let Some(path) = self.relevant(&path) else { return };
-                self.set(&path, data.as_deref(), at);
-                let session = ephemeral.then_some(session);
-                self.nodes.insert(path, Node { data, acl, session, created: at, versions: Vec::new() });
+            Change::Create { path, data, acl, ephemeral } if self.concerns(&path) => {
+                let (text, session) = (self.write(&path, data, (time, zxid)), ephemeral.then_some(session));
+                self.nodes.insert(path, Node { text, acl, session, created: (time, zxid), version: 0 });
             }
-            Change::SetData { path, data } => {
-                let Some(path) = self.relevant(&path) else { return };
-                self.set(&path, data.as_deref(), at);
-                if let Some(node) = self.nodes.get_mut(&path) {
-                    node.versions.push((at.1, data.clone()));
-                    node.data = data;
-                }
+            Change::SetData { path, data } if self.concerns(&path) => {
+                let text = self.write(&path, data, (time, zxid));
+                self.nodes
+                    .entry(path)
+                    .and_modify(|node| (node.text, node.version) = (text, node.version + 1));
             }
-            Change::Delete { path } => {
-                if let Some(path) = self.relevant(&path) {
-                    self.remove(&path, at.0);
-                }
-            }
+            Change::Delete { path } => self.remove(&path, time),
             Change::CloseSession => {
-                // one that has expired may be closed again, by a request that was held up
-                self.ended.entry(session).or_insert(at.0);
+                // a delayed request may close an expired session again
+                self.ended.entry(session).or_insert(time);
                 let its = self.nodes.iter().filter(|(_, node)| node.session == Some(session));
                 let its: Vec<_> = its.map(|(path, _)| path.clone()).collect();
-                its.iter().for_each(|path| self.remove(path, at.0));
+                its.iter().for_each(|path| self.remove(path, time));
             }
+            Change::Create { .. } | Change::SetData { .. } => {}
         }
     }
 
-    fn relevant(&self, path: &str) -> Option<String> {
-        let path = path.strip_prefix(CHROOT)?;
-        let below =
-            path.strip_prefix(&self.root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        (below || path == "/consumers").then(|| path.to_owned())
+    fn concerns(&self, path: &str) -> bool {
+        path.strip_prefix(&self.root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+            || path.strip_prefix(Cluster::CHROOT) == Some("/consumers")
     }
 
-    fn set(&mut self, path: &str, data: Option<&[u8]>, at: (i64, i64)) {
-        let text = String::from_utf8_lossy(data.unwrap_or_default()).into_owned();
+    /// Records the tenure or the commit that a write stands for, and returns its text.
+    fn write(&mut self, path: &str, data: Option<Vec<u8>>, at: (i64, i64)) -> String {
+        let text = String::from_utf8_lossy(&data.unwrap_or_default()).into_owned();
         if let Some((topic, partition)) = self.partition_of(path, "owners") {
             self.end_tenure(&topic, partition, at.0);
-            self.tenures.push(Tenure { topic, partition, thread: text, from: at, to: None });
-        } else if let Some((topic, partition)) = self.partition_of(path, "offsets") {
-            let offset = text.parse().expect("an offset is a number");
-            self.commits.push((at.1, format!("{topic}/{partition}"), offset));
+            let thread = text.strip_prefix(&format!("{}_", self.group)).expect(&text).to_owned();
+            self.tenures.push(Tenure { topic, partition, thread, from: at, to: None });
+        } else if let Some(key) = self.partition_of(path, "offsets") {
+            self.commits.entry(key).or_default().push((at.1, text.parse().expect(&text)));
         }
+        text
     }
 
     fn remove(&mut self, path: &str, time: i64) {
@@ -180,52 +178,45 @@ impl GroupHistory {
         names.filter(|name| !name.contains('/')).map(str::to_owned).collect()
     }
 
-    /// Who owns each partition of a topic now: the thread id without the group's prefix.
+    pub fn tenures_of(&self, topic: &str, partition: i32) -> impl Iterator<Item = &Tenure> {
+        self.tenures.iter().filter(move |it| it.partition == partition && it.topic == topic)
+    }
+
     pub fn owners(&self, topic: &str) -> BTreeMap<i32, String> {
         let now = self.tenures.iter().filter(|tenure| tenure.topic == topic && tenure.to.is_none());
-        now.map(|tenure| (tenure.partition, self.short(&tenure.thread))).collect()
+        now.map(|tenure| (tenure.partition, tenure.thread.clone())).collect()
     }
 
-    /// A thread or consumer id without the group.
-    pub fn short(&self, id: &str) -> String {
-        let group = self.root.trim_start_matches("/consumers/");
-        id.strip_prefix(group).and_then(|id| id.strip_prefix('_')).unwrap_or(id).to_owned()
+    /// The sessions of the owner nodes that name a member.
+    pub fn owning_sessions(&self, member: &str) -> BTreeSet<Option<i64>> {
+        let prefix = format!("{}_{member}-", self.group);
+        self.nodes.values().filter(|node| node.text.starts_with(&prefix)).map(|node| node.session).collect()
     }
 
-    /// The sessions of the owner nodes of a member of one topic, each once.
-    pub fn owning_sessions(&self, topic: &str, member: &str) -> BTreeSet<Option<i64>> {
-        let prefix = format!("{}/owners/{topic}/", self.root);
-        let owners = self.nodes.iter().filter(|(path, _)| path.starts_with(&prefix));
-        let its = owners.filter(|(_, node)| {
-            self.short(&node.text()).rsplit_once('-').is_some_and(|(owner, _)| owner == member)
-        });
-        its.map(|(_, node)| node.session).collect()
-    }
-
-    /// The committed offset of each partition of a topic.
     pub fn committed(&self, topic: &str) -> BTreeMap<i32, i64> {
-        let partitions = self.children(&format!("offsets/{topic}")).into_iter();
-        let committed = partitions.map(|partition| {
-            let text = self.node(&format!("offsets/{topic}/{partition}")).expect("it is listed").text();
-            (partition.parse().expect("a number"), text.parse().expect("a number"))
-        });
-        committed.collect()
+        let offsets =
+            self.nodes.iter().filter_map(|(path, node)| Some((self.partition_of(path, "offsets")?, node)));
+        offsets
+            .filter(|(key, _)| key.0 == topic)
+            .map(|(key, node)| (key.1, node.text.parse().unwrap()))
+            .collect()
     }
 
-    /// The committed offset of a partition before a transaction; 0 when there was none.
+    /// Every offset that was written for a partition, in order.
+    pub fn written(&self, topic: &str, partition: i32) -> Vec<i64> {
+        self.commits.get(&(topic.to_owned(), partition)).into_iter().flatten().map(|it| it.1).collect()
+    }
+
+    /// The committed offset of a partition before a transaction, or 0.
     pub fn committed_before(&self, zxid: i64, topic: &str, partition: i32) -> i64 {
-        let which = format!("{topic}/{partition}");
-        let before = self.commits.iter().filter(|(at, of, _)| *at < zxid && *of == which);
-        before.map(|(_, _, offset)| *offset).next_back().unwrap_or(0)
+        let mut commits = self.commits.get(&(topic.to_owned(), partition)).into_iter().flatten();
+        commits.rfind(|(at, _)| *at < zxid).map_or(0, |(_, offset)| *offset)
     }
 
-    /// Offsets never go down.
     #[track_caller]
     pub fn check_commits_only_grow(&self) {
-        let mut last = BTreeMap::new();
-        for (_, partition, offset) in &self.commits {
-            let before = last.insert(partition, *offset).unwrap_or(0);
-            assert!(*offset >= before, "{partition} was committed down from {before} to {offset}");
+        for (partition, commits) in &self.commits {
+            assert!(commits[0].1 >= 0 && commits.is_sorted_by_key(|it| it.1), "{partition:?}: {commits:?}");
         }
     }
 }

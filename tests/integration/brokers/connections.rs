@@ -1,0 +1,117 @@
+//! Fetch connections: several per broker, idle, throttled, and to a follower.
+
+use crate::support::*;
+
+/// A broker behind a proxy that counts connections. The broker closes idle ones after two seconds.
+fn impatient_broker(version: KafkaVersion) -> Cluster {
+    Cluster::like_shared(version)
+        .proxied_brokers()
+        .broker_property("connections.max.idle.ms", "2000")
+        .start()
+        .unwrap()
+}
+
+#[track_caller]
+fn wait_for_connections(cluster: &Cluster, count: usize) {
+    until_value("connections", || cluster.broker(0).proxy().unwrap().connections(), |now| *now == count);
+}
+
+#[test]
+fn three_fetchers_use_one_connection_each_and_lose_nothing() {
+    let cluster = impatient_broker(V3_9_1);
+    let group = Group::new(&cluster, "shared", 12).with_records(6_000);
+    let member = group.start("m", 1, &["num.consumer.fetchers=3"]);
+    group.wait_for_all();
+    wait_for_connections(&cluster, 3);
+    let is_even = |status: &StatusSnapshot| {
+        status.brokers.iter().map(|it| (it.id, it.partitions, it.connected)).eq([(0, 4, true); 3])
+    };
+    let before = member.wait_for("even shares", is_even).brokers;
+
+    group.start_load();
+    cluster.broker(0).proxy().unwrap().reset();
+    group.wait_for_flow(0..12);
+    member.crash("broker-fetchers");
+    until("restarts", || (0..3).all(|index| member.restarts(&format!("broker-fetcher/{index}-0")) == 1));
+    group.wait_for_flow(0..12);
+    group.stop_load();
+    wait_for_connections(&cluster, 3);
+    let after = member.wait_for("even shares", is_even).brokers;
+    assert!(before.iter().zip(&after).all(|(old, new)| new.bytes > old.bytes), "{before:?}, then {after:?}");
+    group.finish([member]);
+}
+
+#[test]
+fn an_idle_connection_that_the_broker_closes_is_not_a_failure() {
+    let cluster = impatient_broker(V1_1_1);
+    let group = Group::new(&cluster, "resting", 1);
+    let (member, mut stream) =
+        group.pull("m", &["queued.max.message.chunks=1", "fetch.message.max.bytes=1000"]);
+    for first in [0, 500, 1000] {
+        group.produce(500);
+        assert_eq!(next(&mut stream).offset(), first);
+        // the queue is full, so nothing is fetched
+        wait_for_connections(&cluster, 0);
+        (first + 1..first + 500).for_each(|offset| assert_eq!(next(&mut stream).offset(), offset));
+        let status = member.status();
+        assert!(
+            status.waiting.is_empty() && status.brokers.iter().all(|it| it.last_error.is_empty()),
+            "{status:?}"
+        );
+    }
+    stream.ack();
+    member.leave();
+}
+
+/// The broker mutes the connection for longer than `socket.timeout.ms`, so a request sent then would time out.
+#[test]
+fn a_throttled_member_sends_nothing_while_its_connection_is_muted() {
+    // a batch above the quota of one window would never be sent
+    let cluster = Cluster::like_shared(V3_9_1).broker_property("quota.window.num", "2");
+    let cluster = cluster.broker_property("quota.window.size.seconds", "5").start().unwrap();
+    let group = Group::new(&cluster, "throttled", 1);
+    cluster.produce("throttled", vec![ProduceRecord::value(vec![b'v'; 1000]); 1000]).unwrap();
+    ZkClient::of(&group).configure("clients/slow", "consumer_byte_rate", "100000");
+    // a broker reads all quotas before it serves
+    cluster.broker(0).restart().unwrap();
+    cluster.wait_for_leaders("throttled").unwrap();
+    let [(free, _), (slow, requests)] = [("free", 30_000), ("slow", 1000)].map(|(client, timeout)| {
+        let (group, begun) = (Group::without_topic(&cluster, client).on("throttled"), Instant::now());
+        let (client, timeout) = (format!("client.id={client}"), format!("socket.timeout.ms={timeout}"));
+        let member = group.start("m", 1, &[&client, &timeout, "fetch.message.max.bytes=100000"]);
+        group.wait_for_all();
+        let cost = (begun.elapsed(), member.requests());
+        assert_eq!(member.status().brokers[0].last_error, "");
+        group.finish([member]);
+        cost
+    });
+    assert!(slow > free + Duration::from_secs(2), "{slow:?}, and {free:?} without a quota");
+    assert!(requests < 4 * slow.as_secs(), "{requests} requests");
+}
+
+/// KIP-392.
+#[test]
+fn a_member_fetches_from_the_follower_in_its_rack_while_that_runs() {
+    let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+    let cluster = Cluster::like_shared(V3_9_1).brokers(2).broker_property("replica.selector.class", selector);
+    let cluster = cluster.broker_property_of(0, "broker.rack", "0").broker_property_of(1, "broker.rack", "1");
+    let cluster = cluster.start().unwrap();
+    cluster.create_topic("near", 1, 2).unwrap();
+    let partition = || cluster.client().partitions("near").unwrap().remove(0);
+    let (group, leader) = (Group::without_topic(&cluster, "near").with_load(), partition().leader);
+    let follower = cluster.broker(usize::from(leader == 0));
+    let member = group.start("m", 1, &[&format!("client.rack={}", follower.id())]);
+    let bytes = |id| member.status().brokers.iter().find(|it| it.id == id).map_or(0, |it| it.bytes);
+    let is_only_source = |id| {
+        let before = (bytes(id), bytes(1 - id));
+        group.wait_for_more(100);
+        bytes(id) != before.0 && bytes(1 - id) == before.1
+    };
+    until("the follower", || is_only_source(follower.id()));
+    follower.kill().unwrap();
+    until("the leader", || is_only_source(leader));
+    follower.restart().unwrap();
+    until_value("an in-sync follower", partition, |it| it.leader == leader && it.isr.len() == 2);
+    until("the follower again", || is_only_source(follower.id()));
+    group.finish([member]);
+}

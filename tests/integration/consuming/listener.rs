@@ -1,0 +1,215 @@
+//! The rebalance listener: when it is called, and what waits for its reply.
+
+use kafka_troupe::ReleaseReason::{Rebalance, Restarted, Shutdown};
+
+use crate::support::listener::Kind::{Lost, Releasing, Starting};
+use crate::support::listener::{Event, Listener, Reply};
+use crate::support::*;
+
+on_versions!([V3_9_1], long [V1_1_1]:
+    a_release_and_a_start_wait_for_the_listener,
+    delivery_of_a_backlog_stops_before_the_listener_is_called,
+    a_silent_listener_delays_a_release_and_a_start_for_a_limited_time,
+    a_listener_that_panics_delays_nothing,
+    revoked_partitions_can_be_committed_before_the_listener_replies,
+    an_expired_session_loses_partitions_without_releasing_them,
+    a_partition_whose_owner_node_is_deleted_is_lost,
+    a_restarted_coordinator_releases_the_partitions_that_it_started,
+);
+
+/// Gives the test time to look while a reply is held.
+const PATIENT: [&str; 2] = ["rebalance.backoff.ms=5000", "troupe.drain.timeout.ms=14000"];
+/// Milliseconds that a loaded machine may add.
+const SLACK: i64 = 2000;
+
+fn start(group: &Group<'_>, member: &str, more: &[&str], reply: Reply) -> (Local, Listener) {
+    Listener::attach(group.builder(member, more).handle(&*group.topic, 1, group.recorder(member)), reply)
+}
+
+/// Starts `m1` and waits until all four partitions flow.
+fn start_first(group: &Group<'_>, more: &[&str]) -> (Local, Listener) {
+    let (member, listener) = start(group, "m1", more, Reply::Now);
+    group.wait_for_flow(0..4);
+    listener.wait_for_starts(&[0, 1, 2, 3]);
+    (member, listener)
+}
+
+/// Asserts that the event names these partitions at their next offsets, and that nobody has delivered them since.
+#[track_caller]
+fn check_stopped_at(group: &Group<'_>, event: &Event, partitions: &[i32]) {
+    assert!(event.positions.keys().eq(partitions), "{event:?}");
+    let history = group.history();
+    for (partition, position) in &event.positions {
+        let last = history.of(*partition).next_back().unwrap();
+        assert!(last.at <= Some(event.at) && *position == Some(last.offset + 1), "{last:?}, {event:?}");
+    }
+}
+
+fn a_release_and_a_start_wait_for_the_listener(version: KafkaVersion) {
+    let group = Group::shared(version, "listened", 4).with_load();
+    let (one, first) = start_first(&group, &PATIENT);
+    for event in first.events() {
+        assert!(event.member == "listened_m1" && event.positions.values().all(Option::is_none), "{event:?}");
+        assert_eq!(event.assignment, ["listened_m1-0"; 4]);
+    }
+
+    first.reply(Reply::Hold);
+    let (two, second) = start(&group, "m2", &PATIENT, Reply::Hold);
+    let released = first.wait_for(&Releasing(Rebalance));
+    group.wait_for_flow(0..2);
+    assert_eq!(group.owners(), ["m1-0"; 4]);
+    first.reply(Reply::Now);
+
+    assert_eq!(second.wait_for_starts(&[2, 3]), released.positions);
+    group.wait_for_flow(0..2);
+    check_stopped_at(&group, &released, &[2, 3]);
+    for event in second.events() {
+        assert_eq!(event.assignment, HALVES.map(|thread| format!("listened_{thread}")));
+        assert!(event.positions.keys().all(|at| group.tenures(*at)[1].from.0 <= event.at), "not yet claimed");
+    }
+    second.reply(Reply::Now);
+    group.wait_for_flow(2..4);
+
+    // kept partitions flow while the start of others is held
+    first.reply(Reply::Hold);
+    two.leave();
+    first.wait_for_starts(&[0, 1, 2, 2, 3, 3]);
+    group.wait_for_flow(0..2);
+    check_stopped_at(&group, &second.wait_for(&Releasing(Shutdown)), &[2, 3]);
+    first.reply(Reply::Now);
+    group.wait_for_flow(0..4);
+    let status = one.status().listener.unwrap();
+    assert!(status.name.ends_with("Listener") && status.late == 0, "{status:?}");
+    group.finish([one]);
+}
+
+fn delivery_of_a_backlog_stops_before_the_listener_is_called(version: KafkaVersion) {
+    let group = Group::shared(version, "backlogged", 2).with_records(10_000);
+    let builder = |id| group.builder(id, &PATIENT).handle("backlogged", 1, group.slow_handler(id, 5));
+    let (one, listener) = Listener::attach(builder("m1"), Reply::Now);
+    group.wait_for_flow(0..2);
+    listener.reply(Reply::Hold);
+    let two = builder("m2").started();
+    let released = listener.wait_for(&Releasing(Rebalance));
+    group.wait_for_more(100);
+    check_stopped_at(&group, &released, &[1]);
+    assert!(released.positions[&1] < Some(5000), "the backlog was exhausted");
+    listener.reply(Reply::Now);
+    group.wait_for_flow(0..2);
+    one.leave();
+    two.leave();
+    assert_eq!(group.check(), 0);
+}
+
+fn a_silent_listener_delays_a_release_and_a_start_for_a_limited_time(version: KafkaVersion) {
+    let group = Group::shared(version, "mute", 4).with_load();
+    let one = group.builder("m1", &[]).handle("mute", 1, group.recorder("m1"));
+    let (one, listener) =
+        Listener::attach(one.rebalance_listener_timeout(Duration::from_millis(700)), Reply::Hold);
+    group.wait_for_flow(0..4);
+    // the timer starts after the claim, and before the listener sees the event
+    let waited = group.history().times(0, "m1")[0] - group.tenures(0)[0].from.0;
+    assert!((700..700 + SLACK).contains(&waited), "started after {waited} ms");
+    let before = one.status().listener.unwrap();
+    assert_eq!((before.asked, before.failed), (before.late, 0));
+    assert_contains(&before.last_error, &["before the start of mute-", "no answer within 700 ms"]);
+
+    let two = group.start("m2", 1, &[]);
+    group.wait_for_owners(&HALVES);
+    group.wait_for_flow(0..4);
+    let after = one.status().listener.unwrap();
+    assert_eq!((after.late, after.failed), (before.late + 1, 0));
+    assert_contains(&after.last_error, &["before the release of mute-2, mute-3: no answer within 2"]);
+    group.finish([one, two]);
+    let called = listener.wait_for(&Releasing(Rebalance)).at;
+    for partition in [2, 3] {
+        let released = group.tenures(partition)[0].to.unwrap();
+        // the default drain timeout is three backoffs less 500 ms
+        assert!((2000..2500 + SLACK).contains(&(released - called)), "{} ms", released - called);
+        let kept = group.history().times(partition - 2, "m1");
+        assert!(kept.iter().any(|at| (called + 1..released).contains(at)), "a kept partition stood still");
+    }
+}
+
+fn a_listener_that_panics_delays_nothing(version: KafkaVersion) {
+    let group = Group::shared(version, "panicking", 4).with_records(400);
+    let (one, listener) = start(&group, "m1", &[], Reply::Panic);
+    group.wait_for_all();
+    let two = group.start("m2", 1, &[]);
+    group.wait_for_owners(&HALVES);
+    let status = one.status().listener.unwrap();
+    assert_eq!((status.late, status.failed), (0, status.asked));
+    assert_eq!(
+        status.last_error,
+        "before the release of panicking-2, panicking-3: the listener panicked or stopped"
+    );
+    group.produce(400);
+    group.wait_for_all();
+    within_ms(SLACK as u128, || one.leave());
+    group.finish([two]);
+    assert_eq!(listener.events().len(), 1);
+}
+
+/// Nothing else commits, so without these commits the next owner would deliver duplicates.
+fn revoked_partitions_can_be_committed_before_the_listener_replies(version: KafkaVersion) {
+    let group = Group::shared(version, "committing", 4).with_load();
+    let (one, first) = start_first(&group, &[MANUAL_COMMITS, PATIENT[0], PATIENT[1]]);
+    let commit_at = |reason| {
+        let event = first.wait_for(&Releasing(reason));
+        one.commit_all().unwrap();
+        first.reply(Reply::Now);
+        event.positions
+    };
+    assert!(group.zookeeper().commits.is_empty());
+    first.reply(Reply::Hold);
+    let (two, second) = start(&group, "m2", &[MANUAL_COMMITS], Reply::Now);
+    assert_eq!(commit_at(Rebalance), second.wait_for_starts(&[2, 3]));
+    group.wait_for_flow(0..4);
+    first.reply(Reply::Hold);
+    std::thread::scope(|scope| {
+        scope.spawn(|| commit_at(Shutdown));
+        one.shutdown().wait();
+    });
+    group.wait_for_flow(0..4);
+    group.finish([two]);
+}
+
+fn an_expired_session_loses_partitions_without_releasing_them(version: KafkaVersion) {
+    let group = Group::shared(version, "expired", 4).with_load();
+    let (proxy, proxied) = group.zookeeper_proxy();
+    let (member, listener) = start_first(&group, &[&proxied, SHORT_SESSION]);
+    proxy.freeze();
+    group.wait_for_owners(&[]);
+    proxy.heal();
+    assert!(listener.wait_for(&Lost("session expired".into())).positions.into_keys().eq(0..4));
+    listener.wait_for_starts(&[0, 0, 1, 1, 2, 2, 3, 3]);
+    group.wait_for_flow(0..4);
+    let events = listener.events();
+    assert!(events.iter().all(|event| matches!(event.kind, Starting | Lost(_))), "{events:?}");
+    group.finish_at_least_once([member]);
+}
+
+fn a_partition_whose_owner_node_is_deleted_is_lost(version: KafkaVersion) {
+    let group = Group::shared(version, "robbed", 4).with_load();
+    let (member, listener) = start_first(&group, &[]);
+    ZkClient::of(&group).delete("owners/robbed/1");
+    let lost = listener.wait_for(&Lost("owner node of robbed-1 was deleted".into()));
+    assert!(lost.positions.into_keys().eq([1]));
+    listener.wait_for_starts(&[0, 1, 1, 2, 3]);
+    group.wait_for_flow(0..4);
+    group.stop_load();
+    group.wait_for_all();
+    member.leave();
+    let kinds = listener.events().into_iter().map(|event| event.kind);
+    assert_eq!(Vec::from_iter(kinds.skip_while(|kind| !matches!(kind, Releasing(_)))), [Releasing(Shutdown)]);
+}
+
+fn a_restarted_coordinator_releases_the_partitions_that_it_started(version: KafkaVersion) {
+    let group = Group::shared(version, "relistened", 4).with_load();
+    let (member, listener) = start_first(&group, &[]);
+    member.crash("rebalance-coordinator");
+    let released = listener.wait_for(&Releasing(Restarted));
+    assert_eq!(listener.wait_for_starts(&[0, 0, 1, 1, 2, 2, 3, 3]), released.positions);
+    group.wait_for_flow(0..4);
+    group.finish([member]);
+}

@@ -1,0 +1,9 @@
+//! Commits, offset storage in Kafka, and migration between the two stores.
+
+mod accounts;
+mod commits;
+mod coordinator;
+mod migration;
+mod offsets_topic;
+mod rollout;
+mod stored;
