@@ -1,13 +1,13 @@
-//! What is left of us in this process.
+//! Finds leaked threads and sockets.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
 
-/// A thread that was told to end has left its last function, and is not gone at that very moment.
+/// A thread stays listed for a moment after its function has returned.
 const GONE_WITHIN: Duration = Duration::from_secs(2);
 
-/// Our threads by name, and the TCP sockets of the process, when they have had the time to go.
+/// Lists Troupe's threads and counts the process's TCP sockets, after giving them time to close.
 pub fn describe() -> String {
     let begun = Instant::now();
     loop {
@@ -26,7 +26,7 @@ fn threads() -> Vec<String> {
     ours.filter(|name| name.starts_with("troupe-") && !name.starts_with("troupe-ended")).collect()
 }
 
-/// Of TCP: tokio keeps a pair of its own for signals.
+/// Counts only TCP sockets, because tokio keeps a socket pair for signals.
 fn sockets() -> usize {
     let tables = ["/proc/self/net/tcp", "/proc/self/net/tcp6"].map(|table| fs::read_to_string(table).ok());
     let lines = tables.iter().flatten().flat_map(|table| table.lines().skip(1));

@@ -1,5 +1,4 @@
-//! A process with members, which ends in the way that it is told. What it handled is a line on standard output, and so
-//! is, when all has ended, what is left of us.
+//! A process with members that ends in a chosen way. It prints each handled record, and finally what has leaked.
 //!
 //! Arguments: how it ends (after `slow-` for handlers that block), the topic, KEY=VALUE properties.
 
@@ -17,19 +16,19 @@ use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult
 use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
 
-/// Records after which the process begins to end, where no signal says so.
+/// The number of records after which the process ends, unless it waits for a signal.
 const ENOUGH: usize = 40;
-/// What handling a record takes, so that there are always more.
+/// The time to handle a record, long enough to keep a backlog.
 const TAKES: Duration = Duration::from_millis(2);
 
-/// What the process was told.
+/// The process's arguments and shared state.
 #[derive(Clone)]
 struct Told {
     topic: String,
     properties: Vec<(String, String)>,
     handled: Arc<AtomicUsize>,
     enough: watch::Sender<bool>,
-    /// No handler finishes after those.
+    /// Handlers hang after [`ENOUGH`] records.
     hangs: bool,
     /// Handlers block for 20 ms a record, and for 2 s when they stop.
     blocks: bool,
@@ -68,7 +67,7 @@ impl Told {
     }
 }
 
-/// Whole lines, seen at once.
+/// Prints a whole line at once.
 fn say(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}").and_then(|()| out.flush()).expect("somebody reads");

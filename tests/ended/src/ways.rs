@@ -46,7 +46,7 @@ async fn terminated(told: &Told) {
     outcome.cut_off.iter().for_each(|what| say(what));
 }
 
-/// By what runs in it, while nobody waits for the members.
+/// A task stops the `System`, and nobody waits for the members.
 fn stopped(told: &Told) {
     let runner = System::new();
     let told = told.clone();
@@ -58,7 +58,7 @@ fn stopped(told: &Told) {
     say("returned");
 }
 
-/// The process is over when the `System` is: nothing may need a moment more.
+/// The process exits as soon as the `System` has stopped.
 fn exits(told: &Told) {
     System::new().block_on(start_and_wait(told));
     std::process::exit(0);
@@ -74,7 +74,7 @@ fn panicked(told: &Told) {
     assert!(ended.is_err(), "it has panicked");
 }
 
-/// A task pulls, and has a record in hand when it ends.
+/// A task pulls, and ends with an unacknowledged record.
 async fn pulled(told: &Told, members: &[&str]) {
     for name in members {
         let mut stream = told.start_pulling(name).await.streams(&told.topic).remove(0);
@@ -95,7 +95,7 @@ async fn pulled(told: &Told, members: &[&str]) {
     told.wait_for_enough().await;
 }
 
-/// Two such members: what is in their tasks' hands is waited for, of both at once.
+/// Two pulling members wait for their unacknowledged records concurrently.
 fn both(told: &Told) {
     let begun = System::new().block_on(async {
         pulled(told, &["one", "two"]).await;
@@ -141,14 +141,14 @@ async fn arbiter(told: &Told) {
     let member = told.start("m").await.expect("it starts");
     told.wait_for_enough().await;
     System::current().stop();
-    // nobody has said that it should
+    // no signal is sent
     let outcome = member.run_until_terminated().await.expect("signals can be waited for");
     say(&format!("complete {}", outcome.is_complete()));
     let again = told.start("again").await.err();
     say(&format!("again {}", again.map(|error| error.to_string()).unwrap_or_default()));
 }
 
-/// By a server that handles signals itself, whose end is that of `main`.
+/// `main` ends with a web server that handles signals itself.
 async fn served(told: &Told) {
     let member = told.start("m").await.expect("it starts");
     let dashboard = Dashboard::new([member]);

@@ -11,9 +11,8 @@ use crate::journal::Journal;
 /// Records from one commit to the next.
 const EVERY: usize = 100;
 
-/// Counts what is handled. A commit leaves out at most what each stream has in hand when it is made; and while one is
-/// under way, no more than another [`EVERY`] records are handled. So what a kill leaves uncommitted is at most
-/// 2 x [`EVERY`] records and one for each stream.
+/// Counts handled records. A commit misses at most one record per stream, and at most [`EVERY`] more are handled while
+/// it is in flight. A kill therefore leaves at most 2 x [`EVERY`] records and one per stream uncommitted.
 pub struct Commits {
     journal: Arc<Journal>,
     offsets: Offsets,

@@ -1,4 +1,4 @@
-//! What outlives the member: lines in a file that all members of a group append to.
+//! A file to which all members of a group append, and which survives a kill.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -8,7 +8,7 @@ use kafka_troupe::TopicPartition;
 /// One member's way into the file.
 pub struct Journal {
     file: File,
-    /// First in each of its lines.
+    /// The member's name, which starts each line.
     name: String,
 }
 
@@ -27,7 +27,7 @@ impl Journal {
         self.write("committing")
     }
 
-    /// The answer of a commit: what is stored of a partition.
+    /// Records the offset that a commit has stored.
     pub fn committed(&self, partition: &TopicPartition, offset: i64) -> io::Result<()> {
         self.write(&format!("committed {} {offset}", partition.partition))
     }

@@ -1,24 +1,20 @@
-//! What ZooKeeper holds of a group, by its own log: nobody is asked.
+//! A group's current state, replayed from ZooKeeper's transaction log.
 
 use std::collections::BTreeMap;
 
 use troupe_cluster::{Change, Cluster};
 
-/// Kafka's path in ZooKeeper.
-pub const CHROOT: &str = "/kafka";
-
-/// At this moment.
 #[derive(Debug, Default)]
 pub struct Group {
     /// By partition.
     pub committed: BTreeMap<i32, i64>,
-    /// Nodes that live as long as their session: of owners and members.
+    /// The session of each registration and owner node.
     pub ephemeral: BTreeMap<String, i64>,
 }
 
 impl Group {
     pub fn of(cluster: &Cluster, name: &str) -> Self {
-        let (mut group, root) = (Self::default(), format!("{CHROOT}/consumers/{name}/"));
+        let (mut group, root) = (Self::default(), format!("{}/consumers/{name}/", Cluster::CHROOT));
         for transaction in cluster.zookeeper().transaction_log().more().expect("it has a log") {
             group.apply(&root, transaction.session, &transaction.change);
         }

@@ -1,5 +1,5 @@
-//! A member leaves its group however its process ends, on real servers: what was handled is stored, and its nodes are
-//! gone at the moment at which the process has ended, though its session would last much longer.
+//! A member leaves its group however its process ends. By the exit, its handled records are committed and its nodes are
+//! gone, although its session would last much longer.
 
 mod group;
 mod page;
@@ -16,11 +16,7 @@ const RECORDS: u32 = 4_000;
 const PARTITIONS: i32 = 2;
 
 fn cluster() -> &'static Cluster {
-    static SHARED: std::sync::OnceLock<Cluster> = std::sync::OnceLock::new();
-    SHARED.get_or_init(|| {
-        let builder = Cluster::builder().kafka(KafkaVersion::V3_9_1).chroot(group::CHROOT);
-        builder.session_timeouts(Duration::from_secs(2), Duration::from_secs(60)).start().expect("it starts")
-    })
+    Cluster::shared(KafkaVersion::V3_9_1)
 }
 
 /// Starts a process that ends in this way, in a group of this name, on a topic of its own.
@@ -37,7 +33,7 @@ fn start_with(how: &str, name: &str, more: &[&str]) -> Process {
     Process::start(how, name, &cluster.zookeeper_connect(), more)
 }
 
-/// What it handled is stored, to the record, and nobody is there any more.
+/// Checks that exactly the handled records are committed, the member has left, and nothing has leaked.
 fn check(name: &str, process: &Process) {
     check_group(name, process);
     assert_eq!(process.last_line(), "left threads [] sockets 0", "{name}");
@@ -45,7 +41,7 @@ fn check(name: &str, process: &Process) {
 
 fn check_group(name: &str, process: &Process) {
     let (mut group, handled) = (Group::of(cluster(), name), process.next_offsets());
-    // where it began is stored as well
+    // initial positions are committed too
     group.committed.retain(|_, offset| *offset > 0);
     assert_eq!(group.committed, handled, "{name}");
     assert_eq!(group.ephemeral.keys().collect::<Vec<_>>(), [""; 0], "{name}");
@@ -60,7 +56,7 @@ fn ends_by_itself(how: &str) -> Process {
 }
 
 #[test]
-fn by_sigterm() {
+fn sigterm_commits_and_leaves() {
     let process = start("terminated", "sigterm");
     process.wait_for_handled(40);
     process.signal("TERM");
@@ -70,7 +66,7 @@ fn by_sigterm() {
 }
 
 #[test]
-fn by_sigint() {
+fn sigint_commits_and_leaves() {
     let process = start("terminated", "sigint");
     process.wait_for_handled(40);
     process.signal("INT");
@@ -79,9 +75,9 @@ fn by_sigint() {
     assert!(process.has("complete true"));
 }
 
-/// Handlers would get 4 s to finish; within a deadline it is half of that.
+/// Handlers would get 4 s to finish, but get at most half of the deadline.
 #[test]
-fn by_sigterm_while_a_handler_hangs_it_ends_by_the_deadline() {
+fn a_hung_handler_is_cut_off_at_the_deadline() {
     let process =
         start_with("hung", "hung", &["rebalance.backoff.ms=3000", "troupe.shutdown.timeout.ms=1000"]);
     process.wait_for_handled(40);
@@ -94,9 +90,9 @@ fn by_sigterm_while_a_handler_hangs_it_ends_by_the_deadline() {
     assert!((0..PARTITIONS).any(|it| process.has_start_of(&format!("hung-{it}: the record at offset "))));
 }
 
-/// The first second's are those of the one end, told more than once. Handlers would get 4 s to finish.
+/// Signals within the first second count as one. Handlers would get 4 s to finish.
 #[test]
-fn by_sigterm_again_and_again_while_a_handler_hangs_its_end_is_cut_short() {
+fn a_repeated_sigterm_cuts_the_shutdown_short() {
     let process = start_with("hung", "hurried", &["rebalance.backoff.ms=3000"]);
     process.wait_for_handled(40);
     let begun = Instant::now();
@@ -109,9 +105,9 @@ fn by_sigterm_again_and_again_while_a_handler_hangs_its_end_is_cut_short() {
     assert!((0..PARTITIONS).any(|it| process.has_start_of(&format!("hurried-{it}: the record at offset "))));
 }
 
-/// It waits for open connections, and those of the dashboard's pages are never done by themselves.
+/// The web server waits for open connections, and a dashboard's event stream never ends by itself.
 #[test]
-fn by_sigterm_that_a_server_with_an_open_page_handles() {
+fn an_open_dashboard_page_does_not_delay_sigterm() {
     let process = start("served", "served");
     let page = Page::open(&process.wait_for("serving "));
     process.wait_for_handled(40);
@@ -123,13 +119,13 @@ fn by_sigterm_that_a_server_with_an_open_page_handles() {
 }
 
 #[test]
-fn its_system_is_stopped() {
+fn a_member_leaves_when_its_system_stops() {
     assert!(ends_by_itself("stopped").has("returned"));
 }
 
 /// The backlog is 80 s of work, far more than the process is given to end.
 #[test]
-fn a_blocking_handler_with_a_backlog_is_stopped_and_its_last_work_is_waited_for() {
+fn a_backlogged_blocking_handler_finishes_its_last_record() {
     let ways = ["slow-terminated", "slow-arbiter", "slow-stopped", "slow-returned", "slow-shutdown"];
     let processes = ways.map(|how| start(how, how));
     processes[0].wait_for_handled(40);
@@ -143,19 +139,19 @@ fn a_blocking_handler_with_a_backlog_is_stopped_and_its_last_work_is_waited_for(
 }
 
 #[test]
-fn its_main_future_returns() {
+fn a_member_leaves_when_main_returns() {
     ends_by_itself("returned");
 }
 
 #[test]
-fn its_main_future_returns_and_the_process_exits_at_once() {
+fn a_member_leaves_before_the_process_exits() {
     let process = start("exits", "exits");
     process.wait();
     check_group("exits", &process);
 }
 
 #[test]
-fn its_main_future_panics() {
+fn a_member_leaves_when_main_panics() {
     ends_by_itself("panicked");
 }
 
@@ -175,29 +171,29 @@ fn a_thread_that_pulls_comes_to_the_end_of_its_stream() {
 }
 
 #[test]
-fn two_members_in_one_system() {
+fn two_members_in_one_system_leave() {
     ends_by_itself("two");
 }
 
 #[test]
-fn members_in_systems_of_their_own() {
+fn members_in_separate_systems_leave() {
     ends_by_itself("apart");
 }
 
 #[test]
-fn its_system_is_stopped_while_the_main_future_goes_on() {
+fn a_member_leaves_when_its_system_stops_before_main_returns() {
     let process = ends_by_itself("arbiter");
     assert!(process.has("complete true"));
     assert!(process.has_start_of("again no actix System runs on this thread"));
 }
 
 #[test]
-fn shut_down_three_times() {
+fn repeated_shutdowns_have_the_same_outcome() {
     ends_by_itself("shutdown");
 }
 
 #[test]
-fn it_runs_under_tokio_alone_and_leaves_when_that_runtime_ends() {
+fn a_member_leaves_when_its_tokio_runtime_ends() {
     assert!(ends_by_itself("slow-tokio-returned").has("flushed"));
     ends_by_itself("tokio-pulled");
     let process = start("tokio-terminated", "tokio");
@@ -209,7 +205,7 @@ fn it_runs_under_tokio_alone_and_leaves_when_that_runtime_ends() {
 }
 
 #[test]
-fn without_a_runtime_it_does_not_start() {
+fn a_member_does_not_start_without_a_runtime() {
     let process = Process::start("without", "without", &cluster().zookeeper_connect(), &[]);
     process.wait();
     assert!(process.has_start_of("refused no actix System runs on this thread"));

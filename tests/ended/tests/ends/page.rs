@@ -9,7 +9,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// Comes back when it has been shown the group.
+    /// Returns once the page has received the group's state.
     pub fn open(server: &str) -> Self {
         let mut events = TcpStream::connect(server).expect("it listens");
         events.set_read_timeout(Some(Duration::from_secs(10))).expect("a time-out");
@@ -23,7 +23,7 @@ impl Page {
         Self { events }
     }
 
-    /// In good order: the last chunk of its answer has come.
+    /// Asserts that the response ended with its final chunk.
     #[track_caller]
     pub fn has_ended(mut self) {
         let mut rest = Vec::new();

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// What its end may take: less than a session that is left to expire.
+/// The limit for an exit, which is shorter than the session timeout.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
 /// Killed when dropped.
@@ -42,7 +42,6 @@ impl Process {
         assert!(kill.expect("kill runs").success());
     }
 
-    /// As somebody does who has no patience.
     #[track_caller]
     pub fn signal_until_it_ends(&self, name: &str) {
         let begun = Instant::now();
@@ -65,7 +64,7 @@ impl Process {
         }
     }
 
-    /// Waits for its end, which comes soon once it has begun.
+    /// Waits for a successful exit.
     #[track_caller]
     pub fn wait(&self) {
         self.wait_for_handled_unless_it_ends();
@@ -99,7 +98,7 @@ impl Process {
         })
     }
 
-    /// Of each partition; each record before was handled, and once.
+    /// The next offset of each partition. Asserts that each earlier record was handled once.
     #[track_caller]
     pub fn next_offsets(&self) -> BTreeMap<i32, i64> {
         let mut next = BTreeMap::new();
@@ -115,7 +114,7 @@ impl Process {
         self.lines.borrow().iter().any(|its| its == line)
     }
 
-    /// The rest of the line that starts so, when it comes.
+    /// Waits for a line with this prefix, and returns the rest of it.
     #[track_caller]
     pub fn wait_for(&self, start: &str) -> String {
         let begun = Instant::now();

@@ -47,8 +47,7 @@ impl Journal {
         }
     }
 
-    /// Reads what was written since the last time. A line that a kill cut off is none: its record counts as not
-    /// handled.
+    /// Reads the new lines. A line that a kill truncated is ignored, so its record counts as not handled.
     pub fn read_on(&mut self) -> &Self {
         self.file.read_to_end(&mut self.rest).expect("the journal can be read");
         let bytes = std::mem::take(&mut self.rest);
@@ -96,8 +95,7 @@ impl Journal {
         })
     }
 
-    /// Everything that must be true whatever is killed when. How many records were handled again, by the
-    /// killed member that had handled them before.
+    /// Checks the invariants, and returns the number of redelivered records per killed member.
     #[track_caller]
     pub fn check(&self, killed: &BTreeSet<String>, streams: usize) -> BTreeMap<String, usize> {
         self.check_order_in_each_life();
@@ -156,8 +154,8 @@ impl Journal {
         assert!(failed.is_empty(), "commits that failed: {failed:?}");
     }
 
-    /// What is handled again was left uncommitted by a kill: it was handled since the last commit that was answered was
-    /// begun, or was in the hands of so many streams then.
+    /// Checks that only records which a kill left uncommitted are redelivered: those handled or in flight since the
+    /// start of the last successful commit.
     #[track_caller]
     fn handled_again(&self, killed: &BTreeSet<String>, streams: usize) -> BTreeMap<String, usize> {
         let mut again: BTreeMap<String, usize> = killed.iter().map(|member| (member.clone(), 0)).collect();

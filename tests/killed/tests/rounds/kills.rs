@@ -11,9 +11,9 @@ pub enum Moment {
     Handled(usize),
     /// While it makes this one of its commits.
     Commit(usize),
-    /// So long after its start: it joins, waits for those before it, claims, begins.
+    /// This long after its start, while it joins and claims.
     Start(Duration),
-    /// So long after another has joined it, or it another.
+    /// This long after the second member has started.
     Rebalance(Duration),
 }
 
@@ -22,13 +22,13 @@ pub enum Moment {
 pub struct Kill {
     /// One, or two of which one lives on.
     pub members: usize,
-    /// Of those that run, the oldest first.
+    /// An index into the running members, oldest first.
     pub victim: usize,
     pub moment: Moment,
 }
 
 impl Kill {
-    /// With so many records that come before it.
+    /// `records` is the number of records produced for this kill.
     pub fn draw(rng: &mut Rng, records: usize) -> Self {
         let members = rng.usize(1..=2);
         let up_to = |millis, rng: &mut Rng| Duration::from_millis(rng.u64(0..millis));

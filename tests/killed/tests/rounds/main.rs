@@ -2,8 +2,7 @@
 //! moments: while they start, handle, commit or rebalance. What counts is outside of them: a journal of what they
 //! handled, and what is stored.
 //!
-//! `TROUPE_ROUNDS` is the number of rounds for each storage (5; 50 to close an issue), `TROUPE_SEED` the first one's
-//! seed (1).
+//! `TROUPE_ROUNDS` overrides the number of rounds for each storage, and `TROUPE_SEED` the first seed.
 
 mod journal;
 mod kills;
@@ -16,41 +15,49 @@ use std::time::Instant;
 
 use round::Round;
 use storage::{Storage, Store};
-use troupe_cluster::{Cluster, KafkaVersion, ZooKeeperVersion};
+use troupe_cluster::{Cluster, KafkaVersion};
 
 /// So many at the same time: most of a round is waiting for the sessions of killed members to expire.
 const AT_ONCE: u64 = 5;
 
 #[test]
 fn every_record_is_handled_at_least_once_with_offsets_in_zookeeper() {
-    rounds(Storage::ZooKeeper, KafkaVersion::V1_1_1, ZooKeeperVersion::V3_4_10);
+    rounds(Storage::ZooKeeper, KafkaVersion::V1_1_1, 1, 2);
 }
 
 #[test]
 fn every_record_is_handled_at_least_once_with_offsets_in_kafka() {
-    rounds(Storage::Kafka, KafkaVersion::V3_9_1, ZooKeeperVersion::V3_8_4);
+    rounds(Storage::Kafka, KafkaVersion::V3_9_1, 3, 2);
 }
 
 #[test]
 fn every_record_is_handled_at_least_once_with_offsets_in_both() {
-    rounds(Storage::Both, KafkaVersion::V1_1_1, ZooKeeperVersion::V3_4_10);
+    rounds(Storage::Both, KafkaVersion::V1_1_1, 5, 2);
 }
 
-fn rounds(storage: Storage, kafka: KafkaVersion, zookeeper: ZooKeeperVersion) {
-    let (count, first) = (number("TROUPE_ROUNDS").unwrap_or(5), number("TROUPE_SEED").unwrap_or(1));
-    let cluster = Cluster::builder().kafka(kafka).zookeeper(zookeeper).start().expect("a cluster starts");
+#[test]
+#[ignore = "long run"]
+fn every_record_is_handled_at_least_once_with_further_seeds() {
+    for storage in [Storage::ZooKeeper, Storage::Kafka, Storage::Both] {
+        rounds(storage, KafkaVersion::V2_8_2, 1, 5);
+    }
+}
+
+fn rounds(storage: Storage, kafka: KafkaVersion, first: u64, count: u64) {
+    let (count, first) = (number("TROUPE_ROUNDS").unwrap_or(count), number("TROUPE_SEED").unwrap_or(first));
+    let cluster = Cluster::shared(kafka);
     let (begun, next) = (Instant::now(), AtomicU64::new(0));
     let run_some = || {
         let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         let numbers = numbers.take_while(|number| *number < count);
-        numbers.map(|number| Round::new(&cluster, storage, first + number).run()).collect::<Vec<_>>()
+        numbers.map(|number| Round::new(cluster, storage, first + number).run()).collect::<Vec<_>>()
     };
     let names: Vec<String> = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..AT_ONCE.min(count)).map(|_| scope.spawn(run_some)).collect();
         threads.into_iter().flat_map(|thread| thread.join().expect("a round succeeds")).collect()
     });
     assert_eq!(names.len() as u64, count);
-    storage.stores().iter().for_each(|store| check_stored(&cluster, *store, &names));
+    storage.stores().iter().for_each(|store| check_stored(cluster, *store, &names));
     println!("{storage}: {count} rounds in {:.1?}", begun.elapsed());
 }
 

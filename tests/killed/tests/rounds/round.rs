@@ -19,7 +19,7 @@ const KILLS: usize = 3;
 const STREAMS: usize = 4;
 /// What a kill may leave uncommitted: see the member's `Commits`.
 const BOUND: usize = 2 * 100 + STREAMS;
-/// Between two looks at the journal: short, for whole commits fit into it.
+/// The journal is polled faster than `troupe_cluster::until` would, so that a kill can land inside a commit.
 const PAUSE: Duration = Duration::from_millis(1);
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -98,7 +98,7 @@ impl<'a> Round<'a> {
             "zookeeper.session.timeout.ms=4000",
             "rebalance.backoff.ms=1000",
             "auto.offset.reset=smallest",
-            // only what the member asks for, and when it gives partitions up
+            // only explicit commits, and those before a release
             "auto.commit.interval.ms=3600000",
         ];
         let head = [self.name.clone(), STREAMS.to_string(), connect, group];
@@ -106,7 +106,7 @@ impl<'a> Round<'a> {
         head.into_iter().chain(properties).collect()
     }
 
-    /// Sees to it that there are so many members, waits for the moment, and kills.
+    /// Starts the required members, waits for the moment, and kills the victim.
     fn kill(&mut self, kill: Kill) {
         if matches!(kill.moment, Moment::Rebalance(_)) && self.members.len() < 2 {
             self.start_up_to(1);
@@ -129,7 +129,7 @@ impl<'a> Round<'a> {
         self.killed.insert(name);
     }
 
-    /// Waits until it is so, or everything that was produced is handled.
+    /// Waits until the condition holds or every record is handled.
     #[track_caller]
     fn wait_for(&mut self, what: &str, is_so: impl Fn(&Journal) -> bool) {
         let begun = Instant::now();

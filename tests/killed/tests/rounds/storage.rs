@@ -74,7 +74,8 @@ impl Store {
 /// `/consumers/GROUP/offsets/TOPIC/PARTITION`.
 fn in_zookeeper(change: &Change) -> Option<(String, i32, i64)> {
     let (Change::Create { path, data, .. } | Change::SetData { path, data }) = change else { return None };
-    let (group, rest) = path.strip_prefix("/consumers/")?.split_once("/offsets/")?;
+    let (group, rest) =
+        path.strip_prefix(Cluster::CHROOT)?.strip_prefix("/consumers/")?.split_once("/offsets/")?;
     let (_, partition) = rest.split_once('/')?;
     let text = String::from_utf8(data.clone()?).expect("an offset is text");
     let partition = partition.parse().expect("a partition is a number");

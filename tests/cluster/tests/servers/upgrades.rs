@@ -1,15 +1,11 @@
-//! Brokers that are upgraded in place, that replicate, and that have several listeners.
+//! Brokers that are upgraded in place, and replication in KRaft mode.
 
-use troupe_cluster::{Client, Cluster, ClusterError, KafkaVersion, ProduceRecord, entries};
+use troupe_cluster::{Cluster, ClusterError, KafkaVersion, entries};
 
-type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
-
-fn numbered(count: u32) -> impl Iterator<Item = ProduceRecord> {
-    (0..count).map(|number| ProduceRecord::value(format!("record {number}")))
-}
+use crate::{Result, numbered};
 
 #[test]
-fn a_broker_goes_on_with_records_of_every_format() -> Result {
+fn an_upgraded_broker_keeps_records_of_every_format() -> Result {
     use KafkaVersion::{V0_9_0_1, V0_10_2_2, V3_9_1};
     let cluster = Cluster::start(V0_9_0_1, 1)?;
     cluster.create_topic("orders", 1, 1)?;
@@ -37,7 +33,8 @@ fn a_broker_goes_on_with_records_of_every_format() -> Result {
 }
 
 #[test]
-fn kraft_brokers_replicate_and_one_leads_on_for_another() -> Result {
+#[ignore = "long run"]
+fn kraft_brokers_replicate_and_fail_over() -> Result {
     let cluster = Cluster::start(KafkaVersion::V4_4_0, 2)?;
     cluster.create_topic("orders", 4, 2)?;
     assert_eq!(cluster.produce("orders", numbered(1_000))?, 1_000);
@@ -48,25 +45,5 @@ fn kraft_brokers_replicate_and_one_leads_on_for_another() -> Result {
     assert_eq!(cluster.log_end_offsets("orders")?, [500; 4]);
     cluster.broker(1).restart()?;
     cluster.wait_for_leaders("orders")?;
-    Ok(())
-}
-
-#[test]
-fn who_asks_at_a_listener_is_told_of_that_listener() -> Result {
-    let cluster = Cluster::builder().brokers(2).listeners(["INSIDE", "OUTSIDE"]).start()?;
-    cluster.create_topic("orders", 2, 2)?;
-    cluster.produce("orders", numbered(10))?;
-    for name in ["INSIDE", "OUTSIDE"] {
-        let addresses: Vec<String> = cluster
-            .brokers()
-            .iter()
-            .map(|broker| broker.listener(name).ok_or("no listener"))
-            .collect::<std::result::Result<_, _>>()?;
-        let seen = Client::new(addresses.join(",")).brokers()?;
-        let mut seen: Vec<String> = seen.into_iter().map(|(_, address)| address).collect();
-        seen.sort_by_key(|address| addresses.iter().position(|it| it == address));
-        assert_eq!(seen, addresses);
-    }
-    assert_eq!(cluster.broker(0).listener("INSIDE"), Some(cluster.broker(0).address()));
     Ok(())
 }

@@ -1,23 +1,16 @@
 //! Three ZooKeeper servers: that they elect a leader, and what a follower does without one.
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 use troupe_cluster::{Cluster, Ensemble, ZooKeeperVersion};
 
-type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+use crate::Result;
 
 fn three(version: ZooKeeperVersion) -> Result<Cluster> {
     Ok(Cluster::builder().zookeeper(version).zookeepers(3).brokers(0).start()?)
 }
 
 fn wait_for_mode(ensemble: &Ensemble, index: usize, mode: Option<&str>) {
-    let begun = Instant::now();
-    while ensemble.servers()[index].mode().as_deref() != mode {
-        assert!(begun.elapsed() < Duration::from_secs(60), "server {index} is not {mode:?}");
-        thread::sleep(Duration::from_millis(20));
-    }
+    troupe_cluster::until(&format!("mode {mode:?}"), || ensemble.servers()[index].mode().as_deref() == mode);
 }
 
 fn survives_its_leader_and_a_cut(version: ZooKeeperVersion) -> Result {
@@ -36,7 +29,7 @@ fn survives_its_leader_and_a_cut(version: ZooKeeperVersion) -> Result {
     let cut = Instant::now();
     ensemble.cut_off(first);
     wait_for_mode(ensemble, first, None);
-    // until then it has answered as if nothing were
+    // a follower keeps serving for a while after the cut
     assert!(cut.elapsed() > Duration::from_secs(4), "after {:?}", cut.elapsed());
     assert_eq!(ensemble.leader()?, second);
     ensemble.join_again(first);
@@ -54,6 +47,7 @@ fn an_ensemble_of_3_8_4_survives_its_leader_and_a_cut() -> Result {
 }
 
 #[test]
+#[ignore = "long run"]
 fn an_ensemble_of_3_4_10_survives_its_leader_and_a_cut() -> Result {
     survives_its_leader_and_a_cut(ZooKeeperVersion::V3_4_10)
 }

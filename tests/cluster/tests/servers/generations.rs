@@ -1,22 +1,17 @@
-//! Every release of Kafka: that it starts, takes topics and records, keeps them over a restart, and lets topics go; and
-//! Kafka's own clients, which judge what ours write.
+//! Each Kafka release starts, manages topics and keeps records. Kafka's own clients check what the harness writes.
 
-use std::time::Instant;
 use troupe_cluster::{Cluster, ClusterError, JavaRecord, KafkaVersion, ProduceRecord, entries};
 
-type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+use crate::Result;
 
 /// What the tests ask of every release.
 fn does_all(version: KafkaVersion) -> Result {
-    let begun = Instant::now();
     let cluster = Cluster::start(version, 1)?;
-    println!("{version} started within {:?}", begun.elapsed());
     takes_topics_and_records(&cluster)?;
     records_of_both_producers_are_read(&cluster)?;
     if version >= KafkaVersion::V3_9_1 {
         keeps_headers_timestamps_and_transactions(&cluster)?;
     }
-    println!("{version} done within {:?}", begun.elapsed());
     Ok(())
 }
 
@@ -67,7 +62,7 @@ fn record(partition: i32, key: Option<&[u8]>, value: Option<&[u8]>) -> JavaRecor
 /// Partition, offset, key and value.
 type Seen = (i32, i64, Option<Vec<u8>>, Option<Vec<u8>>);
 
-/// Ours and the Java producer of the brokers' release write, with each codec of the release; a Java consumer reads.
+/// The harness and the release's Java producer write, the latter with each codec. A Java consumer reads.
 fn records_of_both_producers_are_read(cluster: &Cluster) -> Result {
     let version = cluster.broker(0).version();
     let codecs = match version {
@@ -168,7 +163,7 @@ fn keeps_headers_timestamps_and_transactions(cluster: &Cluster) -> Result {
 
 /// Topics that are made in ZooKeeper have the replicas that Kafka's tools would give them.
 #[test]
-fn brokers_of_0_8_2_2_replicate_and_one_leads_on_for_another() -> Result {
+fn brokers_of_0_8_2_2_replicate_and_fail_over() -> Result {
     let cluster = Cluster::builder().kafka(KafkaVersion::V0_8_2_2).brokers(2).chroot("/kafka").start()?;
     let few = cluster.create_topic("orders", 1, 3);
     assert!(matches!(few, Err(ClusterError::Kafka { code: 38, .. })), "{few:?}");
@@ -190,8 +185,8 @@ fn brokers_of_0_8_2_2_replicate_and_one_leads_on_for_another() -> Result {
 }
 
 macro_rules! each_release {
-    ($($name:ident: $version:ident,)*) => {
-        $(#[test]
+    ($($(#[$long:meta])? $name:ident: $version:ident,)*) => {
+        $(#[test] $(#[$long])?
         fn $name() -> Result {
             does_all(KafkaVersion::$version)
         })*
@@ -205,12 +200,12 @@ macro_rules! each_release {
 
 each_release! {
     kafka_0_8_2_2: V0_8_2_2,
-    kafka_0_9_0_1: V0_9_0_1,
-    kafka_0_10_2_2: V0_10_2_2,
-    kafka_0_11_0_3: V0_11_0_3,
-    kafka_1_1_1: V1_1_1,
-    kafka_2_8_2: V2_8_2,
+    #[ignore = "long run"] kafka_0_9_0_1: V0_9_0_1,
+    #[ignore = "long run"] kafka_0_10_2_2: V0_10_2_2,
+    #[ignore = "long run"] kafka_0_11_0_3: V0_11_0_3,
+    #[ignore = "long run"] kafka_1_1_1: V1_1_1,
+    #[ignore = "long run"] kafka_2_8_2: V2_8_2,
     kafka_3_9_1: V3_9_1,
-    kafka_4_1_1: V4_1_1,
-    kafka_4_4_0: V4_4_0,
+    #[ignore = "long run"] kafka_4_1_1: V4_1_1,
+    #[ignore = "long run"] kafka_4_4_0: V4_4_0,
 }

@@ -1,4 +1,4 @@
-//! The command line, and that nothing outlives it.
+//! The `cluster` command works, and no server outlives it.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -6,11 +6,9 @@ use std::{
     io::{BufRead, BufReader},
     path::Path,
     process::{Child, Command, Output, Stdio},
-    thread,
-    time::{Duration, Instant},
 };
 
-type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+use crate::Result;
 
 /// `cluster up` with what it printed.
 struct Up {
@@ -50,11 +48,7 @@ impl Up {
     fn assert_nothing_left(&self) {
         let pid = |server: &str| Path::new("/proc").join(&self.printed[server]);
         let traces = [pid("pid.zookeeper"), pid("pid.broker-0"), self.printed["folder"].clone().into()];
-        let begun = Instant::now();
-        while let Some(trace) = traces.iter().find(|trace| trace.exists()) {
-            assert!(begun.elapsed() < Duration::from_secs(20), "{} is left", trace.display());
-            thread::sleep(Duration::from_millis(20));
-        }
+        traces.iter().for_each(|trace| troupe_cluster::until(&trace.to_string_lossy(), || !trace.exists()));
     }
 }
 
@@ -66,8 +60,7 @@ impl Drop for Up {
     }
 }
 
-/// Through `env`, since a shell's background job begins with Ctrl-C ignored, and hands that on to all below it: the
-/// tests must not hang when they are run as one.
+/// Runs through `env`, because a shell's background job ignores SIGINT and its children inherit that.
 fn cluster(folder: &Path) -> Command {
     let mut command = Command::new("env");
     command.args(["--default-signal=INT", env!("CARGO_BIN_EXE_cluster")]);
@@ -78,7 +71,7 @@ fn cluster(folder: &Path) -> Command {
 #[test]
 fn nothing_outlives_a_process_that_is_killed() -> Result {
     for signal in [Signal::KILL, Signal::INT] {
-        let mut up = Up::start("3.9.1")?;
+        let mut up = Up::start("1.1.1")?;
         let pid = i32::try_from(up.process.id())?;
         kill_process(Pid::from_raw(pid).ok_or("no pid")?, signal)?;
         up.process.wait()?;
@@ -92,7 +85,7 @@ fn nothing_outlives_a_process_that_is_killed() -> Result {
 
 #[test]
 fn commands_act_on_the_running_cluster() -> Result {
-    // whose topics are changed in ZooKeeper, of which only the state file tells
+    // topics of 0.8 are changed in ZooKeeper, whose address only the state file has
     let mut up = Up::start("0.8.2.2")?;
     assert!(!up.run(&["up"])?.status.success());
     up.succeed(&["topic", "orders", "--partitions", "2"])?;

@@ -1,12 +1,8 @@
 //! The servers themselves: how they come back after faults.
 
-use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, ZooKeeperVersion};
+use troupe_cluster::{Cluster, KafkaVersion, ZooKeeperVersion};
 
-type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
-
-fn numbered(count: u32) -> impl Iterator<Item = ProduceRecord> {
-    (0..count).map(|number| ProduceRecord::value(format!("record {number}")))
-}
+use crate::{Result, numbered};
 
 #[test]
 fn zookeeper_of_either_version_runs_alone() -> Result {
@@ -20,7 +16,7 @@ fn zookeeper_of_either_version_runs_alone() -> Result {
 
 #[test]
 fn paused_servers_do_not_answer_until_resumed() -> Result {
-    let cluster = Cluster::start(KafkaVersion::V3_9_1, 1)?;
+    let cluster = Cluster::start(KafkaVersion::V1_1_1, 1)?;
     let zookeeper = cluster.zookeeper();
     zookeeper.pause()?;
     assert!(zookeeper.command("srvr").is_err());
@@ -44,7 +40,7 @@ fn paused_servers_do_not_answer_until_resumed() -> Result {
 
 #[test]
 fn records_are_in_the_log_once_though_a_leader_is_killed_while_producing() -> Result {
-    let cluster = Cluster::start(KafkaVersion::V3_9_1, 2)?;
+    let cluster = Cluster::start(KafkaVersion::V1_1_1, 2)?;
     cluster.create_topic("replicated", 4, 2)?;
     let records = numbered(200_000).enumerate().map(|(index, record)| {
         if index == 100_000 {
