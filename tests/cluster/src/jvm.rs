@@ -5,6 +5,7 @@
 //! builds the archive from that list. A JVM runs without an archive that is missing or unusable.
 
 use crate::{ClusterError, KafkaVersion, debian, jars, scratch::Scratch};
+use rustix::fs::{FlockOperation, flock};
 use std::{
     env,
     ffi::OsString,
@@ -76,20 +77,28 @@ impl Jvm {
         }
     }
 
-    /// Builds the archive if there is a class list. Only one caller ever tries: the one that creates the log.
+    /// Builds the archive if there is a class list. Concurrent callers continue without it. An interrupted build is
+    /// repeated; a failed one leaves its output in a file and is not.
     pub(crate) fn build_archive(&self) {
-        if !self.class_list().exists() {
+        let Ok(list) = File::open(self.class_list()) else { return };
+        let failed = self.archive.with_extension("failed");
+        if flock(&list, FlockOperation::NonBlockingLockExclusive).is_err()
+            || self.archive.exists()
+            || failed.exists()
+        {
             return;
         }
-        let Ok(log) = File::create_new(self.archive.with_extension("log")) else { return };
         let partial = self.archive.with_extension("partial");
         let mut java = Command::new("java");
         java.args(["-Xshare:dump", "-Xmx512m", "-XX:+UseSerialGC", "-cp"]).arg(self.jars.join("*"));
         java.arg(flag("-XX:SharedClassListFile=", &self.class_list()));
-        java.arg(flag("-XX:SharedArchiveFile=", &partial)).stdout(log);
-        if java.output().is_ok_and(|output| output.status.success()) {
-            let _ = fs::rename(partial, &self.archive);
-        }
+        java.arg(flag("-XX:SharedArchiveFile=", &partial));
+        let Ok(output) = java.output() else { return };
+        let _ = match output.status.code() {
+            Some(0) => fs::rename(partial, &self.archive),
+            Some(1) => fs::write(failed, [output.stdout, output.stderr].concat()),
+            _ => fs::remove_file(partial),
+        };
     }
 
     /// Compiles a program of the `java` folder unless it is cached, and returns the folder of its classes.
