@@ -1,9 +1,9 @@
-//! ZooKeeper and brokers in memory, and a clock that stands: a whole group in one thread, for tests. Only with the
-//! feature `testkit`.
+//! In-memory ZooKeeper and brokers and a paused clock, which let a test run a whole group on one thread. Requires the
+//! `testkit` feature.
 //!
 //! The fakes pass the same conformance tests as the real servers (`tests/support/conformance`).
-//! What they are told to do (lose a connection, expire a session, move a leader) they do at once; how long answers take
-//! is the test's to say ([`Pace`]).
+//! Injected faults, such as a lost connection, an expired session or a leader change, take effect immediately. A
+//! [`Pace`] adds network latency.
 
 pub mod clock;
 
@@ -23,17 +23,17 @@ pub use zookeeper::{MemoryConnector, MemoryZooKeeper, Znode};
 use crate::actors::broker_fetcher::FetchSettings;
 use crate::clients::broker_connection::ConnectOptions;
 
-/// How long the next request or answer is under way. Asked once for each; zero at first.
+/// Returns the latency of the next request or response, and is called once for each. The default latency is zero.
 pub type Pace = Arc<dyn Fn() -> Duration + Send + Sync>;
 
-/// How fetching is done by the defaults of all properties, with brokers dialled as given.
+/// Returns the fetch settings of the default configuration, with the given connection options.
 pub fn fetch_settings(connect: ConnectOptions) -> FetchSettings {
     let config = ConsumerConfig::builder().zookeeper_connect("memory").group_id("g").build();
-    let config = config.expect("what is required is set, and the defaults are in their bounds");
+    let config = config.expect("this fixed configuration is valid");
     FetchSettings { connect, ..FetchSettings::from(&config) }
 }
 
-/// Waits out a delay, if it is one.
+/// Sleeps until `at`, without yielding if that time has passed.
 async fn pause_until(at: tokio::time::Instant) {
     if at > tokio::time::Instant::now() {
         tokio::time::sleep_until(at).await;
