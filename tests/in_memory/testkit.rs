@@ -210,7 +210,9 @@ fn a_failed_record_is_retried_and_blocks_later_ones() {
 }
 
 async fn start_with(cluster: &TestCluster, books: &Books, policy: FailurePolicy) -> ConsumerHandle {
-    let (config, books) = (cluster.config("billing").build().unwrap(), books.clone());
+    // fewer empty fetches make long simulated waits cheaper
+    let config = cluster.config("billing").property("fetch.wait.max.ms", "1000").build().unwrap();
+    let books = books.clone();
     let orders = Subscription::topic("orders").on_failure(policy).handle(move || Orders(books.clone()));
     cluster.builder(config).subscription(orders).start().await.unwrap()
 }

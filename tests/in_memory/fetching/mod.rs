@@ -122,14 +122,24 @@ fn the_first_record_arrives_promptly_from_old_and_new_brokers() {
 
 #[test]
 fn idle_partitions_cost_few_bytes_and_still_deliver() {
-    run_with(Generation::Latest, 1_000, async |cluster| {
+    check_idle_partitions(100);
+}
+
+#[test]
+#[ignore = "long run"]
+fn a_thousand_idle_partitions_cost_few_bytes() {
+    check_idle_partitions(1_000);
+}
+
+fn check_idle_partitions(count: usize) {
+    run_with(Generation::Latest, count, async |cluster| {
         let (handle, mut stream) = pull(cluster, &[]).await;
         sleep(secs(5)).await;
         let fetches = requests(cluster, ApiKey::Fetch);
         sleep(secs(10)).await;
         let idle = fetches.unread();
         assert!(idle.len() > 50 && idle.iter().all(|(_, it)| it.bytes < 80), "{:?}", idle.last());
-        for (partition, offset) in [(3, 0), (997, 0), (3, 1)] {
+        for (partition, offset) in [(3, 0), (count as i32 - 3, 0), (3, 1)] {
             produce_to(cluster, partition, &["a"]);
             let record = next_record(&mut stream).await;
             assert_eq!((record.partition(), record.offset()), (partition, offset));
@@ -142,7 +152,7 @@ fn idle_partitions_cost_few_bytes_and_still_deliver() {
         cluster.brokers().append(&orders(5), &["a"]);
         next(&mut stream).await;
         let sizes: Vec<_> = fetches.unread().iter().map(|(_, it)| it.bytes).filter(|it| *it > 200).collect();
-        assert!(sizes.len() == 1 && sizes[0] > 28_000, "{sizes:?}");
+        assert!(sizes.len() == 1 && sizes[0] > 28 * count, "{sizes:?}");
         assert!(status(&handle).await.waiting.is_empty());
         handle.shutdown().await;
     });

@@ -278,7 +278,7 @@ fn drawn(of: impl Hash) -> u64 {
 }
 
 /// Random ends, failures and panics, while a second member comes and goes and sessions expire.
-fn in_trouble(seed: u64, limit: InFlight) {
+fn check_random_faults(seed: u64, limit: InFlight) {
     const RECORDS: usize = 1_000;
     run(async |cluster| {
         cluster.create_topic("orders", 3);
@@ -338,8 +338,13 @@ fn in_trouble(seed: u64, limit: InFlight) {
 
 #[test]
 fn random_faults_lose_no_record_and_commit_none_early() {
-    for seed in 0..3 {
-        in_trouble(seed, InFlight::window(16));
-        in_trouble(seed, InFlight::by_key(16));
+    limits(16).into_iter().for_each(|limit| check_random_faults(0, limit));
+}
+
+#[test]
+#[ignore = "long run"]
+fn random_faults_with_more_seeds() {
+    for seed in 1..3 {
+        limits(16).into_iter().for_each(|limit| check_random_faults(seed, limit));
     }
 }
