@@ -16,5 +16,5 @@ async fn brokers_conform() {
 }
 
 async fn offset_storage_conforms(version: KafkaVersion) {
-    offsets::conform(&Brokers::Real(&Cluster::start(version, 2).unwrap())).await;
+    offsets::conform(&Brokers::Real(&two_brokers(version).start().unwrap())).await;
 }

@@ -114,7 +114,7 @@ async fn insist(writer: &Addr<DeadLetterWriter>, topic: &str, letter: &DeadLette
 
 /// `failover` loses a leader. `strict` loses one of two required replicas, which `acks=1` would not notice.
 async fn dead_letters_survive_a_killed_broker(version: KafkaVersion) {
-    let cluster = Cluster::start(version, 2).unwrap();
+    let cluster = two_brokers(version).start().unwrap();
     cluster.create_topic("failover", 2, 2).unwrap();
     cluster.create_topic_with("strict", 1, 2, &[("min.insync.replicas", "2")]).unwrap();
     let [failover, strict] =

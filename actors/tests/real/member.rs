@@ -22,7 +22,7 @@ async fn read(stream: &mut KafkaStream, offsets: Range<i64>) -> Result {
 
 #[actix::test]
 async fn a_member_skips_nothing_when_its_group_is_wiped_and_leaves_a_deposed_leader() -> Result {
-    let cluster = Cluster::start(KafkaVersion::V1_1_1, 2)?;
+    let cluster = two_brokers(KafkaVersion::V1_1_1).start()?;
     cluster.create_topic("t", 2, 2)?;
     let zookeeper = ZooKeeper::connect(&cluster.zookeeper_connect(), PATIENCE, |_| {}).await?;
     let children = async |path: &str| zookeeper.get_children(path, false).await.map(|it| it.len());
