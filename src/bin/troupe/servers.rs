@@ -71,7 +71,7 @@ impl Servers {
         let zookeeper = ZooKeeperAdmin::connect(self.connect_string()?, settings.zookeeper_timeout).await?;
         if self.bootstrap_server.is_none() && zookeeper.knows_brokers().await == Ok(false) {
             WARNED.call_once(|| {
-                say!("warning: no brokers are registered at this ZooKeeper path. {CHROOT_HINT}")
+                say!("warning: no brokers are registered at this ZooKeeper path. {CHROOT_HINT}");
             });
         }
         Ok(zookeeper)

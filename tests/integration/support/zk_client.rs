@@ -48,7 +48,7 @@ impl ZkClient {
         }
         match create(&path, data, mode) {
             Err(ZkError::NodeExists) => {
-                _ = self.client.set_data(&path, data.into(), None).wait().expect(&path)
+                _ = self.client.set_data(&path, data.into(), None).wait().expect(&path);
             }
             created => _ = created.expect(&path),
         }

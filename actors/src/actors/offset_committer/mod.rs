@@ -189,7 +189,7 @@ pub(crate) struct CommitterSetup {
     pub(crate) guard: ExitGuard,
 }
 
-/// The actor that reads and commits offsets. See the [module documentation](self).
+/// The actor that reads and commits offsets.
 pub struct OffsetCommitter {
     parts: CommitterSetup,
     queue: Arc<CommitQueue>,
