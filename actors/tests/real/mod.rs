@@ -26,29 +26,20 @@ use std::sync::OnceLock;
 
 use crate::support::*;
 
-/// Sample records have old timestamps, so the default retention would delete them 30 s after a broker starts.
-const RETENTION_HOURS: &str = "876000";
-
 /// Like [`Cluster::shared`], but with topic auto-creation, so that tests can show that we never trigger it.
 fn shared(version: KafkaVersion) -> &'static Cluster {
     static ALL: [OnceLock<Cluster>; KafkaVersion::ALL.len()] =
         [const { OnceLock::new() }; KafkaVersion::ALL.len()];
     // the conformance test needs a broker that is not the leader
     let cluster = Cluster::like_shared(version).brokers(if version == KafkaVersion::V3_9_1 { 2 } else { 1 });
-    let cluster = cluster
-        .broker_property("auto.create.topics.enable", "true")
-        .broker_property("log.retention.hours", RETENTION_HOURS);
+    let cluster = cluster.broker_property("auto.create.topics.enable", "true");
     ALL[version as usize]
         .get_or_init(|| cluster.broker_property("zookeeper.session.timeout.ms", "30000").start().unwrap())
 }
 
 /// Two brokers whose sessions outlast the stalls of a loaded machine, so that only the test moves leaders.
 fn two_brokers(version: KafkaVersion) -> troupe_cluster::ClusterBuilder {
-    Cluster::builder()
-        .kafka(version)
-        .brokers(2)
-        .broker_property("zookeeper.session.timeout.ms", "10000")
-        .broker_property("log.retention.hours", RETENTION_HOURS)
+    Cluster::builder().kafka(version).brokers(2).broker_property("zookeeper.session.timeout.ms", "10000")
 }
 
 /// Returns the connect string of a new, empty chroot in a shared ZooKeeper.

@@ -45,7 +45,6 @@ impl Generation {
         let cluster = Cluster::builder()
             .kafka(version)
             // the records are older than what a broker keeps
-            .broker_property("log.retention.hours", "1000000")
             .broker_property("log.cleaner.enable", "true")
             .broker_property("log.cleaner.backoff.ms", "100")
             .broker_property("log.cleaner.dedupe.buffer.size", "4000000")

@@ -139,7 +139,7 @@ impl Broker {
     }
 
     /// Ends it as `kill -9` does and waits until it is gone; fine if it is not running. Its node in ZooKeeper lives
-    /// on until the session expires (`zookeeper.session.timeout.ms`, here 3000).
+    /// on until the session expires (`zookeeper.session.timeout.ms`, here 6000).
     ///
     /// # Errors
     /// [`ClusterError::Io`] if its end cannot be waited for.

@@ -14,6 +14,8 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("transaction.state.log.num.partitions", "8"),
     ("transaction.state.log.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
+    // sample records have old timestamps
+    ("log.retention.hours", "1000000"),
     // the default takes 128 MiB of the small heap
     ("log.cleaner.dedupe.buffer.size", "8388608"),
     // 10 MiB for each index of each partition by default
@@ -21,11 +23,11 @@ const DEFAULTS: &[(&str, &str)] = &[
 ];
 const IN_ZOOKEEPER_MODE: &[(&str, &str)] = &[
     // a killed broker leaves ZooKeeper this soon
-    ("zookeeper.session.timeout.ms", "3000"),
+    ("zookeeper.session.timeout.ms", "6000"),
     ("zookeeper.connection.timeout.ms", "30000"),
 ];
 const IN_KRAFT_MODE: &[(&str, &str)] = &[
-    ("broker.session.timeout.ms", "3000"),
+    ("broker.session.timeout.ms", "6000"),
     ("broker.heartbeat.interval.ms", "500"),
     ("controller.listener.names", CONTROLLER),
 ];
