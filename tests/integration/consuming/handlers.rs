@@ -46,6 +46,10 @@ fn the_panic_of_any_actor_loses_nothing(version: KafkaVersion) {
                   stream-queue/crashed-1 offset-committer";
     for actor in actors.split(' ') {
         let restarts = || member.restarts(&actor.replace("fetchers", "fetcher/"));
+        // the backlog flows even before a restarted manager has started its fetcher
+        member.wait_for("a fetcher", |status| {
+            status.brokers.iter().any(|it| it.connected && it.partitions == 4)
+        });
         let before = restarts();
         member.crash(actor);
         until(actor, || restarts() > before);
