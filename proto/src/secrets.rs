@@ -5,6 +5,9 @@ use std::borrow::Cow;
 /// The placeholder for a secret.
 pub(crate) const HIDDEN: &str = "[hidden]";
 
+/// The end of the first and last line of a private key in PEM.
+pub(crate) const PRIVATE_KEY: &str = "PRIVATE KEY-----";
+
 /// Whether a property's value is a secret, by its name: passwords, JAAS configurations, keys and tokens.
 pub(crate) fn is_secret(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
@@ -19,6 +22,8 @@ pub(crate) fn is_secret(key: &str) -> bool {
         "digest",
         "auth.info",
         "user.info",
+        "key.pem",
+        "oauthbearer.config",
     ];
     let ends =
         ["keystore.key", "private.key", "api.key", "apikey", "api_key", "access.key", "accesskey", ".auth"];
@@ -29,15 +34,21 @@ pub(crate) fn is_secret(key: &str) -> bool {
 /// continuation. A `:` counts only next to a quote or a space, because it also occurs in `host:port`.
 pub(crate) fn sets_a_secret(text: &str) -> bool {
     let is_quote = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\\');
-    text.match_indices(['=', ':']).any(|(at, sign)| {
-        let (before, after) = (&text[..at], &text[at + 1..]);
-        let sets = sign == "=" || before.ends_with(is_quote) || after.starts_with(is_quote);
-        let before = before.trim_end_matches(is_quote);
-        let of_a_name = |c: char| c.is_alphanumeric() || matches!(c, '.' | '_' | '-');
-        let name = before.rsplit(|c: char| !of_a_name(c)).next().unwrap_or_default();
-        // Kafka's PlainLoginModule takes alice's password as `user_alice="..."`.
-        sets && (is_secret(name) || name.starts_with("user_"))
-    })
+    text.contains(PRIVATE_KEY)
+        || text.match_indices(['=', ':']).any(|(at, sign)| {
+            let (before, after) = (&text[..at], &text[at + 1..]);
+            let sets = sign == "=" || before.ends_with(is_quote) || after.starts_with(is_quote);
+            let before = before.trim_end_matches(is_quote);
+            let of_a_name = |c: char| c.is_alphanumeric() || matches!(c, '.' | '_' | '-');
+            let name = before.rsplit(|c: char| !of_a_name(c)).next().unwrap_or_default();
+            // Kafka's PlainLoginModule takes alice's password as `user_alice="..."`.
+            sets && (is_secret(name) || name.starts_with("user_"))
+        })
+}
+
+/// Returns `text`, or the placeholder if it [assigns a secret](sets_a_secret).
+pub(crate) fn without_secret(text: &str) -> &str {
+    if sets_a_secret(text) { HIDDEN } else { text }
 }
 
 /// Returns the error `why`, or a redacted error if `value` [assigns a secret](sets_a_secret).

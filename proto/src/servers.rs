@@ -35,7 +35,9 @@ pub enum ServerError {
     #[error("{1:?} is not a port (1 to 65535) in {0:?}")]
     Port(String, String),
     /// A listener prefix other than `PLAINTEXT://`, which may stand for TLS or SASL.
-    #[error("{0:?} has an unsupported prefix: write the host:port of a PLAINTEXT listener")]
+    #[error(
+        "{0:?} has an unsupported prefix: write host:port, and set security.protocol unless it is PLAINTEXT"
+    )]
     Listener(String),
 }
 
@@ -167,7 +169,7 @@ mod tests {
             ("zk:2181/kafka", "\"2181/kafka\" is not a port (1 to 65535) in \"zk:2181/kafka\""),
             (
                 "SSL://a:9093",
-                "\"SSL://a:9093\" has an unsupported prefix: write the host:port of a PLAINTEXT listener",
+                "\"SSL://a:9093\" has an unsupported prefix: write host:port, and set security.protocol unless it is PLAINTEXT",
             ),
         ] {
             assert_eq!(parsed(text), Err(why.to_owned()));

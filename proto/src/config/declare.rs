@@ -24,7 +24,10 @@ macro_rules! declare {
         pub struct ConsumerConfig { $(
             #[doc = describe!($key, $unit, $default, $about)]
             pub $field: $ty,
-        )+ }
+        )+
+            /// TLS, SASL and ZooKeeper credentials: see [`security_properties`](super::security_properties).
+            pub security: SecurityConfig,
+        }
 
         /// Builds a [`ConsumerConfig`] from typed values or properties. `build` reports any errors.
         #[derive(Clone, Debug, Default)]
@@ -32,6 +35,10 @@ macro_rules! declare {
             $( pub(super) $field: Option<$ty>, )+
             /// The value of `enable.auto.commit`.
             pub(super) java_auto_commit: Option<Result<bool, String>>,
+            pub(super) security: SecurityBuilder,
+            pub(super) providers: Providers,
+            /// Values that depend on the providers or the security protocol, which may be set later.
+            pub(super) deferred: BTreeMap<String, Secret>,
             pub(super) problems: Vec<ConfigError>,
             pub(super) notices: Vec<PropertyNotice>,
             pub(super) strict: bool,
@@ -41,6 +48,7 @@ macro_rules! declare {
             $(
                 #[doc = describe!($key, $unit, $default, $about)]
                 pub fn $field(mut self, value: impl TryInto<first!($($given,)? $ty), Error: Display>) -> Self {
+                    self.deferred.remove($key);
                     match given::<first!($($given,)? $ty), _>(value) {
                         Ok(value) => {
                             self.$field = Some(value.into());
@@ -52,7 +60,7 @@ macro_rules! declare {
             )+
 
             /// Fills in the defaults and checks each property by itself.
-            pub(super) fn resolve(self) -> (ConsumerConfig, Vec<ConfigError>) {
+            pub(super) fn resolve(self, security: SecurityConfig) -> (ConsumerConfig, Vec<ConfigError>) {
                 let mut problems = self.problems;
                 $(
                     let $field: $ty = match self.$field {
@@ -69,7 +77,7 @@ macro_rules! declare {
                         }
                     };
                 )+
-                (ConsumerConfig { $($field),+ }, problems)
+                (ConsumerConfig { $($field,)+ security }, problems)
             }
         }
 

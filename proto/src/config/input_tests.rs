@@ -15,21 +15,26 @@ fn warnings(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_request_for_tls_or_sasl_is_refused_in_any_spelling() {
+fn a_request_for_tls_or_sasl_never_ends_in_plain_text() {
     for text in [
-        "security.protocol=SSL",
         "\u{feff}security.protocol : sasl_ssl ",
+        "security.protocol=PLAINTEXT\nsecurity.protocol=SSL",
+        "consumer.security.protocol=SSL\nsecurity.protocol=SSL",
+        "bootstrap.servers=SSL://a:1,OUTSIDE://b:2\nsecurity.protocol=SSL",
+    ] {
+        assert!(read(text).unwrap().config.security.tls.is_some(), "{text}");
+    }
+    for text in [
+        "security.protocol=",
         "security.protocol=PLAINTEXTSASL",
         "security.protocol=${PROTOCOL}",
-        "security.protocol=PLAINTEXT\nsecurity.protocol=SSL",
         "KAFKA_SECURITY_PROTOCOL=SSL",
         "consumer.security.protocol=SSL",
         "securty.protocol=SASL_PLAINTEXT",
         "bootstrap.servers=a:1,SASL_SSL://b:2",
-        "zookeeper.ssl.client.enable=true",
-        "zookeeper.sasl.client=True",
+        "bootstrap.servers=SASL_SSL://b:2\nsecurity.protocol=SASL_PLAINTEXT",
     ] {
-        assert!(read(text).expect_err(text).contains("PLAINTEXT"), "{text}");
+        assert!(read(text).expect_err(text).contains("security.protocol"), "{text}");
     }
 }
 

@@ -7,7 +7,7 @@ use std::str::Chars;
 
 use super::ConfigError;
 use crate::input::{self, FileKind, HAS_NUL, InputError, excerpt};
-use crate::secrets::{HIDDEN, is_secret, without_credentials};
+use crate::secrets::{HIDDEN, PRIVATE_KEY, is_secret, without_credentials};
 
 const MAX_PROPERTIES: usize = 10_000;
 /// A file is refused if more lines than this, and more than half of its lines, do not look like properties.
@@ -25,7 +25,11 @@ pub fn decode(bytes: &[u8]) -> Result<String, InputError> {
     if stray.len() > MAX_STRAY_LINES.max(lines.len() / 2) || (!stray.is_empty() && stray.len() == lines.len())
     {
         let first = stray.iter().take(3).map(|(number, line)| {
-            let shown = if is_secret(line) { HIDDEN.into() } else { without_credentials(line) };
+            let shown = if is_secret(line) || text.contains(PRIVATE_KEY) {
+                HIDDEN.into()
+            } else {
+                without_credentials(line)
+            };
             format!("\n  line {number}: {:?}", excerpt(&shown, 160))
         });
         let first: String = first.collect();
@@ -54,9 +58,17 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
 
 /// Parses each property separately, and pairs it with the number of its first line.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, Result<(String, String), ConfigError>)> {
-    logical_lines(text).into_iter().map(|(line, content)| {
+    let mut in_private_key = false;
+    logical_lines(text).into_iter().map(move |(line, content)| {
         let syntax = |reason: &str| ConfigError::Syntax { line, reason: reason.to_owned() };
-        (line, pair(&content).map_err(syntax))
+        // The lines of a private key would otherwise be logged as unknown properties. Base64 has no dots.
+        let is_key_material = in_private_key && !content[..key_end(&content)].contains('.');
+        in_private_key = match content.rsplit_once(PRIVATE_KEY) {
+            Some((before, _)) => before.rfind("-----BEGIN") > before.rfind("-----END"),
+            None => is_key_material,
+        };
+        let broken = r"the line is part of a private key; end the line before it with `\`";
+        (line, if is_key_material { Err(broken) } else { pair(&content) }.map_err(syntax))
     })
 }
 

@@ -2,6 +2,10 @@
 //!
 //! One table (`table.rs`) declares each property's key, type, default, unit, validation and description. It generates
 //! [`ConsumerConfig`], its builder, the property parsers and the list that [`properties`] returns.
+//! [`SecurityConfig`] holds the settings for TLS, SASL and ZooKeeper authentication.
+//!
+//! A property's value may contain `${env:NAME}`, `${file:path:key}` or `${directory:path:file}`. Building the
+//! configuration reads those variables and files, unless `config.providers` is set and omits the provider.
 //!
 //! ```
 //! use std::time::Duration;
@@ -28,10 +32,12 @@ mod nearest;
 mod offset_reset;
 mod old_consumer;
 mod property;
+mod providers;
 mod security;
 mod table;
 
 pub use crate::servers::{BootstrapServers, ServerAddress, ServerError};
+pub use crate::zk::broker::SecurityProtocol;
 pub use choices::{AssignmentStrategy, InternalTopicsPeers, IsolationLevel, OffsetsStorage, RoundRobinPeers};
 pub use errors::{ConfigError, ConfigErrors, PropertyNotice};
 pub use file_check::{CheckedProperty, Treatment, check_file};
@@ -39,11 +45,18 @@ pub use iso_duration::parse as parse_duration;
 pub use nearest::nearest;
 pub use offset_reset::OffsetReset;
 pub use property::{Effect, Property, RENAMED, properties};
+pub use security::{
+    Credentials, KerberosConfig, OAuthConfig, OAuthToken, SaslConfig, ScramConfig, Secret, SecurityConfig,
+    Store, StoreSource, TlsConfig, TlsVersion, TokenCallback, TokenEndpoint, TokenSource, ZooKeeperSasl,
+    ZooKeeperSecurity, security_properties,
+};
 pub use table::{ConsumerConfig, ConsumerConfigBuilder};
 
 use crate::secrets;
 use crate::zk::topic_filter::{INTERNAL_BEFORE_0_11, INTERNAL_TOPICS};
 use property::{AUTO_COMMIT, JAVA_AUTO_COMMIT, PropertyValue};
+
+const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 
 /// A configuration parsed from properties, with its warnings.
 #[derive(Clone, Debug)]
@@ -51,7 +64,7 @@ use property::{AUTO_COMMIT, JAVA_AUTO_COMMIT, PropertyValue};
 pub struct Parsed {
     /// The valid configuration.
     pub config: ConsumerConfig,
-    /// Warnings to log: properties that have no effect, in the order given, then those given under a Java consumer's name.
+    /// Warnings to log: properties that have no effect, then those given under a Java consumer's name.
     pub report: Vec<PropertyNotice>,
 }
 
@@ -103,12 +116,23 @@ impl ConsumerConfigBuilder {
     }
 
     /// Sets one property from text, with white space around its value removed. An unknown key becomes a
-    /// notice. A setting that asks for TLS or SASL is an error.
+    /// notice. References such as `${env:NAME}` are resolved by [`build`](Self::build).
     pub fn property(mut self, key: &str, value: &str) -> Self {
+        let is_deferred = value.contains("${") || (key == BOOTSTRAP_SERVERS && value.contains("://"));
+        if is_deferred && (key == JAVA_AUTO_COMMIT || properties().any(|it| it.key == key)) {
+            self.deferred.insert(key.to_owned(), value.into());
+        } else {
+            self.deferred.remove(key);
+            self.set(key, value, |why| explained(value, why));
+        }
+        self
+    }
+
+    fn set(&mut self, key: &str, value: &str, explain: impl Fn(String) -> String) {
         match property::Known::of(key) {
             property::Known::Property(property) => {
-                let outcome = (property.set)(&mut self, value.trim());
-                self.record(key, outcome.map_err(|why| explained(value, why)));
+                let outcome = (property.set)(self, value.trim());
+                self.record(key, outcome.map_err(explain));
                 property.notice().into_iter().for_each(|notice| self.notice(notice));
             }
             property::Known::Renamed(key, successor) => {
@@ -116,17 +140,36 @@ impl ConsumerConfigBuilder {
             }
             property::Known::External => {}
             property::Known::JavaAutoCommit => {
-                self.java_auto_commit = Some(bool::parse(value.trim()).map_err(|why| explained(value, why)));
+                self.java_auto_commit = Some(bool::parse(value.trim()).map_err(explain));
             }
-            property::Known::SecuritySwitch => {
-                self.record(key, security::check(key, value.trim()).map_err(|why| explained(value, why)));
-            }
+            property::Known::Security => self.security.set(key, value),
+            property::Known::Provider => self.providers.set(key, value),
             property::Known::No => {
-                self.record(key, security::check(key, value.trim()));
-                self.notices.push(PropertyNotice::NotValid { key: key.to_owned() });
+                // the key may be a misspelled `security.protocol`
+                self.security.set(key, value);
+                self.notices.push(PropertyNotice::NotValid { key: secrets::without_secret(key).to_owned() });
             }
         }
-        self
+    }
+
+    /// Resolves and applies a deferred value.
+    fn set_deferred(&mut self, key: &str, given: &str, security: &SecurityConfig) {
+        let value = match self.providers.resolve(given) {
+            Ok(value) => value,
+            Err(why) => return self.record(key, Err(why)),
+        };
+        let explain = |why| match value == given.trim() {
+            true => explained(given, why),
+            // a provider's value may be a secret
+            false => explained(given, format!("{given:?} resolves to an invalid value")),
+        };
+        if key == BOOTSTRAP_SERVERS {
+            let outcome =
+                security.bootstrap_servers(&value).map(|servers| self.bootstrap_servers = Some(servers));
+            self.record(key, outcome.map_err(|why| explain(why.to_string())));
+        } else {
+            self.set(key, &value, explain);
+        }
     }
 
     /// Records whether a key's value is valid, replacing any earlier error for that key.
@@ -171,17 +214,33 @@ impl ConsumerConfigBuilder {
     }
 
     /// Builds the configuration like [`build`](Self::build), and also returns the warnings.
-    pub fn build_with_report(mut self) -> Result<Parsed, ConfigErrors> {
+    pub fn build_with_report(self) -> Result<Parsed, ConfigErrors> {
+        let (parsed, problems) = self.finish();
+        if problems.is_empty() { Ok(parsed) } else { Err(ConfigErrors(problems)) }
+    }
+
+    /// Returns the configuration, which is valid only if there are no errors.
+    fn finish(mut self) -> (Parsed, Vec<ConfigError>) {
+        let (security, unused) = self.security.build(&self.providers).unwrap_or_else(|errors| {
+            self.problems.extend(errors);
+            // a listener prefix cannot be judged without the protocol
+            self.deferred.remove(BOOTSTRAP_SERVERS);
+            Default::default()
+        });
+        for (key, value) in std::mem::take(&mut self.deferred) {
+            self.set_deferred(&key, value.expose(), &security);
+        }
+        self.notices.extend(unused);
         self.apply_java_auto_commit();
         let report = std::mem::take(&mut self.notices);
         let strict = self.strict;
-        let (config, mut problems) = self.resolve();
+        let (config, mut problems) = self.resolve(security);
         problems.extend(checks::across(&config));
         if strict {
             let ignored = report.iter().filter(|notice| !matches!(notice, PropertyNotice::Alias { .. }));
             problems.extend(ignored.cloned().map(ConfigError::NoEffect));
         }
-        if problems.is_empty() { Ok(Parsed { config, report }) } else { Err(ConfigErrors(problems)) }
+        (Parsed { config, report }, problems)
     }
 }
 

@@ -7,6 +7,7 @@ use super::errors::PropertyNotice;
 use super::nearest::nearest;
 use super::offset_reset::OffsetReset;
 use super::old_consumer::NEVER_ACTED_ON;
+use super::providers::Providers;
 use super::security;
 use super::table::{ConsumerConfigBuilder, TABLE};
 use crate::secrets::without_credentials;
@@ -54,7 +55,7 @@ impl Property {
 /// The `default` of a required property.
 pub(super) const REQUIRED: &str = "required";
 
-/// Every property, in the order of the documentation.
+/// Every property except the [`security_properties`](super::security_properties), in the order of the documentation.
 pub fn properties() -> impl Iterator<Item = &'static Property> {
     TABLE.iter()
 }
@@ -88,12 +89,7 @@ pub(super) fn advice(key: &str) -> Option<String> {
     if let Some((_, advice)) = NEVER_ACTED_ON.iter().find(|(never, _)| *never == key) {
         return Some((*advice).to_owned());
     }
-    if security::is_detail(key) {
-        return Some(
-            "Troupe has no TLS or SASL, so connections are unencrypted and unauthenticated".to_owned(),
-        );
-    }
-    let known = properties().map(|property| property.key).chain([JAVA_AUTO_COMMIT, security::PROTOCOL]);
+    let known = properties().map(|property| property.key).chain([JAVA_AUTO_COMMIT]).chain(security::names());
     nearest(key, known).map(|meant| format!("did you mean {meant}?"))
 }
 
@@ -104,8 +100,9 @@ pub(super) enum Known {
     /// A key that starts with `external`, which the old consumer leaves to the application.
     External,
     JavaAutoCommit,
-    /// Turns TLS or SASL on or off.
-    SecuritySwitch,
+    Security,
+    /// `config.providers` or one of its options.
+    Provider,
     No,
 }
 
@@ -118,7 +115,8 @@ impl Known {
             Some((old, successor)) => Self::Renamed(old, *successor),
             None if key.starts_with("external") => Self::External,
             None if key == JAVA_AUTO_COMMIT => Self::JavaAutoCommit,
-            None if security::is_switch(key) => Self::SecuritySwitch,
+            None if security::is_known(key) => Self::Security,
+            None if Providers::is_key(key) => Self::Provider,
             None => Self::No,
         }
     }

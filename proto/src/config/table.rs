@@ -1,5 +1,6 @@
 //! The table of properties: the one place where each is declared.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use super::declare::{declare, default, describe, first};
 use super::errors::{ConfigError, PropertyNotice};
 use super::offset_reset::OffsetReset;
 use super::property::{Effect, Property, PropertyValue, REQUIRED, given, parse_default};
+use super::providers::Providers;
+use super::security::{Secret, SecurityBuilder, SecurityConfig};
 use crate::servers::BootstrapServers;
 use crate::zk::connect_string::ConnectString;
 

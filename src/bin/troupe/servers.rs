@@ -1,14 +1,13 @@
 //! The connection flags that all commands share.
 
 use std::path::PathBuf;
-use std::sync::Once;
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use kafka_troupe::ConsumerConfig;
 use kafka_troupe::actors::broker_connection::ConnectOptions;
 use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
-use kafka_troupe::proto::config::{self, BootstrapServers, Parsed, ServerAddress};
-use kafka_troupe::proto::zk::broker::SecurityProtocol;
+use kafka_troupe::proto::config::{self, Parsed, SecurityConfig, ServerAddress};
 use kafka_troupe::proto::zk::connect_string::ConnectString;
 
 use crate::exit::Failure;
@@ -26,6 +25,9 @@ const CONNECTION_KEYS: [&str; 5] = [
     "zookeeper.session.timeout.ms",
 ];
 
+/// How many warnings about properties are printed.
+pub const MAX_WARNINGS: usize = 20;
+
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Servers {
     /// The ZooKeeper connect string: host:port,host:port/chroot
@@ -34,23 +36,31 @@ pub struct Servers {
     /// The Kafka brokers: host:port,host:port (default: those registered in ZooKeeper)
     #[arg(long, alias = "broker-list", value_name = "HOSTS")]
     pub bootstrap_server: Option<String>,
-    /// A properties file with connection settings: client.id, socket.timeout.ms, zookeeper.connection.timeout.ms
+    /// A properties file with connection settings, such as a Java client.properties: TLS, SASL, ZooKeeper
+    /// credentials, client.id, socket.timeout.ms, zookeeper.connection.timeout.ms
     #[arg(long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
+    /// The file is read only once. A pipe would be empty the second time, which would turn TLS and SASL off.
+    #[arg(skip)]
+    settings: Arc<OnceLock<Settings>>,
 }
 
 /// Connection settings from `--command-config` or the consumer's properties.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Settings {
-    /// `client.id`. Default: `troupe`.
-    pub client_id: String,
-    /// `socket.timeout.ms`. Default: 10 s.
-    pub socket_timeout: Duration,
+    /// Shared by all broker connections. By default, `client.id` is `troupe` and `socket.timeout.ms` is 10 s.
+    connect: ConnectOptions,
+    pub security: SecurityConfig,
     /// `zookeeper.connection.timeout.ms`, or else the session timeout. Default: 6 s.
     pub zookeeper_timeout: Duration,
 }
 
 impl Servers {
+    /// Takes the connection settings from `config` instead of `--command-config`.
+    pub fn configured(&self, config: &ConsumerConfig) -> Self {
+        Self { settings: Arc::new(Settings::from(config).into()), ..self.clone() }
+    }
+
     /// Requires `--zookeeper` or `--bootstrap-server`.
     pub fn require_one(&self) -> Result<(), Failure> {
         match (&self.zookeeper, &self.bootstrap_server) {
@@ -63,12 +73,11 @@ impl Servers {
 
     /// Connects to `--zookeeper`, and warns if the chroot seems to be missing.
     pub async fn zookeeper(&self) -> Result<ZooKeeperAdmin, Failure> {
-        self.zookeeper_with(&self.settings()?).await
-    }
-
-    async fn zookeeper_with(&self, settings: &Settings) -> Result<ZooKeeperAdmin, Failure> {
         static WARNED: Once = Once::new();
-        let zookeeper = ZooKeeperAdmin::connect(self.connect_string()?, settings.zookeeper_timeout).await?;
+        let Settings { zookeeper_timeout, security, .. } = self.settings()?;
+        let zookeeper =
+            ZooKeeperAdmin::connect_with(self.connect_string()?, zookeeper_timeout, &security.zookeeper)
+                .await?;
         if self.bootstrap_server.is_none() && zookeeper.knows_brokers().await == Ok(false) {
             WARNED.call_once(|| {
                 say!("warning: no brokers are registered at this ZooKeeper path. {CHROOT_HINT}");
@@ -79,17 +88,13 @@ impl Servers {
 
     /// Connects to `--bootstrap-server`, or else to the brokers registered in ZooKeeper.
     pub async fn kafka(&self) -> Result<KafkaAdmin, Failure> {
-        self.kafka_with(&self.settings()?).await
-    }
-
-    /// Like [`kafka`](Self::kafka), with `settings` instead of `--command-config`.
-    pub async fn kafka_with(&self, settings: &Settings) -> Result<KafkaAdmin, Failure> {
+        let settings = self.settings()?;
         if let Some(servers) = self.bootstrap()? {
             return Ok(KafkaAdmin::connect(servers, settings.connect_options()).await?);
         }
         self.require_one()?;
-        let zookeeper = self.zookeeper_with(settings).await?;
-        let kafka = brokers_of(&zookeeper, settings).await;
+        let zookeeper = self.zookeeper().await?;
+        let kafka = brokers_of(&zookeeper, &settings).await;
         zookeeper.close().await;
         kafka
     }
@@ -113,8 +118,8 @@ impl Servers {
     /// The brokers of `--bootstrap-server`, if it is given.
     pub fn bootstrap(&self) -> Result<Option<Vec<ServerAddress>>, Failure> {
         let Some(given) = self.bootstrap_server.as_deref() else { return Ok(None) };
-        let servers: BootstrapServers =
-            given.parse().map_err(|why| Failure::usage(format!("--bootstrap-server: {why}")))?;
+        let servers = self.settings()?.security.bootstrap_servers(given);
+        let servers = servers.map_err(|why| Failure::usage(format!("--bootstrap-server: {why}")))?;
         match servers.addresses() {
             [] => Err(Failure::usage("--bootstrap-server is empty: expected host:port,host:port")),
             servers => Ok(Some(servers.to_vec())),
@@ -123,6 +128,13 @@ impl Servers {
 
     /// Reads `--command-config`, and fills in the defaults.
     pub fn settings(&self) -> Result<Settings, Failure> {
+        match self.settings.get() {
+            Some(settings) => Ok(settings.clone()),
+            None => self.read_settings().map(|read| self.settings.get_or_init(|| read).clone()),
+        }
+    }
+
+    fn read_settings(&self) -> Result<Settings, Failure> {
         let Some(file) = &self.command_config else {
             return Ok(Settings::from(&consumer_config(&[])?.config));
         };
@@ -131,27 +143,31 @@ impl Servers {
         // the file may belong to a Java consumer, whose other settings Troupe need not support
         let parsed = consumer_config(&properties).or_else(|_| connection_config(&properties));
         let unusable = |why: Failure| Failure::usage(format!("--command-config {}: {why}", file.display()));
-        Ok(Settings::from(&parsed.map_err(unusable)?.config))
+        let Parsed { config, report, .. } = parsed.map_err(unusable)?;
+        let about_security =
+            report.iter().filter(|it| ["ssl.", "sasl."].iter().any(|part| it.key().contains(part)));
+        about_security.take(MAX_WARNINGS).for_each(|notice| say!("{notice}"));
+        Ok(Settings::from(&config))
     }
 }
 
 async fn brokers_of(zookeeper: &ZooKeeperAdmin, settings: &Settings) -> Result<KafkaAdmin, Failure> {
-    let (brokers, warnings) = zookeeper.brokers(SecurityProtocol::Plaintext).await?;
+    let (brokers, warnings) = zookeeper.brokers(settings.security.protocol()).await?;
     warnings.iter().for_each(|warning| say!("skipped: {warning}"));
     Ok(KafkaAdmin::from_brokers(brokers, settings.connect_options()))
 }
 
 impl Settings {
     pub fn connect_options(&self) -> ConnectOptions {
-        ConnectOptions::new(self.client_id.as_str(), self.socket_timeout)
+        self.connect.clone()
     }
 }
 
 impl From<&ConsumerConfig> for Settings {
     fn from(config: &ConsumerConfig) -> Self {
         Self {
-            client_id: config.client_id.clone(),
-            socket_timeout: config.socket_timeout,
+            connect: config.into(),
+            security: config.security.clone(),
             zookeeper_timeout: config.zookeeper_connection_timeout,
         }
     }
@@ -192,13 +208,14 @@ mod tests {
     }
 
     #[test]
-    fn a_request_for_tls_is_refused() {
+    fn the_file_is_read_once_and_decides_which_listener_prefix_is_valid() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let servers = Servers { command_config: Some(file.path().to_owned()), ..Servers::default() };
-        fs::write(file.path(), "security.protocol=plaintext\nclient.id=t\n").unwrap();
-        assert_eq!(servers.settings().unwrap().client_id, "t");
-        fs::write(file.path(), "security.protocol=SASL_SSL\n").unwrap();
-        let why = servers.settings().unwrap_err().to_string();
-        assert!(why.contains("`security.protocol`: \"SASL_SSL\" is not supported"), "{why}");
+        let plain = || Servers { bootstrap_server: Some("SSL://b:1".into()), ..Servers::default() };
+        assert!(plain().bootstrap().unwrap_err().to_string().contains("security.protocol"));
+        let servers = Servers { command_config: Some(file.path().to_owned()), ..plain() };
+        fs::write(file.path(), "security.protocol=ssl\nclient.id=t\n").unwrap();
+        assert_eq!(servers.clone().settings().unwrap().connect.client_id, "t");
+        fs::write(file.path(), "").unwrap();
+        assert_eq!(servers.bootstrap().unwrap().unwrap()[0].to_string(), "b:1");
     }
 }

@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_troupe_proto::config::{ConsumerConfig, ServerAddress};
+use kafka_troupe_proto::config::{ConsumerConfig, SecurityConfig, ServerAddress};
 use kafka_troupe_proto::kafka::api_versions::ApiVersions;
 use kafka_troupe_proto::kafka::frame::{self, ApiKey, Request, Response};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -71,12 +71,13 @@ pub struct ConnectOptions {
     served_by: Arc<Mutex<BTreeSet<String>>>,
     /// Connections to brokers of any other cluster are refused.
     pub(crate) cluster: ExpectedCluster,
+    pub(crate) security: Arc<SecurityConfig>,
 }
 
 /// Every broker connection of a consumer takes its settings from this conversion.
 impl From<&ConsumerConfig> for ConnectOptions {
     fn from(config: &ConsumerConfig) -> Self {
-        Self::new(&config.client_id, config.socket_timeout)
+        Self::new(&config.client_id, config.socket_timeout).with_security(&config.security)
     }
 }
 
@@ -90,7 +91,13 @@ impl ConnectOptions {
             old_brokers: OldBrokers::default(),
             served_by: Arc::default(),
             cluster: ExpectedCluster::default(),
+            security: Arc::default(),
         }
+    }
+
+    /// Applies the TLS and SASL settings of `security` to every connection.
+    pub fn with_security(self, security: &SecurityConfig) -> Self {
+        Self { security: Arc::new(security.clone()), ..self }
     }
 
     pub(crate) fn with_timeout(self, socket_timeout: Duration) -> Self {
@@ -127,6 +134,17 @@ impl BrokerConnection {
     /// # Errors
     /// Fails if the connection is refused or times out, or if the server is not a broker of the expected Kafka cluster.
     pub async fn connect(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
+        let refused = |why: String| {
+            let problem = std::io::Error::new(std::io::ErrorKind::InvalidInput, why).into();
+            ConnectionError::new(&ServerAddress::new(host, port).to_string(), problem)
+        };
+        options.security.check().map_err(|why| refused(why.to_string()))?;
+        if options.security.tls.is_some() {
+            return Err(refused("security.protocol asks for TLS, which this build does not support".into()));
+        }
+        if options.security.sasl.is_some() {
+            return Err(refused("security.protocol asks for SASL, which this build does not support".into()));
+        }
         Dialling { host, port, options }.connect().await?.verify_cluster().await
     }
 

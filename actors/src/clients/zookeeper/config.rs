@@ -1,6 +1,7 @@
 //! ZooKeeper connection settings.
 use std::time::Duration;
 
+use kafka_troupe_proto::config::ZooKeeperSecurity;
 use kafka_troupe_proto::zk::connect_string::ConnectString;
 
 use super::error::ZkError;
@@ -19,13 +20,21 @@ pub struct SessionConfig {
     pub connection_timeout: Duration,
     /// The time limit for one operation (6 s). A request that needs several operations gets three times as long.
     pub operation_timeout: Duration,
+    /// Credentials, ACLs and TLS.
+    pub security: ZooKeeperSecurity,
 }
 
 impl SessionConfig {
     /// Creates settings for `servers` with the old consumer's defaults.
     pub fn new(servers: ConnectString) -> Self {
         let six = Duration::from_secs(6);
-        Self { servers, session_timeout: six, connection_timeout: six, operation_timeout: six }
+        Self {
+            servers,
+            session_timeout: six,
+            connection_timeout: six,
+            operation_timeout: six,
+            security: ZooKeeperSecurity::default(),
+        }
     }
 
     pub(crate) fn check(&self) -> Result<(), ZkError> {

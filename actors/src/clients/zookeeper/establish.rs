@@ -19,6 +19,11 @@ pub(super) async fn establish(
     mut servers: Servers,
     events: EventSink,
 ) -> Result<Arc<dyn ZkClient>, ZkError> {
+    if spec.security != Default::default() {
+        return Err(ZkError::Config(
+            "this build does not support TLS or authentication for ZooKeeper".into(),
+        ));
+    }
     let deadline = Instant::now() + spec.connection_timeout;
     let refuse = |why| ZkError::Connect { connect: spec.servers.to_string(), why };
     let unresolved = servers.resolve(spec.connection_timeout).await.join("; ");

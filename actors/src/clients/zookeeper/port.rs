@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::config::ZooKeeperSecurity;
 use kafka_troupe_proto::zk::connect_string::ConnectString;
 
 use super::config::SessionConfig;
@@ -109,6 +110,8 @@ pub struct ConnectSpec {
     pub connection_timeout: Duration,
     /// The time limit for one operation.
     pub operation_timeout: Duration,
+    /// Credentials, ACLs and TLS.
+    pub security: ZooKeeperSecurity,
     /// The lease to cut back whenever the session timeout is renegotiated.
     pub(crate) lease: Option<Arc<Lease>>,
 }
@@ -122,6 +125,7 @@ impl ConnectSpec {
             session_timeout: config.session_timeout,
             connection_timeout: config.connection_timeout,
             operation_timeout: config.operation_timeout,
+            security: config.security.clone(),
             lease: None,
         }
     }

@@ -87,6 +87,7 @@ impl ConsumerSystem {
             session_timeout: config.zookeeper_session_timeout,
             connection_timeout: config.zookeeper_connection_timeout,
             operation_timeout: config.zookeeper_session_timeout,
+            security: config.security.zookeeper.clone(),
         };
         let (connector, holder) = (Arc::clone(&parts.ports.connector), Arc::clone(&parts.holder));
         parts.session.set(ZkSession::start(&parts.control, session, connector, holder, Some(guard)));

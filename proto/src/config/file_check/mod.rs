@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::java_properties;
 use super::old_consumer::OLD_KEYS;
 use super::property::{AUTO_COMMIT, Effect, JAVA_AUTO_COMMIT, Known, advice, properties};
-use super::{ConfigError, ConsumerConfig};
-use crate::secrets::{HIDDEN, is_secret, sets_a_secret, without_credentials};
+use super::{ConfigError, ConsumerConfig, PropertyNotice, security_properties};
+use crate::secrets::{HIDDEN, is_secret, without_credentials, without_secret};
 
 /// What Troupe does with a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -86,7 +86,10 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
             last.insert(key.as_str(), *line);
         });
     }
-    let problems = problems(text);
+    // Only the lines that can be parsed are validated, so that a syntax error does not hide other errors.
+    let pairs = lines.iter().flat_map(|(_, pair)| pair);
+    let (parsed, problems) =
+        pairs.fold(ConsumerConfig::builder(), |builder, (key, value)| builder.property(key, value)).finish();
     let checked = lines.iter().map(|(line, pair)| match pair {
         Err(error) => unreadable(*line, error),
         Ok((key, value)) => match last[key.as_str()] {
@@ -95,7 +98,7 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
                 let note = format!("{AUTO_COMMIT} in line {} takes precedence", last[AUTO_COMMIT]);
                 checked(*line, key, value, Treatment::Overridden, note)
             }
-            _ => property(*line, key, value, &problems),
+            _ => property(*line, key, value, &problems, &parsed.report),
         },
     });
     let missing = problems.iter().filter_map(|problem| match problem {
@@ -111,17 +114,17 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
     checked.chain(missing).collect()
 }
 
-/// Validates the lines that can be parsed, so that a syntax error does not hide other errors.
-fn problems(text: &str) -> Vec<ConfigError> {
-    let pairs = java_properties::lines(text).filter_map(|(_, pair)| pair.ok());
-    match ConsumerConfig::from_pairs(pairs) {
-        Ok(_) => Vec::new(),
-        Err(errors) => errors.problems().to_vec(),
-    }
-}
-
-fn property(line: usize, key: &str, value: &str, problems: &[ConfigError]) -> CheckedProperty {
-    let (treatment, note) = treated(key);
+fn property(
+    line: usize,
+    key: &str,
+    value: &str,
+    problems: &[ConfigError],
+    notices: &[PropertyNotice],
+) -> CheckedProperty {
+    let (treatment, note) = match notices.iter().find(|notice| notice.key() == key) {
+        Some(PropertyNotice::NotActedOn { about, .. }) => (Treatment::NotNeeded, (*about).to_owned()),
+        _ => treated(key),
+    };
     let refused: Vec<&str> = problems
         .iter()
         .filter_map(|problem| match problem {
@@ -153,7 +156,9 @@ fn treated(key: &str) -> (Treatment, String) {
         Known::JavaAutoCommit => {
             (Treatment::New, format!("applied as {AUTO_COMMIT}; the old consumer ignores it"))
         }
-        Known::SecuritySwitch => (Treatment::New, "connections use neither TLS nor SASL".to_owned()),
+        Known::Security | Known::Provider => {
+            (Treatment::New, "not a property of the old consumer".to_owned())
+        }
         Known::No => (Treatment::Unknown, unknown(key)),
     }
 }
@@ -186,14 +191,15 @@ fn absent(key: &str, treatment: Treatment, note: &str) -> CheckedProperty {
 }
 
 fn checked(line: usize, key: &str, value: &str, treatment: Treatment, note: String) -> CheckedProperty {
-    let known = properties().find(|property| property.key == key && property.effect == Effect::Full);
+    let known = properties()
+        .chain(security_properties())
+        .find(|property| property.key == key && property.effect == Effect::Full);
     let old = OLD_KEYS.iter().find(|old| old.key == key);
     let value =
         if is_secret(key) { HIDDEN.to_owned() } else { without_credentials(value.trim()).into_owned() };
-    let key = if sets_a_secret(key) { HIDDEN } else { key };
     CheckedProperty {
         line: Some(line),
-        key: key.to_owned(),
+        key: without_secret(key).to_owned(),
         value: Some(value),
         treatment,
         note,

@@ -157,8 +157,11 @@ async fn removed_by(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<(
 }
 
 async fn connect(config: &ConsumerConfig) -> Result<ZooKeeperAdmin, Failure> {
-    let connect =
-        ZooKeeperAdmin::connect(config.zookeeper_connect.clone(), config.zookeeper_connection_timeout);
+    let connect = ZooKeeperAdmin::connect_with(
+        config.zookeeper_connect.clone(),
+        config.zookeeper_connection_timeout,
+        &config.security.zookeeper,
+    );
     Ok(connect.await?)
 }
 

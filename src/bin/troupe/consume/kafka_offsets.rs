@@ -8,7 +8,6 @@ use kafka_troupe::actors::broker_connection::ConnectOptions;
 use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe::proto::config::OffsetsStorage;
 use kafka_troupe::proto::kafka::offsets_topic::OFFSETS_TOPIC;
-use kafka_troupe::proto::zk::broker::SecurityProtocol;
 
 use crate::exit::Failure;
 
@@ -29,9 +28,10 @@ impl<'a> KafkaOffsets<'a> {
         if config.offsets_storage != OffsetsStorage::Kafka {
             return Ok(None);
         }
-        let options = ConnectOptions::new(&config.client_id, config.offsets_channel_socket_timeout);
+        let mut options = ConnectOptions::from(config);
+        options.socket_timeout = config.offsets_channel_socket_timeout;
         let brokers = match config.bootstrap_servers.addresses() {
-            [] => KafkaAdmin::from_brokers(zookeeper.brokers(SecurityProtocol::Plaintext).await?.0, options),
+            [] => KafkaAdmin::from_brokers(zookeeper.brokers(config.security.protocol()).await?.0, options),
             servers => KafkaAdmin::connect(servers.to_vec(), options).await?,
         };
         Ok(Some(Self { brokers: brokers.with_timeout(PATIENCE), config }))

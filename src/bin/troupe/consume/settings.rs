@@ -7,11 +7,10 @@ use super::args::Args;
 use super::formatter::{self, Properties};
 use crate::exit::Failure;
 use crate::input_file;
-use crate::servers::consumer_config;
+use crate::servers::{MAX_WARNINGS, consumer_config};
 
 const RESET: &str = "auto.offset.reset";
-/// How many warnings about properties are printed.
-const MAX_WARNINGS: usize = 20;
+const ASSIGNOR: &str = "partition.assignment.strategy";
 
 /// Properties in order of increasing precedence.
 pub struct Settings(Properties);
@@ -96,11 +95,19 @@ impl Settings {
         Ok(print_warnings(parsed))
     }
 
+    /// Like [`config_without_group`](Self::config_without_group), but ignores the servers and prints no warnings.
+    pub fn config_without_servers(&self) -> Result<ConsumerConfig, Failure> {
+        let mut properties = self.0.clone();
+        properties
+            .retain(|(key, _)| !["zookeeper.connect", "bootstrap.servers", ASSIGNOR].contains(&key.as_str()));
+        Ok(consumer_config(&properties)?.config)
+    }
+
     /// Like [`config`](Self::config), for reading without a group.
     pub fn config_without_group(&self) -> Result<ConsumerConfig, Failure> {
         // nothing is assigned, so the file of a Java consumer may name any assignor
         let mut properties = self.0.clone();
-        properties.retain(|(key, _)| key != "partition.assignment.strategy");
+        properties.retain(|(key, _)| key != ASSIGNOR);
         consumer_config(&properties).map(print_warnings)
     }
 }

@@ -60,8 +60,7 @@ pub async fn run(
     mut ends: Ends,
 ) -> Outcome {
     refuse_groups(args, settings)?;
-    let servers = servers(args, settings)?;
-    let config = settings.config_without_group()?;
+    let (servers, config) = servers(args, settings)?;
     let printing = printing.with_default_timeout(config.consumer_timeout);
     let options = options(args, settings, &config);
     let opened = tokio::select! {
@@ -98,17 +97,18 @@ fn refuse_groups(args: &Args, settings: &Settings) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The servers from flags or properties. Flags are validated first, so that an error names the flag.
-fn servers(args: &Args, settings: &Settings) -> Result<Servers, Failure> {
-    let mut servers = args.servers.clone();
+/// The servers and the configuration. Flags are validated first, so that an error names the flag.
+fn servers(args: &Args, settings: &Settings) -> Result<(Servers, ConsumerConfig), Failure> {
+    let mut servers = args.servers.configured(&settings.config_without_servers()?);
     servers.bootstrap()?;
     if servers.zookeeper.is_some() {
         servers.connect_string()?;
     }
-    let or = |flag: Option<String>, key: &str| flag.or_else(|| settings.get(key).map(str::to_owned));
-    servers.zookeeper = or(servers.zookeeper, "zookeeper.connect");
-    servers.bootstrap_server = or(servers.bootstrap_server, "bootstrap.servers");
-    Ok(servers)
+    let config = settings.config_without_group()?;
+    servers.zookeeper = settings.get("zookeeper.connect").map(|_| config.zookeeper_connect.to_string());
+    servers.bootstrap_server =
+        settings.get("bootstrap.servers").map(|_| config.bootstrap_servers.to_string());
+    Ok((servers, config))
 }
 
 fn options(args: &Args, settings: &Settings, config: &ConsumerConfig) -> PartitionReadOptions {
@@ -138,7 +138,7 @@ async fn open(
     config: &ConsumerConfig,
     options: PartitionReadOptions,
 ) -> Result<Partitions, Failure> {
-    let admin = servers.kafka_with(&config.into()).await?;
+    let admin = servers.kafka().await?;
     let (partitions, single) = match (&args.topics.topic, args.simple.partition) {
         (Some(topic), Some(partition)) => {
             let place = args.simple.offset.unwrap_or(Place(StartAt::Earliest));

@@ -145,18 +145,36 @@ fn reset_as_in_file(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
     let [to, file, topic] = &words[..] else { return Ok(words) };
     let file = Path::new(file);
     let properties = input_file::properties(file)?;
-    // a reset does not use the consumer's own settings, but another key may ask for TLS or SASL
+    // a reset does not use the consumer's own settings, but needs the security settings and resolved references
     let mut others = properties.clone();
-    others.retain(|(key, _)| config::properties().all(|known| known.key != key));
-    consumer_config(&others).map_err(|why| Failure::usage(format!("{}: {why}", file.display())))?;
+    others.retain(|(key, value)| {
+        value.contains("${") && ["zookeeper.connect", "group.id"].contains(&key.as_str())
+            || config::properties().all(|known| known.key != key)
+    });
+    let config =
+        consumer_config(&others).map_err(|why| Failure::usage(format!("{}: {why}", file.display())))?.config;
     let mut reset =
         vec![format!("--to-{}", text(to)).into(), "--topic".into(), topic.clone(), "--execute".into()];
-    for (key, flag) in [("zookeeper.connect", "zookeeper"), ("group.id", "group")] {
+    for (key, flag, resolved) in [
+        ("zookeeper.connect", "zookeeper", config.zookeeper_connect.to_string()),
+        ("group.id", "group", config.group_id),
+    ] {
         let (_, value) = properties
             .iter()
             .find(|(found, _)| found == key)
             .ok_or_else(|| Failure::usage(format!("{}: {key} is missing", file.display())))?;
-        reset.push(format!("--{flag}={}", value.trim()).into());
+        reset
+            .push(format!("--{flag}={}", if value.contains("${") { &resolved } else { value.trim() }).into());
+    }
+    if config.security != config::SecurityConfig::default() {
+        // a pipe cannot be read again
+        if !file.is_file() {
+            return Err(Failure::usage(format!(
+                "{}: security settings must be in a regular file",
+                file.display()
+            )));
+        }
+        reset.extend(["--command-config".into(), file.into()]);
     }
     Ok(reset)
 }

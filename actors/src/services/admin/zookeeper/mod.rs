@@ -9,6 +9,7 @@ mod viewing;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::config::ZooKeeperSecurity;
 use kafka_troupe_proto::zk::broker::{BrokerRegistration, SecurityProtocol};
 use kafka_troupe_proto::zk::connect_string::ConnectString;
 use kafka_troupe_proto::zk::paths::{self, GroupPaths};
@@ -44,6 +45,19 @@ impl ZooKeeperAdmin {
         Self::over(&ZooKeeperAsync, servers, timeout).await
     }
 
+    /// Connects like [`connect`](Self::connect), with credentials or TLS.
+    ///
+    /// # Errors
+    /// As [`connect`](Self::connect), or the ensemble rejects the credentials.
+    pub async fn connect_with(
+        servers: ConnectString,
+        timeout: Duration,
+        security: &ZooKeeperSecurity,
+    ) -> Result<Self, AdminError> {
+        let config = SessionConfig { security: security.clone(), ..SessionConfig::new(servers) };
+        Self::open(&ZooKeeperAsync, config, timeout).await
+    }
+
     /// Connects through a custom connector, such as the in-memory ZooKeeper of the `testkit` feature.
     ///
     /// # Errors
@@ -53,7 +67,14 @@ impl ZooKeeperAdmin {
         servers: ConnectString,
         timeout: Duration,
     ) -> Result<Self, AdminError> {
-        let mut config = SessionConfig::new(servers);
+        Self::open(connector, SessionConfig::new(servers), timeout).await
+    }
+
+    async fn open(
+        connector: &dyn ZkConnector,
+        mut config: SessionConfig,
+        timeout: Duration,
+    ) -> Result<Self, AdminError> {
         (config.connection_timeout, config.operation_timeout) = (timeout, timeout);
         let spec = ConnectSpec::new(SessionEpoch(1), &config);
         let client = connector.connect(spec, Arc::new(|_| {})).await?;

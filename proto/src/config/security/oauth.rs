@@ -1,0 +1,194 @@
+//! Settings of SASL/OAUTHBEARER.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use super::{Secret, TlsConfig};
+use crate::config::ConfigError;
+use crate::secrets::sets_a_secret;
+
+pub(super) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+
+/// The settings of `OAUTHBEARER`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OAuthConfig {
+    /// Where tokens come from.
+    pub source: TokenSource,
+    /// The SASL extensions that are sent with each token (KIP-342).
+    pub extensions: BTreeMap<String, String>,
+}
+
+impl OAuthConfig {
+    /// Obtains tokens from `callback`, which is called again before a token expires. The callback must not block.
+    pub fn callback<F>(callback: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<OAuthToken, Box<dyn Error + Send + Sync>>> + Send + 'static,
+    {
+        let callback = TokenCallback(AssertUnwindSafe(Arc::new(move || Box::pin(callback()))));
+        Self { source: TokenSource::Callback(callback), extensions: BTreeMap::new() }
+    }
+
+    /// Obtains tokens from an endpoint, with the client credentials grant.
+    pub fn endpoint(endpoint: TokenEndpoint) -> Self {
+        Self { source: TokenSource::Endpoint(Box::new(endpoint)), extensions: BTreeMap::new() }
+    }
+
+    /// Adds a SASL extension, such as `logicalCluster`.
+    pub fn extension(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.extensions.insert(name.into(), value.into());
+        self
+    }
+
+    pub(super) fn check(&self) -> Result<(), ConfigError> {
+        // RFC 7628, section 3.1
+        let is_name =
+            |name: &str| !matches!(name, "" | "auth") && name.chars().all(|c| c.is_ascii_alphabetic());
+        let is_value = |text: &str| {
+            !text.is_empty() && text.chars().all(|c| matches!(c, ' '..='~' | '\t' | '\r' | '\n'))
+        };
+        if !self.extensions.iter().all(|(name, value)| is_name(name) && is_value(value)) {
+            let why =
+                "an extension needs a name of letters, other than `auth`, and a value of printable ASCII";
+            return Err(ConfigError::invalid("sasl.oauthbearer.extensions", why));
+        }
+        let TokenSource::Endpoint(endpoint) = &self.source else { return Ok(()) };
+        let url = endpoint.url.to_ascii_lowercase();
+        let host = url
+            .strip_prefix("https://")
+            .or(url.strip_prefix("http://"))
+            .and_then(|rest| rest.split('/').next());
+        if host.is_none_or(|host| host.is_empty() || host.contains('@')) || sets_a_secret(&url) {
+            return Err(ConfigError::invalid(URL, "expected an https: or http: URL without credentials"));
+        }
+        Ok(())
+    }
+}
+
+/// Where OAuth tokens come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TokenSource {
+    /// A function of the application.
+    Callback(TokenCallback),
+    /// An HTTP or HTTPS token endpoint.
+    Endpoint(Box<TokenEndpoint>),
+    /// A file that contains a token, named by a `file:` URL in `sasl.oauthbearer.token.endpoint.url`.
+    File(PathBuf),
+    /// Unsigned tokens for development, as Kafka's default login handler creates them.
+    #[non_exhaustive]
+    Unsecured {
+        /// The claims as a JSON object, without `iat` and `exp`. Contains at least the principal.
+        claims: String,
+        /// The lifetime of each token.
+        lifetime: Duration,
+    },
+}
+
+/// An OAuth token endpoint and the client's credentials for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TokenEndpoint {
+    /// The `https:` or `http:` URL.
+    pub url: String,
+    /// The OAuth client id.
+    pub client_id: String,
+    /// The OAuth client secret.
+    pub client_secret: Secret,
+    /// The scope to request, if any.
+    pub scope: Option<String>,
+    /// Whether id and secret are URL-encoded in the `Authorization` header (`sasl.oauthbearer.header.urlencode`).
+    pub urlencode: bool,
+    /// The TLS settings for the endpoint, which are separate from those for brokers.
+    pub tls: TlsConfig,
+    /// `sasl.login.connect.timeout.ms`, if set.
+    pub connect_timeout: Option<Duration>,
+    /// `sasl.login.read.timeout.ms`, if set.
+    pub read_timeout: Option<Duration>,
+}
+
+impl TokenEndpoint {
+    /// Names an endpoint whose certificate the system trusts.
+    pub fn new(
+        url: impl Into<String>,
+        client_id: impl Into<String>,
+        client_secret: impl Into<Secret>,
+    ) -> Self {
+        Self {
+            url: url.into(),
+            client_id: client_id.into(),
+            client_secret: client_secret.into(),
+            scope: None,
+            urlencode: false,
+            tls: TlsConfig::default(),
+            connect_timeout: None,
+            read_timeout: None,
+        }
+    }
+
+    /// Sets the scope to request.
+    pub fn scope(self, scope: impl Into<String>) -> Self {
+        Self { scope: Some(scope.into()), ..self }
+    }
+
+    /// Sets the TLS settings for the endpoint.
+    pub fn tls(self, tls: TlsConfig) -> Self {
+        Self { tls, ..self }
+    }
+}
+
+/// A bearer token and its expiry time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OAuthToken {
+    /// The token as it is sent to brokers.
+    pub value: Secret,
+    /// When the token expires.
+    pub expires_at: SystemTime,
+}
+
+impl OAuthToken {
+    /// Creates a token that is valid until `expires_at`.
+    pub fn new(value: impl Into<Secret>, expires_at: SystemTime) -> Self {
+        Self { value: value.into(), expires_at }
+    }
+}
+
+type TokenFuture = Pin<Box<dyn Future<Output = Result<OAuthToken, Box<dyn Error + Send + Sync>>> + Send>>;
+
+/// The function given to [`OAuthConfig::callback`]. A callback equals only its own clones.
+// `AssertUnwindSafe` keeps `ConsumerConfig` unwind safe without a bound on the application's closure.
+pub struct TokenCallback(AssertUnwindSafe<Arc<dyn Fn() -> TokenFuture + Send + Sync>>);
+
+impl TokenCallback {
+    /// Asks the application for a token.
+    pub fn call(&self) -> TokenFuture {
+        (self.0.0)()
+    }
+}
+
+impl Clone for TokenCallback {
+    fn clone(&self) -> Self {
+        Self(AssertUnwindSafe(Arc::clone(&self.0)))
+    }
+}
+
+impl PartialEq for TokenCallback {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for TokenCallback {}
+
+impl fmt::Debug for TokenCallback {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TokenCallback").finish_non_exhaustive()
+    }
+}

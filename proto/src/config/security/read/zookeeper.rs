@@ -1,0 +1,62 @@
+//! Reads the security properties for ZooKeeper.
+
+use super::login::{Module, credentials};
+use super::{Read, Reader, tls};
+use crate::config::security::keys::{RESTRICTED_ZOOKEEPER_KERBEROS, ZOOKEEPER_SASL, ZOOKEEPER_TLS};
+use crate::config::{ConfigError, ZooKeeperSasl, ZooKeeperSecurity};
+
+impl Reader<'_> {
+    /// Fills in the parts of `config` that are off.
+    pub(super) fn zookeeper(&mut self, config: &mut ZooKeeperSecurity) -> Read<()> {
+        config.set_acl |= self.flag("zookeeper.set.acl")?.unwrap_or(false);
+        if config.digest.is_none() {
+            config.digest =
+                match (self.get("zookeeper.digest.username")?, self.get("zookeeper.digest.password")?) {
+                    (Some(only), None) | (None, Some(only)) => {
+                        return Err(
+                            only.invalid("set both zookeeper.digest.username and zookeeper.digest.password")
+                        );
+                    }
+                    (username, password) => credentials(username, password)?,
+                };
+        }
+        if self.flag(ZOOKEEPER_TLS)? == Some(true) && config.tls.is_none() {
+            config.tls = Some(self.tls(tls::ZOOKEEPER)?);
+        }
+        let wanted = self.flag(ZOOKEEPER_SASL)?;
+        if wanted != Some(false) && config.sasl.is_none() {
+            config.sasl = self.zookeeper_sasl()?;
+        }
+        if wanted == Some(true) && config.sasl.is_none() {
+            return Err(ConfigError::invalid(
+                ZOOKEEPER_SASL,
+                "there are no credentials; set zookeeper.sasl.jaas.config",
+            ));
+        }
+        Ok(())
+    }
+
+    fn zookeeper_sasl(&mut self) -> Read<Option<ZooKeeperSasl>> {
+        let section = self.get("zookeeper.sasl.clientconfig")?;
+        let entry =
+            self.entry("zookeeper.sasl.jaas.config", section.as_ref().map_or("Client", |it| &it.text))?;
+        match entry.module {
+            None => match section.filter(|section| section.text != "Client") {
+                Some(section) => {
+                    Err(section.invalid("java.security.auth.login.config names no file with this section"))
+                }
+                None => Ok(None),
+            },
+            Some(Module::Password) => match credentials(entry.get("username"), entry.get("password"))? {
+                Some(credentials) => Ok(Some(ZooKeeperSasl::DigestMd5(credentials))),
+                None => Err(entry.invalid("the entry for ZooKeeper needs the options username and password")),
+            },
+            Some(Module::Kerberos) => {
+                self.refuse(RESTRICTED_ZOOKEEPER_KERBEROS)?;
+                let service = self.text("zookeeper.sasl.client.username")?.unwrap_or("zookeeper".into());
+                Ok(Some(ZooKeeperSasl::Gssapi(entry.kerberos(service, None)?)))
+            }
+            Some(Module::OAuth) => Err(entry.invalid("ZooKeeper needs DigestLoginModule or Krb5LoginModule")),
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Security settings for ZooKeeper.
+
+use super::{Credentials, KerberosConfig, Secret, TlsConfig};
+use crate::config::ConfigError;
+
+/// Security settings for ZooKeeper. The default is an anonymous plain connection that creates open nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ZooKeeperSecurity {
+    /// The credentials for ZooKeeper's `digest` scheme, as in `addauth digest`.
+    pub digest: Option<Credentials>,
+    /// Whether only their creator's identity may change new nodes (`zookeeper.set.acl`). Everyone may read them.
+    pub set_acl: bool,
+    /// The TLS settings, if TLS is on.
+    pub tls: Option<TlsConfig>,
+    /// The SASL settings, if SASL is on.
+    pub sasl: Option<ZooKeeperSasl>,
+}
+
+impl ZooKeeperSecurity {
+    /// Authenticates with the `digest` scheme, which sends the password itself.
+    pub fn digest(self, username: impl Into<String>, password: impl Into<Secret>) -> Self {
+        Self { digest: Some(Credentials::new("ZooKeeperSecurity::digest", username, password)), ..self }
+    }
+
+    /// Lets only this client's identity change the nodes that it creates. All members then need that identity.
+    pub fn set_acl(self, set_acl: bool) -> Self {
+        Self { set_acl, ..self }
+    }
+
+    /// Connects over TLS. Needs the `zookeeper-secure` feature.
+    pub fn tls(self, tls: TlsConfig) -> Self {
+        Self { tls: Some(TlsConfig { prefix: "zookeeper.ssl.", ..tls }), ..self }
+    }
+
+    /// Authenticates with SASL. Needs the `zookeeper-secure` feature.
+    pub fn sasl(self, sasl: ZooKeeperSasl) -> Self {
+        Self { sasl: Some(sasl), ..self }
+    }
+
+    pub(super) fn check(&self) -> Result<(), ConfigError> {
+        if let Some(ZooKeeperSasl::DigestMd5(credentials)) = &self.sasl {
+            credentials.check()?;
+        }
+        let has_certificate = self.tls.as_ref().is_some_and(|tls| tls.keystore.is_some());
+        match &self.digest {
+            Some(digest) if digest.username.contains(':') => {
+                Err(ConfigError::invalid("zookeeper.digest.username", "the name must not contain a colon"))
+            }
+            Some(digest) => digest.check(),
+            None if self.set_acl && self.sasl.is_none() && !has_certificate => Err(ConfigError::invalid(
+                "zookeeper.set.acl",
+                "ACLs need an identity; set zookeeper.digest.username, zookeeper.sasl.jaas.config or zookeeper.ssl.keystore.location",
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The SASL mechanism and credentials for ZooKeeper.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ZooKeeperSasl {
+    /// `DIGEST-MD5`.
+    DigestMd5(Credentials),
+    /// `GSSAPI`, which also needs the `kerberos` feature.
+    Gssapi(KerberosConfig),
+}
+
+impl ZooKeeperSasl {
+    /// Authenticates with `DIGEST-MD5`.
+    pub fn digest_md5(username: impl Into<String>, password: impl Into<Secret>) -> Self {
+        Self::DigestMd5(Credentials::new("ZooKeeperSasl::digest_md5", username, password))
+    }
+}
