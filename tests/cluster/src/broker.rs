@@ -309,12 +309,17 @@ impl Broker {
             zookeeper: self.zookeeper_connect(),
             data: self.data().display().to_string(),
         };
-        let properties = [description.properties(), self.overrides.clone()].concat();
+        // overrides that start with a dash are flags of the JVM
+        let (flags, overrides): (Vec<_>, _) =
+            self.overrides.iter().cloned().partition(|(key, _)| key.starts_with('-'));
+        let properties = [description.properties(), overrides].concat();
         let properties = self.server.write_properties("server.properties", &properties)?;
         if version.is_kraft() && !self.data().join("meta.properties").exists() {
             self.format(version, &properties)?;
         }
-        let arguments = ["-Xmx512m".into(), OsString::from(BROKER), properties.into_os_string()];
+        let mut arguments: Vec<_> =
+            flags.iter().map(|(key, value)| format!("{key}={value}").into()).collect();
+        arguments.extend(["-Xmx512m".into(), OsString::from(BROKER), properties.into_os_string()]);
         self.server.start(&Jvm::new(version, BROKER)?, &arguments)
     }
 

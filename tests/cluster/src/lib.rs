@@ -75,6 +75,7 @@ mod proxy;
 mod running;
 mod samples;
 mod scratch;
+pub mod secure;
 mod segment;
 mod server;
 mod stored_offsets;

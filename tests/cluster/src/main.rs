@@ -10,7 +10,8 @@ use std::{
     process::ExitCode,
     time::Instant,
 };
-use troupe_cluster::{Client, Cluster, KafkaVersion, ProduceRecord, Running, cache_root};
+use troupe_cluster::secure::{Listener, SecureCluster};
+use troupe_cluster::{Client, Cluster, ClusterBuilder, KafkaVersion, ProduceRecord, Running, cache_root};
 
 /// Real ZooKeeper and Kafka servers on free ports of 127.0.0.1.
 #[derive(Parser)]
@@ -39,6 +40,9 @@ enum Command {
         /// Kafka's path in ZooKeeper, such as /kafka
         #[arg(long, default_value = "")]
         chroot: String,
+        /// Add TLS and SASL listeners and an authorizer, and print a client.properties for SASL_SSL
+        #[arg(long)]
+        secure: bool,
     },
     /// Create a topic, or add partitions to it
     Topic {
@@ -104,7 +108,7 @@ fn run(arguments: Arguments) -> Result {
     let state = arguments.state.unwrap_or_else(|| cache_root().join("running"));
     let order = |order: &str, server: &str| Ok(Running::find(&state)?.order(&format!("{order} {server}"))?);
     match arguments.command {
-        Command::Up { kafka, brokers, zookeepers, chroot } => {
+        Command::Up { kafka, brokers, zookeepers, chroot, secure } => {
             if Running::find(&state).is_ok() {
                 let state = state.display();
                 return Err(format!(
@@ -112,8 +116,18 @@ fn run(arguments: Arguments) -> Result {
                 )
                 .into());
             }
-            let cluster = Cluster::builder().kafka(kafka).brokers(brokers).zookeepers(zookeepers);
-            serving::serve(cluster.chroot(chroot).start()?, &state)
+            let sized =
+                |builder: ClusterBuilder| builder.brokers(brokers).zookeepers(zookeepers).chroot(chroot);
+            if !secure {
+                return serving::serve(Box::new(sized(Cluster::builder().kafka(kafka)).start()?), &state);
+            }
+            let cluster = SecureCluster::start(kafka, sized)?;
+            let (file, text) =
+                (cluster.folder().join("client.properties"), cluster.client_file(Listener::SaslSsl));
+            std::fs::write(&file, &text)?;
+            println!("client.file={}", file.display());
+            text.lines().for_each(|line| println!("    {line}"));
+            serving::serve(cluster, &state)
         }
         Command::Topic { name, partitions, replication } => {
             topic(&Running::find(&state)?.client()?, &name, partitions, replication)

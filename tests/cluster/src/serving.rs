@@ -5,6 +5,7 @@ use std::{
     fmt::Write as _,
     fs,
     io::{BufRead, BufReader, Write as _},
+    ops::Deref,
     os::unix::net::UnixListener,
     path::Path,
     time::Duration,
@@ -12,7 +13,7 @@ use std::{
 use troupe_cluster::{Broker, Cluster, ClusterError, ZooKeeper};
 
 /// Prints the endpoints and executes commands until `down`. The response is empty, or an error message.
-pub(crate) fn serve(cluster: Cluster, state: &Path) -> Result {
+pub(crate) fn serve(cluster: impl Deref<Target = Cluster>, state: &Path) -> Result {
     // the socket is in the cluster's folder, which is removed however this process exits
     let listener = UnixListener::bind(control(&cluster))?;
     if let Some(folder) = state.parent() {
