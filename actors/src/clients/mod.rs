@@ -2,4 +2,6 @@
 
 pub mod broker_connection;
 pub(crate) mod brokers;
+#[cfg(feature = "tls")]
+pub(crate) mod tls;
 pub(crate) mod zookeeper;

@@ -154,7 +154,7 @@ impl Servers {
 async fn brokers_of(zookeeper: &ZooKeeperAdmin, settings: &Settings) -> Result<KafkaAdmin, Failure> {
     let (brokers, warnings) = zookeeper.brokers(settings.security.protocol()).await?;
     warnings.iter().for_each(|warning| say!("skipped: {warning}"));
-    Ok(KafkaAdmin::from_brokers(brokers, settings.connect_options()))
+    Ok(KafkaAdmin::from_brokers(brokers, settings.connect_options()).verified().await?)
 }
 
 impl Settings {

@@ -13,6 +13,7 @@ use kafka_troupe_proto::zk::registration::Registration;
 use tokio::time::Instant;
 
 use super::cluster::ClusterCheck;
+use super::security::SecurityCheck;
 use super::starting::Start;
 use super::{RebalanceCoordinator, snapshot};
 use crate::actors::fetcher_manager::StopFetching;
@@ -66,9 +67,12 @@ impl RebalanceCoordinator {
         let record = Registration::new(self.parts.subscription.clone(), timestamp).to_json();
         let (znodes, id) = (self.znodes.clone(), self.parts.consumer_id.clone());
         let (source, cluster, session) = (self.source.clone(), ClusterCheck::new(&self.parts), self.session);
+        let security = SecurityCheck::new(&self.parts);
         let io = async move {
+            let reading = source.open(session).await;
+            security.run(&source, reading.is_ok()).await?;
             // brokers that do not answer yet are verified when the group is read
-            if let Ok(reading) = source.open(session).await {
+            if let Ok(reading) = reading {
                 cluster.verify(&reading, &[]).await?;
             }
             snapshot::check_peers(&znodes).await?;

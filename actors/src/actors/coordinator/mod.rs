@@ -24,13 +24,14 @@ mod rebalance_span;
 mod recovery;
 mod recreated;
 mod report;
+mod security;
 mod snapshot;
 mod starting;
 mod topics;
 mod znodes;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -129,6 +130,8 @@ pub(crate) struct CoordinatorParts {
     pub(crate) brokers: Arc<KnownBrokers>,
     /// How the member connects to brokers.
     pub(crate) connect: ConnectOptions,
+    /// The outcome of the security check, which runs once per member.
+    pub(crate) security_check: Arc<OnceLock<Result<(), String>>>,
     pub(crate) listener: Option<Arc<RebalanceListener>>,
     /// Reports a panic to the parent.
     pub(crate) guard: ExitGuard,

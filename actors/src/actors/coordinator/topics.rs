@@ -9,7 +9,7 @@ use futures_util::future::{join_all, try_join_all};
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::{Input, Phase, Reason};
 use kafka_troupe_proto::kafka::metadata::TopicId;
-use kafka_troupe_proto::zk::broker::{BrokerRegistration, SecurityProtocol};
+use kafka_troupe_proto::zk::broker::{BrokerError, BrokerRegistration, SecurityProtocol};
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 use kafka_troupe_proto::zk::{paths, topic};
 
@@ -51,21 +51,21 @@ pub(super) fn metadata_delay(config: &ConsumerConfig) -> Duration {
 /// The source of topics and brokers.
 #[derive(Clone)]
 pub(super) enum Source {
-    ZooKeeper(Znodes),
+    ZooKeeper(Znodes, SecurityProtocol),
     /// `bootstrap.servers` is set.
     Metadata(Znodes, Slot<TopicMetadata>),
 }
 
 /// One read of a [`Source`]. Reads from ZooKeeper set watches.
 pub(super) enum Reading {
-    ZooKeeper(Znodes),
+    ZooKeeper(Znodes, SecurityProtocol),
     Metadata(Znodes, SessionEpoch, Arc<Picture>, Slot<TopicMetadata>),
 }
 
 impl Source {
     pub(super) fn new(config: &ConsumerConfig, znodes: &Znodes, metadata: &Slot<TopicMetadata>) -> Self {
         match config.bootstrap_servers.is_empty() {
-            true => Self::ZooKeeper(znodes.clone()),
+            true => Self::ZooKeeper(znodes.clone(), config.security.protocol()),
             false => Self::Metadata(znodes.clone(), metadata.clone()),
         }
     }
@@ -73,7 +73,7 @@ impl Source {
     /// The nodes that reveal whether an offset predates the recreation of its topic.
     pub(super) fn topic_nodes(&self) -> TopicNodes {
         match self {
-            Self::ZooKeeper(_) => TopicNodes::Kafka,
+            Self::ZooKeeper(..) => TopicNodes::Kafka,
             Self::Metadata(..) => TopicNodes::Group,
         }
     }
@@ -81,7 +81,7 @@ impl Source {
     /// Begins a read. Any write that it causes runs only in `session`.
     pub(super) async fn open(&self, session: SessionEpoch) -> Result<Reading, String> {
         match self {
-            Self::ZooKeeper(znodes) => Ok(Reading::ZooKeeper(znodes.clone())),
+            Self::ZooKeeper(znodes, protocol) => Ok(Reading::ZooKeeper(znodes.clone(), *protocol)),
             Self::Metadata(znodes, metadata) => {
                 let picture = metadata.send(ReadTopics).await;
                 let picture = picture.map_err(|_| "the topic metadata actor is not running".to_owned())?;
@@ -95,7 +95,11 @@ impl Reading {
     /// Returns the brokers with a usable address. Others are logged and skipped.
     pub(super) async fn brokers(&self) -> Result<Vec<BrokerAddress>, String> {
         match self {
-            Self::ZooKeeper(znodes) => brokers(znodes).await,
+            Self::ZooKeeper(znodes, protocol) => {
+                let (usable, unusable) = registered_brokers(znodes, *protocol, true).await?;
+                unusable.iter().for_each(|error| tracing::warn!(%error, "broker cannot be used"));
+                Ok(usable)
+            }
             Self::Metadata(_, _, picture, _) => Ok(picture.brokers.clone()),
         }
     }
@@ -104,7 +108,7 @@ impl Reading {
     /// internal but that the old consumer does not know as such.
     pub(super) async fn names(&self, config: &ConsumerConfig) -> Result<Vec<String>, String> {
         match self {
-            Self::ZooKeeper(znodes) => {
+            Self::ZooKeeper(znodes, _) => {
                 znodes.children(paths::BROKER_TOPICS, true).await.map_err(|error| error.to_string())
             }
             Self::Metadata(_, _, picture, _) => {
@@ -125,7 +129,7 @@ impl Reading {
         before: &BTreeMap<Arc<str>, Topic>,
     ) -> Result<BTreeMap<Arc<str>, Topic>, String> {
         match self {
-            Self::ZooKeeper(znodes) => {
+            Self::ZooKeeper(znodes, _) => {
                 let reads = wanted.into_iter().map(async |name| {
                     let topic = read_topic(znodes, &name).await?;
                     Ok::<_, String>((name, topic))
@@ -209,28 +213,33 @@ fn outdated(name: &Arc<str>, why: &str, before: &BTreeMap<Arc<str>, Topic>) -> T
     Topic { is_outdated: true, ..topic }
 }
 
-async fn brokers(znodes: &Znodes) -> Result<Vec<BrokerAddress>, String> {
-    let ids = znodes.children(paths::BROKER_IDS, true).await.map_err(|error| error.to_string())?;
+/// Returns the addresses of the listeners for `protocol`, and an error for each broker without one.
+pub(super) async fn registered_brokers(
+    znodes: &Znodes,
+    protocol: SecurityProtocol,
+    watch: bool,
+) -> Result<(Vec<BrokerAddress>, Vec<BrokerError>), String> {
+    let ids = znodes.children(paths::BROKER_IDS, watch).await.map_err(|error| error.to_string())?;
     let ids = ids.iter().filter_map(|id| id.parse::<i32>().ok());
     let reads = ids.map(async |id| (id, znodes.data(&paths::broker(id), false).await));
-    let mut found = Vec::new();
+    let (mut usable, mut unusable) = (Vec::new(), Vec::new());
     for (id, read) in join_all(reads).await {
         match read {
-            Ok((data, _)) => found.extend(address(id, &data)),
+            Ok((data, _)) => match address(id, &data, protocol) {
+                Ok(address) => usable.push(address),
+                Err(error) => unusable.push(error),
+            },
             Err(ZkError::NoNode(_)) => {}
             Err(error) => return Err(error.to_string()),
         }
     }
-    Ok(found)
+    Ok((usable, unusable))
 }
 
-fn address(id: i32, data: &[u8]) -> Option<BrokerAddress> {
-    let broker = BrokerRegistration::parse(id, data);
-    let address = broker.and_then(|broker| {
-        let (host, port) = broker.address(SecurityProtocol::Plaintext)?;
-        Ok(BrokerAddress { id, host: host.to_owned(), port })
-    });
-    address.inspect_err(|error| tracing::warn!(%error, "broker cannot be used")).ok()
+fn address(id: i32, data: &[u8], protocol: SecurityProtocol) -> Result<BrokerAddress, BrokerError> {
+    let broker = BrokerRegistration::parse(id, data)?;
+    let (host, port) = broker.address(protocol)?;
+    Ok(BrokerAddress { id, host: host.to_owned(), port })
 }
 
 /// Triggers a rebalance as ZooKeeper's watches would. Irrelevant topics are ignored, except during a group read, when

@@ -97,6 +97,9 @@ pub enum ConnectionProblem {
         /// The requested size plus [`MAX_RESPONSE_BYTES`](super::MAX_RESPONSE_BYTES).
         limit: usize,
     },
+    /// TLS or authentication failed because of a setting, a certificate or a credential, which the text names.
+    #[error("{0}")]
+    Security(String),
 }
 
 impl ConnectionProblem {

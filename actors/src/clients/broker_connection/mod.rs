@@ -1,4 +1,4 @@
-//! A TCP connection to a broker, with one request in flight at a time.
+//! A TCP or TLS connection to a broker, with one request in flight at a time.
 //!
 //! API versions are negotiated per connection, so reconnecting detects an upgraded broker. `versions` also
 //! recognises Kafka 0.8 and 0.9, which lack ApiVersions. Requests use only versions that the broker supports.
@@ -15,6 +15,7 @@ mod fetch;
 #[cfg(feature = "testkit")]
 pub(crate) mod memory;
 mod record_buffers;
+mod security;
 mod transport;
 mod versions;
 
@@ -26,7 +27,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_troupe_proto::config::{ConsumerConfig, SecurityConfig, ServerAddress};
 use kafka_troupe_proto::kafka::api_versions::ApiVersions;
 use kafka_troupe_proto::kafka::frame::{self, ApiKey, Request, Response};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
 pub(crate) use cluster::ExpectedCluster;
@@ -38,6 +39,8 @@ pub use transport::Transport;
 use versions::{Dialling, OldBrokers};
 
 use crate::base::sync::lock;
+#[cfg(feature = "tls")]
+use crate::clients::tls::TlsClient;
 
 /// The largest response that is read, in bytes; a fetch response may be larger by the size that was requested. The
 /// reply of a port that speaks TLS or HTTP looks like a larger response.
@@ -72,6 +75,8 @@ pub struct ConnectOptions {
     /// Connections to brokers of any other cluster are refused.
     pub(crate) cluster: ExpectedCluster,
     pub(crate) security: Arc<SecurityConfig>,
+    #[cfg(feature = "tls")]
+    tls: Option<TlsClient>,
 }
 
 /// Every broker connection of a consumer takes its settings from this conversion.
@@ -92,12 +97,19 @@ impl ConnectOptions {
             served_by: Arc::default(),
             cluster: ExpectedCluster::default(),
             security: Arc::default(),
+            #[cfg(feature = "tls")]
+            tls: None,
         }
     }
 
     /// Applies the TLS and SASL settings of `security` to every connection.
     pub fn with_security(self, security: &SecurityConfig) -> Self {
-        Self { security: Arc::new(security.clone()), ..self }
+        Self {
+            security: Arc::new(security.clone()),
+            #[cfg(feature = "tls")]
+            tls: security.tls.as_ref().map(TlsClient::new),
+            ..self
+        }
     }
 
     pub(crate) fn with_timeout(self, socket_timeout: Duration) -> Self {
@@ -134,27 +146,22 @@ impl BrokerConnection {
     /// # Errors
     /// Fails if the connection is refused or times out, or if the server is not a broker of the expected Kafka cluster.
     pub async fn connect(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
-        let refused = |why: String| {
-            let problem = std::io::Error::new(std::io::ErrorKind::InvalidInput, why).into();
-            ConnectionError::new(&ServerAddress::new(host, port).to_string(), problem)
-        };
-        options.security.check().map_err(|why| refused(why.to_string()))?;
-        if options.security.tls.is_some() {
-            return Err(refused("security.protocol asks for TLS, which this build does not support".into()));
-        }
-        if options.security.sasl.is_some() {
-            return Err(refused("security.protocol asks for SASL, which this build does not support".into()));
-        }
+        options.check_settings().map_err(|why| {
+            ConnectionError::new(
+                &ServerAddress::new(host, port).to_string(),
+                ConnectionProblem::Security(why),
+            )
+        })?;
         Dialling { host, port, options }.connect().await?.verify_cluster().await
     }
 
     /// Opens a connection without negotiating versions.
     async fn dial(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
         let address = ServerAddress::new(host, port).to_string();
-        let dialling = options.transport.dial(host, port);
+        let dialling = options.open(host, port);
         let dialled = within(options.socket_timeout, "to connect", dialling).await;
         Ok(Self {
-            stream: dialled.map_err(|problem| ConnectionError::new(&address, problem))?,
+            stream: dialled.map_err(|problem| ConnectionError::new(&address, options.explain(problem)))?,
             address,
             options,
             versions: ApiVersions::default(),
@@ -235,7 +242,7 @@ impl BrokerConnection {
         let mut out = std::mem::take(&mut self.request);
         out.clear();
         let out = frame::encode_request_into(out, request, version, id, &self.options.client_id)?;
-        within(self.options.socket_timeout, "to send a request", self.stream.write_all(&out)).await?;
+        within(self.options.socket_timeout, "to send a request", self.stream.send(&out)).await?;
         self.request = out;
         Ok(id)
     }
@@ -292,6 +299,7 @@ impl BrokerConnection {
 
     fn error(&self, problem: ConnectionProblem) -> ConnectionError {
         self.options.old_brokers.expire(&self.address);
+        let problem = self.options.explain(problem);
         let unanswered = !self.has_received && problem.is_hang_up();
         let hint = match problem {
             ConnectionProblem::Closed if !self.options.served_by().contains(&self.address) => {

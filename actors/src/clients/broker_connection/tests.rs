@@ -3,6 +3,7 @@ use std::time::Instant;
 
 use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 
 use super::*;

@@ -1,20 +1,32 @@
-//! The byte stream to a broker: a TCP socket, or an in-memory pipe with the `testkit` feature.
+//! The byte stream to a broker: a TCP socket, TLS over one, or an in-memory pipe with the `testkit` feature.
 
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 
 #[cfg(feature = "testkit")]
 use super::memory::MemoryBrokers;
+#[cfg(feature = "tls")]
+use {
+    crate::clients::tls::TlsClient,
+    futures_util::FutureExt,
+    std::panic::AssertUnwindSafe,
+    tokio::io::{AsyncReadExt, BufReader},
+    tokio_rustls::client::TlsStream,
+};
+
+/// rustls reads at most 4 KiB at a time, which would cost a system call each without a buffer below it.
+#[cfg(feature = "tls")]
+const TLS_READ_BUFFER: usize = 128 << 10;
 
 /// How brokers are reached.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub enum Transport {
-    /// TCP, without encryption.
+    /// TCP, with TLS if the security settings ask for it.
     #[default]
     Tcp,
     /// In-memory brokers in this process, for tests.
@@ -48,8 +60,35 @@ impl Transport {
 #[derive(Debug)]
 pub(super) enum Socket {
     Tcp(TcpStream),
+    /// The wrapper keeps the auto traits of the public connection type.
+    #[cfg(feature = "tls")]
+    Tls(Box<AssertUnwindSafe<TlsStream<BufReader<TcpStream>>>>),
     #[cfg(feature = "testkit")]
     Memory(tokio::io::DuplexStream),
+}
+
+impl Socket {
+    #[cfg(feature = "tls")]
+    pub(super) async fn encrypt(tls: &TlsClient, host: &str, stream: TcpStream) -> io::Result<Self> {
+        let stream = tls.connect(host, BufReader::with_capacity(TLS_READ_BUFFER, stream)).await?;
+        Ok(Self::Tls(Box::new(AssertUnwindSafe(stream))))
+    }
+
+    /// Writes and flushes a request.
+    pub(super) async fn send(&mut self, request: &[u8]) -> io::Result<()> {
+        let sent = async {
+            self.write_all(request).await?;
+            self.flush().await
+        };
+        match (sent.await, self) {
+            // the broker may have sent an alert that says why it closed the connection
+            #[cfg(feature = "tls")]
+            (Err(error), Self::Tls(stream)) => {
+                Err(stream.0.read_u8().now_or_never().and_then(Result::err).unwrap_or(error))
+            }
+            (sent, _) => sent,
+        }
+    }
 }
 
 macro_rules! each {
@@ -57,6 +96,11 @@ macro_rules! each {
         match $socket.get_mut() {
             Socket::Tcp(stream) => {
                 let $stream = Pin::new(stream);
+                $poll
+            }
+            #[cfg(feature = "tls")]
+            Socket::Tls(stream) => {
+                let $stream = Pin::new(&mut stream.0);
                 $poll
             }
             #[cfg(feature = "testkit")]

@@ -30,7 +30,7 @@ pub enum AdminError {
         why: String,
     },
     /// No broker that is registered in ZooKeeper has a listener for the security protocol.
-    #[error("no broker in ZooKeeper can be reached over {protocol}: {why}")]
+    #[error("no broker in ZooKeeper can be reached over {protocol}: {why}; check security.protocol")]
     NoListener {
         /// The required security protocol, such as `PLAINTEXT`.
         protocol: String,
@@ -127,6 +127,12 @@ pub enum AdminError {
     #[error("{why}")]
     OtherCluster {
         /// Names the group, the cluster, the evidence and the remedy.
+        why: String,
+    },
+    /// A security setting cannot be used, or the brokers refuse it.
+    #[error("{why}")]
+    Security {
+        /// Names the cause and the setting.
         why: String,
     },
 }

@@ -16,7 +16,7 @@ use crate::clients::broker_connection::{
     BrokerConnection, ConnectOptions, ConnectionError, ConnectionProblem,
 };
 use crate::clients::brokers::{
-    BrokerAddress, KnownBrokers, PATIENCE, ask_metadata, find_coordinator, in_turn,
+    BrokerAddress, KnownBrokers, PATIENCE, ask_metadata, check_security, find_coordinator, in_turn,
 };
 use crate::services::topic_metadata::{KnownTopic, Picture};
 
@@ -65,6 +65,7 @@ impl From<ConnectionError> for AttemptError {
         match error.problem {
             ConnectionProblem::NoCommonVersion { .. } => Self::Unsupported(why),
             ConnectionProblem::Refused { error, .. } => Self::refused(error, why),
+            ConnectionProblem::Security(_) => Self::Permanent(why),
             _ => Self::Retriable(why),
         }
     }
@@ -93,15 +94,15 @@ impl KafkaAdmin {
     /// Discovers the cluster from `servers` (`bootstrap.servers`), trying each server once.
     ///
     /// # Errors
-    /// [`AdminError::Unreachable`] if no server responds.
+    /// [`AdminError::Unreachable`] if no server responds; [`AdminError::Security`] for a wrong security setting.
     pub async fn connect(servers: Vec<ServerAddress>, options: ConnectOptions) -> Result<Self, AdminError> {
-        // negative ids, as in the Java client, cannot collide with broker ids
-        let seeds = (1..).zip(servers);
-        let seeds = seeds.map(|(number, it)| BrokerAddress { id: -number, host: it.host, port: it.port });
-        let admin = Self::from_brokers(seeds.collect(), options);
-        let (source, response) = ask_metadata(admin.brokers(), admin.options.clone(), None)
-            .await
-            .map_err(|why| AdminError::Unreachable { why })?;
+        let admin = Self::from_brokers(BrokerAddress::seeds(&servers), options).verified().await?;
+        let asked = ask_metadata(admin.brokers(), admin.options.clone(), None).await;
+        if asked.is_err() && admin.options.is_plain() {
+            // the ports may require TLS or SASL
+            admin.check_security().await?;
+        }
+        let (source, response) = asked.map_err(|why| AdminError::Unreachable { why })?;
         if let Ok(picture) = Picture::next(None, response) {
             admin.learn(source, &picture.brokers);
         }
@@ -122,6 +123,23 @@ impl KafkaAdmin {
             read_committed: false,
             is_used: false,
         }
+    }
+
+    /// Tries the TLS and SASL settings, if there are any, so that a wrong one is not retried until the timeout.
+    ///
+    /// # Errors
+    /// [`AdminError::Security`]. Brokers that are unreachable cause no error.
+    pub async fn verified(self) -> Result<Self, AdminError> {
+        if !self.options.is_plain() {
+            self.check_security().await?;
+        }
+        Ok(self)
+    }
+
+    async fn check_security(&self) -> Result<(), AdminError> {
+        let refused = |why| AdminError::Security { why };
+        self.options.prepare().await.map_err(refused)?;
+        check_security(&self.seeds, &self.options).await.map_err(refused)
     }
 
     /// Sets the timeout of each call, including retries. The default is the options' `socket.timeout.ms` (30 s).

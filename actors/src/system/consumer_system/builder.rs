@@ -19,6 +19,7 @@ use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts, Shutdown, Started};
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::ClientHolder;
 use crate::base::supervise::Slot;
+use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::zookeeper::{ZkError, port::ZkConnector};
 use crate::data::lease::Lease;
 use crate::data::record::Record;
@@ -51,6 +52,9 @@ pub enum StartError {
     /// The operating system could not spawn a thread.
     #[error("could not spawn a thread for the consumer system: {0}")]
     Thread(#[source] io::Error),
+    /// A security setting cannot be used, or the brokers refuse it. The text names the cause and the setting.
+    #[error("{0}")]
+    Security(String),
 }
 
 /// Configures and starts a [`ConsumerSystem`].
@@ -217,13 +221,16 @@ impl Builder {
     ///
     /// # Errors
     /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the consumer id
-    /// is in use, or a subscription is invalid. A missing topic or broker only logs a warning, since it may appear
-    /// later.
+    /// is in use, a subscription is invalid, or a security setting is wrong. A missing topic or an unreachable broker
+    /// only logs a warning, since it may appear later.
     pub async fn start(self) -> Result<ConsumerHandle, StartError> {
         self.check()?;
         if !self.ports.threads.are_own() && !System::is_registered() {
             return Err(StartError::NoSystem);
         }
+        let mut connect = ConnectOptions::from(&self.config);
+        connect.transport = self.ports.transport.clone();
+        connect.prepare().await.map_err(StartError::Security)?;
         let life = Life::new(self.config.shutdown_timeout);
         let application = Application::current(&life)?;
         let laid_out = self
@@ -266,6 +273,8 @@ impl Builder {
             dead_letter_topics: subscribed::dead_letter_topics(&self.subscribed),
             brokers: Arc::default(),
             inherited: Arc::default(),
+            connect,
+            security_check: Arc::default(),
         };
         let (control, ended) = places.thread.unzip();
         let alive = Alive::new(Arc::clone(&life), Arc::clone(&streams), control);

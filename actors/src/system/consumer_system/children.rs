@@ -123,6 +123,7 @@ impl ConsumerSystem {
             committer: parts.committer.clone(),
             brokers: Arc::clone(&parts.brokers),
             connect: parts.connect(),
+            security_check: Arc::clone(&parts.security_check),
             listener: parts.listener.clone(),
             guard,
         };

@@ -38,7 +38,7 @@ mod terminated;
 mod threads;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -129,13 +129,16 @@ pub(crate) struct Parts {
     brokers: Arc<KnownBrokers>,
     /// The committer state that survives its restarts.
     inherited: Arc<Inherited>,
+    /// All actors clone these options, and so share certificates and tokens.
+    connect: ConnectOptions,
+    /// The outcome of the rebalance coordinator's security check.
+    security_check: Arc<OnceLock<Result<(), String>>>,
 }
 
 impl Parts {
     /// The options for broker connections.
     fn connect(&self) -> ConnectOptions {
-        let mut connect = ConnectOptions::from(&*self.config);
-        connect.transport = self.ports.transport.clone();
+        let mut connect = self.connect.clone();
         connect.cluster = self.brokers.cluster.clone();
         connect
     }
@@ -201,6 +204,7 @@ impl Handler<Started> for ConsumerSystem {
 
     fn handle(&mut self, _: Started, _: &mut Self::Context) -> Self::Result {
         let (session, coordinator) = (self.parts.session.clone(), self.parts.coordinator.clone());
+        let security_check = Arc::clone(&self.parts.security_check);
         Box::pin(async move {
             let ended = |_| {
                 StartError::Group(
@@ -208,8 +212,11 @@ impl Handler<Started> for ConsumerSystem {
                 )
             };
             session.send(WaitConnected).await.map_err(ended)??;
-            coordinator.send(WaitRegistered).await.map_err(ended)?.map_err(StartError::Group)?;
-            Ok(())
+            let registered = coordinator.send(WaitRegistered).await.map_err(ended)?;
+            match security_check.get() {
+                Some(Err(why)) => Err(StartError::Security(why.clone())),
+                _ => registered.map(drop).map_err(StartError::Group),
+            }
         })
     }
 }

@@ -31,7 +31,11 @@ impl<'a> KafkaOffsets<'a> {
         let mut options = ConnectOptions::from(config);
         options.socket_timeout = config.offsets_channel_socket_timeout;
         let brokers = match config.bootstrap_servers.addresses() {
-            [] => KafkaAdmin::from_brokers(zookeeper.brokers(config.security.protocol()).await?.0, options),
+            [] => {
+                KafkaAdmin::from_brokers(zookeeper.brokers(config.security.protocol()).await?.0, options)
+                    .verified()
+                    .await?
+            }
             servers => KafkaAdmin::connect(servers.to_vec(), options).await?,
         };
         Ok(Some(Self { brokers: brokers.with_timeout(PATIENCE), config }))

@@ -1,0 +1,174 @@
+//! TLS clients on rustls, for brokers, ZooKeeper and token endpoints.
+//!
+//! Every new connection rereads the configured files on the blocking pool, so renewed certificates need no restart.
+//! The files are decrypted and parsed only when their content has changed. If changed files are unusable, the last
+//! usable configuration stays in use, because a renewal does not replace a key and its certificate at the same instant.
+
+mod explain;
+mod identity;
+mod jks;
+mod pem;
+mod pkcs12;
+mod store;
+mod verifier;
+
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::{fmt, io};
+
+use kafka_troupe_proto::config::{TlsConfig, TlsVersion};
+use rustls::client::Resumption;
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, SupportedCipherSuite, version};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+
+use crate::base::sync::lock;
+use identity::Identities;
+use store::Content;
+use verifier::Verifier;
+
+/// Opens TLS connections with one set of settings. Clones share the loaded certificates and keys.
+#[derive(Clone)]
+pub(crate) struct TlsClient(Arc<Shared>);
+
+struct Shared {
+    settings: TlsConfig,
+    /// Locked while files are read, so only threads that may block can use it.
+    loaded: Mutex<Option<Loaded>>,
+    /// When the client certificate expires, in Unix seconds. A server's alert does not say why it refuses one.
+    identity_expires: AtomicI64,
+}
+
+struct Loaded {
+    /// The result of the latest read, even if it was unusable.
+    contents: Result<Contents, String>,
+    config: Arc<ClientConfig>,
+}
+
+#[derive(PartialEq)]
+struct Contents {
+    truststore: Option<Content>,
+    keystore: Option<Content>,
+    chain: Option<Content>,
+}
+
+/// A connection was not attempted, because its settings cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Unusable(String);
+
+impl fmt::Debug for TlsClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TlsClient").finish_non_exhaustive()
+    }
+}
+
+impl TlsClient {
+    /// Creates a client without reading any file.
+    pub(crate) fn new(settings: &TlsConfig) -> Self {
+        let identity_expires = AtomicI64::new(i64::MAX);
+        Self(Arc::new(Shared { settings: settings.clone(), loaded: Mutex::default(), identity_expires }))
+    }
+
+    /// Performs the handshake with `host` over `stream`. Pass errors to [`Self::explain`], including those of the first
+    /// read: in TLS 1.3, a server refuses the client's certificate only after the client has completed the handshake.
+    pub(crate) async fn connect<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let unusable = |why| io::Error::other(Unusable(why));
+        let name = ServerName::try_from(host.to_owned()).map_err(|_| {
+            unusable(format!("TLS needs a DNS name or an IP address, but the host is {host:?}"))
+        })?;
+        TlsConnector::from(self.config().await.map_err(unusable)?).connect(name, stream).await
+    }
+
+    /// Returns the configuration for a new connection. An error names the cause and the setting.
+    pub(crate) async fn config(&self) -> Result<Arc<ClientConfig>, String> {
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return self.blocking_config() };
+        let this = self.clone();
+        let loaded = runtime.spawn_blocking(move || this.blocking_config()).await;
+        loaded.map_err(|error| format!("cannot load the stores of {}*: {error}", self.0.settings.prefix))?
+    }
+
+    /// Like [`Self::config`], but reads files and derives keys on the calling thread.
+    pub(crate) fn blocking_config(&self) -> Result<Arc<ClientConfig>, String> {
+        let mut loaded = lock(&self.0.loaded);
+        let contents = self.read();
+        let build = || self.build(contents.as_ref()?);
+        let config = match &*loaded {
+            None => build()?,
+            Some(last) if last.contents == contents => Arc::clone(&last.config),
+            Some(last) => {
+                build().inspect(|_| tracing::info!("loaded changed TLS files")).unwrap_or_else(|error| {
+                    tracing::warn!(
+                        error,
+                        "changed TLS files are unusable; keeping the previous certificates"
+                    );
+                    Arc::clone(&last.config)
+                })
+            }
+        };
+        *loaded = Some(Loaded { contents, config: Arc::clone(&config) });
+        Ok(config)
+    }
+
+    fn read(&self) -> Result<Contents, String> {
+        let settings = &self.0.settings;
+        Ok(Contents {
+            truststore: settings.truststore.as_ref().map(Content::read).transpose()?,
+            keystore: settings.keystore.as_ref().map(Content::read).transpose()?,
+            chain: settings.certificate_chain.as_ref().map(Content::read).transpose()?,
+        })
+    }
+
+    fn build(&self, contents: &Contents) -> Result<Arc<ClientConfig>, String> {
+        let settings = &self.0.settings;
+        let provider = Arc::new(provider(settings));
+        let versions = [(TlsVersion::Tls13, &version::TLS13), (TlsVersion::Tls12, &version::TLS12)];
+        let versions = versions.into_iter().filter(|(name, _)| settings.versions.contains(name));
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&versions.map(|(_, version)| version).collect::<Vec<_>>())
+            .map_err(|_| no_cipher_suite(settings.prefix))?;
+        let verifier = Verifier::new(settings, contents.truststore.as_ref(), &provider)?;
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let mut config = match (&contents.keystore, &contents.chain) {
+            (Some(keystore), chain) => {
+                let identities = Identities::new(settings, keystore, chain.as_ref(), &provider)?;
+                self.0.identity_expires.store(identities.expires(), Relaxed);
+                builder.with_client_cert_resolver(Arc::new(identities))
+            }
+            (None, Some(chain)) => return Err(chain.error("the certificate has no private key")),
+            (None, None) => builder.with_no_client_auth(),
+        };
+        // a resumed session would skip the check of the server's certificate
+        config.resumption = Resumption::disabled();
+        Ok(Arc::new(config))
+    }
+}
+
+fn provider(settings: &TlsConfig) -> CryptoProvider {
+    #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but aws-lc takes minutes to build")]
+    let mut provider = ring::default_provider();
+    if !settings.cipher_suites.is_empty() {
+        let named = |name: &String| ring::ALL_CIPHER_SUITES.iter().find(|suite| iana_name(suite) == *name);
+        provider.cipher_suites = settings.cipher_suites.iter().filter_map(named).copied().collect();
+    }
+    provider
+}
+
+fn iana_name(suite: &SupportedCipherSuite) -> String {
+    suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
+}
+
+fn no_cipher_suite(prefix: &str) -> String {
+    let supported = ring::ALL_CIPHER_SUITES.iter().map(iana_name).collect::<Vec<_>>().join(", ");
+    format!(
+        "{prefix}cipher.suites and {prefix}enabled.protocols allow none of the supported suites: {supported}"
+    )
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,125 @@
+//! Reads a store and detects its format. The configured type is no guide, since Java opens PKCS12 files as JKS too.
+
+use std::fmt::Display;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::Path;
+
+use kafka_troupe_proto::config::{Secret, Store, StoreSource, TlsConfig};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use x509_parser::certificate::X509Certificate;
+
+use super::{jks, pem, pkcs12};
+
+/// The size limit of a store. All public root certificates together take 0.2 MiB.
+const MAX_BYTES: usize = 16 << 20;
+
+pub(super) type Chain = Vec<CertificateDer<'static>>;
+
+/// The parsed content of a store.
+#[derive(Default)]
+pub(super) struct Entries {
+    /// What the store trusts if it is a trust store. As in Java, a key entry contributes only its own certificate.
+    pub(super) certificates: Chain,
+    pub(super) keys: Vec<(PrivateKeyDer<'static>, Chain)>,
+}
+
+/// Why a store cannot be parsed. The text never quotes the content.
+pub(super) enum Problem {
+    StorePassword,
+    KeyPassword,
+    Other(&'static str),
+}
+
+/// The bytes of a store.
+#[derive(PartialEq)]
+pub(super) struct Content {
+    store: Store,
+    bytes: Vec<u8>,
+}
+
+impl Content {
+    pub(super) fn read(store: &Store) -> Result<Self, String> {
+        let mut content = Self { store: store.clone(), bytes: Vec::new() };
+        match &store.source {
+            StoreSource::Pem(text) => content.bytes = text.expose().into(),
+            StoreSource::File(path) => read_path(path, &mut content.bytes)
+                .map_err(|error| content.error(format!("cannot be read: {error}")))?,
+            _ => return Err(content.error("this kind of store is not supported")),
+        }
+        Ok(content)
+    }
+
+    /// Prefixes `why` with the setting and the path.
+    pub(super) fn error(&self, why: impl Display) -> String {
+        match &self.store.source {
+            StoreSource::File(path) => format!("{} ({}): {why}", self.store.setting, path.display()),
+            _ => format!("{}: {why}", self.store.setting),
+        }
+    }
+
+    /// Returns the certificates, of which there is at least one.
+    pub(super) fn certificates(&self, settings: &TlsConfig) -> Result<Chain, String> {
+        let certificates = self.parse(settings, None)?.certificates;
+        if certificates.is_empty() { Err(self.error("contains no certificate")) } else { Ok(certificates) }
+    }
+
+    /// Returns the decrypted private keys with their certificates.
+    pub(super) fn keys(&self, settings: &TlsConfig) -> Result<Vec<(PrivateKeyDer<'static>, Chain)>, String> {
+        let password = settings.key_password.as_ref().or(self.store.password.as_ref());
+        Ok(self.parse(settings, Some(password.map_or("", Secret::expose)))?.keys)
+    }
+
+    /// Private keys are needed only if there is a `key_password`.
+    fn parse(&self, settings: &TlsConfig, key_password: Option<&str>) -> Result<Entries, String> {
+        let (bytes, password) = (&self.bytes[..], self.store.password.as_ref().map(Secret::expose));
+        let parsed = match bytes {
+            [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, password, key_password),
+            [0x30, 0x80..=0x84, ..] if x509(bytes).is_some() => {
+                Ok(Entries { certificates: vec![bytes.to_vec().into()], keys: Vec::new() })
+            }
+            [0x30, 0x80..=0x84, ..] => pkcs12::parse(bytes, password.or(key_password).unwrap_or_default()),
+            _ => pem::parse(bytes, key_password),
+        };
+        let (prefix, kind) =
+            (settings.prefix, if key_password.is_some() { "keystore" } else { "truststore" });
+        parsed.map_err(|problem| match problem {
+            Problem::StorePassword => {
+                self.error(format!("{prefix}{kind}.password is wrong or missing, or the file is damaged"))
+            }
+            Problem::KeyPassword => self
+                .error(format!("cannot decrypt the private key: {prefix}key.password is wrong or missing")),
+            Problem::Other(why) => self.error(why),
+        })
+    }
+}
+
+/// Parses a certificate without verifying it.
+pub(super) fn x509(der: &[u8]) -> Option<X509Certificate<'_>> {
+    x509_parser::parse_x509_certificate(der).ok().map(|(_, certificate)| certificate)
+}
+
+/// Reads a file, or the files of a directory as one PEM text.
+fn read_path(path: &Path, bytes: &mut Vec<u8>) -> io::Result<()> {
+    if !path.is_dir() {
+        return read_file(path, bytes);
+    }
+    let mut paths = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.sort();
+    paths.iter().filter(|path| path.is_file()).try_for_each(|path| {
+        bytes.push(b'\n');
+        read_file(path, bytes).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
+    })
+}
+
+fn read_file(path: &Path, bytes: &mut Vec<u8>) -> io::Result<()> {
+    // opening a pipe can block forever, and a pipe cannot be read again for the next connection
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+    File::open(path)?.take((MAX_BYTES + 1).saturating_sub(bytes.len()) as u64).read_to_end(bytes)?;
+    if bytes.len() > MAX_BYTES {
+        return Err(io::Error::other(format!("larger than {} MiB", MAX_BYTES >> 20)));
+    }
+    Ok(())
+}

@@ -1,0 +1,146 @@
+//! Stores as OpenSSL, keytool and editors write them.
+
+use std::fs;
+
+use super::*;
+
+#[tokio::test]
+async fn pem_is_read_however_it_was_saved() {
+    let keys = Keys::shared();
+    let forms: [fn(String) -> Vec<u8>; 7] = [
+        |text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into(),
+        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        |text| format!("0 Bag Attributes\n  friendlyName: Zoë\n{text}\n\n").into(),
+        |text| text.replace('\n', " \t\n\u{a0}  ").into(),
+        |text| text.replace('\n', " ").into(),
+        |text| text.replace('\n', "").into(),
+        |text| text.replace('\n', "\\n").into(),
+    ];
+    for form in forms {
+        keys.write("saved-ca", form(keys.text("other-ca.pem") + &keys.text("ca.pem")));
+        keys.write(
+            "saved-client",
+            form(["ca.pem", "client.key", "client.pem"].map(|it| keys.text(it)).concat()),
+        );
+        expect(trusting("saved-ca").keystore(file("saved-client")), "connected").await;
+    }
+}
+
+#[tokio::test]
+async fn keys_are_read_in_the_formats_of_openssl() {
+    let keys = Keys::shared();
+    let settings = || trusting("ca.pem").client_certificate(file("client.pem"), file("converted"));
+    let convert =
+        |how| keys.openssl(&format!("{how} -in client.key -out converted -passout pass:{PASSWORD}"));
+    for how in ["pkcs8 -topk8", "pkcs8 -topk8 -v2 des3 -v2prf hmacWithSHA1", "pkcs8 -topk8 -v1 PBE-SHA1-3DES"]
+    {
+        convert(how);
+        expect(settings().key_password(PASSWORD), "connected").await;
+        expect(settings().key_password("wrong"), "ssl.key.password is wrong").await;
+        expect(settings(), "ssl.key.password is wrong or missing").await;
+    }
+    convert("ec");
+    expect(settings(), "connected").await;
+    convert("ec -aes256");
+    expect(settings().key_password(PASSWORD), "convert it with `openssl pkcs8").await;
+    keys.openssl("genrsa -traditional -out rsa.key 2048");
+    keys.openssl("req -new -key rsa.key -subj /CN=rsa -out rsa.csr");
+    keys.openssl("x509 -req -in rsa.csr -CA ca.pem -CAkey ca.key -extfile client.ext -out rsa.pem");
+    expect(trusting("ca.pem").client_certificate(file("rsa.pem"), file("rsa.key")), "connected").await;
+}
+
+#[tokio::test]
+async fn pkcs12_stores_supply_intermediate_certificates() {
+    let keys = Keys::shared();
+    keys.issue("intermediate", "ca", 9, Keys::CA);
+    keys.issue("chained", "intermediate", 9, Keys::LOOPBACK);
+    for flags in ["", "-legacy"] {
+        let export = format!("pkcs12 -export {flags} -passout pass:{PASSWORD}");
+        keys.openssl(&format!(
+            "{export} -in chained.pem -inkey chained.key -certfile intermediate.pem -out chain.p12"
+        ));
+        keys.openssl(&format!("{export} -in ca.pem -nokeys -out trust.p12"));
+        let settings = TlsConfig::default().truststore(file("trust.p12").password(PASSWORD));
+        expect(settings.clone().keystore(file("chain.p12").password(PASSWORD)), "connected").await;
+        expect(settings.keystore(file("chain.p12").password("wrong")), "ssl.keystore.password is wrong")
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn jks_stores_may_have_several_keys_and_a_separate_key_password() {
+    let keys = Keys::shared();
+    keys.issue("unrelated", "other-ca", 999, Keys::LOOPBACK);
+    for name in ["client", "unrelated"] {
+        keys.keytool(&format!(
+            "-importkeystore -srckeystore {name}.p12 -srcstorepass {PASSWORD} -alias {name} -destkeystore all.jks \
+             -deststoretype JKS -deststorepass pässwört -destkeypass {PASSWORD}"
+        ));
+    }
+    keys.keytool("-importcert -file ca.pem -keystore all.jks -storepass pässwört");
+    let settings = |password| trusting("all.jks").keystore(file("all.jks").password(password));
+    expect(settings("pässwört").key_password(PASSWORD), "connected").await;
+    expect(settings("pässwört"), "ssl.key.password is wrong").await;
+    expect(settings("wrong"), "ssl.keystore.password is wrong").await;
+    expect(TlsConfig::default().truststore(file("all.jks").password("wrong")), "ssl.truststore.password")
+        .await;
+    let bytes = fs::read(keys.path("all.jks")).unwrap();
+    assert!((0..bytes.len()).all(|end| super::super::jks::parse(&bytes[..end], None, None).is_err()));
+}
+
+#[tokio::test]
+async fn a_trust_store_may_be_a_directory_or_a_der_certificate() {
+    let keys = Keys::shared();
+    fs::create_dir_all(keys.path("roots/nested")).unwrap();
+    keys.write("roots/README", "not a certificate");
+    keys.write("roots/ca.crt", keys.text("ca.pem"));
+    keys.openssl("x509 -in ca.pem -outform DER -out ca.cer");
+    expect(with_client(trusting("roots")), "connected").await;
+    expect(with_client(trusting("ca.cer")), "connected").await;
+}
+
+#[tokio::test]
+async fn an_unusable_store_is_named_with_its_problem() {
+    let keys = Keys::shared();
+    keys.write("empty", "");
+    keys.write("cut.pem", &keys.text("ca.pem")[..200]);
+    keys.write("cut.p12", &fs::read(keys.path("ca.p12")).unwrap()[..200]);
+    fs::File::create(keys.path("huge")).unwrap().set_len(1 << 32).unwrap();
+    std::os::unix::net::UnixListener::bind(keys.path("socket")).unwrap();
+    for (name, problem) in [
+        ("missing", "cannot be read: No such file"),
+        ("huge", "cannot be read: larger than 16 MiB"),
+        ("socket", "cannot be read: not a regular file"),
+        ("empty", "not in PEM, PKCS12 or JKS format"),
+        ("cut.pem", "a PEM section is truncated"),
+        ("cut.p12", "the PKCS12 store is damaged"),
+        ("ca.key", "contains no certificate"),
+        ("ca.p12", "ssl.truststore.password is wrong or missing"),
+    ] {
+        expect(trusting(name), &format!("TlsConfig::truststore ({}): {problem}", keys.path(name))).await;
+    }
+    expect(trusting("ca.pem").keystore(file("client.pem")), "contains no private key").await;
+    let mixed = trusting("ca.pem").client_certificate(file("client.pem"), file("server.key"));
+    expect(mixed, "no client certificate matches the private key").await;
+}
+
+#[tokio::test]
+async fn new_connections_use_renewed_files_once_they_are_complete() {
+    let keys = Keys::shared();
+    keys.issue("renewed", "other-ca", 9, Keys::LOOPBACK);
+    keys.write("renewed-ca", keys.text("other-ca.pem"));
+    let client =
+        TlsClient::new(&trusting("renewed-ca").client_certificate(file("renewed.pem"), file("renewed.key")));
+    assert!(Arc::ptr_eq(&client.config().await.unwrap(), &client.config().await.unwrap()));
+    for (name, source, expected) in [
+        ("renewed-ca", "other-ca.pem", "unknown CA"),
+        ("renewed-ca", "ca.pem", "refused the client certificate"),
+        ("renewed.key", "client.key", "refused the client certificate"),
+        ("renewed.pem", "client.pem", "connected"),
+        ("renewed-ca", "ca.ext", "connected"),
+    ] {
+        keys.write(name, keys.text(source));
+        let outcome = outcome(&client, "localhost", server("server", "server", true)).await;
+        assert!(outcome.contains(expected), "{source} as {name}: {outcome}");
+    }
+}
