@@ -42,6 +42,7 @@
 //! | To | See |
 //! |---|---|
 //! | Configure and start a member | [`ConsumerConfig`], [`Builder`] |
+//! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
 //! | Retry, skip or dead-letter records | [`FailurePolicy`] |
 //! | Commit, seek, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
@@ -54,6 +55,10 @@
 //! | Feature | Adds |
 //! |---|---|
 //! | `json` (default) | The `Json` decoder |
+//! | `tls` (default) | TLS for brokers |
+//! | `sasl` (default) | SASL for brokers: PLAIN, SCRAM and OAUTHBEARER |
+//! | `kerberos` | SASL/GSSAPI, through the system's library |
+//! | `zookeeper-secure` | TLS and SASL for ZooKeeper |
 //! | `metrics` | The module `metrics`: Prometheus text |
 //! | `opentelemetry` | A record's trace headers become the parent of its handler's span |
 //! | `web` | The module `web`: health, metrics, status and a dashboard for an actix-web app |
@@ -107,7 +112,10 @@ pub use kafka_troupe_actors::{
     TimestampType,
 };
 pub use kafka_troupe_proto::TopicPartition;
-pub use kafka_troupe_proto::config::{ConsumerConfig, ConsumerConfigBuilder};
+pub use kafka_troupe_proto::config::{
+    ConsumerConfig, ConsumerConfigBuilder, KerberosConfig, OAuthConfig, OAuthToken, SaslConfig, Secret,
+    SecurityConfig, Store, TlsConfig, TlsVersion, TokenEndpoint, ZooKeeperSasl, ZooKeeperSecurity,
+};
 pub use kafka_troupe_proto::group::{FailurePolicy, InFlight, Then};
 pub use kafka_troupe_proto::health::Health;
 pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
