@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe::proto::config::ServerAddress;
-use kafka_troupe::proto::zk::broker::SecurityProtocol;
 use tokio::sync::mpsc::Sender;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -107,7 +106,7 @@ async fn bootstrapped(servers: &[ServerAddress], settings: &Settings) -> (Option
 }
 
 async fn registered(zookeeper: &ZooKeeperAdmin, settings: &Settings) -> (Option<KafkaAdmin>, Vec<String>) {
-    match zookeeper.brokers(SecurityProtocol::Plaintext).await {
+    match zookeeper.brokers(settings.security.protocol()).await {
         Ok((brokers, warnings)) => {
             (Some(KafkaAdmin::from_brokers(brokers, settings.connect_options())), warnings)
         }
