@@ -96,6 +96,8 @@ impl TestCluster {
         let here = self.config("here").property("bootstrap.servers", BOOTSTRAP_SERVER).build();
         let here = here.expect("this fixed configuration is valid");
         config.zookeeper_connect = here.zookeeper_connect;
+        // the servers in memory need neither certificates nor credentials
+        config.security = here.security;
         if !config.bootstrap_servers.is_empty() {
             config.bootstrap_servers = here.bootstrap_servers;
         }

@@ -152,3 +152,14 @@ async fn a_member_does_not_start_if_no_broker_has_a_listener_of_its_protocol() {
     let Err(StartError::Security(why)) = started else { panic!("{:?}", started.map(drop)) };
     assert!(why.contains("security.protocol") && why.contains("it offers SSL://broker-0:9093"), "{why}");
 }
+
+#[actix::test]
+async fn the_test_cluster_accepts_a_production_configuration() {
+    let cluster = TestCluster::new().topic("orders", 1);
+    let config = cluster.config("billing").property("security.protocol", "SSL");
+    let config = config.property("ssl.truststore.location", "missing.jks").build().unwrap();
+    cluster.produce("orders", "first");
+    let member = cluster.builder(config).pull("orders", 1).start().await.unwrap();
+    assert_eq!(member.streams("orders").remove(0).next().await.unwrap().unwrap().text(), "first");
+    member.shutdown().await;
+}
