@@ -108,7 +108,10 @@ async fn bootstrapped(servers: &[ServerAddress], settings: &Settings) -> (Option
 async fn registered(zookeeper: &ZooKeeperAdmin, settings: &Settings) -> (Option<KafkaAdmin>, Vec<String>) {
     match zookeeper.brokers(settings.security.protocol()).await {
         Ok((brokers, warnings)) => {
-            (Some(KafkaAdmin::from_brokers(brokers, settings.connect_options())), warnings)
+            match KafkaAdmin::from_brokers(brokers, settings.connect_options()).verified().await {
+                Ok(kafka) => (Some(kafka), warnings),
+                Err(why) => (None, vec![why.to_string()]),
+            }
         }
         Err(why) => (None, vec![why.to_string()]),
     }
