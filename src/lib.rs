@@ -35,7 +35,7 @@
 //! ```
 //!
 //! Every record is delivered at least once, and each partition has one reader at a time. [`committing`] states the
-//! guarantees and their limits. TLS and SASL are not supported.
+//! guarantees and their limits.
 //!
 //! # Where to look
 //!
@@ -44,6 +44,7 @@
 //! | Configure and start a member | [`ConsumerConfig`], [`Builder`] |
 //! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
+//! | Connect to a secured cluster | [`SecurityConfig`](proto::config::SecurityConfig), and `docs/security.md` |
 //! | Retry, skip or dead-letter records | [`FailurePolicy`] |
 //! | Commit, seek, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
 //! | Monitor health, metrics and traces | [`observing`] |
@@ -88,6 +89,10 @@ pub mod web;
 #[cfg(doctest)]
 #[doc = include_str!("../docs/handlers.md")]
 struct HandlersPage;
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/security.md")]
+struct SecurityPage;
 
 pub use kafka_troupe_actors as actors;
 pub use kafka_troupe_proto as proto;
