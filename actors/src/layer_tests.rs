@@ -7,7 +7,7 @@ use std::path::Path;
 const ORDER: &str = "
     base::sync base::clock base::deadline base::supervise
     data::lease data::registry data::record
-    clients::broker_connection clients::brokers clients::zookeeper
+    clients::tls clients::sasl clients::broker_connection clients::brokers clients::zookeeper
     services::topic_metadata services::dead_letters services::rebalance_listener services::admin
     actors::zk_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator
@@ -50,8 +50,9 @@ fn modules_import_only_downwards() {
 
 #[test]
 fn one_module_configures_and_opens_broker_connections() {
-    assert_eq!(users_of("TcpStream"), "broker_connection zookeeper");
-    assert_eq!(users_of("ConnectOptions::new"), "");
+    assert_eq!(users_of("TcpStream"), "sasl broker_connection zookeeper");
+    // the security check probes a port without any of the settings
+    assert_eq!(users_of("ConnectOptions::new"), "brokers");
 }
 
 #[test]

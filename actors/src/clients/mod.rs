@@ -2,6 +2,8 @@
 
 pub mod broker_connection;
 pub(crate) mod brokers;
+#[cfg(feature = "sasl")]
+pub(crate) mod sasl;
 #[cfg(feature = "tls")]
 pub(crate) mod tls;
 pub(crate) mod zookeeper;

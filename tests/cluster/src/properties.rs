@@ -33,6 +33,8 @@ const IN_KRAFT_MODE: &[(&str, &str)] = &[
 ];
 /// The name of the only listener if the cluster has not named others.
 pub(crate) const DEFAULT_LISTENER: &str = "PLAINTEXT";
+/// A listener of this name is advertised as `localhost`, because Kerberos principals contain host names.
+pub(crate) const NAMED_LISTENER: &str = "KERBEROS";
 /// The listener of the broker that is the controller too.
 const CONTROLLER: &str = "CONTROLLER";
 
@@ -108,7 +110,11 @@ impl Description<'_> {
         let join = |all: Vec<String>| all.join(",");
         let socket = |name: &str, port: u16| format!("{name}://127.0.0.1:{port}");
         let mut own: Vec<_> = self.listeners.iter().map(|it| socket(&it.name, it.port)).collect();
-        let advertised = self.listeners.iter().map(|it| socket(&it.name, it.advertised)).collect();
+        let advertise = |it: &Listener| match it.name.as_str() {
+            NAMED_LISTENER => format!("{NAMED_LISTENER}://localhost:{}", it.advertised),
+            name => socket(name, it.advertised),
+        };
+        let advertised = self.listeners.iter().map(advertise).collect();
         if self.is_controller() {
             own.push(socket(CONTROLLER, self.controller_port));
         }

@@ -15,6 +15,8 @@ mod fetch;
 #[cfg(feature = "testkit")]
 pub(crate) mod memory;
 mod record_buffers;
+#[cfg(feature = "sasl")]
+mod sasl;
 mod security;
 mod transport;
 mod versions;
@@ -39,6 +41,8 @@ pub use transport::Transport;
 use versions::{Dialling, OldBrokers};
 
 use crate::base::sync::lock;
+#[cfg(feature = "sasl")]
+use crate::clients::sasl::SaslClient;
 #[cfg(feature = "tls")]
 use crate::clients::tls::TlsClient;
 
@@ -77,6 +81,9 @@ pub struct ConnectOptions {
     pub(crate) security: Arc<SecurityConfig>,
     #[cfg(feature = "tls")]
     tls: Option<TlsClient>,
+    /// The shared SASL state, or why the settings cannot be honoured.
+    #[cfg(feature = "sasl")]
+    sasl: Option<Result<Arc<SaslClient>, String>>,
 }
 
 /// Every broker connection of a consumer takes its settings from this conversion.
@@ -99,6 +106,8 @@ impl ConnectOptions {
             security: Arc::default(),
             #[cfg(feature = "tls")]
             tls: None,
+            #[cfg(feature = "sasl")]
+            sasl: None,
         }
     }
 
@@ -108,6 +117,8 @@ impl ConnectOptions {
             security: Arc::new(security.clone()),
             #[cfg(feature = "tls")]
             tls: security.tls.as_ref().map(TlsClient::new),
+            #[cfg(feature = "sasl")]
+            sasl: security.sasl.as_ref().map(|config| SaslClient::new(config).map(Arc::new)),
             ..self
         }
     }
@@ -138,10 +149,12 @@ pub struct BrokerConnection {
     /// The buffer of the last request, kept for reuse.
     request: BytesMut,
     record_buffers: RecordBuffers,
+    #[cfg(feature = "sasl")]
+    session: Option<Box<sasl::Session>>,
 }
 
 impl BrokerConnection {
-    /// Connects to `host:port` and negotiates API versions.
+    /// Connects to `host:port`, negotiates API versions, and logs in if SASL is configured.
     ///
     /// # Errors
     /// Fails if the connection is refused or times out, or if the server is not a broker of the expected Kafka cluster.
@@ -152,6 +165,13 @@ impl BrokerConnection {
                 ConnectionProblem::Security(why),
             )
         })?;
+        #[cfg(feature = "sasl")]
+        if let (Some(Ok(client)), Transport::Tcp) = (options.sasl.clone(), &options.transport) {
+            return Box::pin(Dialling { host, port, options }.connect_with_sasl(client))
+                .await?
+                .verify_cluster()
+                .await;
+        }
         Dialling { host, port, options }.connect().await?.verify_cluster().await
     }
 
@@ -171,6 +191,8 @@ impl BrokerConnection {
             has_served: false,
             request: BytesMut::new(),
             record_buffers: RecordBuffers::default(),
+            #[cfg(feature = "sasl")]
+            session: None,
         })
     }
 
@@ -236,13 +258,16 @@ impl BrokerConnection {
         if let Some(until) = self.muted_until.take() {
             tokio::time::sleep_until(until).await;
         }
+        #[cfg(feature = "sasl")]
+        self.renew_session().await?;
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
         self.has_received = false;
-        let mut out = std::mem::take(&mut self.request);
-        out.clear();
-        let out = frame::encode_request_into(out, request, version, id, &self.options.client_id)?;
+        let out = std::mem::take(&mut self.request);
+        let mut out = frame::encode_request_into(out, request, version, id, &self.options.client_id)?;
         within(self.options.socket_timeout, "to send a request", self.stream.send(&out)).await?;
+        // `Debug` must not show the request, which may hold a password
+        out.clear();
         self.request = out;
         Ok(id)
     }

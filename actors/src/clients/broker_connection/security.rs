@@ -25,8 +25,12 @@ impl ConnectOptions {
         if self.security.tls.is_some() && !cfg!(feature = "tls") {
             return Err("security.protocol asks for TLS; enable the feature `tls` of kafka-troupe".into());
         }
-        if self.security.sasl.is_some() {
-            return Err("security.protocol asks for SASL, which this build does not support".into());
+        if self.security.sasl.is_some() && !cfg!(feature = "sasl") {
+            return Err("security.protocol asks for SASL; enable the feature `sasl` of kafka-troupe".into());
+        }
+        #[cfg(feature = "sasl")]
+        if let Some(Err(why)) = &self.sasl {
+            return Err(why.clone());
         }
         Ok(())
     }

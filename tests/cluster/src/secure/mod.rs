@@ -3,6 +3,7 @@
 //! The user `alice`, the certificate `client` and anonymous clients are super users. The user `bob` has no rights until
 //! a test grants some.
 
+mod kdc;
 mod keys;
 
 use std::{
@@ -12,10 +13,14 @@ use std::{
 };
 
 use crate::{Cluster, ClusterBuilder, ClusterError, JavaChild, KafkaVersion};
+pub use kdc::Kdc;
 pub use keys::Keys;
 
 /// The password of every user and key store.
 pub const PASSWORD: &str = "correct-horse-battery";
+
+/// The HS256 key of the tokens that [`Listener::Reauth`] accepts.
+pub const TOKEN_KEY: &str = "keykeykeykeykeykeykeykeykeykeykey";
 
 /// A listener of a [`SecureCluster`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +35,8 @@ pub enum Listener {
     SaslPlaintext,
     /// SASL over TLS.
     SaslSsl,
-    /// SASL over TLS, with sessions that expire after two seconds (from Kafka 2.2).
+    /// SASL over TLS, with sessions that expire after two seconds (from Kafka 2.2). On Kafka 3.9.1, it offers
+    /// only SCRAM-SHA-512, and OAUTHBEARER with signed tokens.
     Reauth,
 }
 
@@ -238,6 +244,17 @@ fn settings(version: KafkaVersion) -> ClusterBuilder {
         let modules: String = mechanisms.iter().map(|(name, options)| jaas(name, options)).collect();
         let file = keys.write(&format!("broker-{version}.jaas"), format!("KafkaServer {{ {modules} }};"));
         return builder.broker_property("-Djava.security.auth.login.config", file);
+    }
+    if version == KafkaVersion::V3_9_1 {
+        // `TOKEN_KEY` in Base64
+        let jwks = format!(r#"{{"keys":[{{"kty":"oct","k":"{}"}}]}}"#, "a2V5".repeat(11));
+        static JWKS: OnceLock<String> = OnceLock::new();
+        let url = JWKS.get_or_init(|| format!("file:{}", keys.write("jwks.json", jwks)));
+        let validator = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
+        builder = builder
+            .broker_property("listener.name.reauth.sasl.enabled.mechanisms", "SCRAM-SHA-512,OAUTHBEARER")
+            .broker_property("listener.name.reauth.oauthbearer.sasl.server.callback.handler.class", validator)
+            .broker_property("sasl.oauthbearer.jwks.endpoint.url", url);
     }
     for (listener, _) in LISTENERS.iter().filter(|(_, protocol)| protocol.starts_with("SASL")) {
         for (mechanism, options) in &mechanisms {

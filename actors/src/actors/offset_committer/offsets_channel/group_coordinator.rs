@@ -6,7 +6,7 @@ use std::time::Duration;
 use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use kafka_troupe_proto::kafka::frame::Request;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::ChannelSettings;
 use super::jobs::{Failure, Retry};
@@ -78,10 +78,19 @@ impl GroupCoordinator {
 
     /// Finds the group coordinator and connects to it, unless already connected.
     pub(super) async fn open(&mut self, limit: Duration) -> Result<(), Failure> {
+        let deadline = Instant::now() + limit;
+        // renew the session now, so that no login comes between the check of the lease and the commit
+        #[cfg(feature = "sasl")]
+        if let Some(mut connection) = self.connection.take() {
+            match timeout_at(deadline, connection.renew_session()).await {
+                Ok(Ok(())) => self.connection = Some(connection),
+                _ => self.lost(true),
+            }
+        }
         if self.connection.is_some() {
             return Ok(());
         }
-        let found = timeout(limit, self.find(LOOKUP_TIMEOUT.min(limit / 2))).await;
+        let found = timeout_at(deadline, self.find(LOOKUP_TIMEOUT.min(limit / 2))).await;
         match found.unwrap_or_else(|_| Err(unreached())) {
             Ok(connection) => {
                 self.found(connection);

@@ -1,0 +1,177 @@
+//! Logs in with SASL, and renews the session before it expires (KIP-368).
+//!
+//! A broker checks a session only when a request arrives, and accepts a new handshake even after the expiry. Renewing
+//! just before a request therefore also serves idle connections and long polls, without a timer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
+use kafka_troupe_proto::config::ServerAddress;
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
+use kafka_troupe_proto::kafka::frame::{ApiKey, SIZE_PREFIX};
+use kafka_troupe_proto::kafka::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use tokio::time::{Instant, sleep_until};
+
+use super::{BrokerConnection, ConnectionError, ConnectionProblem, Dialling, within};
+use crate::clients::sasl::{LoginError, SaslClient, Step};
+
+/// Brokers refuse to re-authenticate a connection more often than this.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The largest SASL message that is read from a broker before Kafka 1.0.
+const MAX_RAW_BYTES: usize = 512 << 10;
+
+/// A session that the broker will expire.
+#[derive(Debug)]
+pub(super) struct Session {
+    client: Arc<SaslClient>,
+    host: String,
+    began: Instant,
+    renew_at: Instant,
+}
+
+impl From<LoginError> for ConnectionProblem {
+    fn from(error: LoginError) -> Self {
+        match error {
+            LoginError::Rejected(why) => Self::Security(why),
+            LoginError::Unavailable(why) => std::io::Error::other(why).into(),
+        }
+    }
+}
+
+/// The broker's message and the session's lifetime in milliseconds, or its reason for rejecting the login.
+type Reply = Result<(Bytes, i64), String>;
+
+impl Dialling<'_> {
+    /// Connects and logs in, unless the broker has just rejected a login.
+    pub(super) async fn connect_with_sasl(
+        self,
+        client: Arc<SaslClient>,
+    ) -> Result<BrokerConnection, ConnectionError> {
+        let (host, address) = (self.host.to_owned(), ServerAddress::new(self.host, self.port).to_string());
+        client.check_backoff(&address).map_err(|error| ConnectionError::new(&address, error.into()))?;
+        let mut connection = self.connect().await?;
+        connection.log_in(client, host).await.map_err(|problem| connection.error(problem))?;
+        Ok(connection)
+    }
+}
+
+impl BrokerConnection {
+    /// Logs in again if the session is about to expire, or has expired.
+    pub(crate) async fn renew_session(&mut self) -> Result<(), ConnectionProblem> {
+        let Some(session) = self.session.take_if(|session| session.renew_at <= Instant::now()) else {
+            return Ok(());
+        };
+        sleep_until(session.began + MIN_INTERVAL).await;
+        self.log_in(session.client, session.host).await
+    }
+
+    // boxed, because it sends requests and is called before one is sent
+    fn log_in(
+        &mut self,
+        client: Arc<SaslClient>,
+        host: String,
+    ) -> BoxFuture<'_, Result<(), ConnectionProblem>> {
+        Box::pin(async move {
+            let result = self.exchange_messages(&client, host).await;
+            match &result {
+                Ok(()) => client.accepted(&self.address),
+                Err(ConnectionProblem::Security(why)) => client.back_off(&self.address, why),
+                Err(_) => {}
+            }
+            result
+        })
+    }
+
+    async fn exchange_messages(
+        &mut self,
+        client: &Arc<SaslClient>,
+        host: String,
+    ) -> Result<(), ConnectionProblem> {
+        let version = self.handshake(client.mechanism).await?;
+        let (mut exchange, mut reply) = (client.begin(&host).await?, None);
+        let (mut began, mut lifetime_ms) = (Instant::now(), 0);
+        loop {
+            let step;
+            (exchange, step) = exchange.step(reply).await?;
+            let (message, is_last) = match step {
+                Step::Send(message) => (message, false),
+                Step::SendLast(message) => (message, true),
+                Step::Rejected(reason) => return Err(client.rejected(&exchange, &reason).into()),
+                Step::Done => break,
+            };
+            began = Instant::now();
+            let replied = match version {
+                Some(version) => self.send_wrapped(message, version).await?,
+                None => self.send_raw(&message, is_last).await?,
+            };
+            let (message, lifetime) = replied.map_err(|reason| client.rejected(&exchange, &reason))?;
+            (reply, lifetime_ms) = (Some(message), lifetime);
+            if is_last {
+                break;
+            }
+        }
+        tracing::debug!(address = self.address, mechanism = client.mechanism, lifetime_ms, "authenticated");
+        let lifetime = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+        let renew_at = lifetime.and_then(|lifetime| began.checked_add(lifetime * 85 / 100));
+        self.session =
+            renew_at.map(|renew_at| Box::new(Session { client: Arc::clone(client), host, began, renew_at }));
+        Ok(())
+    }
+
+    /// Selects the mechanism. Returns the version of SaslAuthenticate, or `None` if the broker expects raw messages.
+    async fn handshake(&mut self, mechanism: &str) -> Result<Option<i16>, ConnectionProblem> {
+        let Some(version) = self.versions.choose_for::<SaslHandshakeRequest>() else {
+            let why = "security.protocol asks for SASL, which needs brokers of Kafka 0.10 or later";
+            return Err(ConnectionProblem::Security(why.to_owned()));
+        };
+        let wrapped = self.versions.choose_for::<SaslAuthenticateRequest>().filter(|_| version >= 1);
+        let request = SaslHandshakeRequest { mechanism: mechanism.into() };
+        let response = self.exchange(&request, wrapped.map_or(0, |_| version)).await?;
+        Err(match response.error {
+            ErrorCode::None => return Ok(wrapped),
+            ErrorCode::UnsupportedSaslMechanism => ConnectionProblem::Security(format!(
+                "the listener has not enabled {mechanism}; set sasl.mechanism to one of {:?}",
+                response.mechanisms
+            )),
+            ErrorCode::IllegalSaslState => ConnectionProblem::Security(format!(
+                "the port does not use SASL, but security.protocol is {}; correct the port or security.protocol",
+                self.options.security.protocol()
+            )),
+            error => ConnectionProblem::Refused { api: ApiKey::SaslHandshake, error },
+        })
+    }
+
+    async fn send_wrapped(&mut self, message: Vec<u8>, version: i16) -> Result<Reply, ConnectionProblem> {
+        let response =
+            self.exchange(&SaslAuthenticateRequest { auth_bytes: message.into() }, version).await?;
+        match response.error {
+            ErrorCode::None => Ok(Ok((response.auth_bytes, response.session_lifetime_ms))),
+            ErrorCode::SaslAuthenticationFailed => {
+                Ok(Err(response.error_message.as_deref().unwrap_or("invalid credentials").to_owned()))
+            }
+            error => Err(ConnectionProblem::Refused { api: ApiKey::SaslAuthenticate, error }),
+        }
+    }
+
+    /// Before Kafka 1.0, a message has only a size prefix, and a broker rejects a login by closing the connection.
+    async fn send_raw(&mut self, message: &[u8], is_last: bool) -> Result<Reply, ConnectionProblem> {
+        let framed = [&(message.len() as u32).to_be_bytes(), message].concat();
+        within(self.options.socket_timeout, "to send a request", self.stream.send(&framed)).await?;
+        if is_last {
+            return Ok(Ok((Bytes::new(), 0)));
+        }
+        let mut prefix = BytesMut::with_capacity(SIZE_PREFIX);
+        match self.fill(&mut prefix, SIZE_PREFIX).await.map(|()| prefix.get_u32() as usize) {
+            Ok(size @ ..=MAX_RAW_BYTES) => Ok(Ok((self.read_body(size).await?, 0))),
+            Ok(size) => Ok(Err(format!("the broker announced a SASL message of {size} bytes"))),
+            Err(problem) if problem.is_hang_up() => {
+                Ok(Err("the broker closed the connection, as Kafka before 1.0 does for invalid credentials"
+                    .to_owned()))
+            }
+            Err(problem) => Err(problem),
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! SASL mechanisms and their credentials. `broker_connection` carries the messages.
+//!
+//! Every step of a mechanism runs on the blocking pool, because SCRAM derives keys and Kerberos waits for the KDC.
+
+#[cfg(feature = "kerberos")]
+mod kerberos;
+mod mechanisms;
+mod token_endpoint;
+mod tokens;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_troupe_proto::config::{Credentials, SaslConfig, Secret};
+use tokio::time::Instant;
+
+use crate::base::sync::lock;
+use mechanisms::{Login, ScramKeys};
+use tokens::Tokens;
+
+/// The bounds of the pause after a failed login or token request. Directories lock accounts that fail too often.
+const MIN_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+
+fn next_backoff(last: Duration) -> Duration {
+    (last * 2).clamp(MIN_BACKOFF, MAX_BACKOFF)
+}
+
+/// Why a login failed. The text names the cause and the setting, and contains no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum LoginError {
+    /// The settings or the credentials are at fault.
+    #[error("{0}")]
+    Rejected(String),
+    /// The source of the credentials has failed, and may recover.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// What the client does next.
+pub(crate) enum Step {
+    /// Sends a message, to which the broker replies.
+    Send(Vec<u8>),
+    /// Sends a last message, to which the mechanism defines no reply.
+    #[cfg_attr(not(feature = "kerberos"), expect(dead_code, reason = "only GSSAPI ends like this"))]
+    SendLast(Vec<u8>),
+    /// Stops, because the broker has replied with this reason for a rejection.
+    Rejected(String),
+    Done,
+}
+
+trait Mechanism: Send {
+    /// Processes the broker's reply, which is `None` in the first step. May block.
+    fn step(&mut self, reply: Option<&[u8]>) -> Result<Step, LoginError>;
+}
+
+/// One login in progress.
+pub(crate) struct Exchange {
+    mechanism: Box<dyn Mechanism>,
+    /// The password or token in use.
+    secret: Option<Secret>,
+}
+
+impl Exchange {
+    pub(crate) async fn step(mut self, reply: Option<Bytes>) -> Result<(Self, Step), LoginError> {
+        blocking(move || self.mechanism.step(reply.as_deref()).map(|step| (self, step))).await
+    }
+}
+
+enum Source {
+    Password(Credentials, Arc<ScramKeys>),
+    Tokens(Arc<Tokens>),
+    #[cfg(feature = "kerberos")]
+    Tickets(Arc<kerberos::Tickets>),
+}
+
+struct Rejection {
+    why: String,
+    at: Instant,
+    backoff: Duration,
+}
+
+/// The SASL state that all connections of a member or tool share.
+pub(crate) struct SaslClient {
+    pub(crate) mechanism: &'static str,
+    // the caches are replaced as a whole, so a panic cannot leave them inconsistent
+    source: AssertUnwindSafe<Source>,
+    /// The last rejection by each broker address, until a login there succeeds.
+    rejections: Mutex<BTreeMap<String, Rejection>>,
+}
+
+impl SaslClient {
+    /// Fails if this build cannot honour `config`. Does no I/O.
+    pub(crate) fn new(config: &SaslConfig) -> Result<Self, String> {
+        let mechanism = config.mechanism();
+        let source = match config {
+            SaslConfig::Plain(credentials) => Source::Password(credentials.clone(), Arc::default()),
+            SaslConfig::ScramSha256(scram) | SaslConfig::ScramSha512(scram) => {
+                if scram.delegation_token {
+                    let setting = scram.credentials.setting;
+                    return Err(format!(
+                        "{setting}: delegation tokens (tokenauth) are not supported; use a SCRAM user"
+                    ));
+                }
+                Source::Password(scram.credentials.clone(), Arc::default())
+            }
+            SaslConfig::OAuthBearer(oauth) => Source::Tokens(Arc::new(Tokens::new(oauth)?)),
+            #[cfg(feature = "kerberos")]
+            SaslConfig::Gssapi(config) => Source::Tickets(Arc::new(kerberos::Tickets::new(config)?)),
+            #[cfg(not(feature = "kerberos"))]
+            SaslConfig::Gssapi(_) => {
+                return Err(
+                    "sasl.mechanism=GSSAPI (the default) needs the `kerberos` feature of kafka-troupe".into(),
+                );
+            }
+            _ => return Err(format!("sasl.mechanism={mechanism} is not supported")),
+        };
+        Ok(Self { mechanism, source: AssertUnwindSafe(source), rejections: Mutex::default() })
+    }
+
+    /// Obtains the credentials for a login at `host`.
+    #[cfg_attr(not(feature = "kerberos"), expect(unused_variables, reason = "only GSSAPI needs the host"))]
+    pub(crate) async fn begin(&self, host: &str) -> Result<Exchange, LoginError> {
+        let (secret, login) = match &*self.source {
+            Source::Password(credentials, keys) => {
+                (credentials.password.clone(), Login::Password(credentials.clone(), Arc::clone(keys)))
+            }
+            Source::Tokens(tokens) => {
+                let token = tokens.get().await?;
+                (token.clone(), Login::Token(token, tokens.extensions.clone()))
+            }
+            #[cfg(feature = "kerberos")]
+            Source::Tickets(tickets) => {
+                return Ok(Exchange { mechanism: tickets.begin(host).await?, secret: None });
+            }
+        };
+        Ok(Exchange { mechanism: login.begin(self.mechanism)?, secret: Some(secret) })
+    }
+
+    /// Returns the error for a login that the broker has rejected for `reason`. A rejected token is replaced.
+    pub(crate) fn rejected(&self, exchange: &Exchange, reason: &str) -> LoginError {
+        let quotes_secret = exchange.secret.as_ref().is_some_and(|secret| reason.contains(secret.expose()));
+        let reason = if quotes_secret { "the broker rejected the credentials" } else { reason };
+        let reason: String = reason.chars().filter(|c| !c.is_control()).take(500).collect();
+        let settings = match &*self.source {
+            Source::Password(credentials, _) => {
+                format!("the user name and the password in {}", credentials.setting)
+            }
+            Source::Tokens(tokens) => {
+                tokens.refresh_soon();
+                format!(
+                    "the SASL extensions, and the issuer, audience and expiry of the token from {}",
+                    tokens.setting()
+                )
+            }
+            #[cfg(feature = "kerberos")]
+            Source::Tickets(_) => {
+                "sasl.kerberos.service.name, the client's principal and the clocks".to_owned()
+            }
+        };
+        LoginError::Rejected(format!(
+            "SASL {} authentication failed: {reason}; check {settings}",
+            self.mechanism
+        ))
+    }
+
+    /// Repeats the last rejection by `address` until its backoff has elapsed.
+    pub(crate) fn check_backoff(&self, address: &str) -> Result<(), LoginError> {
+        match lock(&self.rejections).get(address) {
+            Some(last) if last.at.elapsed() < last.backoff => Err(LoginError::Rejected(last.why.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn back_off(&self, address: &str, why: &str) {
+        let mut rejections = lock(&self.rejections);
+        let backoff = match rejections.get(address) {
+            // concurrent logins count as one
+            Some(last) if last.at.elapsed() < last.backoff => return,
+            last => next_backoff(last.map_or(Duration::ZERO, |last| last.backoff)),
+        };
+        rejections.insert(address.to_owned(), Rejection { why: why.to_owned(), at: Instant::now(), backoff });
+    }
+
+    pub(crate) fn accepted(&self, address: &str) {
+        lock(&self.rejections).remove(address);
+    }
+}
+
+impl fmt::Debug for SaslClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SaslClient").field("mechanism", &self.mechanism).finish_non_exhaustive()
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, LoginError> + Send + 'static,
+) -> Result<T, LoginError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| LoginError::Unavailable(format!("the SASL login was interrupted: {error}")))?
+}
+
+#[cfg(test)]
+mod tests;

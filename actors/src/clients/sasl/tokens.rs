@@ -1,0 +1,196 @@
+//! Obtains and caches OAuth tokens.
+//!
+//! A login that finds the token past 80% of its lifetime replaces it. Sessions are renewed later than that, so a
+//! re-authentication uses the next token. While the source fails, the old token is used until it expires.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::panic::AssertUnwindSafe;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use futures_util::FutureExt;
+use kafka_troupe_proto::config::{OAuthConfig, Secret, TokenCallback, TokenSource};
+use serde_json::{Map, Value};
+use tokio::time::{Instant, timeout};
+
+use super::LoginError::{self, Rejected, Unavailable};
+use super::token_endpoint::{Endpoint, MAX_BYTES, TIMEOUT, URL};
+use super::{blocking, next_backoff};
+use crate::base::sync::lock;
+
+/// The assumed lifetime of a token that states none.
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
+/// The bounds of the time for which a token is cached.
+const MIN_LIFETIME: Duration = Duration::from_secs(1);
+const MAX_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+/// How long a login waits for the next token while the old one is still valid.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+enum Source {
+    Callback(TokenCallback),
+    Endpoint(Box<Endpoint>),
+    File(PathBuf),
+    Unsecured(Map<String, Value>, Duration),
+}
+
+struct Cache {
+    token: Result<Secret, LoginError>,
+    expires_at: Instant,
+    refresh_at: Instant,
+    /// Zero unless the last request failed.
+    backoff: Duration,
+}
+
+pub(super) struct Tokens {
+    pub(super) extensions: BTreeMap<String, String>,
+    source: Source,
+    cache: Mutex<Cache>,
+    /// Held by the one request in flight.
+    refreshing: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Tokens {
+    pub(super) fn new(config: &OAuthConfig) -> Result<Self, String> {
+        let source = match &config.source {
+            TokenSource::Callback(callback) => Source::Callback(callback.clone()),
+            TokenSource::Endpoint(endpoint) => Source::Endpoint(Box::new(Endpoint::new(endpoint)?)),
+            TokenSource::File(path) => Source::File(path.clone()),
+            TokenSource::Unsecured { claims, lifetime, .. } => {
+                let claims =
+                    serde_json::from_str(claims).map_err(|_| "sasl.jaas.config: the claims are invalid")?;
+                Source::Unsecured(claims, *lifetime)
+            }
+            _ => return Err("sasl.mechanism=OAUTHBEARER: the token source is not supported".to_owned()),
+        };
+        let (token, now) =
+            (Err(Unavailable("the request for an OAuth token was interrupted".into())), Instant::now());
+        let cache = Mutex::new(Cache { token, expires_at: now, refresh_at: now, backoff: Duration::ZERO });
+        Ok(Self { extensions: config.extensions.clone(), source, cache, refreshing: Arc::default() })
+    }
+
+    /// The setting that names the source, for errors.
+    pub(super) fn setting(&self) -> &'static str {
+        match self.source {
+            Source::Callback(_) => "OAuthConfig::callback",
+            Source::Endpoint(_) | Source::File(_) => URL,
+            Source::Unsecured(..) => "sasl.jaas.config",
+        }
+    }
+
+    pub(super) async fn get(self: &Arc<Self>) -> Result<Secret, LoginError> {
+        let is_valid = Instant::now() < lock(&self.cache).expires_at;
+        match is_valid {
+            true => timeout(PATIENCE, self.refresh_if_due()).await.unwrap_or_default(),
+            false => self.refresh_if_due().await,
+        }
+        lock(&self.cache).token.clone()
+    }
+
+    /// Makes the next login request a token, unless requests are backing off.
+    pub(super) fn refresh_soon(&self) {
+        let mut cache = lock(&self.cache);
+        if cache.backoff.is_zero() {
+            cache.refresh_at = Instant::now();
+        }
+    }
+
+    async fn refresh_if_due(self: &Arc<Self>) {
+        let refreshing = Arc::clone(&self.refreshing).lock_owned().await;
+        if Instant::now() < lock(&self.cache).refresh_at {
+            return;
+        }
+        let this = Arc::clone(self);
+        // a task of its own, so that a slow source completes even if every login times out first
+        let task = tokio::spawn(async move {
+            this.store(this.request().await);
+            drop(refreshing);
+        });
+        // fails only if the runtime is shutting down
+        let _ = task.await;
+    }
+
+    fn store(&self, result: Result<(Secret, Duration), LoginError>) {
+        let (mut cache, now) = (lock(&self.cache), Instant::now());
+        match result {
+            Ok((token, lifetime)) => {
+                tracing::debug!(?lifetime, "obtained an OAuth token");
+                let (expires_at, refresh_at) = (now + lifetime, now + lifetime * 4 / 5);
+                *cache = Cache { token: Ok(token), expires_at, refresh_at, backoff: Duration::ZERO };
+            }
+            Err(error) => {
+                if now >= cache.expires_at {
+                    cache.token = Err(error);
+                } else if cache.backoff.is_zero() {
+                    tracing::warn!(%error, "cannot refresh the OAuth token; using the current one until it expires");
+                }
+                cache.backoff = next_backoff(cache.backoff);
+                cache.refresh_at = now + cache.backoff;
+            }
+        }
+    }
+
+    /// Returns a new token and its lifetime. Only the broker judges whether it has expired, because clocks may differ.
+    async fn request(&self) -> Result<(Secret, Duration), LoginError> {
+        let (token, lifetime) = match &self.source {
+            Source::Callback(callback) => call(callback).await?,
+            Source::Endpoint(endpoint) => endpoint.request().await?,
+            Source::File(path) => {
+                let path = path.clone();
+                (blocking(move || read(&path)).await?, None)
+            }
+            Source::Unsecured(claims, lifetime) => (unsecured(claims.clone(), *lifetime), None),
+        };
+        // a control character would end the token's field in the SASL message
+        if token.expose().is_empty() || !token.expose().bytes().all(|byte| byte.is_ascii_graphic()) {
+            let why = "the token is empty, or contains a space or a character that is not printable ASCII";
+            return Err(Rejected(format!("{}: {why}", self.setting())));
+        }
+        let lifetime = lifetime.into_iter().chain(jwt_lifetime(token.expose())).min();
+        Ok((token, lifetime.unwrap_or(DEFAULT_LIFETIME).clamp(MIN_LIFETIME, MAX_LIFETIME)))
+    }
+}
+
+async fn call(callback: &TokenCallback) -> Result<(Secret, Option<Duration>), LoginError> {
+    let why = match timeout(TIMEOUT, AssertUnwindSafe(async { callback.call().await }).catch_unwind()).await {
+        Ok(Ok(Ok(token))) => return Ok((token.value, Some(time_until(token.expires_at)))),
+        Ok(Ok(Err(error))) => format!("failed: {error}"),
+        Ok(Err(_)) => "panicked".to_owned(),
+        Err(_) => format!("returned no token within {TIMEOUT:?}"),
+    };
+    Err(Unavailable(format!("the function given to OAuthConfig::callback {why}")))
+}
+
+fn read(path: &Path) -> Result<Secret, LoginError> {
+    let mut text = String::new();
+    match File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_string(&mut text)) {
+        Ok(..=MAX_BYTES) => Ok(text.trim_start_matches('\u{feff}').trim().into()),
+        Ok(_) => Err(Rejected(format!("{URL}: {} is too large for a token", path.display()))),
+        Err(error) => Err(Rejected(format!("{URL}: cannot read {}: {error}", path.display()))),
+    }
+}
+
+/// Creates an unsigned JWT (RFC 7519, section 6).
+fn unsecured(mut claims: Map<String, Value>, lifetime: Duration) -> Secret {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    claims.insert("iat".into(), now.as_secs().into());
+    claims.insert("exp".into(), now.saturating_add(lifetime).as_secs_f64().into());
+    let claims = URL_SAFE_NO_PAD.encode(Value::Object(claims).to_string());
+    format!("{}.{claims}.", URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#)).into()
+}
+
+/// The time until the `exp` claim, if the token is a JWT that has one.
+fn jwt_lifetime(token: &str) -> Option<Duration> {
+    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?.trim_end_matches('=')).ok()?;
+    let seconds = serde_json::from_slice::<Value>(&claims).ok()?["exp"].as_f64()?;
+    UNIX_EPOCH.checked_add(Duration::try_from_secs_f64(seconds).ok()?).map(time_until)
+}
+
+/// Tokens are issued in real time, so this does not follow the test clock.
+fn time_until(time: SystemTime) -> Duration {
+    time.duration_since(SystemTime::now()).unwrap_or_default()
+}
