@@ -38,6 +38,7 @@ pub struct ClusterBuilder {
     kafka: KafkaVersion,
     zookeeper: ZooKeeperVersion,
     zookeepers: usize,
+    zookeeper_properties: Vec<(String, String)>,
     brokers: usize,
     sessions: (Duration, Duration),
     properties: Vec<(String, String)>,
@@ -66,6 +67,13 @@ impl ClusterBuilder {
     #[must_use]
     pub fn zookeepers(mut self, zookeepers: usize) -> Self {
         self.zookeepers = zookeepers;
+        self
+    }
+
+    /// Adds a line to every ZooKeeper server's `zoo.cfg`, or a JVM flag if `key` starts with `-D`.
+    #[must_use]
+    pub fn zookeeper_property(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.zookeeper_properties.push((key.into(), value.into()));
         self
     }
 
@@ -140,7 +148,13 @@ impl ClusterBuilder {
             Jvm::new(self.kafka, BROKER)?.build_archive();
         }
         let scratch = Arc::new(Scratch::create()?);
-        let ensemble = Ensemble::start(&scratch, self.zookeeper, self.zookeepers, self.sessions)?;
+        let ensemble = Ensemble::start(
+            &scratch,
+            self.zookeeper,
+            self.zookeepers,
+            self.sessions,
+            &self.zookeeper_properties,
+        )?;
         let ensemble = Arc::new(ensemble);
         let ids: Vec<i32> = (0..).take(self.brokers).collect();
         let shared = Shared {
@@ -210,6 +224,7 @@ impl Cluster {
             kafka: KafkaVersion::V3_9_1,
             zookeeper: ZooKeeperVersion::V3_8_4,
             zookeepers: 1,
+            zookeeper_properties: Vec::new(),
             brokers: 1,
             sessions: (Duration::from_millis(500), Duration::from_secs(60)),
             properties: Vec::new(),

@@ -35,10 +35,11 @@ impl Ensemble {
         version: ZooKeeperVersion,
         count: usize,
         sessions: (Duration, Duration),
+        settings: &[(String, String)],
     ) -> Result<Self, ClusterError> {
         let mut attempt = 1;
         loop {
-            let ensemble = Self::new(scratch, version, count, sessions)?;
+            let ensemble = Self::new(scratch, version, count, sessions, settings)?;
             match ensemble.start_missing() {
                 Err(error) if attempt < ATTEMPTS && tells_of_a_taken_port(&error) => attempt += 1,
                 started => return started.map(|()| ensemble),
@@ -51,9 +52,10 @@ impl Ensemble {
         version: ZooKeeperVersion,
         count: usize,
         sessions: (Duration, Duration),
+        settings: &[(String, String)],
     ) -> Result<Self, ClusterError> {
         if count < 2 {
-            let alone = ZooKeeper::new(scratch, "zookeeper", version, sessions, (1, Vec::new()))?;
+            let alone = ZooKeeper::new(scratch, "zookeeper", version, sessions, (1, settings.to_vec()))?;
             return Ok(Self { servers: vec![alone], links: Vec::new() });
         }
         let ports = (0..count).map(|_| Ok([free_port()?, free_port()?]));
@@ -61,6 +63,7 @@ impl Ensemble {
         let (mut servers, mut links) = (Vec::new(), Vec::new());
         for index in 0..count {
             let mut peers = LIMITS.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
+            peers.extend_from_slice(settings);
             for (other, [mut quorum, election]) in ports.iter().copied().enumerate() {
                 if other != index {
                     let proxy = Proxy::start_unframed(format!("127.0.0.1:{quorum}"))?;

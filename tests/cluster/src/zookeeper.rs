@@ -27,8 +27,8 @@ pub struct ZooKeeper {
     version: ZooKeeperVersion,
     port: u16,
     sessions: (Duration, Duration),
-    /// Lines of its configuration that tell of its peers; none for a server alone.
-    peers: Vec<(String, String)>,
+    /// Further lines of `zoo.cfg`, such as the addresses of peers, and JVM flags.
+    settings: Vec<(String, String)>,
 }
 
 impl ZooKeeper {
@@ -38,10 +38,10 @@ impl ZooKeeper {
         name: &str,
         version: ZooKeeperVersion,
         sessions: (Duration, Duration),
-        (number, peers): (usize, Vec<(String, String)>),
+        (number, settings): (usize, Vec<(String, String)>),
     ) -> Result<Self, ClusterError> {
         let server = Server::new(scratch, name)?;
-        let zookeeper = Self { server, version, port: free_port()?, sessions, peers };
+        let zookeeper = Self { server, version, port: free_port()?, sessions, settings };
         let my_id = zookeeper.data().join("myid");
         fs::create_dir_all(zookeeper.data()).map_err(ClusterError::io("create ZooKeeper's data folder"))?;
         fs::write(&my_id, number.to_string())
@@ -172,8 +172,11 @@ impl ZooKeeper {
             ("maxClientCnxns", "0".to_owned()),
         ]
         .map(|(key, value)| (key.to_owned(), value));
-        let properties: Vec<_> =
-            properties.into_iter().chain(self.peers.iter().cloned()).chain(settings).collect();
+        let (own_flags, properties): (Vec<_>, Vec<_>) = properties
+            .into_iter()
+            .chain(self.settings.iter().cloned())
+            .chain(settings)
+            .partition(|(key, _)| key.starts_with("-D"));
         let properties = self.server.write_properties("zoo.cfg", &properties)?;
         let flags = [
             "-Xmx256m",
@@ -183,7 +186,9 @@ impl ZooKeeper {
             "-Dzookeeper.forceSync=no",
             ZOOKEEPER,
         ];
-        let mut arguments = flags.map(OsString::from).to_vec();
+        let mut arguments: Vec<OsString> =
+            own_flags.iter().map(|(key, value)| format!("{key}={value}").into()).collect();
+        arguments.extend(flags.map(OsString::from));
         arguments.push(properties.into_os_string());
         self.server.start(&Jvm::new(self.version.comes_with(), ZOOKEEPER)?, &arguments)
     }
