@@ -182,10 +182,12 @@ impl Drop for Doubt<'_> {
 async fn make_parents(live: &Live, path: &str) -> Result<(), ZkError> {
     let mut missing = Vec::new();
     for parent in ancestors(path) {
-        if settled(|| live.client.exists(parent, false)).await?.is_some() {
-            break;
+        match settled(|| live.client.exists(parent, false)).await {
+            // recent servers apply the ACL of an existing node to `exists`
+            Ok(Some(_)) | Err(ZkError::NoAuth(_)) => break,
+            Ok(None) => missing.push(parent),
+            Err(error) => return Err(error),
         }
-        missing.push(parent);
     }
     for parent in missing.into_iter().rev() {
         match settled(|| live.client.create(parent, Vec::new(), NodeMode::Persistent)).await {

@@ -84,13 +84,20 @@ impl RetryingClient {
             Err(ZkError::NoNode(_)) => {}
             made => return made,
         }
+        let mut denied = None;
         for parent in kafka_troupe_proto::zk::paths::parents(path) {
-            match make(parent, &[]).await {
-                Ok(()) | Err(ZkError::NodeExists(_)) => {}
+            denied = match make(parent, &[]).await {
+                Ok(()) | Err(ZkError::NodeExists(_)) => None,
+                // the server checks the ACL first, so the parent may exist
+                Err(error @ ZkError::NoAuth(_)) => Some(error),
+                Err(ZkError::NoNode(_)) => break,
                 Err(error) => return Err(error),
-            }
+            };
         }
-        make(path, data).await
+        match (make(path, data).await, denied) {
+            (Err(ZkError::NoNode(_)), Some(denied)) => Err(denied),
+            (made, _) => made,
+        }
     }
 
     /// Sets a node's data. A version conflict on a retry may be caused by the first attempt, so it is reported as
