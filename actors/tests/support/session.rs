@@ -2,7 +2,7 @@
 #![allow(dead_code, reason = "each test binary uses a part")]
 
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -16,7 +16,8 @@ use kafka_troupe_actors::zk_session::{
 };
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
-use troupe_cluster::{Cluster, PATIENCE};
+use troupe_cluster::secure::{Keys, PASSWORD};
+use troupe_cluster::{Cluster, ClusterBuilder, PATIENCE, ZooKeeperVersion};
 
 pub const IDS: &str = "/consumers/g/ids/a";
 pub const OWNER: &str = "/consumers/g/owners/t/0";
@@ -25,6 +26,29 @@ pub const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub fn own_zookeeper() -> Cluster {
     Cluster::builder().brokers(0).start().expect("a ZooKeeper server")
+}
+
+/// Servers that offer SASL and, from 3.5, TLS with client certificates on their plain port.
+pub fn secured_zookeepers(version: ZooKeeperVersion) -> ClusterBuilder {
+    static JAAS: LazyLock<String> = LazyLock::new(|| {
+        let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
+        Keys::shared()
+            .write("zookeeper.jaas", format!("Server {{ {module} required user_alice=\"{PASSWORD}\"; }};"))
+    });
+    let builder = Cluster::builder()
+        .zookeeper(version)
+        .brokers(0)
+        .zookeeper_property("-Djava.security.auth.login.config", &*JAAS)
+        .zookeeper_property("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
+    if version == ZooKeeperVersion::V3_4_10 {
+        return builder;
+    }
+    builder
+        .zookeeper_property("serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory")
+        .zookeeper_property("client.portUnification", "true")
+        .zookeeper_property("ssl.keyStore.location", Keys::shared().path("server.p12"))
+        .zookeeper_property("ssl.keyStore.password", PASSWORD)
+        .zookeeper_property("ssl.trustStore.location", Keys::shared().path("ca.pem"))
 }
 
 pub fn config(connect: &str) -> SessionConfig {

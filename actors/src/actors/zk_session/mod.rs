@@ -22,6 +22,7 @@
 //!   session's requests (3.4 blocks the reads of all sessions).
 //! * If a heartbeat is unanswered for a third of the timeout, the session moves to another server, with at least a
 //!   sixth of the timeout left on the lease. With a single address, it reconnects after two thirds.
+//! * Every connection logs in before it carries any other request, including those that restore watches.
 //! * Any reconnect can shorten the session timeout, even one whose reply is lost; see `zookeeper::negotiation`.
 //! * After a lost reply, another request through the leader determines the outcome; see `operations`.
 //! * At most 32 operations and 8 heartbeats are submitted to the library, including those that timed out but have not
@@ -225,6 +226,11 @@ impl ZkSession {
                 self.publish(&SessionEvent::Suspended);
             }
             ZkEvent::Expired => self.renew(session, "expired by the ensemble", ctx),
+            // a session that never worked counts as a failed connect, which is not repeated at once
+            ZkEvent::Broken { why } if self.state == SessionState::Connecting => {
+                self.holder.retire(session).into_iter().for_each(close_in_background);
+                self.failed(ZkError::Connect { connect: self.config.servers.to_string(), why }, ctx);
+            }
             ZkEvent::Broken { why } => self.renew(session, &why, ctx),
             ZkEvent::Fired { path, change } => {
                 for key in self.holder.watches.concerned(&path, change) {

@@ -1,44 +1,29 @@
-//! Implements [`ZkClient`] with `zookeeper-async` 5.0.0, and works around the library's hazards:
-//!
-//! | the library | workaround |
-//! |---|---|
-//! | keeps reconnecting after it is dropped | each client has its own thread and runtime, which end with it |
-//! | opens a new session after expiry and may run old requests in it | the state listener ends the runtime before a new connection can be established |
-//! | has no timeout for connects, requests or name resolution | we apply timeouts and resolve names, and [`Relay`] connects |
-//! | detects an unresponsive server only after 4/3 of the session timeout | the heartbeat switches servers after 1/3, through [`Relay`] |
-//! | reports a session closed before the server has read the request | [`Relay`] waits for the server to disconnect |
-//! | can block its own ping with 64 queued requests | at most 32 operations and 8 heartbeats are submitted, counting those that timed out |
-//! | pairs replies with the wrong requests after reading stale bytes | [`Relay`] prevents failed writes; replies, including the heartbeat's, are validated (`Broken`) |
-//! | logs the session password | its thread has no tracing subscriber; see also [`ZOOKEEPER_LOG_FILTER`] |
-//! | reconnects to a server without a quorum thousands of times a second | [`Relay`] pauses between connections |
-//! | does not report the negotiated session timeout | [`Relay`] reads each connect reply |
-//! | tries hosts in order | we shuffle them |
-//! | strips the chroot from event paths by length | we apply the chroot ourselves |
+//! Implements [`ZkClient`] on top of a [`Library`]: timeouts, concurrency limits, the chroot and the choice of ACLs.
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::zk::paths::CONSUMERS;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
-use zookeeper_async::{Acl, CreateMode, ZkError as LibraryError, ZkResult, ZooKeeper};
+use zookeeper_async::ZkResult;
 
-use super::client_thread::{self, Parts, Shared};
+use super::client_thread::{self, Shared};
 use super::error::{ZkCall, ZkError};
 use super::port::{ConnectSpec, EventSink, NodeMode, Stat, ZkClient, ZkConnector, ZkFuture, ZkTask};
-use super::relay::Relay;
 use super::servers::Servers;
 
 /// A `tracing_subscriber::EnvFilter` directive for applications that use `zookeeper-async` directly, which logs the
 /// session password at info level. Troupe's own clients do not need it: their threads have no subscriber.
 pub const ZOOKEEPER_LOG_FILTER: &str = "zookeeper_async=warn";
 
-/// The limit on concurrent operations. The library's channel holds 64 requests and needs room for its ping.
+/// The limit on concurrent operations. The channel of `zookeeper-async` holds 64 requests and needs room for its ping.
 const MAX_IN_FLIGHT: usize = 32;
 /// The separate limit on concurrent heartbeats.
 const MAX_BEATS: usize = 8;
 /// A data version that no node ever has.
-const IMPOSSIBLE_VERSION: i32 = i32::MIN;
+pub(super) const IMPOSSIBLE_VERSION: i32 = i32::MIN;
 
 /// Opens sessions with `zookeeper-async`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -51,45 +36,67 @@ impl ZkConnector for ZooKeeperAsync {
     }
 }
 
-/// One session of the library, on its own thread.
-pub(super) struct Client {
+/// Who may change a new node. Everyone may read it.
+#[derive(Clone, Copy)]
+pub(super) enum Writers {
+    Anyone,
+    Creator,
+}
+
+/// One session of a client library. The methods are those of [`ZkClient`], but take absolute paths, have no timeout and
+/// run on the client's thread. Errors have the codes of `zookeeper-async`, whatever the library.
+pub(super) trait Library: Send + Sync + 'static {
+    fn children(&self, path: &str, watch: bool) -> impl Future<Output = ZkResult<Vec<String>>> + Send;
+    fn data(&self, path: &str, watch: bool) -> impl Future<Output = ZkResult<(Vec<u8>, Stat)>> + Send;
+    fn exists(&self, path: &str, watch: bool) -> impl Future<Output = ZkResult<Option<Stat>>> + Send;
+    fn create(
+        &self,
+        path: &str,
+        data: Vec<u8>,
+        mode: NodeMode,
+        writers: Writers,
+    ) -> impl Future<Output = ZkResult<()>> + Send;
+    fn set_data(
+        &self,
+        path: &str,
+        data: Vec<u8>,
+        version: Option<i32>,
+    ) -> impl Future<Output = ZkResult<Stat>> + Send;
+    fn delete(&self, path: &str, version: Option<i32>) -> impl Future<Output = ZkResult<()>> + Send;
+    fn close(&self) -> impl Future<Output = ZkResult<()>> + Send;
+    fn leave_server(&self, or_connect_again: bool);
+}
+
+/// One session of a library, on its own thread.
+pub(super) struct Client<L> {
     shared: Arc<Shared>,
     runtime: Handle,
-    library: Arc<ZooKeeper>,
-    relay: Arc<Relay>,
+    pub(super) library: Arc<L>,
     slots: Arc<Semaphore>,
     /// Reserved for heartbeats, so that they never wait behind queued operations.
     beat_slots: Arc<Semaphore>,
-    operation_timeout: Duration,
 }
 
-impl Client {
-    /// Opens a session; see [`client_thread::start`].
-    pub(super) async fn open(
+impl<L: Library> Client<L> {
+    /// Opens a session with the library that `start` starts; see [`client_thread::start`].
+    pub(super) async fn open<F: Future<Output = Result<Arc<L>, String>>>(
         spec: &ConnectSpec,
-        relay: Arc<Relay>,
         events: EventSink,
+        start: impl FnOnce(Arc<Shared>) -> F + Send + 'static,
     ) -> Result<Self, String> {
-        let (shared, parts) = client_thread::start(spec, relay, events).await?;
-        let Parts { library, relay, runtime } = parts;
-        Ok(Self {
-            shared,
-            runtime,
-            library,
-            relay,
-            slots: Arc::new(Semaphore::new(MAX_IN_FLIGHT)),
-            beat_slots: Arc::new(Semaphore::new(MAX_BEATS)),
-            operation_timeout: spec.operation_timeout,
-        })
+        let shared = Shared::new(spec, events);
+        let (library, runtime) = client_thread::start(&shared, start).await?;
+        let slots = |count| Arc::new(Semaphore::new(count));
+        Ok(Self { shared, runtime, library, slots: slots(MAX_IN_FLIGHT), beat_slots: slots(MAX_BEATS) })
     }
 
     fn call<T, F, Fut>(&self, call: ZkCall, run: F) -> ZkFuture<T>
     where
         T: Send + 'static,
-        F: FnOnce(Arc<ZooKeeper>, String) -> Fut + Send + 'static,
+        F: FnOnce(Arc<L>, String) -> Fut + Send + 'static,
         Fut: Future<Output = ZkResult<T>> + Send + 'static,
     {
-        self.call_with(&self.slots, self.operation_timeout, call, run)
+        self.call_with(&self.slots, self.shared.spec.operation_timeout, call, run)
     }
 
     /// Runs one operation on the client's runtime, with a timeout. A submitted request keeps its slot until the library
@@ -103,38 +110,43 @@ impl Client {
     ) -> ZkFuture<T>
     where
         T: Send + 'static,
-        F: FnOnce(Arc<ZooKeeper>, String) -> Fut + Send + 'static,
+        F: FnOnce(Arc<L>, String) -> Fut + Send + 'static,
         Fut: Future<Output = ZkResult<T>> + Send + 'static,
     {
         let (shared, slots, library) = (self.shared.clone(), slots.clone(), self.library.clone());
         let runtime = self.runtime.clone();
         Box::pin(async move {
             if shared.is_over() {
-                return Err(ZkError::SessionExpired(call));
+                return Err(shared.ended(call));
             }
-            let (reply, answer) = oneshot::channel();
-            let full = shared.full_path(&call.path);
+            let (mut reply, answer) = oneshot::channel();
+            let (full, session) = (shared.spec.servers.absolute(&call.path), shared.clone());
             runtime.spawn(async move {
-                let slot = slots.acquire_owned().await;
+                let turn = async { (slots.acquire().await, session.authenticated().await) };
                 // skip a request whose caller stopped waiting while it was queued
-                if slot.is_ok() && !reply.is_closed() {
+                let _slot = tokio::select! {
+                    biased;
+                    () = reply.closed() => return,
+                    slot = turn => slot,
+                };
+                if !session.is_over() {
                     let _ = reply.send(run(library, full).await);
                 }
             });
             match timeout(after, answer).await {
                 Ok(Ok(Ok(value))) => Ok(value),
                 Ok(Ok(Err(error))) => Err(shared.translate(error, call)),
-                Ok(Err(_)) => Err(ZkError::SessionExpired(call)),
+                Ok(Err(_)) => Err(shared.ended(call)),
                 Err(_) => Err(ZkError::Timeout { call, after }),
             }
         })
     }
 }
 
-impl ZkClient for Client {
+impl<L: Library> ZkClient for Client<L> {
     fn children(&self, path: &str, watch: bool) -> ZkFuture<Vec<String>> {
         self.call(ZkCall::new("get children of", path), move |library, full| async move {
-            let mut names = library.get_children(&full, watch).await?;
+            let mut names = library.children(&full, watch).await?;
             names.sort_unstable();
             Ok(names)
         })
@@ -142,42 +154,34 @@ impl ZkClient for Client {
 
     fn data(&self, path: &str, watch: bool) -> ZkFuture<(Vec<u8>, Stat)> {
         let call = ZkCall::new("get data of", path);
-        self.call(call, move |library, full| async move {
-            let (data, stat) = library.get_data(&full, watch).await?;
-            if usize::try_from(stat.data_length) != Ok(data.len()) {
-                return Err(LibraryError::MarshallingError); // another request's reply
-            }
-            Ok((data, Stat::from(&stat)))
-        })
+        self.call(call, move |library, full| async move { library.data(&full, watch).await })
     }
 
     fn exists(&self, path: &str, watch: bool) -> ZkFuture<Option<Stat>> {
         self.call(ZkCall::new("stat", path), move |library, full| async move {
-            Ok(library.exists(&full, watch).await?.as_ref().map(Stat::from))
+            library.exists(&full, watch).await
         })
     }
 
     fn create(&self, path: &str, data: Vec<u8>, mode: NodeMode) -> ZkFuture<()> {
-        let mode = match mode {
-            NodeMode::Persistent => CreateMode::Persistent,
-            NodeMode::Ephemeral => CreateMode::Ephemeral,
-        };
+        // as in Kafka, the parent of all groups stays open, or groups with other identities could not be created
+        let is_protected = self.shared.spec.security.set_acl && path != CONSUMERS;
+        let writers = if is_protected { Writers::Creator } else { Writers::Anyone };
         self.call(ZkCall::new("create", path), move |library, full| async move {
-            let made = library.create(&full, data, Acl::open_unsafe().clone(), mode).await?;
-            if made == full { Ok(()) } else { Err(LibraryError::MarshallingError) }
+            library.create(&full, data, mode, writers).await
         })
     }
 
     fn set_data(&self, path: &str, data: Vec<u8>, version: Option<i32>) -> ZkFuture<Stat> {
         self.call(ZkCall::new("set data of", path), move |library, full| async move {
-            Ok(Stat::from(&library.set_data(&full, data, version).await?))
+            library.set_data(&full, data, version).await
         })
     }
 
     fn beat(&self, path: &str) -> ZkFuture<Stat> {
         let (call, after) = (ZkCall::new("beat on", path), self.session_timeout());
         self.call_with(&self.beat_slots, after, call, |library, full| async move {
-            Ok(Stat::from(&library.set_data(&full, Vec::new(), Some(IMPOSSIBLE_VERSION)).await?))
+            library.set_data(&full, Vec::new(), Some(IMPOSSIBLE_VERSION)).await
         })
     }
 
@@ -189,15 +193,9 @@ impl ZkClient for Client {
 
     fn close(&self) -> ZkFuture<()> {
         // close even a client that is broken by a mismatched reply: its session may still be alive on the server
-        let (library, relay, (done, closed)) = (self.library.clone(), self.relay.clone(), oneshot::channel());
-        self.runtime.spawn(async move {
-            let written = library.close().await;
-            if written.is_ok() {
-                relay.drained().await;
-            }
-            done.send(written)
-        });
-        let (call, after) = (ZkCall::new("close session", "/"), self.operation_timeout);
+        let (library, (done, closed)) = (self.library.clone(), oneshot::channel());
+        self.runtime.spawn(async move { done.send(library.close().await) });
+        let (call, after) = (ZkCall::new("close session", "/"), self.shared.spec.operation_timeout);
         Box::pin(async move {
             match timeout(after, closed).await {
                 Ok(Ok(Ok(()))) => Ok(()),
@@ -212,7 +210,7 @@ impl ZkClient for Client {
     }
 
     fn leave_server(&self, or_connect_again: bool) {
-        self.relay.leave(or_connect_again);
+        self.library.leave_server(or_connect_again);
     }
 
     fn spawn(&self, task: ZkTask) {
@@ -220,7 +218,7 @@ impl ZkClient for Client {
     }
 
     fn session_timeout(&self) -> Duration {
-        self.relay.negotiation.timeout()
+        self.shared.negotiation.timeout()
     }
 
     fn in_flight(&self) -> usize {
@@ -228,22 +226,8 @@ impl ZkClient for Client {
     }
 }
 
-impl Drop for Client {
+impl<L> Drop for Client<L> {
     fn drop(&mut self) {
         self.shared.end();
-    }
-}
-
-impl From<&zookeeper_async::Stat> for Stat {
-    fn from(stat: &zookeeper_async::Stat) -> Self {
-        Self {
-            czxid: stat.czxid,
-            mzxid: stat.mzxid,
-            version: stat.version,
-            ephemeral_owner: stat.ephemeral_owner,
-            ctime: stat.ctime,
-            mtime: stat.mtime,
-            num_children: stat.num_children,
-        }
     }
 }

@@ -1,49 +1,46 @@
-//! Runs the client library on a dedicated thread and runtime, and translates its callbacks and errors.
-use std::sync::Arc;
+//! Runs a client library on a dedicated thread and runtime, and translates its errors.
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
 
-use kafka_troupe_proto::zk::connect_string::ConnectString;
+use kafka_troupe_proto::config::ZooKeeperSecurity;
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::{Notify, oneshot, watch};
-use zookeeper_async::{
-    KeeperState, WatchedEvent, WatchedEventType, ZkError as LibraryError, ZkState, ZooKeeper,
-};
+use tokio::sync::{Mutex, Notify, oneshot, watch};
+use zookeeper_async::ZkError as LibraryError;
 
 use super::error::{ZkCall, ZkError};
+use super::negotiation::Negotiation;
 use super::port::{ConnectSpec, EventSink, NodeChange, ZkEvent};
-use super::relay::Relay;
 
 /// Name of each client's thread.
 pub const CLIENT_THREAD: &str = "troupe-zk";
 
-/// Pause between two attempts of the library to reconnect; at 0 it would spin.
-const RETRY: Duration = Duration::from_millis(200);
-
 /// The state shared by the client's thread, the library's callbacks and callers.
 pub(super) struct Shared {
     events: EventSink,
-    servers: ConnectString,
+    pub(super) spec: ConnectSpec,
+    pub(super) negotiation: Negotiation,
     /// Set once the client has ended. All further operations fail.
     over: AtomicBool,
     /// Wakes the thread's main future, which shuts down the runtime.
     end: Notify,
     connected: watch::Sender<bool>,
+    /// Keeps the order of requests that wait for a connection.
+    waiting: Mutex<()>,
+    failure: OnceLock<String>,
 }
 
 impl Shared {
-    fn new(spec: &ConnectSpec, events: EventSink) -> Arc<Self> {
+    pub(super) fn new(spec: &ConnectSpec, events: EventSink) -> Arc<Self> {
         Arc::new(Self {
             events,
-            servers: spec.servers.clone(),
+            spec: spec.clone(),
+            negotiation: Negotiation::new(spec),
             over: AtomicBool::new(false),
             end: Notify::new(),
             connected: watch::Sender::new(false),
+            waiting: Mutex::new(()),
+            failure: OnceLock::new(),
         })
-    }
-
-    pub(super) fn full_path(&self, path: &str) -> String {
-        self.servers.absolute(path)
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -69,47 +66,48 @@ impl Shared {
         }
     }
 
-    fn state_changed(self: &Arc<Self>, state: ZkState) {
-        #[expect(deprecated, reason = "the library says NotConnected for an expired session")]
-        match state {
-            ZkState::Connected => {
-                self.report(ZkEvent::Connected);
-                self.connected.send_replace(true);
-            }
-            ZkState::NotConnected | ZkState::AuthFailed => self.expired(),
-            ZkState::Connecting | ZkState::ConnectedReadOnly | ZkState::Associating => {
-                self.report(ZkEvent::Suspended);
-                self.connected.send_replace(false);
-            }
-            ZkState::Closed => {}
+    /// Reports that a connection is ready for requests, or lost.
+    pub(super) fn set_connected(&self, is_connected: bool) {
+        self.report(if is_connected { ZkEvent::Connected } else { ZkEvent::Suspended });
+        self.connected.send_replace(is_connected);
+    }
+
+    /// Waits until requests run with the configured identity, which a server forgets with each connection.
+    pub(super) async fn authenticated(&self) {
+        if self.spec.security != ZooKeeperSecurity::default() {
+            let _turn = self.waiting.lock().await;
+            self.connected_or_failed().await;
         }
     }
 
-    fn watch_fired(&self, event: &WatchedEvent) {
-        let change = match event.event_type {
-            WatchedEventType::NodeCreated => NodeChange::Created,
-            WatchedEventType::NodeDeleted => NodeChange::Deleted,
-            WatchedEventType::NodeDataChanged => NodeChange::Data,
-            WatchedEventType::NodeChildrenChanged => NodeChange::Children,
-            WatchedEventType::None
-            | WatchedEventType::DataWatchRemoved
-            | WatchedEventType::ChildWatchRemoved => {
-                return self.keeper_state(event.keeper_state);
-            }
-        };
-        let full = event.path.as_deref().unwrap_or_default();
-        if let Some(path) = self.servers.relative(full) {
+    async fn connected_or_failed(&self) {
+        // cannot fail: `self` holds the sender
+        let _ = self.connected.subscribe().wait_for(|it| *it || self.failure.get().is_some()).await;
+    }
+
+    /// Reports that a watch on the absolute path `full` fired.
+    pub(super) fn fired(&self, full: &str, change: NodeChange) {
+        if let Some(path) = self.spec.servers.relative(full) {
             self.report(ZkEvent::Fired { path: path.to_owned(), change });
         }
     }
 
-    fn keeper_state(&self, state: KeeperState) {
-        if state == KeeperState::Expired {
-            self.expired();
+    /// Marks the client as broken, and makes `why` the error of pending and later operations.
+    pub(super) fn fail(&self, why: String) {
+        let _ = self.failure.set(why.clone());
+        self.report_end(ZkEvent::Broken { why });
+        self.connected.send_replace(false);
+    }
+
+    /// The error of an operation on a client that has ended.
+    pub(super) fn ended(&self, call: ZkCall) -> ZkError {
+        match self.failure.get() {
+            Some(why) => ZkError::Protocol { call, what: why.clone() },
+            None => ZkError::SessionExpired(call),
         }
     }
 
-    fn expired(&self) {
+    pub(super) fn expired(&self) {
         self.report_end(ZkEvent::Expired);
         self.end();
     }
@@ -129,6 +127,7 @@ impl Shared {
             LibraryError::BadVersion => ZkError::BadVersion(call),
             LibraryError::NoAuth | LibraryError::AuthFailed => ZkError::NoAuth(call),
             LibraryError::NotEmpty => ZkError::NotEmpty(call),
+            LibraryError::ConnectionLoss if self.failure.get().is_some() => self.ended(call),
             // `SessionMoved` concerns a late request on an older connection; the session is intact
             LibraryError::ConnectionLoss | LibraryError::SessionMoved => ZkError::ConnectionLoss(call),
             LibraryError::SessionExpired => {
@@ -165,42 +164,33 @@ impl Drop for EndOnDrop {
     }
 }
 
-/// The handles that a client's thread returns once it has started.
-pub(super) struct Parts {
-    pub(super) library: Arc<ZooKeeper>,
-    pub(super) relay: Arc<Relay>,
-    pub(super) runtime: Handle,
-}
-
-/// Starts the thread and waits until the session is established. Dropping the future ends the thread.
-pub(super) async fn start(
-    spec: &ConnectSpec,
-    relay: Arc<Relay>,
-    events: EventSink,
-) -> Result<(Arc<Shared>, Parts), String> {
-    let shared = Shared::new(spec, events);
+/// Starts the thread, runs `serve` on it and waits until the session is established. Dropping the future ends the thread.
+pub(super) async fn start<T: Send + 'static, F: Future<Output = Result<T, String>>>(
+    shared: &Arc<Shared>,
+    serve: impl FnOnce(Arc<Shared>) -> F + Send + 'static,
+) -> Started<T> {
     let cancel = EndOnDrop(Some(shared.clone()));
-    let (started, ready) = oneshot::channel();
-    let (asked, thread_shared) = (spec.session_timeout, shared.clone());
+    let ((started, ready), own) = (oneshot::channel(), shared.clone());
     std::thread::Builder::new()
         .name(CLIENT_THREAD.to_owned())
-        .spawn(move || run(relay, asked, &thread_shared, started))
+        .spawn(move || run(serve(own.clone()), &own, started))
         .map_err(|error| format!("cannot start the client's thread: {error}"))?;
     let parts = ready.await.map_err(|_| "the client's thread ended".to_owned())??;
-    let mut connected = shared.connected.subscribe();
-    connected.wait_for(|connected| *connected).await.map_err(|error| error.to_string())?;
+    shared.connected_or_failed().await;
+    if let Some(why) = shared.failure.get() {
+        return Err(why.clone());
+    }
     cancel.disarm();
-    Ok((shared, parts))
+    Ok(parts)
 }
 
-type Started = Result<Parts, String>;
+type Started<T> = Result<(T, Handle), String>;
 
 /// The client's thread: its runtime lives until the client is ended.
-fn run(
-    relay: Arc<Relay>,
-    session_timeout: Duration,
-    shared: &Arc<Shared>,
-    started: oneshot::Sender<Started>,
+fn run<T>(
+    serve: impl Future<Output = Result<T, String>>,
+    shared: &Shared,
+    started: oneshot::Sender<Started<T>>,
 ) {
     let _silence = tracing::subscriber::set_default(tracing::subscriber::NoSubscriber::new());
     let runtime = match Builder::new_current_thread().enable_all().build() {
@@ -213,27 +203,11 @@ fn run(
     runtime.block_on(async {
         tokio::select! {
             () = async {
-                let _ = started.send(serve(relay, session_timeout, shared).await);
+                let _ = started.send(serve.await.map(|library| (library, Handle::current())));
                 std::future::pending::<()>().await;
             } => {}
             () = shared.end.notified() => {}
         }
     });
     runtime.shutdown_background();
-}
-
-async fn serve(relay: Arc<Relay>, session_timeout: Duration, shared: &Arc<Shared>) -> Started {
-    let address = relay
-        .clone()
-        .listen()
-        .await
-        .map_err(|error| format!("cannot listen on the loopback interface: {error}"))?;
-    let (address, watcher) = (address.to_string(), shared.clone());
-    let on_watch = move |event: WatchedEvent| watcher.watch_fired(&event);
-    let library = ZooKeeper::connect_with_retry_time(&address, session_timeout, on_watch, RETRY).await;
-    let library = library.map_err(|error| format!("{address}: {error}"))?;
-    // nothing has been awaited since the library's tasks were spawned, so no state is missed
-    let listener = shared.clone();
-    library.add_listener(move |state| listener.state_changed(state));
-    Ok(Parts { library: Arc::new(library), relay, runtime: Handle::current() })
 }

@@ -4,6 +4,11 @@ use std::time::Duration;
 
 use crate::data::lease::SessionEpoch;
 
+pub(super) const DIGEST_REJECTED: &str = "the server rejected digest authentication; enable it there, or replace \
+    zookeeper.digest.username with zookeeper.sasl.jaas.config";
+pub(super) const LOGIN_REQUIRED: &str = "the server requires authentication; set zookeeper.sasl.jaas.config or \
+    zookeeper.digest.username, according to its enforce.auth.schemes";
+
 /// An operation and the path it was for, relative to the chroot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ZkCall {
@@ -41,7 +46,8 @@ pub enum ZkError {
     BadVersion(ZkCall),
     /// The node's ACL does not allow this.
     #[error(
-        "{0}: NoAuth: denied by the access control list; ask the ensemble's administrator for permission"
+        "{0}: NoAuth: denied by the access control list; ask the ensemble's administrator for permission, \
+         or check the credentials (zookeeper.digest.password, zookeeper.sasl.jaas.config)"
     )]
     NoAuth(ZkCall),
     /// The node to delete has children.
@@ -100,7 +106,7 @@ pub enum ZkError {
     /// A setting is invalid.
     #[error("{0}")]
     Config(String),
-    /// The server rejected the request as invalid, or sent a mismatched reply, which makes the client unusable.
+    /// The server rejected the request as invalid, or the client is unusable after an invalid reply or a rejected login.
     #[error("{call}: {what}")]
     Protocol {
         /// The failed operation.

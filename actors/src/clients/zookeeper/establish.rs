@@ -2,28 +2,46 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::config::SecurityConfig;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::client::Client;
+use super::client::{Client, Library};
+use super::client_thread::Shared;
 use super::error::ZkError;
-use super::negotiation::{Negotiation, check_granted};
+use super::negotiation::check_granted;
 use super::port::{ConnectSpec, EventSink, ZkClient};
-use super::relay::Relay;
+use super::relayed::Relayed;
 use super::servers::{LONGEST_PROBE, Probed, Servers};
 
 /// Pause between two rounds over all servers.
 const NEXT_ROUND: Duration = Duration::from_millis(100);
+/// Pause between two checks of whether the settings are at fault.
+const NEXT_DIAGNOSIS: Duration = Duration::from_secs(1);
 
 pub(super) async fn establish(
     spec: ConnectSpec,
-    mut servers: Servers,
+    servers: Servers,
     events: EventSink,
 ) -> Result<Arc<dyn ZkClient>, ZkError> {
-    if spec.security != Default::default() {
-        return Err(ZkError::Config(
-            "this build does not support TLS or authentication for ZooKeeper".into(),
-        ));
+    let security = SecurityConfig::default().zookeeper_security(spec.security.clone());
+    security.check().map_err(|error| ZkError::Config(error.to_string()))?;
+    if spec.security.tls.is_none() && spec.security.sasl.is_none() {
+        return establish_with(spec, servers, events, Relayed::start).await;
     }
+    let setting = if spec.security.tls.is_some() {
+        "zookeeper.ssl.client.enable"
+    } else {
+        "zookeeper.sasl.jaas.config"
+    };
+    Err(ZkError::Config(format!("{setting} needs the Cargo feature `zookeeper-secure`")))
+}
+
+async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(
+    spec: ConnectSpec,
+    mut servers: Servers,
+    events: EventSink,
+    start: impl FnOnce(Arc<Shared>, Servers, Probed) -> F + Send + 'static,
+) -> Result<Arc<dyn ZkClient>, ZkError> {
     let deadline = Instant::now() + spec.connection_timeout;
     let refuse = |why| ZkError::Connect { connect: spec.servers.to_string(), why };
     let unresolved = servers.resolve(spec.connection_timeout).await.join("; ");
@@ -36,8 +54,8 @@ pub(super) async fn establish(
     servers.prefer_reachable(spec.connection_timeout / 3).await;
     let first = first_server(&mut servers, &spec, deadline).await.map_err(refuse)?;
     check_granted(first.granted).map_err(refuse)?;
-    let relay = Relay::new(servers, first, Negotiation::new(&spec));
-    let client = match timeout_at(deadline, Client::open(&spec, relay, events)).await {
+    let opening = Client::open(&spec, events, move |shared| start(shared, servers, first));
+    let client = match timeout_at(deadline, opening).await {
         Ok(opened) => opened.map_err(refuse)?,
         Err(_) => {
             return Err(refuse(format!(
@@ -51,7 +69,7 @@ pub(super) async fn establish(
     Ok(Arc::new(client))
 }
 
-/// Probes all servers, round after round, until one grants a session.
+/// Probes all servers, round after round, until one grants a session or the settings prove wrong.
 async fn first_server(
     servers: &mut Servers,
     spec: &ConnectSpec,
@@ -59,22 +77,31 @@ async fn first_server(
 ) -> Result<Probed, String> {
     let mut last = String::from("no server answered");
     let share = LONGEST_PROBE.min(spec.connection_timeout / (servers.count() as u32 + 1));
+    let mut diagnose_at = Instant::now() + NEXT_ROUND;
     while Instant::now() < deadline {
         match timeout_at(deadline, servers.find(spec.session_timeout, share)).await {
             Ok(Ok(probed)) => return Ok(probed),
             Ok(Err(why)) => last = format!("last tried {why}"),
             Err(_) => break,
         }
+        if Instant::now() >= diagnose_at {
+            let until = deadline.min(Instant::now() + LONGEST_PROBE);
+            if let Ok(Some(why)) = timeout_at(until, servers.mismatch(spec.session_timeout)).await {
+                return Err(why);
+            }
+            diagnose_at = Instant::now() + NEXT_DIAGNOSIS;
+        }
         sleep(NEXT_ROUND).await;
     }
     Err(format!("no session within {:?}; {last}", spec.connection_timeout))
 }
 
-async fn check_chroot(client: &Client, spec: &ConnectSpec, deadline: Instant) -> Result<(), ZkError> {
+async fn check_chroot(client: &dyn ZkClient, spec: &ConnectSpec, deadline: Instant) -> Result<(), ZkError> {
     let Some(chroot) = spec.servers.chroot() else { return Ok(()) };
     let connect = spec.servers.to_string();
     match timeout_at(deadline, client.exists("/", false)).await {
-        Ok(Ok(Some(_))) => Ok(()),
+        // recent servers apply the ACL of an existing node to `exists`
+        Ok(Ok(Some(_)) | Err(ZkError::NoAuth(_))) => Ok(()),
         Ok(Ok(None)) => {
             let _ = client.close().await;
             Err(ZkError::NoChroot { connect, chroot: chroot.to_owned() })

@@ -8,8 +8,9 @@ mod establish;
 pub(crate) mod negotiation;
 pub mod port;
 mod probe;
-mod relay;
+mod relayed;
 mod servers;
+mod transport;
 
 pub use client::{ZOOKEEPER_LOG_FILTER, ZooKeeperAsync};
 pub use client_thread::CLIENT_THREAD;

@@ -82,9 +82,9 @@ pub enum ZkEvent {
     Suspended,
     /// The ensemble expired the session. The client rejects all further operations.
     Expired,
-    /// A reply did not match its request, so the client is unusable.
+    /// A reply was invalid or the server rejected the login, so the client is unusable.
     Broken {
-        /// A description of the request and the reply.
+        /// The cause.
         why: String,
     },
     /// A watch fired. Watches fire once; read the node again to set a new one.
@@ -129,6 +129,14 @@ impl ConnectSpec {
             lease: None,
         }
     }
+
+    /// The argument of `addauth digest`, if that scheme is configured.
+    pub(super) fn digest(&self) -> Option<Vec<u8>> {
+        self.security
+            .digest
+            .as_ref()
+            .map(|it| format!("{}:{}", it.username, it.password.expose()).into_bytes())
+    }
 }
 
 /// Opens sessions.
@@ -147,7 +155,7 @@ pub trait ZkClient: Send + Sync + 'static {
     fn data(&self, path: &str, watch: bool) -> ZkFuture<(Vec<u8>, Stat)>;
     /// Reads a node's stat, or `None` if it is missing. With `watch`, sets a watch in either case.
     fn exists(&self, path: &str, watch: bool) -> ZkFuture<Option<Stat>>;
-    /// Creates a node with an open ACL.
+    /// Creates a node with an open ACL, unless [`ZooKeeperSecurity::set_acl`](field@ZooKeeperSecurity::set_acl) is on.
     fn create(&self, path: &str, data: Vec<u8>, mode: NodeMode) -> ZkFuture<()>;
     /// Sets a node's data if its version matches. `None` matches any version.
     fn set_data(&self, path: &str, data: Vec<u8>, version: Option<i32>) -> ZkFuture<Stat>;

@@ -16,6 +16,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::probe;
+use super::transport::Transport;
 
 /// Longest wait for one server's answer.
 pub(super) const LONGEST_PROBE: Duration = Duration::from_secs(2);
@@ -51,6 +52,7 @@ pub(super) struct Servers {
     resolved_at: Instant,
     /// All addresses, the next to try first.
     queue: VecDeque<SocketAddr>,
+    pub(super) transport: Transport,
 }
 
 impl Servers {
@@ -69,6 +71,7 @@ impl Servers {
             resolving: FuturesUnordered::new(),
             resolved_at: Instant::now(),
             queue: VecDeque::new(),
+            transport: Transport::Plain,
         }
     }
 
@@ -135,13 +138,35 @@ impl Servers {
         for _ in 0..self.count() {
             let address = self.queue[0];
             self.queue.rotate_left(1);
-            match timeout(patience, probe::granted_timeout(address, wanted)).await {
+            let host = self.host(address);
+            match timeout(patience, self.transport.probe(&host, address, wanted)).await {
                 Ok(Ok(granted)) => return Ok(Probed { address, granted }),
-                Ok(Err(error)) => last = format!("{address}: {error}"),
+                Ok(Err(error)) => last = format!("{address}: {}", probe::describe(&error)),
                 Err(_) => last = format!("{address}: no answer"),
             }
         }
         Err(last)
+    }
+
+    /// Returns the host of `zookeeper.connect` that resolved to `address`.
+    pub(super) fn host(&self, address: SocketAddr) -> String {
+        let name = self.names.iter().find(|name| name.addresses.contains(&address));
+        name.map_or_else(|| address.ip().to_string(), |name| name.host.host.clone())
+    }
+
+    /// Returns the reason if the settings do not fit a server, and no other server accepts TCP connections and may fit.
+    pub(super) async fn mismatch(&mut self, wanted: Duration) -> Option<String> {
+        let (transport, mut checks, mut found) = (&self.transport, FuturesUnordered::new(), None);
+        for &address in &self.queue {
+            let host = self.host(address);
+            checks.push(async move { (address, transport.mismatch(&host, address, wanted).await) });
+        }
+        while let Some((address, checked)) = checks.next().await {
+            if let Ok(why) = checked {
+                found = Some(format!("{address}: {}", why?));
+            }
+        }
+        found
     }
 }
 

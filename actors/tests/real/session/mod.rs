@@ -3,9 +3,9 @@ mod ensemble;
 mod faults;
 mod limits;
 mod loss;
+mod security;
 
 use kafka_troupe_actors::zk_session::{Claim, SetData, Unwatch};
-use zookeeper_async::{Acl, CreateMode, Permission, ZooKeeper};
 
 use super::*;
 
@@ -142,33 +142,4 @@ async fn sessions_claims_and_watches_work_on_zookeeper_3_4() {
         session.ask(children("/consumers/g/ids")).await == Ok(vec!["a".to_owned()])
     })
     .await;
-}
-
-/// Gives everyone `rights` on `path`, and creates it if it is not there.
-async fn restrict(connect: &str, path: &str, rights: Permission) {
-    let watcher = |_| {};
-    let pause = Duration::from_millis(50);
-    let admin = ZooKeeper::connect_with_retry_time(connect, PATIENCE, watcher, pause).await.unwrap();
-    if admin.exists(path, false).await.unwrap().is_none() {
-        admin.create(path, vec![], Acl::open_unsafe().clone(), CreateMode::Persistent).await.unwrap();
-    }
-    admin.set_acl(path, vec![Acl::new(rights, "world", "anyone")], None).await.unwrap();
-    admin.close().await.unwrap();
-}
-
-#[actix::test]
-async fn write_permission_is_needed_only_where_nodes_are_created() {
-    let server = own_zookeeper();
-    let connect = server.zookeeper_connect();
-    restrict(&connect, "/consumers", Permission::ALL).await;
-    restrict(&connect, "/consumers/ours", Permission::ALL).await;
-    restrict(&connect, "/consumers/theirs", Permission::READ).await;
-    restrict(&connect, "/consumers", Permission::READ).await;
-    restrict(&connect, "/", Permission::READ).await;
-    // the heartbeat is answered although it may not write to the root
-    let (session, _) = Session::connected(&connect).await;
-    session.ask(register("/consumers/ours/ids/a")).await.unwrap();
-    let refused = session.ask(register("/consumers/theirs/ids/a")).await.unwrap_err();
-    assert!(matches!(&refused, ZkError::NoAuth(call) if call.path == "/consumers/theirs/ids"), "{refused}");
-    assert!(session.lease.is_live());
 }

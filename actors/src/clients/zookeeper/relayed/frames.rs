@@ -1,0 +1,108 @@
+//! Reads as much of ZooKeeper's frames as the relay needs. Each frame includes its four-byte length.
+use std::io;
+
+use bytes::Buf;
+use kafka_troupe_proto::zk::connect_request::ConnectResponse;
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+use crate::clients::zookeeper::error::{DIGEST_REJECTED, LOGIN_REQUIRED};
+
+/// The size limit of a connect request, which has 45 bytes in practice.
+pub(super) const MAX_CONNECT: u32 = 256;
+/// The size limit of other frames. The default of the Java client (`jute.maxbuffer`) is at most 4 MiB.
+pub(super) const MAX_FRAME: u32 = 128 << 20;
+
+// operations
+pub(super) const CREATE: i32 = 1;
+pub(super) const GET_DATA: i32 = 4;
+pub(super) const GET_CHILDREN: i32 = 8;
+pub(super) const AUTH: i32 = 100;
+const CLOSE_SESSION: i32 = -11;
+/// The `xid` of a watch event.
+const EVENT: i32 = -1;
+// error codes
+const AUTH_FAILED: i32 = -115;
+const AUTH_REQUIRED: i32 = -124;
+
+/// The header of a request.
+pub(super) struct Request {
+    pub(super) xid: i32,
+    pub(super) operation: i32,
+}
+
+impl Request {
+    pub(super) fn of(frame: &[u8]) -> Option<Self> {
+        let mut header = frame.get(4..12)?;
+        Some(Self { xid: header.get_i32(), operation: header.get_i32() })
+    }
+
+    pub(super) fn needs_identity(&self) -> bool {
+        !matches!(self.operation, AUTH | CLOSE_SESSION)
+    }
+}
+
+/// Reads a frame of up to `limit` bytes. Allocates only for bytes that arrive.
+pub(super) async fn read(from: &mut (impl AsyncRead + Unpin), limit: u32) -> io::Result<Vec<u8>> {
+    let length = from.read_u32().await?;
+    if length > limit {
+        return Err(invalid(&format!("{length} bytes exceed the limit of {limit}")));
+    }
+    let mut frame = length.to_be_bytes().to_vec();
+    let read = from.take(length.into()).read_to_end(&mut frame).await?;
+    if read == length as usize { Ok(frame) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+}
+
+/// Encodes a session's id and password as they appear in a connect request.
+pub(super) fn session_key(session: &ConnectResponse) -> Vec<u8> {
+    let length = session.password.len() as u32;
+    [&session.session_id.to_be_bytes()[..], &length.to_be_bytes(), &session.password].concat()
+}
+
+/// Whether a connect request resumes the session with this [key](session_key).
+pub(super) fn resumes(connect: &[u8], key: &[u8]) -> bool {
+    // the key follows the length, the protocol version, the last transaction and the timeout
+    connect.get(20..).is_some_and(|rest| rest.starts_with(key))
+}
+
+/// Fails with `InvalidData` if the library cannot safely parse a reply, or if the reply rejects the client's identity.
+/// `oldest` removes the oldest unanswered request, which is the one that the library pairs the reply with.
+pub(super) fn check_reply(frame: &[u8], oldest: impl FnOnce() -> Option<Request>) -> io::Result<()> {
+    let (mut header, mut body) =
+        frame[4..].split_at_checked(16).ok_or_else(|| invalid("truncated header"))?;
+    let (xid, _zxid, code) = (header.get_i32(), header.get_i64(), header.get_i32());
+    let is_valid = match code {
+        AUTH_FAILED => return Err(io::Error::new(io::ErrorKind::InvalidData, DIGEST_REJECTED)),
+        AUTH_REQUIRED => return Err(io::Error::new(io::ErrorKind::InvalidData, LOGIN_REQUIRED)),
+        // the path follows the event's type and the session's state
+        _ if xid == EVENT => body.split_off(..8).is_some() && is_text(&mut body),
+        _ => match oldest().filter(|request| request.xid == xid).map(|request| request.operation) {
+            None => return Err(invalid(&format!("unexpected request number {xid}"))),
+            Some(_) if code != 0 => true,
+            Some(CREATE) => is_text(&mut body),
+            Some(GET_DATA) => buffer(&mut body).is_some(),
+            Some(GET_CHILDREN) => {
+                body.try_get_u32().is_ok_and(|count| (0..count).all(|_| is_text(&mut body)))
+            }
+            // the replies to our other requests have a fixed size
+            Some(_) => true,
+        },
+    };
+    if is_valid { Ok(()) } else { Err(invalid("a length exceeds the reply, or a name is not UTF-8")) }
+}
+
+/// Consumes a length and that many bytes. A negative length stands for null.
+fn buffer<'a>(body: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(body.try_get_i32().ok()?).unwrap_or(0);
+    body.split_off(..length)
+}
+
+fn is_text(body: &mut &[u8]) -> bool {
+    buffer(body).is_some_and(|bytes| str::from_utf8(bytes).is_ok())
+}
+
+fn invalid(what: &str) -> io::Error {
+    let why = format!(
+        "dropped the connection after an invalid reply ({what}); check the server and any proxy before it"
+    );
+    io::Error::new(io::ErrorKind::InvalidData, why)
+}

@@ -1,0 +1,231 @@
+//! A loopback proxy between the client library and the servers. The library knows only the proxy's address.
+//!
+//! The library connects without a timeout, and detects an unresponsive server only after 4/3 of the session timeout,
+//! when the session is already lost. The relay bounds each connect, can move the session to another server
+//! ([`Relay::leave`]), and sees the server disconnect after closing a session ([`Relay::drained`]). It reports each
+//! handshake to the negotiation of the session timeout, and validates each reply.
+//!
+//! Any local process can connect to the relay's port, so the relay never authenticates and never adds TLS. It forwards
+//! one connection at a time, each over a new server connection, on which the library must log in itself. Once the library
+//! has a session, a connection has no effect unless it presents that session's id and password.
+use std::collections::VecDeque;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, copy, sink};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Mutex, mpsc, watch};
+use tokio::task::{JoinHandle, yield_now};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::frames::{self, Request};
+use crate::base::sync::lock;
+use crate::clients::zookeeper::client_thread::Shared;
+use crate::clients::zookeeper::negotiation::check_granted;
+use crate::clients::zookeeper::probe;
+use crate::clients::zookeeper::servers::{LONGEST_PROBE, Probed, Servers};
+
+/// The limit on connections that have not sent their connect request yet. A further one displaces the oldest.
+pub(super) const MAX_UNIDENTIFIED: usize = 8;
+/// The library abandons a connection that has no session after 2 s. One that has waited this long for a server is closed
+/// instead of forwarded, so that the next has time for its handshake and an abandoned request never reaches a server.
+const STALE: Duration = Duration::from_millis(500);
+/// The minimum interval between connections, because a server without a quorum closes each one immediately.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How long to wait for the peer to close its side of a connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Forwards each connection of the library to the next available server.
+pub(super) struct Relay {
+    pub(super) address: SocketAddr,
+    shared: Arc<Shared>,
+    /// Locked for the duration of a search.
+    search: Mutex<Search>,
+    /// Whether there was more than one server at the last search.
+    has_several: AtomicBool,
+    /// The id and password in the latest connect reply.
+    granted: std::sync::Mutex<Vec<u8>>,
+    /// The id and password of the library's session.
+    reserved: OnceLock<Vec<u8>>,
+    /// Incremented to drop the current server connection.
+    left: watch::Sender<u64>,
+    /// The number of admitted, open connections.
+    open: watch::Sender<usize>,
+}
+
+struct Search {
+    servers: Servers,
+    /// The server for the library's next connection.
+    found: Option<Probed>,
+}
+
+/// The side that ended a connection.
+enum End {
+    Library,
+    Server,
+}
+
+impl Relay {
+    /// Listens until the current runtime ends. The first connection goes to `first`.
+    pub(super) async fn listen(
+        shared: Arc<Shared>,
+        servers: Servers,
+        first: Probed,
+    ) -> io::Result<Arc<Self>> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let relay = Arc::new(Self {
+            address: listener.local_addr()?,
+            shared,
+            has_several: AtomicBool::new(servers.are_several()),
+            search: Mutex::new(Search { servers, found: Some(first) }),
+            granted: std::sync::Mutex::default(),
+            reserved: OnceLock::new(),
+            left: watch::Sender::new(0),
+            open: watch::Sender::new(0),
+        });
+        tokio::spawn(relay.clone().accept(listener));
+        Ok(relay)
+    }
+
+    /// Reserves the relay for the session that the library has just received.
+    pub(super) fn reserve(&self) {
+        self.reserved.get_or_init(|| lock(&self.granted).clone());
+    }
+
+    fn admits(&self, connect: &[u8]) -> bool {
+        self.reserved.get().is_none_or(|session| frames::resumes(connect, session))
+    }
+
+    /// Drops the current connection if there is another address, or if `or_connect_again` is set.
+    pub(super) fn leave(&self, or_connect_again: bool) {
+        if self.has_several.load(Ordering::Relaxed) || or_connect_again {
+            self.left.send_modify(|times| *times += 1);
+        }
+    }
+
+    /// Waits until no connection is open.
+    pub(super) async fn drained(&self) {
+        // cannot fail: `self` holds the sender
+        let _ = self.open.subscribe().wait_for(|open| *open == 0).await;
+    }
+
+    async fn accept(self: Arc<Self>, listener: TcpListener) {
+        let mut unidentified = VecDeque::<JoinHandle<()>>::new();
+        loop {
+            match listener.accept().await {
+                Ok((peer, _)) => unidentified.push_back(tokio::spawn(self.clone().identify(peer))),
+                // for example, out of file descriptors
+                Err(_) => sleep(PAUSE).await,
+            }
+            // let the library send its request before further connections can displace it
+            yield_now().await;
+            unidentified.retain(|task| !task.is_finished());
+            let excess = unidentified.len().saturating_sub(MAX_UNIDENTIFIED);
+            unidentified.drain(..excess).for_each(|task| task.abort());
+        }
+    }
+
+    async fn identify(self: Arc<Self>, mut peer: TcpStream) {
+        let begun = Instant::now();
+        if let Ok(connect) = frames::read(&mut peer, frames::MAX_CONNECT).await
+            && self.admits(&connect)
+        {
+            self.open.send_modify(|open| *open += 1);
+            tokio::spawn(self.forward(peer, connect, begun));
+        }
+    }
+
+    async fn forward(self: Arc<Self>, mut library: TcpStream, connect: Vec<u8>, begun: Instant) {
+        // the relay may have been reserved during the search
+        if let Some((mut server, probed)) = self.dial(begun).await.filter(|_| self.admits(&connect)) {
+            self.shared.negotiation.begin(probed.granted);
+            // end the previous connection, and subscribe only now: earlier `leave` calls referred to its server
+            self.leave(true);
+            let mut left = self.left.subscribe();
+            let _ = library.set_nodelay(true);
+            let (from_library, to_library) = library.split();
+            let (mut from_server, mut to_server) = server.split();
+            let (sent, unanswered) = mpsc::unbounded_channel();
+            let end = tokio::select! {
+                biased;
+                _ = left.changed() => End::Server,
+                end = self.requests(&connect, from_library, &mut to_server, sent) => end.unwrap_or(End::Library),
+                Err(error) = self.replies(&mut from_server, to_library, unanswered) => {
+                    if error.kind() == io::ErrorKind::InvalidData {
+                        self.shared.fail(format!("{}: {error}", probed.address));
+                    }
+                    End::Server
+                }
+            };
+            if matches!(end, End::Library) {
+                // let the server read the library's last requests, such as the close of the session
+                let _ = to_server.shutdown().await;
+                let _ = timeout(CLOSE_TIMEOUT, copy(&mut from_server, &mut sink())).await;
+            }
+        }
+        sleep_until(begun + PAUSE).await;
+        // avoid a TCP reset: after a failed write, the library would parse unread bytes as the next server's reply
+        let _ = library.shutdown().await;
+        let _ = timeout(CLOSE_TIMEOUT, copy(&mut library, &mut sink())).await;
+        self.open.send_modify(|open| *open -= 1);
+    }
+
+    async fn requests(
+        &self,
+        connect: &[u8],
+        library: impl AsyncRead + Unpin,
+        mut server: impl AsyncWrite + Unpin,
+        sent: mpsc::UnboundedSender<Request>,
+    ) -> io::Result<End> {
+        let (mut library, mut must_log_in) =
+            (BufReader::new(library), self.shared.spec.security.digest.is_some());
+        server.write_all(connect).await?;
+        loop {
+            let frame = frames::read(&mut library, frames::MAX_FRAME).await?;
+            let request = Request::of(&frame).ok_or(io::ErrorKind::InvalidData)?;
+            // a request that was in the library's queue when the last connection broke would run anonymously
+            if std::mem::take(&mut must_log_in) && request.needs_identity() {
+                return Ok(End::Server);
+            }
+            let _ = sent.send(request);
+            server.write_all(&frame).await?;
+        }
+    }
+
+    /// Forwards replies until an error occurs. `InvalidData` means that the client cannot continue.
+    async fn replies(
+        &self,
+        server: impl AsyncRead + Unpin,
+        mut library: impl AsyncWrite + Unpin,
+        mut unanswered: mpsc::UnboundedReceiver<Request>,
+    ) -> io::Result<()> {
+        let mut server = BufReader::new(server);
+        // after an invalid handshake, the session can still move to another server
+        let (mut frame, session) = probe::connect_reply(&mut server).await.map_err(io::Error::other)?;
+        if let Some(granted) = probe::timeout_of(&session) {
+            self.shared.negotiation.granted(granted);
+        }
+        *lock(&self.granted) = frames::session_key(&session);
+        loop {
+            library.write_all(&frame).await?;
+            frame = frames::read(&mut server, frames::MAX_FRAME).await?;
+            frames::check_reply(&frame, || unanswered.try_recv().ok())?;
+        }
+    }
+
+    /// Connects to the next server that grants sessions, for a connection that the library opened at `begun`.
+    async fn dial(&self, begun: Instant) -> Option<(TcpStream, Probed)> {
+        let is_fresh = || begun.elapsed() < STALE;
+        let mut search = self.search.lock().await;
+        if search.found.is_none() && is_fresh() {
+            let found = search.servers.find(self.shared.negotiation.timeout(), LONGEST_PROBE).await;
+            search.found = found.ok().filter(|it| check_granted(it.granted).is_ok());
+            self.has_several.store(search.servers.are_several(), Ordering::Relaxed);
+        }
+        let probed = search.found.take_if(|_| is_fresh())?;
+        Some((probe::dial(probed.address).await.ok()?, probed))
+    }
+}

@@ -1,0 +1,53 @@
+//! Probes a server over the configured transport, and tells wrong settings from an outage.
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::probe::{self, speaks};
+
+/// How probes reach the servers.
+pub(super) enum Transport {
+    Plain,
+}
+
+impl Transport {
+    /// Returns the session timeout that a server grants. `InvalidData` means that a retry will not help.
+    pub(super) async fn probe(
+        &self,
+        _host: &str,
+        address: SocketAddr,
+        wanted: Duration,
+    ) -> io::Result<Duration> {
+        let socket = probe::dial(address).await?;
+        match self {
+            Self::Plain => probe::granted_timeout(socket, wanted).await,
+        }
+    }
+
+    /// Returns why the settings do not fit a server, or `None` if they may. Fails if the server is unreachable.
+    pub(super) async fn mismatch(
+        &self,
+        host: &str,
+        address: SocketAddr,
+        wanted: Duration,
+    ) -> io::Result<Option<String>> {
+        let invalid = match self.probe(host, address, wanted).await {
+            Ok(_) => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(error.to_string()),
+            Err(error) if probe::is_closed(&error) => None,
+            Err(error) => return Err(error),
+        };
+        let tls = !matches!(self, Self::Plain);
+        // the last check excludes a server that accepts both kinds and has just started
+        if !speaks(address, tls).await? && speaks(address, !tls).await? && !speaks(address, tls).await? {
+            let why = match tls {
+                true => {
+                    "the port does not use TLS, but zookeeper.ssl.client.enable is true; use the secureClientPort"
+                }
+                false => "the port requires TLS; set zookeeper.ssl.client.enable=true",
+            };
+            return Ok(Some(why.to_owned()));
+        }
+        Ok(invalid)
+    }
+}
