@@ -4,6 +4,8 @@ use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
 use kafka_troupe_proto::kafka::records;
 
+use crate::clients::brokers::Acl;
+
 /// The result of a fetch for one partition.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -19,9 +21,9 @@ pub(super) enum Verdict {
     Failed(Disposition, String),
 }
 
-pub(super) fn judge(asked: i64, follows: bool, fetched: &FetchedPartition) -> Verdict {
+pub(super) fn judge(topic: &str, asked: i64, follows: bool, fetched: &FetchedPartition) -> Verdict {
     if let Err(error) = fetched.error.ok() {
-        return refused(asked, follows, error);
+        return refused(topic, asked, follows, error);
     }
     if fetched.records.is_empty() {
         return fetched.preferred_read_replica.map_or(Verdict::Nothing, Verdict::ReadFrom);
@@ -39,13 +41,16 @@ pub(super) fn judge(asked: i64, follows: bool, fetched: &FetchedPartition) -> Ve
     }
 }
 
-fn refused(asked: i64, follows: bool, error: ErrorCode) -> Verdict {
+fn refused(topic: &str, asked: i64, follows: bool, error: ErrorCode) -> Verdict {
     match error.disposition() {
         // a follower's log range may differ from the leader's
         Disposition::ResetOffset if follows => Verdict::Failed(
             Disposition::FindLeader,
             format!("fetch at offset {asked} from a follower: {error}; retrying at the leader"),
         ),
-        disposition => Verdict::Failed(disposition, format!("fetch at offset {asked}: {error}")),
+        disposition => Verdict::Failed(
+            disposition,
+            format!("fetch at offset {asked}: {}", Acl::Read.explain(error, topic)),
+        ),
     }
 }

@@ -379,7 +379,7 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
             rebalances: self.traces.settled(),
             took: self.traces.took(),
             traces: self.traces.last(),
-            failing: self.traces.failing().map(str::to_owned),
+            failing: self.traces.failing().map(str::to_owned).or_else(|| self.denials()),
             peers: self.peers.faults().to_vec(),
             messages: self.messages,
         })

@@ -10,6 +10,7 @@ use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::{Input, Phase, Reason};
 use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::zk::broker::{BrokerError, BrokerRegistration, SecurityProtocol};
+use kafka_troupe_proto::zk::registration::Subscription;
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 use kafka_troupe_proto::zk::{paths, topic};
 
@@ -17,11 +18,11 @@ use super::recreated::TopicIdError;
 use super::{RebalanceCoordinator, Znodes};
 use crate::actors::offset_committer::TopicNodes;
 use crate::base::supervise::Slot;
-use crate::clients::brokers::BrokerAddress;
+use crate::clients::brokers::{BrokerAddress, topic_denial};
 use crate::clients::zookeeper::ZkError;
 use crate::data::lease::SessionEpoch;
 use crate::data::registry::TopicIdentity;
-use crate::services::topic_metadata::{Changes, Outdated, Picture, ReadTopics, TopicMetadata};
+use crate::services::topic_metadata::{Changes, Outdated, Picture, ReadTopics, TopicMetadata, Watch};
 
 /// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them. A recreated topic has a
 /// higher value.
@@ -40,6 +41,9 @@ pub(super) struct Topic {
     pub(super) identity: Option<TopicIdentity>,
     /// Another member has recorded a newer topic id. The other fields keep their previous values.
     pub(super) is_outdated: bool,
+    /// An ACL hides the topic. It has no partitions, so that members that never saw it compute the same assignment, but
+    /// it still `exists`, so that its offsets are committed and remain valid.
+    pub(super) is_denied: bool,
 }
 
 /// How much later other members may learn of a topic change. ZooKeeper notifies all at once, but members that poll can
@@ -117,7 +121,7 @@ impl Reading {
                 };
                 let topics = picture.topics.iter();
                 let topics = topics.filter(|(name, topic)| !is_left_out(name, topic.is_internal));
-                Ok(topics.map(|(name, _)| name.to_string()).collect())
+                Ok(topics.map(|(name, _)| name).chain(&picture.denied).map(ToString::to_string).collect())
             }
         }
     }
@@ -137,8 +141,9 @@ impl Reading {
                 Ok(try_join_all(reads).await?.into_iter().collect())
             }
             Self::Metadata(znodes, session, picture, metadata) => {
+                metadata.do_send(Watch(wanted.clone()));
                 let reads = wanted.into_iter().map(async |name| {
-                    let topic = match known_topic(znodes, *session, picture, &name).await {
+                    let topic = match known_topic(znodes, *session, picture, &name, before.get(&name)).await {
                         Ok(topic) => topic,
                         Err((_, TopicIdError::Failed(why))) => return Err(why),
                         Err((id, TopicIdError::Outdated(why))) => {
@@ -182,26 +187,32 @@ async fn known_topic(
     session: SessionEpoch,
     picture: &Picture,
     name: &Arc<str>,
+    before: Option<&Topic>,
 ) -> Result<Topic, (TopicId, TopicIdError)> {
-    let Some(topic) = picture.topics.get(name) else {
-        tracing::warn!(topic = %name, "topic does not exist, or an ACL denies DESCRIBE on it; waiting for it to be created");
-        return Ok(Topic::default());
+    let is_denied = picture.denied.contains(name);
+    let (id, partitions) = match picture.topics.get(name) {
+        Some(topic) => (topic.id, topic.partitions.clone()),
+        None if is_denied => {
+            tracing::warn!(topic = %name, why = topic_denial(name), "topic cannot be read; waiting for access");
+            match before.and_then(|topic| topic.identity) {
+                Some(TopicIdentity::Id(id)) => (Some(id), Vec::new()),
+                _ => (None, Vec::new()),
+            }
+        }
+        None => {
+            tracing::warn!(topic = %name, "topic does not exist, or an ACL denies DESCRIBE on it; waiting for it to be created");
+            return Ok(Topic::default());
+        }
     };
-    let incarnation = match topic.id {
+    let incarnation = match id {
         Some(id) => {
             let since = znodes.record_topic_id(session, name, id).await;
             Some(Incarnation(since.map_err(|why| (id, why))?))
         }
         None => None,
     };
-    let identity = topic.id.map(TopicIdentity::Id);
-    Ok(Topic {
-        exists: true,
-        partitions: topic.partitions.clone(),
-        incarnation,
-        identity,
-        ..Topic::default()
-    })
+    let identity = id.map(TopicIdentity::Id);
+    Ok(Topic { exists: true, partitions, is_denied, incarnation, identity, ..Topic::default() })
 }
 
 /// Keeps the previous state of a topic with a superseded id, or no partitions if it is new to us. A change of its node
@@ -240,6 +251,16 @@ fn address(id: i32, data: &[u8], protocol: SecurityProtocol) -> Result<BrokerAdd
     let broker = BrokerRegistration::parse(id, data)?;
     let (host, port) = broker.address(protocol)?;
     Ok(BrokerAddress { id, host: host.to_owned(), port })
+}
+
+impl RebalanceCoordinator {
+    /// Describes the denied topics that this member subscribes to by name. A filter is meant to skip such topics.
+    pub(super) fn denials(&self) -> Option<String> {
+        let Subscription::Static(topics) = &self.parts.subscription else { return None };
+        let denied =
+            topics.iter().filter(|(name, _)| self.topics.get(name.as_str()).is_some_and(|it| it.is_denied));
+        denied.map(|(name, _)| topic_denial(name)).reduce(|all, next| all + "; " + &next)
+    }
 }
 
 /// Triggers a rebalance as ZooKeeper's watches would. Irrelevant topics are ignored, except during a group read, when

@@ -102,7 +102,12 @@ impl FetcherManager {
             self.learn_address(broker, "metadata");
         }
         let leader_of = |key: &TopicPartition| leaders.among(key, &self.brokers);
-        let found = self.placements.leaders_found(topics, leader_of, Instant::now(), self.retry_at());
+        let needs_repair = |topic: &Arc<str>| {
+            leaders.refusal(topic).is_some_and(|error| error.disposition() == Disposition::Fatal)
+        };
+        let backoff = if topics.iter().all(needs_repair) { REPAIR_BACKOFF } else { Duration::ZERO };
+        let retry_at = self.retry_at().max(Instant::now() + backoff);
+        let found = self.placements.leaders_found(topics, leader_of, Instant::now(), retry_at);
         self.place(found, ctx);
     }
 

@@ -15,6 +15,7 @@ use kafka_troupe_proto::kafka::offset_for_leader_epoch::{
 
 use super::placements::{Doubt, InDoubt};
 use crate::clients::broker_connection::ConnectionError;
+use crate::clients::brokers::Acl;
 use crate::clients::brokers::log_ends::{LeaderConnection, by_partition};
 use crate::data::registry::{NO_EPOCH, OwnedPartition};
 
@@ -92,7 +93,8 @@ pub(super) fn judge(partition: &OwnedPartition, end: Option<&EpochEnd>) -> Verdi
         return Verdict::Failed(Disposition::Retry, "the topic was deleted and recreated".to_owned());
     }
     if let Err(error) = end.error.ok() {
-        return Verdict::Failed(error.disposition(), format!("OffsetForLeaderEpoch: {error}"));
+        let why = Acl::Describe.explain(error, &partition.topic_partition.topic);
+        return Verdict::Failed(error.disposition(), format!("OffsetForLeaderEpoch: {why}"));
     }
     match (end.end_offset, end.leader_epoch) {
         (Some(offset), epoch) if offset < partition.positions.fetched() => {

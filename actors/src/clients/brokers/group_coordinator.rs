@@ -38,8 +38,6 @@ pub(crate) fn hint(error: ErrorCode) -> &'static str {
         ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress => {
             "; consumers of Kafka's own group protocol (such as the Java consumer) are active under this group.id: stop them, or use another group.id"
         }
-        ErrorCode::GroupAuthorizationFailed => "; allow this client READ and DESCRIBE on the group",
-        ErrorCode::TopicAuthorizationFailed => "; allow this client READ on the topic",
         _ => "",
     }
 }

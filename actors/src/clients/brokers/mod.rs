@@ -1,5 +1,6 @@
 //! The brokers of a cluster, and the lookups that several actors need: leaders, log offsets and the group coordinator.
 
+mod acl;
 mod group_coordinator;
 mod known;
 pub(crate) mod leaders;
@@ -9,6 +10,7 @@ mod security_check;
 use actix::Message;
 use kafka_troupe_proto::config::ServerAddress;
 
+pub(crate) use acl::{Acl, denied_topics, topic_denial};
 pub(crate) use group_coordinator::{find_coordinator, hint};
 pub use known::KnownBrokers;
 pub(crate) use leaders::{Leaders, Led, PATIENCE, ask_metadata, find_leaders, in_turn};

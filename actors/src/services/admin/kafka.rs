@@ -16,7 +16,7 @@ use crate::clients::broker_connection::{
     BrokerConnection, ConnectOptions, ConnectionError, ConnectionProblem,
 };
 use crate::clients::brokers::{
-    BrokerAddress, KnownBrokers, PATIENCE, ask_metadata, check_security, find_coordinator, in_turn,
+    Acl, BrokerAddress, KnownBrokers, PATIENCE, ask_metadata, check_security, find_coordinator, in_turn,
 };
 use crate::services::topic_metadata::{KnownTopic, Picture};
 
@@ -78,6 +78,11 @@ impl From<ErrorCode> for AttemptError {
 }
 
 impl AttemptError {
+    /// Classifies the error of a request that needs `acl` on the topic or group `name`.
+    pub(super) fn needing(acl: Acl, name: &str, error: ErrorCode) -> Self {
+        Self::refused(error, acl.explain(error, name))
+    }
+
     pub(super) fn refused(error: ErrorCode, why: impl Display) -> Self {
         match (error, error.disposition()) {
             (ErrorCode::NonEmptyGroup | ErrorCode::GroupSubscribedToTopic, _) => Self::Active,
@@ -199,7 +204,7 @@ impl KafkaAdmin {
         self.first.store(self.brokers().iter().position(is_source).unwrap_or(0), Relaxed);
     }
 
-    /// Lists all topics, including internal ones.
+    /// Lists all topics that the client may describe, including internal ones.
     ///
     /// # Errors
     /// [`AdminError::TimedOut`] if no broker responds or none has the cluster's metadata yet.
@@ -253,8 +258,8 @@ impl KafkaAdmin {
         }
         // ACLs may hide the offsets topic but not the group, and requesting it by name makes some brokers create it
         for broker in &picture.brokers {
-            match self.groups_at(broker).await {
-                Ok(groups) if groups.iter().any(|it| it.name == group) => return Ok(true),
+            match self.may_coordinate(broker, group).await {
+                Ok(true) => return Ok(true),
                 // 0.8 brokers cannot list groups, but have no ACLs either
                 Ok(_) | Err(AttemptError::Unsupported(_)) => {}
                 Err(error) => return Err(error),
@@ -297,7 +302,12 @@ impl KafkaAdmin {
             let refusals: Vec<_> = errors.iter().map(ToString::to_string).collect();
             AttemptError::Retriable(format!("no coordinator: {}", refusals.join("; ")))
         };
-        Ok(asked.await.map_err(unanswered)??)
+        asked.await.map_err(unanswered)?.map_err(|failed| match failed.problem {
+            ConnectionProblem::Refused { error: error @ ErrorCode::GroupAuthorizationFailed, .. } => {
+                AttemptError::needing(Acl::Describe, &group, error)
+            }
+            _ => failed.into(),
+        })
     }
 
     /// Retries `ask` until it succeeds, fails permanently or times out.

@@ -10,6 +10,7 @@ use kafka_troupe_proto::kafka::offsets_topic::ConsumerAssignment;
 use super::kafka::AttemptError;
 use super::kafka_groups::{CLASSIC, KafkaGroup, KafkaMember, list};
 use crate::clients::broker_connection::BrokerConnection;
+use crate::clients::brokers::Acl;
 
 /// The state that DescribeGroups reports for an unknown group.
 const DEAD: &str = "Dead";
@@ -51,7 +52,10 @@ async fn consumer(
         ErrorCode::None => Ok(Some(of_consumers(described))),
         // the group is unknown or of another type, or the broker has KIP-848 disabled
         ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => Ok(None),
-        error => Err(error.into()),
+        error => Err(AttemptError::refused(
+            error,
+            Acl::Describe.explain_offset(error, group, "subscriptions of the group"),
+        )),
     }
 }
 
@@ -76,7 +80,7 @@ async fn classic(connection: &mut BrokerConnection, group: &str) -> Result<Optio
     let request = DescribeGroupsRequest { groups: vec![group.into()] };
     let answer = connection.call(&request).await?;
     let Some(described) = answer.groups.into_iter().next() else { return Ok(None) };
-    described.error.ok()?;
+    described.error.ok().map_err(|error| AttemptError::needing(Acl::Describe, group, error))?;
     Ok((&*described.state != DEAD).then(|| of_classic(described)))
 }
 

@@ -16,7 +16,7 @@ use super::kafka::AttemptError;
 use super::kafka_describe::describe_at;
 use super::{AdminError, KafkaAdmin};
 use crate::clients::broker_connection::BrokerConnection;
-use crate::clients::brokers::{BrokerAddress, find_leaders};
+use crate::clients::brokers::{Acl, BrokerAddress, find_leaders};
 
 /// The type of groups that use the protocol from before KIP-848.
 pub(super) const CLASSIC: &str = "classic";
@@ -75,7 +75,8 @@ impl KafkaAdmin {
     /// Lists the broker-coordinated groups, sorted by name, and any reasons why the list may be incomplete.
     ///
     /// # Errors
-    /// [`AdminError::Unsupported`] if all brokers run 0.8; [`AdminError::Unreachable`] if no broker lists its groups.
+    /// [`AdminError::Unsupported`] if all brokers run 0.8; [`AdminError::Unreachable`] if no broker lists its groups;
+    /// [`AdminError::Refused`] if access is denied.
     pub async fn groups(&self) -> Result<(Vec<KafkaGroupListing>, Vec<String>), AdminError> {
         let brokers = self.retry("brokers", async || self.picture().await.map(|it| it.brokers)).await?;
         let asked = join_all(brokers.iter().map(async |broker| {
@@ -91,7 +92,11 @@ impl KafkaAdmin {
         }
         let mut reasons: Vec<_> = errors.iter().map(ToString::to_string).collect();
         match errors.pop() {
-            Some(error @ AdminError::Unsupported { .. }) if reasons.len() == brokers.len() => Err(error),
+            Some(error @ (AdminError::Unsupported { .. } | AdminError::Refused { .. }))
+                if reasons.len() == brokers.len() =>
+            {
+                Err(error)
+            }
             Some(_) if reasons.len() == brokers.len() => {
                 Err(AdminError::Unreachable { why: reasons.join("; ") })
             }
@@ -117,10 +122,7 @@ impl KafkaAdmin {
         Ok((without > 0).then(why))
     }
 
-    pub(super) async fn groups_at(
-        &self,
-        broker: &BrokerAddress,
-    ) -> Result<Vec<KafkaGroupListing>, AttemptError> {
+    async fn groups_at(&self, broker: &BrokerAddress) -> Result<Vec<KafkaGroupListing>, AttemptError> {
         let mut connection = self.dial(broker).await?;
         list(&mut connection).await
     }
@@ -160,7 +162,7 @@ impl KafkaAdmin {
             let was_sent = was_sent.replace(true);
             let answer = coordinator.ok_or(AttemptError::NoSuchGroup)?.call(&request).await?;
             let error = answer.results.first().map_or(ErrorCode::UnknownServerError, |(_, error)| *error);
-            match error.ok().map_err(AttemptError::from) {
+            match error.ok().map_err(|error| AttemptError::needing(Acl::Delete, group, error)) {
                 // an earlier attempt deleted the group, and its response was lost
                 Err(AttemptError::NoSuchGroup) if was_sent => Ok(()),
                 deleted => deleted,
@@ -212,7 +214,7 @@ impl KafkaGroup {
 /// The groups of one broker.
 pub(super) async fn list(connection: &mut BrokerConnection) -> Result<Vec<KafkaGroupListing>, AttemptError> {
     let answer = connection.call(&ListGroupsRequest).await?;
-    answer.error.ok()?;
+    answer.error.ok().map_err(|error| AttemptError::needing(Acl::Describe, "", error))?;
     // a broker without ConsumerGroupDescribe has only classic groups
     let all_classic = connection.version_of::<ConsumerGroupDescribeRequest>().is_err();
     Ok(answer.groups.into_iter().map(|group| listing(group, all_classic)).collect())

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::KafkaAdmin;
 use super::kafka::BACKOFF;
 use crate::clients::broker_connection::ConnectionError;
-use crate::clients::brokers::{BrokerAddress, LeaderConnection, Leaders, Listed, find_leaders};
+use crate::clients::brokers::{Acl, BrokerAddress, LeaderConnection, Leaders, Listed, find_leaders};
 
 /// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
 pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
@@ -108,7 +108,9 @@ fn missing(leaders: &Leaders, key: &TopicPartition) -> Option<String> {
         (None, 0) | (Some(ErrorCode::UnknownTopicOrPartition), _) => {
             Some("there is no such topic".to_owned())
         }
-        (Some(error), _) if error.disposition() == Disposition::Fatal => Some(error.to_string()),
+        (Some(error), _) if error.disposition() == Disposition::Fatal => {
+            Some(Acl::Describe.explain(error, &key.topic))
+        }
         (None, count) if !leaders.includes(key) => {
             Some(format!("there is no such partition: the topic has {count}"))
         }
@@ -153,7 +155,8 @@ impl Round {
                 }
                 Some((ErrorCode::None, offset)) => drop(self.reported.insert(key, Ok(offset))),
                 Some((error, _)) if error.disposition() == Disposition::Fatal => {
-                    self.reported.insert(key, Err(error.to_string()));
+                    let why = Acl::Describe.explain(error, &key.topic);
+                    self.reported.insert(key, Err(why));
                 }
                 Some((error, _)) => drop(self.retriable.insert(key, error.to_string())),
             }

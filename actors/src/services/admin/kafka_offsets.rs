@@ -12,7 +12,7 @@ use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchRes
 
 use super::kafka::AttemptError;
 use super::{AdminError, KafkaAdmin};
-use crate::clients::brokers::hint;
+use crate::clients::brokers::{Acl, hint};
 
 /// The first OffsetFetch version that can return all of a group's offsets.
 const LISTS_ALL: i16 = 2;
@@ -31,7 +31,8 @@ impl KafkaAdmin {
     /// Fetches a group's committed offsets for `keys`, or for all partitions if `keys` is `None`. Partitions without an
     /// offset are omitted, so the result is empty if the group does not exist.
     ///
-    /// Brokers before 0.10.2 need a list of partitions, so there `None` covers only the topics that exist.
+    /// Brokers before 0.10.2 need a list of partitions, so there `None` covers only the topics that exist. All brokers
+    /// limit `None` to the topics that the client may describe.
     ///
     /// # Errors
     /// [`AdminError::Refused`] if access is denied; [`AdminError::TimedOut`] if no coordinator is available.
@@ -61,7 +62,7 @@ impl KafkaAdmin {
         if topics.as_ref().is_some_and(Vec::is_empty) {
             return Ok(BTreeMap::new());
         }
-        found(connection.call(&OffsetFetchRequest { group: group.into(), topics }).await?)
+        found(group, connection.call(&OffsetFetchRequest { group: group.into(), topics }).await?)
     }
 
     /// Commits offsets from outside the group (generation -1), as Kafka's tools do, and returns each partition's
@@ -142,7 +143,9 @@ impl KafkaAdmin {
                 {
                     return Err(failure);
                 }
-                let outcome = error.ok().map_err(|error| format!("{error}{}", hint(error)));
+                let outcome = error.ok().map_err(|error| {
+                    Acl::Read.explain_offset(error, &request.group, &topic.topic) + hint(error)
+                });
                 outcomes.insert(TopicPartition::new(Arc::clone(&topic.topic), partition), outcome);
             }
         }
@@ -161,6 +164,7 @@ impl KafkaAdmin {
         let deleted = async || self.delete_offsets(group, topic, &was_sent).await;
         match self.retry_for_group(what, group, deleted).await {
             Ok(()) if !was_sent.get() => {
+                self.check_access([topic]).await?;
                 Err(AdminError::NothingOfTopic { group: group.to_owned(), topic: topic.to_owned() })
             }
             Err(AdminError::Active { group, .. }) => Err(self.active(group).await),
@@ -185,7 +189,7 @@ impl KafkaAdmin {
         let mut coordinator = self.coordinator(group).await?;
         was_sent.set(true);
         let answer = coordinator.call(&OffsetDeleteRequest { group: group.into(), topics }).await?;
-        answer.error.ok()?;
+        answer.error.ok().map_err(|error| AttemptError::needing(Acl::Delete, group, error))?;
         for (_, error) in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
             match error {
                 ErrorCode::UnknownTopicOrPartition => {
@@ -193,22 +197,30 @@ impl KafkaAdmin {
                         "the topic does not exist; delete the whole group, or wait for the offsets to expire";
                     return Err(AttemptError::Permanent(why.to_owned()));
                 }
-                error => error.ok()?,
+                error => error.ok().map_err(|error| AttemptError::needing(Acl::Read, topic, error))?,
             }
         }
         Ok(())
     }
 }
 
-fn found(answer: OffsetFetchResponse) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
-    answer.error.ok()?;
+fn found(
+    group: &str,
+    answer: OffsetFetchResponse,
+) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
+    answer.error.ok().map_err(|error| AttemptError::needing(Acl::Describe, group, error))?;
     let mut committed = BTreeMap::new();
     for topic in answer.topics {
         for fetched in topic.partitions {
             match fetched.error {
                 // 0.8 brokers return this error for a partition without an offset
                 ErrorCode::None | ErrorCode::UnknownTopicOrPartition => {}
-                error => return Err(error.into()),
+                error => {
+                    return Err(AttemptError::refused(
+                        error,
+                        Acl::Describe.explain_offset(error, group, &topic.topic),
+                    ));
+                }
             }
             let key = TopicPartition::new(Arc::clone(&topic.topic), fetched.partition);
             let metadata = fetched.metadata.map(|text| text.to_string()).unwrap_or_default();

@@ -10,6 +10,7 @@
 mod error;
 pub(crate) mod group;
 mod kafka;
+mod kafka_access;
 mod kafka_describe;
 mod kafka_groups;
 mod kafka_logs;

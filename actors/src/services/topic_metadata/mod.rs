@@ -3,7 +3,7 @@
 //! Replaces the watches on `/brokers` in ZooKeeper when `bootstrap.servers` is set. Sends a Metadata request every
 //! `metadata.max.age.ms`, when the group is read, and when fetching fails, and reports the changes.
 //!
-//! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: poll results.
+//! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: `Watch`.
 //! - *State*: the last snapshot ([`Picture`]) and its age, the connection, and the readers that wait for a poll.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new actor starts empty, polls at once, and
 //!   reports the first response as a change.
@@ -21,11 +21,13 @@
 //!   broker, because a bootstrap name may be an alias for any of them.
 //! * A response without brokers counts as a failure: its sender has not received any metadata yet.
 //! * Polls request all topics and name none, so they never auto-create a topic.
+//! * Brokers omit the topics that an ACL denies. If a subscribed topic is missing, the poll checks for that.
 
 mod addresses;
 mod asking;
 mod snapshot;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,6 +72,11 @@ pub struct Outdated {
     /// The id of the deleted topic.
     pub id: TopicId,
 }
+
+/// Names the topics whose absence is checked for a denial.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Watch(pub(crate) BTreeSet<Arc<str>>);
 
 /// Requests the actor's [`TopicMetadataStatus`].
 #[derive(Message)]
@@ -138,6 +145,7 @@ pub struct TopicMetadata {
     /// The idle connection; `None` during a poll.
     connection: Option<(ServerAddress, BrokerConnection)>,
     addresses: Addresses,
+    watched: BTreeSet<Arc<str>>,
     polling: bool,
     /// Whether an early poll was requested during the current one.
     wanted: bool,
@@ -166,6 +174,7 @@ impl TopicMetadata {
             parts,
             known: None,
             connection: None,
+            watched: BTreeSet::new(),
             polling: false,
             wanted: false,
             prompted: false,
@@ -193,7 +202,13 @@ impl TopicMetadata {
         let known = self.known.as_ref().map(|(picture, _)| Arc::clone(picture));
         let addresses = self.addresses.in_turn(known.as_deref(), self.missing.as_ref());
         let kept = self.connection.take().filter(|(address, _)| addresses.first() == Some(address));
-        let asked = ask(kept.map(|(_, kept)| kept), addresses, self.parts.connect.clone(), known);
+        let asked = ask(
+            kept.map(|(_, kept)| kept),
+            addresses,
+            self.parts.connect.clone(),
+            known,
+            self.watched.clone(),
+        );
         ctx.spawn(asked.into_actor(self).map(|outcome, this, ctx| {
             this.polling = false;
             match outcome.map(|answered| this.answered(answered)) {
@@ -332,6 +347,20 @@ impl Handler<Outdated> for TopicMetadata {
         self.messages += 1;
         self.addresses.mark_outdated(topic, id, self.known.as_ref().map(|(known, _)| known.as_ref()));
         self.poll_soon(ctx);
+    }
+}
+
+impl Handler<Watch> for TopicMetadata {
+    type Result = ();
+
+    fn handle(&mut self, Watch(topics): Watch, ctx: &mut Self::Context) {
+        self.messages += 1;
+        let exists =
+            |name: &Arc<str>| self.known.as_ref().is_some_and(|(known, _)| known.topics.contains_key(name));
+        if !topics.difference(&self.watched).all(exists) {
+            self.poll_soon(ctx);
+        }
+        self.watched = topics;
     }
 }
 

@@ -7,7 +7,6 @@ use kafka_troupe::ConsumerConfig;
 use kafka_troupe::actors::broker_connection::ConnectOptions;
 use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe::proto::config::OffsetsStorage;
-use kafka_troupe::proto::kafka::offsets_topic::OFFSETS_TOPIC;
 
 use crate::exit::Failure;
 
@@ -41,10 +40,9 @@ impl<'a> KafkaOffsets<'a> {
         Ok(Some(Self { brokers: brokers.with_timeout(PATIENCE), config }))
     }
 
-    /// Whether the group has offsets. Checks for the offsets topic first, because a coordinator lookup creates it.
+    /// Whether the group has offsets.
     pub async fn any(&self) -> Result<bool, AdminError> {
-        let kept = self.brokers.topics().await?.contains_key(OFFSETS_TOPIC);
-        Ok(kept && !self.brokers.committed(&self.config.group_id, None).await?.is_empty())
+        Ok(!self.brokers.committed(&self.config.group_id, None).await?.is_empty())
     }
 
     /// Deletes the group from Kafka. Fails with [`AdminError::Unsupported`] on brokers before 1.1.

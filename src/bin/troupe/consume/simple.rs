@@ -169,7 +169,7 @@ async fn all_of(
     let shows_internal = !config.exclude_internal_topics;
     let kept_out = if shows_internal { &[] } else { INTERNAL };
     let mut partitions = Vec::new();
-    for (name, topic) in admin.topics().await? {
+    for (name, topic) in admin.topics_including(&args.topics.topic).await? {
         let wanted = match (&filter, &args.topics.topic) {
             (Some(filter), _) => (shows_internal || !topic.is_internal) && filter.allows(&name, kept_out),
             (None, Some(topic)) => **topic == *name,

@@ -104,16 +104,18 @@ async fn read_partitions(admin: &KafkaAdmin, group: &KafkaGroup) -> Result<Vec<G
         topics.get(&key.topic).is_some_and(|topic| topic.partitions.contains(&key.partition))
     };
     let existing: Vec<_> = owners.keys().copied().filter(exists).cloned().collect();
+    let hidden = owners.keys().map(|key| key.topic.clone()).filter(|name| !topics.contains_key(name));
+    let access = admin.check_access(Vec::from_iter(hidden)).await.map_err(|error| error.to_string());
     let mut ends = admin.log_offsets(&existing, LATEST).await;
     let partitions = owners.into_iter().map(|(key, owner)| {
-        let end = ends.remove(key).unwrap_or(Ok(None));
+        let end = ends.remove(key).unwrap_or_else(|| access.clone().map(|()| None));
         GroupPartition {
             topic: key.topic.to_string(),
             partition: key.partition,
             owner_member: owner.clone().unwrap_or_default(),
             owner_thread: owner,
             committed_kafka: committed.get(key).map(|it| it.offset),
-            exists: Some(exists(&key)),
+            exists: Some(exists(&key)).filter(|exists| *exists || access.is_ok()),
             error: end.as_ref().err().map(|why| format!("log end: {why}")).unwrap_or_default(),
             log_end: end.unwrap_or(None),
             ..GroupPartition::default()

@@ -193,6 +193,9 @@ async fn find(args: &Args, zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin) -> Re
         |key: &TopicPartition| args.topic.is_empty() || args.topic.iter().any(|it| *it == *key.topic);
     let nodes = nodes.into_iter().map(|node| (node.key.clone(), node)).filter(|(key, _)| is_wanted(key));
     let nodes: BTreeMap<_, _> = nodes.collect();
+    // brokers omit the offsets of a denied topic
+    let named = nodes.keys().map(|key| &*key.topic).chain(args.topic.iter().map(String::as_str));
+    kafka.check_access(named.filter(|name| !topics.contains(*name))).await?;
     let in_zookeeper =
         nodes.values().filter_map(|node| Some((node.key.clone(), *node.offset.as_ref().ok()?)));
     let in_kafka = in_kafka.into_iter().map(|(key, it)| (key, it.offset)).filter(|(key, _)| is_wanted(key));

@@ -73,6 +73,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     let topics = kafka.topics().await?;
     let keys = args.keys(&topics)?;
     let Some(keys) = keys else {
+        kafka.check_access(&args.topic).await?;
         match args.topic.as_deref() {
             _ if !args.topic_partitions.is_empty() => say!("no partition matches --topic-partitions"),
             Some(topic) => say!("there is no topic {topic}"),

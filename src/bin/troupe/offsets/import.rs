@@ -82,7 +82,7 @@ async fn check_logs(
     lines: &[OffsetLine],
 ) -> Result<(), Failure> {
     let kafka = servers.kafka_beside(zookeeper).await?;
-    let topics = kafka.topics().await?;
+    let topics = kafka.topics_including(lines.iter().map(|line| &line.key.topic)).await?;
     let exists = |key: &TopicPartition| {
         topics.get(&key.topic).is_some_and(|it| it.partitions.contains(&key.partition))
     };

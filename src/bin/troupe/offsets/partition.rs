@@ -56,7 +56,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
 
 async fn asked(servers: &Servers) -> Result<NonZeroU32, Failure> {
     let count = if servers.bootstrap_server.is_some() {
-        let topics = servers.kafka().await?.topics().await?;
+        let topics = servers.kafka().await?.topics_including([OFFSETS_TOPIC]).await?;
         topics.get(OFFSETS_TOPIC).map(|topic| topic.partitions.len())
     } else if servers.zookeeper.is_some() {
         let zookeeper = servers.zookeeper().await?;

@@ -296,7 +296,7 @@ impl Rotation {
         }
         outcome.bytes += fetched.records.len();
         let partition = Arc::clone(&entry.assigned.partition);
-        match judge(entry.next, entry.follows, &fetched) {
+        match judge(&key.topic, entry.next, entry.follows, &fetched) {
             Verdict::Nothing => note_end(&partition, &fetched, settings),
             Verdict::Records { next_offset, bytes, leader_epoch } => {
                 note_end(&partition, &fetched, settings);

@@ -174,7 +174,7 @@ async fn a_failed_partition_is_given_back_and_the_others_stay() {
 fn records_are_judged_by_their_whole_batches() {
     let two = [batch(5, 5), batch(10, 5)].concat();
     let first = batch(5, 5).len();
-    let judged = |asked, bytes: &[u8]| judge(asked, false, &fetched(0, bytes));
+    let judged = |asked, bytes: &[u8]| judge("t", asked, false, &fetched(0, bytes));
     let records = |next_offset, bytes| Verdict::Records { next_offset, bytes, leader_epoch: -1 };
     assert_eq!(judged(5, &[]), Verdict::Nothing);
     assert_eq!(judged(7, &two), records(15, two.len()));
@@ -189,7 +189,7 @@ fn records_are_judged_by_their_whole_batches() {
 
 #[test]
 fn a_follower_decides_nothing_about_positions() {
-    let of = |follows, error| match judge(7, follows, &fetched(error, &[])) {
+    let of = |follows, error| match judge("t", 7, follows, &fetched(error, &[])) {
         Verdict::Failed(disposition, why) => (disposition, why),
         other => panic!("{other:?}"),
     };
@@ -310,7 +310,7 @@ async fn a_fetch_grows_for_one_batch_as_far_as_it_may() {
 
 #[test]
 fn the_error_for_unsupported_zstd_names_the_codec() {
-    let Verdict::Failed(Disposition::Fatal, why) = judge(3, false, &fetched(76, &[])) else {
+    let Verdict::Failed(Disposition::Fatal, why) = judge("t", 3, false, &fetched(76, &[])) else {
         panic!("it cannot be fetched")
     };
     assert!(why.contains("zstd") && why.contains("Fetch 10"), "{why}");

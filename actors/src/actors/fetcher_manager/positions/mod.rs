@@ -20,6 +20,7 @@ use crate::actors::offset_committer::{CommitError, CommitReset};
 use crate::base::clock;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectionError;
+use crate::clients::brokers::Acl;
 use crate::clients::brokers::log_ends::{Ends, LeaderConnection, Listed};
 use crate::data::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition, Recalled, Resume};
 
@@ -299,7 +300,7 @@ fn listed_offset(
     let listed = listed.ok_or((Disposition::Retry, "ListOffsets omitted the partition".to_owned()))?;
     let failed = |error: ErrorCode| match error {
         ErrorCode::UnsupportedForMessageFormat => (error.disposition(), no_times(&key.topic, rule)),
-        error => (error.disposition(), format!("ListOffsets: {error}")),
+        error => (error.disposition(), format!("ListOffsets: {}", Acl::Describe.explain(error, &key.topic))),
     };
     listed.error.ok().map_err(failed)?;
     listed.offset.ok_or((Disposition::Retry, "ListOffsets returned no offset".to_owned()))

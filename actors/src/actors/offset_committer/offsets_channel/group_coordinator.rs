@@ -12,7 +12,7 @@ use super::ChannelSettings;
 use super::jobs::{Failure, Retry};
 use crate::base::sync::lock;
 use crate::clients::broker_connection::{BrokerConnection, ConnectionError, ConnectionProblem};
-use crate::clients::brokers::{BrokerAddress, find_coordinator, hint};
+use crate::clients::brokers::{Acl, BrokerAddress, find_coordinator};
 
 /// The coordinator lookup timeout per broker, as in the old consumer.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -137,8 +137,8 @@ impl GroupCoordinator {
                     problem: ConnectionProblem::Refused { error, .. },
                     ..
                 })) => {
-                    let hint = hint(error);
-                    let why = format!("coordinator lookup at broker {address} failed: {error}{hint}");
+                    let why = Acl::Describe.explain(error, &self.settings.group);
+                    let why = format!("coordinator lookup at broker {address} failed: {why}");
                     let is_final = error.disposition() == Disposition::Fatal;
                     return Err(Failure { why, retry: if is_final { Retry::Never } else { Retry::Later } });
                 }

@@ -11,13 +11,14 @@ use kafka_troupe_proto::kafka::offset_commit::{
 use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 
 use super::jobs::{CommitJob, Failure, Job, ReadJob, Retry};
-use crate::clients::brokers::hint;
+use crate::clients::brokers::{Acl, hint};
 
 /// The per-partition results of a response.
 pub(super) struct Outcomes<T> {
     by_partition: BTreeMap<TopicPartition, Result<T, ErrorCode>>,
     /// The top-level error code.
     error: ErrorCode,
+    acl: Acl,
 }
 
 impl<T> Outcomes<T> {
@@ -35,12 +36,12 @@ impl<T> Outcomes<T> {
     }
 
     /// Takes the result for one partition. A partition that the response omits is a retriable failure.
-    pub(super) fn take(&mut self, partition: &TopicPartition) -> Result<T, Failure> {
+    pub(super) fn take(&mut self, group: &str, partition: &TopicPartition) -> Result<T, Failure> {
         match self.error.ok().and_then(|()| self.by_partition.remove(partition).transpose()) {
             Ok(Some(done)) => Ok(done),
             Ok(None) => Err(Failure::later("the response omits the partition".to_owned())),
             Err(error) => Err(Failure {
-                why: format!("{error}{}", hint(error)),
+                why: self.acl.explain_offset(error, group, &partition.topic) + hint(error),
                 retry: if is_final(error) { Retry::Never } else { Retry::Later },
             }),
         }
@@ -71,7 +72,7 @@ pub(super) fn committed(response: OffsetCommitResponse) -> Outcomes<()> {
         };
         topic.partitions.into_iter().map(of)
     });
-    Outcomes { by_partition: outcomes.collect(), error: ErrorCode::None }
+    Outcomes { by_partition: outcomes.collect(), error: ErrorCode::None, acl: Acl::Read }
 }
 
 pub(super) fn fetch(group: Arc<str>, jobs: &[ReadJob]) -> OffsetFetchRequest {
@@ -90,5 +91,5 @@ pub(super) fn fetched(response: OffsetFetchResponse) -> Outcomes<Option<i64>> {
             (key, fetched.error.ok().map(|()| fetched.offset))
         })
     });
-    Outcomes { by_partition: outcomes.collect(), error: response.error }
+    Outcomes { by_partition: outcomes.collect(), error: response.error, acl: Acl::Describe }
 }

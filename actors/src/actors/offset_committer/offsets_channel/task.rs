@@ -230,10 +230,10 @@ impl Task {
             // back off even after a permanent error, because the caller for each partition retries immediately
             self.coordinator.back_off();
         }
-        let mut answered = answered;
+        let (mut answered, group) = (answered, Arc::clone(&self.settings.group));
         move |partition| {
             let outcome = match &mut answered {
-                Ok(outcomes) => outcomes.take(partition),
+                Ok(outcomes) => outcomes.take(&group, partition),
                 Err(failure) => Err(failure.clone()),
             };
             outcome.map_err(|failure| failure.at(&place))

@@ -11,7 +11,7 @@ use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::metadata::{MetadataRequest, MetadataResponse};
 use tokio::time::timeout;
 
-use super::BrokerAddress;
+use super::{Acl, BrokerAddress};
 use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError};
 
 /// How long a broker may be silent before another is asked as well.
@@ -32,7 +32,9 @@ impl Leaders {
         match (self.leaders.get(key), self.refused.get(&key.topic)) {
             (Some(Ok(led)), _) => Ok(*led),
             (Some(Err(error)), _) => Err(format!("no leader: {error}")),
-            (None, Some(error)) => Err(format!("topic metadata: {error}")),
+            (None, Some(error)) => {
+                Err(format!("topic metadata: {}", Acl::Describe.explain(*error, &key.topic)))
+            }
             (None, None) => Err("topic metadata: no such topic or partition".to_owned()),
         }
     }

@@ -12,6 +12,7 @@ use kafka_troupe_proto::zk::{ConsumerThreadId, paths, topic};
 use super::assembled::{Found, FoundMember, FoundOwner};
 use super::nodes::Nodes;
 use crate::base::supervise::Slot;
+use crate::clients::brokers::topic_denial;
 use crate::clients::zookeeper::ZkError;
 use crate::services::topic_metadata::{ReadTopics, TopicMetadata};
 
@@ -43,7 +44,7 @@ pub(crate) struct Known {
     /// A topic without partitions does not exist.
     topics: Topics,
     /// Whether `topics` is complete. If not, a missing topic could not be read.
-    are_all: bool,
+    pub(crate) are_all: bool,
     /// The topics that any member subscribes to.
     wanted: BTreeSet<Arc<str>>,
 }
@@ -54,6 +55,12 @@ impl Known {
         let numbers = self.topics.get(&key.topic);
         let listed = numbers.map(|numbers| numbers.binary_search(&key.partition).is_ok());
         listed.or(self.are_all.then_some(false))
+    }
+
+    /// The subscribed topics and those of `keys` that the brokers' metadata omits.
+    pub(crate) fn omitted(&self, keys: &[TopicPartition]) -> Vec<Arc<str>> {
+        let names = keys.iter().map(|key| &key.topic).chain(&self.wanted);
+        names.filter(|name| self.are_all && !self.topics.contains_key(*name)).cloned().collect()
     }
 
     /// Keeps the partitions that are known to exist, because old brokers create any topic that a request names.
@@ -135,9 +142,10 @@ impl Reading {
     /// Reads the subscribed topics and those of `keys`.
     async fn topics(&self, keys: &BTreeSet<TopicPartition>, found: &mut Found) -> Known {
         let is_filtered = found.members.iter().any(FoundMember::is_filtered);
+        let mut denials = Vec::new();
         let source = match &self.topics_from {
             TopicsFrom::ZooKeeper => self.names(is_filtered).await.map(|names| (names, None)),
-            TopicsFrom::Metadata(metadata) => reported_by(metadata).await.map(with_names),
+            TopicsFrom::Metadata(metadata) => reported_by(metadata, &mut denials).await.map(with_names),
             TopicsFrom::Told(topics) => Ok(with_names(topics.clone())),
         };
         let (names, reported) = source.unwrap_or_else(|why| {
@@ -145,8 +153,10 @@ impl Reading {
             (Vec::new(), None)
         });
         let wanted = self.wanted(&names, found);
+        let are_all = denials.is_empty();
+        found.errors.extend(denials);
         match reported {
-            Some(topics) => Known { topics, are_all: true, wanted },
+            Some(topics) => Known { topics, are_all, wanted },
             None if matches!(self.topics_from, TopicsFrom::Metadata(_)) => Known::default(),
             None => {
                 let left = keys.iter().map(|key| Arc::clone(&key.topic));
@@ -266,9 +276,10 @@ pub(crate) async fn partitions_below(nodes: &Nodes, path: &str) -> Listing {
     listing
 }
 
-async fn reported_by(metadata: &Slot<TopicMetadata>) -> Result<Topics, String> {
+async fn reported_by(metadata: &Slot<TopicMetadata>, denials: &mut Vec<String>) -> Result<Topics, String> {
     let picture = metadata.send(ReadTopics).await;
     let picture = picture.map_err(|_| "the topic metadata actor is not running".to_owned())??;
+    denials.extend(picture.denied.iter().map(|topic| topic_denial(topic)));
     Ok(picture.topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect())
 }
 

@@ -3,6 +3,7 @@
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 
+use crate::clients::brokers::Acl;
 use crate::data::record::ConsumeError;
 
 /// An error in reading one partition. The other partitions are unaffected.
@@ -56,7 +57,7 @@ pub enum PartitionReadError {
         why: String,
     },
     /// The broker returned an error that is not retriable.
-    #[error("{partition}: {error}")]
+    #[error("{partition}: {}", Acl::Read.explain(*.error, &.partition.topic))]
     Refused {
         /// The affected partition.
         partition: TopicPartition,

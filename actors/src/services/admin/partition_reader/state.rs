@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::retry::Retry;
 use super::walk::Chunk;
 use super::{PartitionReadError, PartitionReadOptions, ReadUntil, StartAt};
+use crate::clients::brokers::Acl;
 
 /// The progress of reading one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -230,7 +231,7 @@ impl PartitionState {
                 (self.known, self.place) = (Some(progress), Place::Outside(progress.position));
                 Failed::Unconfirmed
             }
-            _ => Failed::Try(error.to_string()),
+            _ => Failed::Try(Acl::Read.explain(error, &self.key.topic)),
         }
     }
 

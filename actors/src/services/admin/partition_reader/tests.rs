@@ -255,7 +255,8 @@ fn a_fatal_error_is_reported_and_the_other_partition_is_read() {
         let [first, second] = &all[..] else { panic!("{all:?}") };
         assert_eq!(
             first,
-            "orders-0: broker error 29 (TopicAuthorizationFailed): Access to the topic is denied: an ACL is missing"
+            "orders-0: broker error 29 (TopicAuthorizationFailed): Access to the topic is denied: an ACL is missing; \
+             grant Read on topic orders to this client's principal"
         );
         assert_eq!(second, "other@0");
     });

@@ -46,9 +46,13 @@ impl ZooKeeperAdmin {
         };
         let root = reading.nodes.paths.root().to_owned();
         let read = self.client.unless_silent(&root, reading.read(in_kafka)).await?;
-        let (mut found, known) = read.map_err(|why| AdminError::Unreadable { why })?;
+        let (mut found, mut known) = read.map_err(|why| AdminError::Unreadable { why })?;
         found.errors.splice(0..0, errors);
         if let Some(brokers) = brokers {
+            if let Err(error) = brokers.check_access(known.omitted(&found.partitions)).await {
+                found.errors.push(error.to_string());
+                known.are_all = false;
+            }
             ask_logs(brokers, &known, &mut found).await;
         }
         // fail if ZooKeeper has become unreachable: nodes that could not be read would look absent

@@ -19,6 +19,8 @@ pub struct Picture {
     pub topics: BTreeMap<Arc<str>, KnownTopic>,
     /// The id of the Kafka cluster; brokers before 0.10.1 report none.
     pub cluster_id: Option<Arc<str>>,
+    /// The watched topics that an ACL hides. They may exist, but are not in `topics`.
+    pub(crate) denied: BTreeSet<Arc<str>>,
 }
 
 /// The metadata of one topic.
@@ -69,7 +71,12 @@ impl Picture {
             let name = Arc::clone(&topic.name);
             KnownTopic::next(before(&name), topic).map(|topic| (name, topic))
         });
-        Ok(Self { topics: topics.collect(), brokers, cluster_id: response.cluster_id })
+        Ok(Self {
+            topics: topics.collect(),
+            brokers,
+            cluster_id: response.cluster_id,
+            denied: BTreeSet::new(),
+        })
     }
 
     /// Returns the changes since the snapshot `known`. Without one, everything counts as new.
@@ -84,7 +91,11 @@ impl Picture {
         Changes {
             topics: !self.topics.keys().eq(known.topics.keys()),
             brokers: self.brokers != known.brokers || self.cluster_id != known.cluster_id,
-            partitions: names.filter(differs).cloned().collect(),
+            partitions: names
+                .filter(differs)
+                .chain(self.denied.symmetric_difference(&known.denied))
+                .cloned()
+                .collect(),
         }
     }
 

@@ -52,7 +52,7 @@ impl Scope {
             Self::File => return Ok((target.keys(group), Vec::new())),
             Self::Topics(topics) => topics,
         };
-        let known = kafka.topics().await?;
+        let known = kafka.topics_including(topics.iter().map(|topic| topic.0.as_str())).await?;
         let (mut keys, mut missing) = (BTreeSet::new(), Vec::new());
         for (name, numbers) in topics {
             let key = |number: &i32| TopicPartition::new(name.as_str(), *number);

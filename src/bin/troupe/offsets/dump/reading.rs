@@ -29,7 +29,7 @@ impl Reading {
         group: Option<&str>,
         follow: bool,
     ) -> Result<Option<Self>, Failure> {
-        let topics = admin.topics().await?;
+        let topics = admin.topics_including([OFFSETS_TOPIC]).await?;
         let partitions = topics.get(OFFSETS_TOPIC).map_or(&[][..], |topic| &topic.partitions);
         let count = u32::try_from(partitions.len()).ok().and_then(NonZeroU32::new);
         let Some(count) = count else { return Ok(None) };

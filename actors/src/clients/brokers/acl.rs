@@ -1,0 +1,58 @@
+//! Names the ACL behind an authorization error, and tells denied topics from missing ones.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, ListOffsetsRequest, ListOffsetsTopic};
+
+use crate::clients::broker_connection::{BrokerConnection, ConnectionError};
+
+/// The operation that a request must be allowed, named as in `kafka-acls.sh`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Acl {
+    Describe,
+    Read,
+    Delete,
+}
+
+impl Acl {
+    /// Describes a broker's error for the topic or group `name`, with the ACL to grant if it is a denial.
+    pub(crate) fn explain(self, error: ErrorCode, name: &str) -> String {
+        self.explain_offset(error, name, name)
+    }
+
+    /// Like [`Self::explain`], for a request that needs the operation on both a group and a topic.
+    pub(crate) fn explain_offset(self, error: ErrorCode, group: &str, topic: &str) -> String {
+        let resource = match error {
+            ErrorCode::TopicAuthorizationFailed => format!("topic {topic}"),
+            ErrorCode::GroupAuthorizationFailed => format!("group {group}"),
+            ErrorCode::ClusterAuthorizationFailed => "the cluster".to_owned(),
+            _ => return error.to_string(),
+        };
+        format!("{error}; grant {self:?} on {resource} to this client's principal")
+    }
+}
+
+/// The error message for a topic that [`denied_topics`] has returned.
+pub(crate) fn topic_denial(topic: &str) -> String {
+    Acl::Describe.explain(ErrorCode::TopicAuthorizationFailed, topic)
+}
+
+/// Returns those of `topics` that the client may not describe, whether or not they exist. Metadata for all topics omits
+/// them. Kafka 0.10.1 to 0.11 reports them as unknown instead, so none is returned there.
+///
+/// Uses ListOffsets, which any broker authorizes before it looks for the partition. Metadata by name could create it.
+pub(crate) async fn denied_topics(
+    connection: &mut BrokerConnection,
+    topics: BTreeSet<Arc<str>>,
+) -> Result<BTreeSet<Arc<str>>, ConnectionError> {
+    if topics.is_empty() {
+        return Ok(topics);
+    }
+    let topics =
+        topics.into_iter().map(|topic| ListOffsetsTopic { topic, partitions: vec![(0, EARLIEST)] }).collect();
+    let mut topics = connection.call(&ListOffsetsRequest { read_committed: false, topics }).await?.topics;
+    topics.retain(|topic| topic.partitions.iter().any(|it| it.error == ErrorCode::TopicAuthorizationFailed));
+    Ok(topics.into_iter().map(|it| it.topic).collect())
+}

@@ -1,0 +1,79 @@
+//! Tells topics and groups that an ACL hides from those that do not exist.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
+use kafka_troupe_proto::kafka::list_groups::ListGroupsRequest;
+
+use super::kafka::AttemptError;
+use super::{AdminError, KafkaAdmin};
+use crate::clients::broker_connection::ConnectionError;
+use crate::clients::brokers::{Acl, BrokerAddress, PATIENCE, denied_topics, in_turn, topic_denial};
+use crate::services::topic_metadata::KnownTopic;
+
+impl KafkaAdmin {
+    /// Lists all topics like [`topics`](Self::topics), and checks that no ACL hides one of `names`.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] with the ACLs to grant; [`AdminError::TimedOut`] if no broker responds.
+    pub async fn topics_including(
+        &self,
+        names: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<BTreeMap<Arc<str>, KnownTopic>, AdminError> {
+        let topics = self.topics().await?;
+        self.check_access(names.into_iter().filter(|name| !topics.contains_key(name.as_ref()))).await?;
+        Ok(topics)
+    }
+
+    /// Checks that the client may describe `topics`, whether or not they exist.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] with the ACLs to grant; [`AdminError::TimedOut`] if no broker responds.
+    pub async fn check_access(
+        &self,
+        topics: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<(), AdminError> {
+        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(|name| name.as_ref().into()).collect();
+        if topics.is_empty() {
+            return Ok(());
+        }
+        self.retry("topics", async || {
+            let (brokers, topics) = (self.candidates(), &topics);
+            let ask =
+                |broker| async move { denied_topics(&mut self.dial(broker).await?, topics.clone()).await };
+            let unanswered = |errors: Vec<ConnectionError>| {
+                AttemptError::Retriable(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+            };
+            let denied = in_turn(&brokers, PATIENCE, ask).await.map_err(unanswered)?;
+            let denials: Vec<_> = denied.iter().map(|topic| topic_denial(topic)).collect();
+            if denials.is_empty() { Ok(()) } else { Err(AttemptError::Permanent(denials.join("; "))) }
+        })
+        .await
+    }
+
+    /// Whether `broker` may be the coordinator of an existing `group`. Fails if the client may not describe the group.
+    pub(super) async fn may_coordinate(
+        &self,
+        broker: &BrokerAddress,
+        group: &str,
+    ) -> Result<bool, AttemptError> {
+        let mut connection = self.dial(broker).await?;
+        let listed = connection.call(&ListGroupsRequest).await?;
+        // before Kafka 2.1, the list needs an ACL on the cluster; later, it omits denied groups
+        if listed.error == ErrorCode::ClusterAuthorizationFailed
+            || listed.groups.iter().any(|it| *it.group == *group)
+        {
+            return Ok(true);
+        }
+        listed.error.ok()?;
+        let described = connection.call(&DescribeGroupsRequest { groups: vec![group.into()] }).await?;
+        match described.groups.first().map(|it| it.error) {
+            Some(error @ ErrorCode::GroupAuthorizationFailed) => {
+                Err(AttemptError::needing(Acl::Describe, group, error))
+            }
+            _ => Ok(false),
+        }
+    }
+}
