@@ -1,5 +1,11 @@
 //! TLS, SASL and ACLs against real servers. Kafka's Java consumer judges whether a client file should work.
 
+mod acls;
 mod cluster;
+#[cfg(feature = "kerberos")]
+mod kerberos;
+mod oauth;
+mod observe;
+mod sasl;
 mod support;
 mod tls;

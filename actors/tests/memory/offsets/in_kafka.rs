@@ -64,7 +64,7 @@ async fn a_read_retries_a_loading_coordinator_and_looks_up_a_moved_one() {
 #[actix_macros::test(system = "Paused")]
 async fn a_failed_read_is_not_treated_as_a_missing_offset() {
     for (code, tries, says) in
-        [(3, 4, "error 3"), (29, 1, "allow this client READ on the topic"), (30, 1, "DESCRIBE on the group")]
+        [(3, 4, "error 3"), (29, 1, "grant Describe on topic"), (30, 1, "grant Describe on group")]
     {
         for whole in [false, true] {
             let (member, brokers, _) = alone("").await;
