@@ -37,12 +37,10 @@ fn assert_ends(ended: &Ended, code: i32, message: &str) {
 }
 
 #[test]
-fn every_tool_refuses_tls_and_sasl() {
+fn every_tool_refuses_security_settings_that_it_cannot_honour() {
     topic("files-tls");
     let consume = "consume --zookeeper ZK --topic files-tls --from-beginning --max-messages 1";
-    for setting in
-        ["security.protocol=SSL", "SECURITY_PROTOCOL=sasl_plaintext", "zookeeper.client.secure=true"]
-    {
+    for setting in ["security.protocol=TLS", "SECURITY_PROTOCOL=sasl_plaintext", "zookeeper.set.acl=true"] {
         for line in [
             &format!("{consume} --consumer.config FILE"),
             &format!("{consume} --formatter-config FILE"),
@@ -52,7 +50,7 @@ fn every_tool_refuses_tls_and_sasl() {
             "offsets export --zookeeper ZK --command-config FILE",
             "verify --zookeeper ZK --group files-tls --command-config FILE",
         ] {
-            assert_ends(&run(line, setting), 2, "PLAINTEXT only");
+            assert_ends(&run(line, setting), 2, setting.split('=').next().unwrap());
         }
         let file = format!("zookeeper.connect=zk\ngroup.id=g\n{setting}");
         assert_ends(&run("config check FILE", file), 1, "1 refused");
@@ -192,7 +190,7 @@ fn commands_that_join_no_group_accept_the_file_of_a_java_consumer() {
     ] {
         run(line, file).printed();
         run(line, format!("{file}socket.timeout.ms=soon")).assert(2, "socket.timeout.ms");
-        run(line, format!("{file}security.protocol=SSL")).assert(2, "PLAINTEXT only");
+        run(line, format!("{file}security.protocol=TLS")).assert(2, "`security.protocol`");
     }
 }
 
@@ -216,11 +214,11 @@ fn a_bootstrap_server_may_name_its_plaintext_listener() {
 }
 
 #[test]
-fn the_old_reset_tool_refuses_tls_in_its_file() {
+fn the_old_reset_tool_checks_only_the_security_settings_of_its_file() {
     topic("files-update");
     let file = format!("zookeeper.connect={}\ngroup.id=files-update\n", on_1_1_1().zookeeper_connect());
     let line = "kafka-run-class.sh kafka.tools.UpdateOffsetsInZK latest FILE files-update";
-    assert_ends(&run(line, format!("{file}security.protocol=SSL")), 2, "PLAINTEXT only");
+    assert_ends(&run(line, format!("{file}security.protocol=TLS")), 2, "`security.protocol`");
     assert_eq!(committed("files-update", "files-update"), None);
     run(line, format!("{file}partition.assignment.strategy=org.example.Unused")).printed();
     assert_eq!(committed("files-update", "files-update").unwrap(), "10");

@@ -64,12 +64,12 @@ fn consumer_properties_apply_without_a_group() {
     let base = ["consume", "--bootstrap-server", &servers, "--topic", name, "--partition", "1"];
     let quiet = ["--offset", "latest", "--consumer-property", "consumer.timeout.ms=300"];
     troupe(&[&base[..], &quiet].concat()).assert(0, "No record for 300ms.").and_no_output();
-    let secret = write_file(cluster, "without-group.command", "security.protocol=SASL_SSL\n");
+    let secret = write_file(cluster, "without-group.command", "security.protocol=TLS\n");
     let quiet = write_file(cluster, "without-group.consumer", "consumer.timeout.ms=300\nno.such.key=1\n");
     for (more, code, says) in [
-        (&["--consumer-property", "security.protocol=SASL_SSL"][..], 2, "PLAINTEXT only"),
-        (&["--consumer-config", &secret], 2, "PLAINTEXT only"),
-        (&["--command-config", &secret, "--consumer-config", &quiet], 2, "PLAINTEXT only"),
+        (&["--consumer-property", "security.protocol=TLS"][..], 2, "`security.protocol`"),
+        (&["--consumer-config", &secret], 2, "`security.protocol`"),
+        (&["--command-config", &secret, "--consumer-config", &quiet], 2, "`security.protocol`"),
         (&["--consumer-property", "socket.timeout.ms=soon"], 2, "socket.timeout.ms"),
         (&["--consumer-property", "isolation.level=some"], 2, "isolation.level"),
         (&["--consumer-config", &quiet, "--max-messages", "1"], 0, "Property no.such.key is not valid"),
