@@ -106,9 +106,8 @@ impl LastView {
         if !self.is_reading.swap(true, Ordering::AcqRel) {
             let (this, system) = (Arc::clone(self), system.clone());
             let read = tokio::spawn(async move {
-                if let Ok(view) = system.group().await {
-                    *this.view.lock().unwrap_or_else(PoisonError::into_inner) = Some(view);
-                }
+                let view = system.group().await.ok();
+                *this.view.lock().unwrap_or_else(PoisonError::into_inner) = view;
                 this.is_reading.store(false, Ordering::Release);
             });
             // after a timeout the read continues, and a later sample uses its result

@@ -42,6 +42,7 @@ fn probes_wait_for_no_server_and_metrics_show_skipped_records_and_the_age_of_the
         brokers.delete_before(&partition, brokers.append(&partition, &["a", "b", "c"]));
         sleep(Duration::from_secs(5)).await;
 
+        assert_eq!(get!(app, "/group").status(), StatusCode::OK);
         brokers.set_pace(Arc::new(|| Duration::from_secs(3600)));
         sleep(Duration::from_secs(20)).await;
         let text = String::from_utf8(test::read_body(get!(app, "/metrics")).await.to_vec()).unwrap();
@@ -64,5 +65,6 @@ fn probes_wait_for_no_server_and_metrics_show_skipped_records_and_the_age_of_the
             assert_eq!(asked.elapsed(), Duration::ZERO, "{path}");
             sleep(Duration::from_secs(1)).await;
         }
+        assert_eq!(get!(app, "/group").status(), StatusCode::SERVICE_UNAVAILABLE, "the last view is stale");
     });
 }
