@@ -1,6 +1,6 @@
 //! The parts of the manual that must agree with the code.
 
-use kafka_troupe::proto::config::{Effect, properties};
+use kafka_troupe::proto::config::{Effect, properties, security_properties};
 
 use crate::process::{Example, cluster};
 
@@ -23,10 +23,15 @@ fn the_configuration_page_lists_the_property_table() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/configuration.md");
     let page = std::fs::read_to_string(path).unwrap();
     let mut expected = format!("{}{MARK}", page.split_once(MARK).unwrap().0);
-    for (effect, title) in [(Effect::Full, "Properties"), (Effect::None, "Accepted and ignored")] {
+    let (applied, ignored): (Vec<_>, _) = properties().partition(|it| it.effect == Effect::Full);
+    for (rows, title) in [
+        (applied, "Properties"),
+        (security_properties().collect(), "Security"),
+        (ignored, "Accepted and ignored"),
+    ] {
         expected +=
             &format!("\n## {title}\n\n| Property | Value | Default | Description |\n|---|---|---|---|\n");
-        for it in properties().filter(|it| it.effect == effect) {
+        for it in rows {
             expected += &format!("| `{}` | {} | {} | {} |\n", it.key, it.unit, it.default, it.about);
         }
     }
