@@ -49,7 +49,7 @@ impl TlsClient {
         Some(format!("TLS handshake failed: {why}"))
     }
 
-    fn client_certificate(&self) -> String {
+    pub(super) fn client_certificate(&self) -> String {
         let settings = &self.0.settings;
         let Some(store) = settings.certificate_chain.as_ref().or(settings.keystore.as_ref()) else {
             return format!(

@@ -5,6 +5,7 @@
 //! usable configuration stays in use, because a renewal does not replace a key and its certificate at the same instant.
 
 mod explain;
+mod handshake;
 mod identity;
 mod jks;
 mod pem;
@@ -22,7 +23,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, SupportedCipherSuite, version};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_rustls::client::TlsStream;
 
 use crate::base::sync::lock;
 use identity::Identities;
@@ -54,7 +55,7 @@ struct Contents {
     chain: Option<Content>,
 }
 
-/// A connection was not attempted, because its settings cannot be used.
+/// A failure that already names its cause and setting.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Unusable(String);
@@ -82,7 +83,7 @@ impl TlsClient {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             unusable(format!("TLS needs a DNS name or an IP address, but the host is {host:?}"))
         })?;
-        TlsConnector::from(self.config().await.map_err(unusable)?).connect(name, stream).await
+        self.handshake(self.config().await.map_err(unusable)?, name, stream).await
     }
 
     /// Returns the configuration for a new connection. An error names the cause and the setting.
