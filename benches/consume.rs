@@ -3,6 +3,8 @@
 //! `cargo bench --bench consume [-- --records N --kafka 1.1.1|3.9.1 --runs N ...]` starts a real broker, produces
 //! once, then lets each contender consume the whole topic as a process of its own, in turn, some times over. Machines
 //! are noisy: only ratios of one run count. Results are kept in `benches/RESULTS.md`.
+//!
+//! With `--tls`, Troupe and librdkafka read over TLS. That needs the Debian packages librdkafka-dev and pkg-config.
 
 #[path = "consume/contender.rs"]
 mod contender;
@@ -23,6 +25,7 @@ use std::error::Error;
 
 use clap::Parser;
 use contender::{Contender, Job};
+use troupe_cluster::secure::{Keys, Listener, SecureCluster};
 use troupe_cluster::{Cluster, KafkaVersion};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
@@ -45,6 +48,9 @@ struct Arguments {
     /// The broker's release
     #[arg(long, default_value = "1.1.1")]
     kafka: KafkaVersion,
+    /// Read over TLS, and compare with librdkafka instead of the floor and the Scala consumer
+    #[arg(long)]
+    tls: bool,
     /// How often each contender runs
     #[arg(long, default_value_t = 3)]
     runs: usize,
@@ -74,21 +80,34 @@ fn main() -> Result {
         println!("nothing to test: this is run by `cargo bench --bench consume`");
         return Ok(());
     }
-    measure(&Arguments::parse())
+    let arguments = Arguments::parse();
+    let contenders = Contender::select(&arguments.only, arguments.tls)?;
+    if !arguments.tls {
+        let cluster = Cluster::start(arguments.kafka, 1)?;
+        return measure(&arguments, &contenders, &cluster, &cluster.bootstrap(), &[]);
+    }
+    // only the optimizing compiler, which tests turn off, uses the processor's AES instructions
+    let cluster = SecureCluster::start(arguments.kafka, |builder| {
+        builder.broker_property("-XX:TieredStopAtLevel", "4")
+    })?;
+    let tls =
+        ["security.protocol=SSL".to_owned(), format!("ssl.ca.location={}", Keys::shared().path("ca.pem"))];
+    measure(&arguments, &contenders, &cluster, &cluster.address(Listener::Ssl), &tls)
 }
 
-fn measure(arguments: &Arguments) -> Result {
+fn measure(
+    arguments: &Arguments,
+    contenders: &[Contender],
+    cluster: &Cluster,
+    bootstrap: &str,
+    security: &[String],
+) -> Result {
     let per_partition = arguments.records / i64::from(PARTITIONS);
     let records = per_partition * i64::from(PARTITIONS);
-    let cluster = Cluster::start(arguments.kafka, 1)?;
     cluster.create_topic(TOPIC, PARTITIONS, 1)?;
     cluster.wait_for_leaders(TOPIC)?;
     eprintln!("producing {records} records of {} B to Kafka {}", arguments.size, arguments.kafka);
     produce::produce(cluster.broker(0).port(), per_partition, arguments.size, arguments.batch)?;
-    let contenders: Vec<_> = Contender::ALL
-        .into_iter()
-        .filter(|contender| arguments.only.is_empty() || arguments.only.contains(contender))
-        .collect();
     let mut outcomes = vec![Vec::new(); contenders.len()];
     for run in 0..arguments.runs {
         for (contender, outcomes) in contenders.iter().zip(&mut outcomes) {
@@ -99,13 +118,16 @@ fn measure(arguments: &Arguments) -> Result {
                 group: format!("{contender}-{run}"),
                 per_partition,
                 streams: arguments.streams,
-                properties: arguments.property.clone(),
+                properties: match contender {
+                    Contender::Rdkafka => [security, &[format!("bootstrap.servers={bootstrap}")]].concat(),
+                    _ => [security, &arguments.property].concat(),
+                },
             };
-            let outcome = job.measure(&cluster, &arguments.under)?;
+            let outcome = job.measure(cluster, &arguments.under)?;
             eprintln!("run {run} {contender}: {outcome:?}");
             outcomes.push(outcome);
         }
     }
-    table::print(&contenders, &outcomes);
+    table::print(contenders, &outcomes);
     Ok(())
 }

@@ -23,10 +23,23 @@ pub enum Contender {
     Handle,
     Pull,
     Scala,
+    Rdkafka,
 }
 
 impl Contender {
-    pub const ALL: [Self; 4] = [Self::Floor, Self::Handle, Self::Pull, Self::Scala];
+    const ALL: [Self; 5] = [Self::Floor, Self::Handle, Self::Pull, Self::Scala, Self::Rdkafka];
+
+    /// Returns the contenders of a run: those in `only`, or the defaults.
+    pub fn select(only: &[Self], tls: bool) -> Result<Vec<Self>> {
+        match only {
+            [] if tls => Ok(vec![Self::Handle, Self::Pull, Self::Rdkafka]),
+            [] => Ok(vec![Self::Floor, Self::Handle, Self::Pull, Self::Scala]),
+            _ if tls && only.iter().any(|it| matches!(it, Self::Floor | Self::Scala)) => {
+                Err("the floor and the Scala consumer do not support TLS".into())
+            }
+            _ => Ok(Self::ALL.into_iter().filter(|it| only.contains(it)).collect()),
+        }
+    }
 
     /// For the table.
     pub fn title(self) -> &'static str {
@@ -35,6 +48,7 @@ impl Contender {
             Self::Handle => "Troupe, handler actor one by one",
             Self::Pull => "Troupe, pulled stream",
             Self::Scala => "Scala consumer 1.1.1",
+            Self::Rdkafka => "rdkafka, BaseConsumer",
         }
     }
 }
@@ -46,6 +60,7 @@ impl fmt::Display for Contender {
             Self::Handle => "handle",
             Self::Pull => "pull",
             Self::Scala => "scala",
+            Self::Rdkafka => "rdkafka",
         })
     }
 }
@@ -55,7 +70,7 @@ impl FromStr for Contender {
 
     fn from_str(text: &str) -> std::result::Result<Self, String> {
         let found = Self::ALL.into_iter().find(|contender| contender.to_string() == text);
-        found.ok_or_else(|| "one of floor, handle, pull, scala".to_owned())
+        found.ok_or_else(|| "one of floor, handle, pull, scala, rdkafka".to_owned())
     }
 }
 
@@ -94,7 +109,7 @@ pub struct Job {
     pub group: String,
     pub per_partition: i64,
     pub streams: u32,
-    /// For Troupe.
+    /// `KEY=VALUE` settings for Troupe or librdkafka.
     pub properties: Vec<String>,
 }
 
@@ -126,15 +141,19 @@ impl Job {
             Contender::Floor => floor::consume(self.port, self.per_partition)?,
             Contender::Handle => troupe::handle(self)?,
             Contender::Pull => troupe::pull(self)?,
-            Contender::Scala => return Err("that is a Java program".into()),
+            Contender::Scala | Contender::Rdkafka => {
+                return Err("that contender is a separate program".into());
+            }
         };
         println!("{} {} {}", tally.records, tally.bytes, tally.nanos);
         Ok(())
     }
 
     fn command(&self, cluster: &Cluster, under: &str) -> Result<Command> {
-        if self.contender == Contender::Scala {
-            return self.scala(cluster);
+        match self.contender {
+            Contender::Scala => return self.scala(cluster),
+            Contender::Rdkafka => return self.rdkafka(),
+            _ => {}
         }
         let own = std::env::current_exe()?;
         let mut words = under.split_whitespace();
@@ -154,6 +173,24 @@ impl Job {
             &self.group,
         ]);
         command.args([self.per_partition.to_string(), self.streams.to_string()]).args(&self.properties);
+        Ok(command)
+    }
+
+    /// Builds `benches/peers`, optimized if this benchmark is, and returns its command.
+    fn rdkafka(&self) -> Result<Command> {
+        let (profile, folder) =
+            if cfg!(debug_assertions) { ("dev", "debug") } else { ("release", "release") };
+        let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/peers");
+        let mut build = Command::new(env!("CARGO"));
+        build.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers"));
+        if !build.args(["build", "--quiet", "--profile", profile, "--target-dir", target]).status()?.success()
+        {
+            return Err("cannot build benches/peers; install librdkafka-dev and pkg-config".into());
+        }
+        let mut command = Command::new(format!("{target}/{folder}/troupe-peers"));
+        let records = self.per_partition * i64::from(PARTITIONS);
+        command.args([TOPIC, &PARTITIONS.to_string(), &records.to_string()]);
+        command.arg(format!("group.id={}", self.group)).args(&self.properties);
         Ok(command)
     }
 
