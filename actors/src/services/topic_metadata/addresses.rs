@@ -145,7 +145,7 @@ mod tests {
         let brokers =
             (0..3).map(|id| BrokerAddress { id, host: format!("broker-{id}"), port: 9092 }).collect();
         let topic = KnownTopic { id: Some(TopicId([1; 16])), ..KnownTopic::default() };
-        Picture { brokers, topics: [(Arc::from("a"), topic)].into(), cluster_id: None }
+        Picture { brokers, topics: [(Arc::from("a"), topic)].into(), ..Picture::default() }
     }
 
     fn hosts(addresses: &Addresses, missing: Option<&Missing>) -> Vec<String> {

@@ -149,7 +149,8 @@ async fn a_rejected_partition_does_not_fail_the_rest_of_a_commit() {
 #[actix_macros::test(system = "Paused")]
 async fn a_permanent_error_is_reported_without_retries() {
     let active = "consumers of Kafka's own group protocol";
-    for (code, says) in [(22, active), (25, active), (27, active), (30, "on the group"), (29, "on the topic")]
+    for (code, says) in
+        [(22, active), (25, active), (27, active), (30, "Read on group g"), (29, "Read on topic t")]
     {
         let (member, brokers, claimed) = at_20("").await;
         brokers.refuse("commit", code);
@@ -164,7 +165,7 @@ async fn an_unauthorized_coordinator_lookup_is_reported_without_retries() {
     let (member, brokers, _) = alone("").await;
     brokers.refuse("find", 30);
     let error = member.read_number(0, None).await.expect_err("it is forbidden").to_string();
-    assert!(error.contains("on the group") && error.contains("group g"), "{error}");
+    assert!(error.contains("grant Describe on group g"), "{error}");
     assert_eq!(brokers.seen(), ["find"]);
 }
 
