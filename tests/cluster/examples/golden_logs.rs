@@ -44,7 +44,6 @@ impl Generation {
         // all acknowledged records are in one batch, as far as the linger goes, and compaction does not wait
         let cluster = Cluster::builder()
             .kafka(version)
-            // the records are older than what a broker keeps
             .broker_property("log.cleaner.enable", "true")
             .broker_property("log.cleaner.backoff.ms", "100")
             .broker_property("log.cleaner.dedupe.buffer.size", "4000000")

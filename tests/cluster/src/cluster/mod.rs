@@ -1,5 +1,9 @@
 //! A ZooKeeper ensemble and its brokers.
 
+mod builder;
+
+pub use builder::ClusterBuilder;
+
 use crate::{
     Broker, Client, ClusterError, Ensemble, JavaChild, JavaProducer, JavaRecord, KafkaVersion, ProduceRecord,
     ZooKeeper, ZooKeeperVersion,
@@ -30,153 +34,6 @@ pub struct Cluster {
     chroot: String,
     java_children: AtomicUsize,
     scratch: Arc<Scratch>,
-}
-
-/// What to start; see [`Cluster::builder`].
-#[derive(Debug, Clone)]
-pub struct ClusterBuilder {
-    kafka: KafkaVersion,
-    zookeeper: ZooKeeperVersion,
-    zookeepers: usize,
-    zookeeper_properties: Vec<(String, String)>,
-    brokers: usize,
-    sessions: (Duration, Duration),
-    properties: Vec<(String, String)>,
-    own_properties: Vec<(i32, String, String)>,
-    listeners: Vec<String>,
-    proxied: bool,
-    chroot: String,
-}
-
-impl ClusterBuilder {
-    /// The release of the brokers; 3.9.1 if not set.
-    #[must_use]
-    pub fn kafka(mut self, version: KafkaVersion) -> Self {
-        self.kafka = version;
-        self
-    }
-
-    /// The release of ZooKeeper, which need not be the one that Kafka brings; 3.8.4 if not set.
-    #[must_use]
-    pub fn zookeeper(mut self, version: ZooKeeperVersion) -> Self {
-        self.zookeeper = version;
-        self
-    }
-
-    /// The number of ZooKeeper servers, 1 if not set; several elect a leader. See [`Ensemble`].
-    #[must_use]
-    pub fn zookeepers(mut self, zookeepers: usize) -> Self {
-        self.zookeepers = zookeepers;
-        self
-    }
-
-    /// Adds a line to every ZooKeeper server's `zoo.cfg`, or a JVM flag if `key` starts with `-D`.
-    #[must_use]
-    pub fn zookeeper_property(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
-        self.zookeeper_properties.push((key.into(), value.into()));
-        self
-    }
-
-    /// The number of brokers, 1 if not set; with 0 there is only ZooKeeper.
-    #[must_use]
-    pub fn brokers(mut self, brokers: usize) -> Self {
-        self.brokers = brokers;
-        self
-    }
-
-    /// The least and the greatest session timeout that ZooKeeper grants (`minSessionTimeout`,
-    /// `maxSessionTimeout`); 500 ms and 60 s if not set. A session expires in whole ticks of 500 ms.
-    #[must_use]
-    pub fn session_timeouts(mut self, min: Duration, max: Duration) -> Self {
-        self.sessions = (min, max);
-        self
-    }
-
-    /// A line for every broker's `server.properties`, which overrides the cluster's own; may be repeated.
-    #[must_use]
-    pub fn broker_property(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
-        self.properties.push((key.into(), value.into()));
-        self
-    }
-
-    /// As [`ClusterBuilder::broker_property`], for the broker with this id only and after those of all, such as
-    /// `broker.rack`.
-    #[must_use]
-    pub fn broker_property_of(mut self, id: i32, key: impl Into<String>, value: impl Into<String>) -> Self {
-        self.own_properties.push((id, key.into(), value.into()));
-        self
-    }
-
-    /// Names of every broker's listeners (all without encryption), of which the first is also for the other brokers
-    /// and for this cluster's own calls; only `PLAINTEXT` if not set. See [`Broker::listener`]. From 0.10.2 only.
-    #[must_use]
-    pub fn listeners<N: Into<String>>(mut self, names: impl IntoIterator<Item = N>) -> Self {
-        self.listeners = names.into_iter().map(Into::into).collect();
-        self
-    }
-
-    /// Puts a [`Proxy`](crate::Proxy) in front of every broker, whose address the broker advertises; not so if not
-    /// set. All go through it: clients, other brokers and this cluster's own calls.
-    #[must_use]
-    pub fn proxied_brokers(mut self) -> Self {
-        self.proxied = true;
-        self
-    }
-
-    /// Kafka's path in ZooKeeper, such as `/kafka`, which the brokers create, or in KRaft mode this; the root if not set.
-    #[must_use]
-    pub fn chroot(mut self, path: impl Into<String>) -> Self {
-        self.chroot = path.into().trim_end_matches('/').to_owned();
-        self
-    }
-
-    /// Fetches what is missing, starts the servers and waits until each broker knows all the others.
-    ///
-    /// # Errors
-    /// [`ClusterError::Fetch`] without Java or jars, [`ClusterError::Server`] if a server does not come up,
-    /// [`ClusterError::Invalid`] for listeners that the release cannot have.
-    pub fn start(self) -> Result<Cluster, ClusterError> {
-        let named = self.listeners != [DEFAULT_LISTENER];
-        if self.listeners.is_empty() || named && self.kafka < KafkaVersion::V0_10_2_2 {
-            let what = format!("Kafka {} cannot have the listeners {:?}", self.kafka, self.listeners);
-            return Err(ClusterError::Invalid(what));
-        }
-        Jvm::new(self.zookeeper.comes_with(), ZOOKEEPER)?.build_archive();
-        // an archive pays off after about seven starts, which only these releases reach
-        let common = [KafkaVersion::V1_1_1, KafkaVersion::V3_9_1, KafkaVersion::V4_1_1];
-        if self.brokers > 0 && common.contains(&self.kafka) {
-            Jvm::new(self.kafka, BROKER)?.build_archive();
-        }
-        let scratch = Arc::new(Scratch::create()?);
-        let ensemble = Ensemble::start(
-            &scratch,
-            self.zookeeper,
-            self.zookeepers,
-            self.sessions,
-            &self.zookeeper_properties,
-        )?;
-        let ensemble = Arc::new(ensemble);
-        let ids: Vec<i32> = (0..).take(self.brokers).collect();
-        let shared = Shared {
-            scratch: &scratch,
-            ensemble: &ensemble,
-            version: self.kafka,
-            chroot: &self.chroot,
-            overrides: &self.properties,
-            own: &self.own_properties,
-            listeners: &self.listeners,
-            controller_port: if self.kafka.is_kraft() { free_port()? } else { 0 },
-            proxied: self.proxied,
-        };
-        let brokers = ids.iter().map(|&id| Broker::launch_new(id, &shared)).collect::<Result<Vec<_>, _>>()?;
-        brokers.iter().try_for_each(|broker| broker.wait_until_up(&ids))?;
-        let chroot = self.chroot;
-        if self.kafka.is_kraft() && !chroot.is_empty() {
-            let made = Znodes::open(&ensemble.connect()).and_then(|mut znodes| znodes.create(&chroot, ""));
-            made.map_err(ClusterError::io(format!("create {chroot} in ZooKeeper")))?;
-        }
-        Ok(Cluster { brokers, ensemble, chroot, java_children: AtomicUsize::new(0), scratch })
-    }
 }
 
 impl Cluster {

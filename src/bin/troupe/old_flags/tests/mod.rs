@@ -224,7 +224,7 @@ fn unsupported_options_are_refused_with_an_alternative() {
 
 /// Both columns of a row of the manual's table.
 fn manual() -> Vec<(String, String)> {
-    let text = include_str!("../../../../docs/tools.md");
+    let text = include_str!("../../../../../docs/tools.md");
     let from = text.find("<!-- old scripts").unwrap();
     let table = &text[from..from + text[from..].find("<!-- end of old scripts").unwrap()];
     let rows = table.lines().filter(|line| line.contains("`troupe "));
@@ -258,7 +258,7 @@ fn every_command_line_in_the_manual_parses() {
 
 #[test]
 fn every_command_line_in_the_migration_guide_parses() {
-    let page = include_str!("../../../../docs/migration.md");
+    let page = include_str!("../../../../../docs/migration.md");
     let lines = page.lines().filter_map(|line| line.strip_prefix("troupe "));
     let lines: Vec<_> = lines.map(|line| line.split("  ").next().unwrap()).collect();
     assert!(lines.len() >= 3, "{lines:?}");
