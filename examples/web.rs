@@ -45,7 +45,7 @@ async fn main() -> anyhow::Result<()> {
     let make = clicks.clone();
     let consumer = ConsumerSystem::builder(config).handle("clicks", 2, move || make.clone()).start().await?;
 
-    let dashboard = Dashboard::new([consumer.clone()]);
+    let dashboard = Dashboard::new([consumer.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
     let app = move || {
         let scope = kafka_troupe::web::scope("/troupe", &dashboard);
         App::new().app_data(web::Data::new(clicks.clone())).route("/", web::get().to(count)).service(scope)

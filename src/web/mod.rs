@@ -13,9 +13,11 @@
 //! # }
 //! ```
 //!
-//! The scope has no authentication. The operations guide describes its [routes](crate::observing#routes) and the
+//! The scope is open to everyone unless you use [`Dashboard::with_token`] or [`Dashboard::with_allowed_hosts`].
+//! The operations guide describes its [routes](crate::observing#routes) and the
 //! [dashboard](crate::observing#dashboard).
 
+mod access;
 mod events;
 mod history;
 mod patch;
@@ -29,6 +31,7 @@ use std::sync::Arc;
 use actix::prelude::*;
 use actix_web::Scope;
 
+use access::Access;
 use history::{Close, History};
 pub use source::{Observation, Source};
 
@@ -37,6 +40,7 @@ pub use source::{Observation, Source};
 pub struct Dashboard {
     history: Addr<History>,
     sources: Arc<[Source]>,
+    access: Access,
 }
 
 impl Dashboard {
@@ -46,7 +50,7 @@ impl Dashboard {
     /// Outside an actix System.
     pub fn new<S: Into<Source>>(systems: impl IntoIterator<Item = S>) -> Self {
         let sources: Arc<[Source]> = systems.into_iter().map(Into::into).collect();
-        Self { history: History::new(sources.to_vec()).start(), sources }
+        Self { history: History::new(sources.to_vec()).start(), sources, access: Access::default() }
     }
 
     /// Stops sampling and disconnects open pages. Call this before you stop the server, which would wait for them.
@@ -63,7 +67,12 @@ impl fmt::Debug for Dashboard {
 
 /// Builds the routes under `path`, such as `/troupe`, or `""` for the server's root.
 pub fn scope(path: &str, dashboard: &Dashboard) -> Scope {
-    routes::scope(path, dashboard.history.clone(), Arc::clone(&dashboard.sources))
+    routes::scope(path, dashboard.clone())
+}
+
+/// Builds only `/livez`, `/readyz` and `/healthz` under `path`. They need no token and report no names or reasons.
+pub fn probe_scope(path: &str, dashboard: &Dashboard) -> Scope {
+    routes::probe_scope(path, Arc::clone(&dashboard.sources))
 }
 
 #[cfg(test)]

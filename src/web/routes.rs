@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
+use actix_web::body::BoxBody;
+use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::header::{self, Accept, Header, Quality};
-use actix_web::middleware::DefaultHeaders;
+use actix_web::middleware::{DefaultHeaders, Next, from_fn};
 use actix_web::web::{self, Data, Query};
 use actix_web::{HttpRequest, HttpResponse, Route, Scope, guard};
 use futures_util::future::join_all;
@@ -14,6 +16,8 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::Dashboard;
+use super::access::Access;
 use super::events::events;
 use super::history::{History, Samples};
 use super::source::{Observation, Source};
@@ -42,24 +46,22 @@ pub(super) const FILES: [(&str, &str, &str); 10] = [
     ("lists.js", "text/javascript; charset=utf-8", include_str!("page/lists.js")),
 ];
 
-pub(super) fn scope(path: &str, history: Addr<History>, sources: Arc<[Source]>) -> Scope {
+pub(super) fn scope(path: &str, Dashboard { history, sources, access }: Dashboard) -> Scope {
     let path = path.trim_end_matches('/');
     // a relative redirect also works behind a proxy that strips a prefix
     let below = format!("{}/", path.rsplit('/').next().unwrap_or_default());
-    let mut routes = web::scope("").wrap(headers());
+    let mut routes = web::scope("").wrap(from_fn(admit));
     for (name, kind, text) in FILES {
         let file = move || async move { HttpResponse::Ok().content_type(kind).body(text) };
         routes = routes.route(&format!("/{name}"), get().to(file));
     }
     let routes = routes
         .route("/metrics", get().to(metrics))
-        .route("/healthz", get().to(readiness))
-        .route("/readyz", get().to(readiness))
-        .route("/livez", get().to(liveness))
         .route("/status", get().to(status))
         .route("/group", get().to(group))
         .route("/history", get().to(samples))
         .route("/events", get().to(events));
+    let routes = probes(access).service(routes).wrap(headers());
     let scope = web::scope(path).app_data(Data::new(history)).app_data(Data::from(sources));
     if path.is_empty() {
         return scope.service(routes);
@@ -69,6 +71,31 @@ pub(super) fn scope(path: &str, history: Addr<History>, sources: Arc<[Source]>) 
         async move { HttpResponse::TemporaryRedirect().insert_header(there).finish() }
     };
     scope.route("", get().to(moved)).service(routes)
+}
+
+pub(super) fn probe_scope(path: &str, sources: Arc<[Source]>) -> Scope {
+    let probes = probes(Access::nobody()).wrap(headers());
+    web::scope(path.trim_end_matches('/')).app_data(Data::from(sources)).service(probes)
+}
+
+/// The probes respond to everyone, because an orchestrator sends no token and uses an IP address as the host.
+fn probes(access: Access) -> Scope {
+    web::scope("")
+        .app_data(Data::new(access))
+        .route("/healthz", get().to(readiness))
+        .route("/readyz", get().to(readiness))
+        .route("/livez", get().to(liveness))
+}
+
+async fn admit(
+    access: Data<Access>,
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> actix_web::Result<ServiceResponse> {
+    match access.refusal(request.request()) {
+        Some(refusal) => Ok(request.into_response(refusal)),
+        None => next.call(request).await,
+    }
 }
 
 /// Accepts GET, and HEAD because some probes use it.
@@ -84,16 +111,16 @@ fn headers() -> DefaultHeaders {
         .add((header::CACHE_CONTROL, "no-store"))
 }
 
-async fn readiness(sources: Data<[Source]>) -> HttpResponse {
-    health(&sources, Health::is_ready).await
+async fn readiness(sources: Data<[Source]>, access: Data<Access>, request: HttpRequest) -> HttpResponse {
+    health(&sources, Health::is_ready, access.refusal(&request).is_none()).await
 }
 
-async fn liveness(sources: Data<[Source]>) -> HttpResponse {
-    health(&sources, Health::is_live).await
+async fn liveness(sources: Data<[Source]>, access: Data<Access>, request: HttpRequest) -> HttpResponse {
+    health(&sources, Health::is_live, access.refusal(&request).is_none()).await
 }
 
-/// 200 when all systems are `well`.
-async fn health(sources: &[Source], well: impl Fn(&Health) -> bool) -> HttpResponse {
+/// 200 when all systems are `well`. The details include handlers' errors, which may quote records.
+async fn health(sources: &[Source], well: impl Fn(&Health) -> bool, with_details: bool) -> HttpResponse {
     let systems = observe_all(sources).await;
     let all: Vec<_> = systems
         .iter()
@@ -109,7 +136,10 @@ async fn health(sources: &[Source], well: impl Fn(&Health) -> bool) -> HttpRespo
         let why = if let Health::Failing { why } = health { why.as_slice() } else { &[] };
         json!({ "group": group, "consumer_id": consumer_id, "health": health.as_str(), "why": why })
     });
-    let body = json!({ "well": is_well, "systems": systems.collect::<Vec<_>>() });
+    let mut body = json!({ "well": is_well });
+    if with_details {
+        body["systems"] = systems.collect();
+    }
     let mut answer = if is_well { HttpResponse::Ok() } else { HttpResponse::ServiceUnavailable() };
     answer.json(body)
 }

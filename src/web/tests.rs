@@ -97,6 +97,7 @@ macro_rules! get {
     };
 }
 
+mod access;
 mod events;
 mod probes;
 

@@ -92,3 +92,21 @@ async fn when_the_systems_have_shut_down_the_page_says_so_and_shows_how_they_sto
     browser.end().await;
     server.stop().await;
 }
+
+#[actix::test]
+async fn a_browser_that_logs_in_with_the_token_gets_events_and_history() {
+    let running = Running::new();
+    let dashboard = Dashboard::new([fixture().source(&running.0)]).with_token("hunter2").unwrap();
+    let server = Server::start(dashboard.with_allowed_hosts(["127.0.0.1"]).unwrap(), None);
+    let browser = Browser::start().await;
+    // credentials in the URL answer the login dialog, and the browser remembers them
+    for url in [server.page().replace("//", "//any:hunter2@"), server.url("/ops/troupe")] {
+        browser.open(&url).await;
+        browser.until_text("#map", &["orders"]).await;
+        let history =
+            browser.eval("return import('./live.js').then(live => live.history({ group: 0 }))").await;
+        assert!(history["totals"].is_array(), "{history}");
+    }
+    browser.end().await;
+    server.stop().await;
+}

@@ -118,7 +118,8 @@ function add(key, row) {
 /** Fetches history from the server; null on failure. */
 export async function history(query) {
   try {
-    const answer = await fetch(`history?${new URLSearchParams(query)}`);
+    // fetch rejects a relative URL if the page's own URL has credentials
+    const answer = await fetch(`${location.origin}${location.pathname}history?${new URLSearchParams(query)}`);
     return answer.ok ? await answer.json() : null;
   } catch {
     return null;
