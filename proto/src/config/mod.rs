@@ -46,8 +46,8 @@ pub use nearest::nearest;
 pub use offset_reset::OffsetReset;
 pub use property::{Effect, Property, RENAMED, properties};
 pub use security::{
-    Credentials, KerberosConfig, OAuthConfig, OAuthToken, SaslConfig, ScramConfig, Secret, SecurityConfig,
-    Store, StoreSource, TlsConfig, TlsVersion, TokenCallback, TokenEndpoint, TokenSource, ZooKeeperSasl,
+    Credentials, KerberosConfig, OAuthConfig, OAuthToken, SaslConfig, Secret, SecurityConfig, Store,
+    StoreSource, TlsConfig, TlsVersion, TokenCallback, TokenEndpoint, TokenSource, ZooKeeperSasl,
     ZooKeeperSecurity, security_properties,
 };
 pub use table::{ConsumerConfig, ConsumerConfigBuilder};
@@ -156,6 +156,9 @@ impl ConsumerConfigBuilder {
     fn set_deferred(&mut self, key: &str, given: &str, security: &SecurityConfig) {
         let value = match self.providers.resolve(given) {
             Ok(value) => value,
+            Err(_) if properties().any(|it| it.key == key && it.effect == Effect::None) => {
+                given.trim().to_owned()
+            }
             Err(why) => return self.record(key, Err(why)),
         };
         let explain = |why| match value == given.trim() {

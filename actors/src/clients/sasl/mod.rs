@@ -98,15 +98,8 @@ impl SaslClient {
     pub(crate) fn new(config: &SaslConfig) -> Result<Self, String> {
         let mechanism = config.mechanism();
         let source = match config {
-            SaslConfig::Plain(credentials) => Source::Password(credentials.clone(), Arc::default()),
-            SaslConfig::ScramSha256(scram) | SaslConfig::ScramSha512(scram) => {
-                if scram.delegation_token {
-                    let setting = scram.credentials.setting;
-                    return Err(format!(
-                        "{setting}: delegation tokens (tokenauth) are not supported; use a SCRAM user"
-                    ));
-                }
-                Source::Password(scram.credentials.clone(), Arc::default())
+            SaslConfig::Plain(user) | SaslConfig::ScramSha256(user) | SaslConfig::ScramSha512(user) => {
+                Source::Password(user.clone(), Arc::default())
             }
             SaslConfig::OAuthBearer(oauth) => Source::Tokens(Arc::new(Tokens::new(oauth)?)),
             #[cfg(feature = "kerberos")]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::java_properties;
 use super::old_consumer::OLD_KEYS;
 use super::property::{AUTO_COMMIT, Effect, JAVA_AUTO_COMMIT, Known, advice, properties};
-use super::{ConfigError, ConsumerConfig, PropertyNotice, security_properties};
+use super::{ConfigError, ConsumerConfig, PropertyNotice, nearest, security, security_properties};
 use crate::secrets::{HIDDEN, is_secret, without_credentials, without_secret};
 
 /// What Troupe does with a property.
@@ -195,8 +195,12 @@ fn checked(line: usize, key: &str, value: &str, treatment: Treatment, note: Stri
         .chain(security_properties())
         .find(|property| property.key == key && property.effect == Effect::Full);
     let old = OLD_KEYS.iter().find(|old| old.key == key);
-    let value =
-        if is_secret(key) { HIDDEN.to_owned() } else { without_credentials(value.trim()).into_owned() };
+    let meant = nearest(key, security::names());
+    let value = if is_secret(key) || meant.is_some_and(is_secret) {
+        HIDDEN.to_owned()
+    } else {
+        without_credentials(value.trim()).into_owned()
+    };
     CheckedProperty {
         line: Some(line),
         key: without_secret(key).to_owned(),

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use crate::config::nearest::{nearest, spelled};
+use crate::config::nearest::spelled;
 use crate::config::{Effect, Property};
 
 pub(super) const PROTOCOL: &str = "security.protocol";
@@ -100,7 +100,7 @@ applied! {
     "zookeeper.set.acl", "true or false", default "false";
         "Lets only this client's identity change the nodes that it creates. Everyone may read them. All members of the group then need that identity."
     "zookeeper.ssl.client.enable" | "zookeeper.client.secure", "true or false", default "false";
-        "Connects to ZooKeeper over TLS. The `ssl.*` properties for brokers are not inherited."
+        "Connects to ZooKeeper over TLS. The `ssl.*` properties for brokers are not inherited. Needs the `zookeeper-secure` feature."
     "zookeeper.ssl.truststore.location" | "zookeeper.ssl.trustStore.location", "path", default "the system's roots";
         "Like `ssl.truststore.location`, for ZooKeeper."
     "zookeeper.ssl.truststore.password" | "zookeeper.ssl.trustStore.password", "secret", default "none";
@@ -113,22 +113,20 @@ applied! {
         "Like `ssl.keystore.password`, for ZooKeeper."
     "zookeeper.ssl.keystore.type" | "zookeeper.ssl.keyStore.type", "JKS, PKCS12 or PEM", default "detected";
         "Like `ssl.keystore.type`, for ZooKeeper."
-    "zookeeper.ssl.endpoint.identification.algorithm" | "zookeeper.ssl.hostnameVerification", "https, none or empty", default "https";
-        "Like `ssl.endpoint.identification.algorithm`, for ZooKeeper."
+    "zookeeper.ssl.endpoint.identification.algorithm" | "zookeeper.ssl.hostnameVerification", "https", default "https";
+        "The host name check cannot be turned off for ZooKeeper."
     "zookeeper.ssl.enabled.protocols" | "zookeeper.ssl.enabledProtocols", "list", default "TLSv1.2,TLSv1.3";
-        "Like `ssl.enabled.protocols`, for ZooKeeper."
+        "Must contain both TLSv1.2 and TLSv1.3."
     "zookeeper.ssl.cipher.suites" | "zookeeper.ssl.ciphersuites", "list", default "all supported";
-        "Like `ssl.cipher.suites`, for ZooKeeper."
+        "Must be empty: the cipher suites for ZooKeeper cannot be restricted."
     "zookeeper.ssl.protocol", "TLS, TLSv1.2 or TLSv1.3", default "TLS";
-        "The TLS version for ZooKeeper, unless `zookeeper.ssl.enabled.protocols` is set."
+        "A single version is refused when connecting, unless `zookeeper.ssl.enabled.protocols` is set."
     "zookeeper.sasl.jaas.config", "JAAS entry", default "none";
-        "Turns on SASL for ZooKeeper, with the options of `DigestLoginModule`, `PlainLoginModule` or `Krb5LoginModule`."
+        "Turns on SASL for ZooKeeper, with the options of `DigestLoginModule` or `PlainLoginModule`. Kerberos is not supported. Needs the `zookeeper-secure` feature."
     "zookeeper.sasl.client", "true or false", default "true if there is a JAAS entry";
         "Whether to use SASL for ZooKeeper."
     "zookeeper.sasl.clientconfig", "name", default "Client";
         "The section of the JAAS file for ZooKeeper."
-    "zookeeper.sasl.client.username", "name", default "zookeeper";
-        "The first part of the ZooKeeper servers' Kerberos principals."
 }
 
 /// Properties that are refused, with the given reason, unless they have one of the given values. Both lists are
@@ -201,12 +199,6 @@ pub(super) const RESTRICTED_ZOOKEEPER_TLS: &[Restricted] = &[
     ("zookeeper.ssl.context.supplier.class", "", JAVA_CLASS),
 ];
 
-pub(super) const RESTRICTED_ZOOKEEPER_KERBEROS: &[Restricted] = &[(
-    "zookeeper.server.principal zookeeper.server.realm",
-    "",
-    "a server's principal is always zookeeper.sasl.client.username with the server's host name",
-)];
-
 /// Properties that can be ignored without loss of security, and the reason.
 const HARMLESS: &[(&str, &str)] = &[
     ("ssl.secure.random.implementation", "Troupe uses the operating system's random numbers"),
@@ -214,7 +206,7 @@ const HARMLESS: &[(&str, &str)] = &[
     (
         "sasl.kerberos.kinit.cmd sasl.kerberos.ticket.renew.window.factor sasl.kerberos.ticket.renew.jitter
          sasl.kerberos.min.time.before.relogin",
-        "Troupe never runs kinit; use a keytab, or keep the ticket cache renewed",
+        "Troupe obtains tickets from the keytab when needed; without one, keep the ticket cache renewed",
     ),
     (
         "sasl.login.refresh.window.factor sasl.login.refresh.window.jitter sasl.login.refresh.min.period.seconds
@@ -247,13 +239,7 @@ pub fn security_properties() -> impl Iterator<Item = &'static Property> {
 /// The name of every known security property.
 pub(in crate::config) fn names<'a>() -> impl Iterator<Item = &'a str> {
     static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
-        let restricted = [
-            RESTRICTED_TLS,
-            RESTRICTED_SASL,
-            RESTRICTED_OAUTH,
-            RESTRICTED_ZOOKEEPER_TLS,
-            RESTRICTED_ZOOKEEPER_KERBEROS,
-        ];
+        let restricted = [RESTRICTED_TLS, RESTRICTED_SASL, RESTRICTED_OAUTH, RESTRICTED_ZOOKEEPER_TLS];
         let lists = restricted.into_iter().flatten().map(|it| it.0).chain(HARMLESS.iter().map(|it| it.0));
         let applied = APPLIED.iter().map(|it| it.key).chain(ALIASES.iter().map(|it| it.1));
         applied.chain(lists.flat_map(str::split_whitespace)).collect()
@@ -279,9 +265,4 @@ pub(super) fn switch(key: &str) -> Option<&'static str> {
         .into_iter()
         .fold(key.trim_matches([' ', '"', '\'']), unprefixed);
     [PROTOCOL, ZOOKEEPER_TLS, "zookeeper.client.secure", ZOOKEEPER_SASL].into_iter().find(|name| *name == key)
-}
-
-/// Whether a key is a misspelling of `security.protocol`.
-pub(super) fn resembles_protocol(key: &str) -> bool {
-    nearest(key, [PROTOCOL].into_iter()).is_some()
 }

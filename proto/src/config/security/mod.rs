@@ -15,7 +15,7 @@ pub use keys::security_properties;
 pub(super) use keys::{is_known, names};
 pub use oauth::{OAuthConfig, OAuthToken, TokenCallback, TokenEndpoint, TokenSource};
 pub(super) use read::SecurityBuilder;
-pub use sasl::{KerberosConfig, SaslConfig, ScramConfig};
+pub use sasl::{KerberosConfig, SaslConfig};
 pub use secret::{Credentials, Secret};
 pub use tls::{Store, StoreSource, TlsConfig, TlsVersion};
 pub use zookeeper::{ZooKeeperSasl, ZooKeeperSecurity};
@@ -109,9 +109,8 @@ impl SecurityConfig {
     /// Checks the values that typed methods accept unchecked. Building a configuration and connecting both call this.
     pub fn check(&self) -> Result<(), ConfigError> {
         match &self.sasl {
-            Some(SaslConfig::Plain(credentials)) => credentials.check()?,
-            Some(SaslConfig::ScramSha256(scram) | SaslConfig::ScramSha512(scram)) => {
-                scram.credentials.check()?
+            Some(SaslConfig::Plain(user) | SaslConfig::ScramSha256(user) | SaslConfig::ScramSha512(user)) => {
+                user.check()?
             }
             Some(SaslConfig::OAuthBearer(oauth)) => oauth.check()?,
             Some(SaslConfig::Gssapi(_)) | None => {}

@@ -1,4 +1,4 @@
-//! SASL settings for brokers and ZooKeeper.
+//! SASL settings for brokers.
 
 use std::path::PathBuf;
 
@@ -11,9 +11,9 @@ pub enum SaslConfig {
     /// `PLAIN`, which sends the password itself and therefore needs TLS to be safe.
     Plain(Credentials),
     /// `SCRAM-SHA-256`.
-    ScramSha256(ScramConfig),
+    ScramSha256(Credentials),
     /// `SCRAM-SHA-512`.
-    ScramSha512(ScramConfig),
+    ScramSha512(Credentials),
     /// `OAUTHBEARER`.
     OAuthBearer(OAuthConfig),
     /// `GSSAPI`, which needs the `kerberos` feature.
@@ -29,13 +29,13 @@ impl SaslConfig {
     /// Authenticates with `SCRAM-SHA-256`.
     pub fn scram_sha_256(username: impl Into<String>, password: impl Into<Secret>) -> Self {
         let credentials = Credentials::new("SaslConfig::scram_sha_256", username, password);
-        Self::ScramSha256(ScramConfig { credentials, delegation_token: false })
+        Self::ScramSha256(credentials)
     }
 
     /// Authenticates with `SCRAM-SHA-512`.
     pub fn scram_sha_512(username: impl Into<String>, password: impl Into<Secret>) -> Self {
         let credentials = Credentials::new("SaslConfig::scram_sha_512", username, password);
-        Self::ScramSha512(ScramConfig { credentials, delegation_token: false })
+        Self::ScramSha512(credentials)
     }
 
     /// Returns the name of the mechanism, as in `sasl.mechanism`.
@@ -62,21 +62,11 @@ impl From<KerberosConfig> for SaslConfig {
     }
 }
 
-/// The settings of a SCRAM mechanism.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ScramConfig {
-    /// The user name and password.
-    pub credentials: Credentials,
-    /// Whether the credentials are the id and HMAC of a delegation token (JAAS option `tokenauth`).
-    pub delegation_token: bool,
-}
-
 /// Kerberos settings. If both a ticket cache and a keytab are enabled, the cache is tried first, as in Java.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KerberosConfig {
-    /// The first part of the servers' principals, usually `kafka` or `zookeeper`.
+    /// The first part of the brokers' principals, usually `kafka`.
     pub service_name: String,
     /// The client's principal, or `None` for the default principal of the cache or keytab.
     pub principal: Option<String>,

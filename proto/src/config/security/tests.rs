@@ -117,12 +117,9 @@ fn jaas_values_are_tokenized_as_in_kafka() {
     ] {
         assert_eq!(password(&format!("<plain>username=u {option};")), expected, "{option}");
     }
-    let token = "<sasl>SCRAM-SHA-512|sasl.jaas.config=<kafka>.scram.ScramLoginModule REQUIRED username=id password=hunter2 tokenauth=true;";
+    let scram = "<sasl>SCRAM-SHA-512|sasl.jaas.config=<kafka>.scram.ScramLoginModule REQUIRED username=id password=hunter2;";
     let credentials = Credentials::new("sasl.jaas.config", "id", "hunter2");
-    assert_eq!(
-        security(token).sasl,
-        Some(SaslConfig::ScramSha512(ScramConfig { credentials, delegation_token: true }))
-    );
+    assert_eq!(security(scram).sasl, Some(SaslConfig::ScramSha512(credentials)));
 }
 
 #[test]
@@ -183,13 +180,12 @@ fn kerberos_is_the_default_mechanism() {
 fn zookeeper_has_settings_of_its_own() {
     let config = security(
         "zookeeper.digest.username=u|zookeeper.digest.password=hunter2|zookeeper.set.acl=true|zookeeper.client.secure=true|\
-         zookeeper.ssl.trustStore.location=/t|zookeeper.ssl.protocol=TLSv1.3|zookeeper.sasl.jaas.config=<krb5>useTicketCache=true;",
+         zookeeper.ssl.trustStore.location=/t|zookeeper.ssl.protocol=TLSv1.3|zookeeper.sasl.client=false",
     );
     let truststore = named("zookeeper.ssl.trustStore.location", Store::file("/t"));
     let mut expected = ZooKeeperSecurity::default()
         .set_acl(true)
-        .tls(TlsConfig { truststore, ..TlsConfig::default().versions([TlsVersion::Tls13]) })
-        .sasl(ZooKeeperSasl::Gssapi(KerberosConfig::ticket_cache("zookeeper")));
+        .tls(TlsConfig { truststore, ..TlsConfig::default().versions([TlsVersion::Tls13]) });
     expected.digest = Some(Credentials::new("zookeeper.digest.password", "u", "hunter2"));
     assert_eq!(config, SecurityConfig::default().zookeeper_security(expected));
 }
@@ -263,9 +259,13 @@ fn a_setting_that_cannot_be_honoured_is_named_in_an_error() {
         <password>${file:<data>/absent:a} => cannot read
         <password>${file:<data>/values.properties:absent} => has no property \"absent\"
         fetch.min.bytes=${directory:<data>:word} => resolves to an invalid value
+        <plain>username=u password=hunter2 tokenauth=true; => delegation tokens
+        zookeeper.sasl.jaas.config=<krb5>useTicketCache=true; => Kerberos is not supported
         zookeeper.set.acl=true => ACLs need an identity
         zookeeper.digest.password=hunter2 => set both
         zookeeper.sasl.client=True => no credentials
+        zookeeper.ssl.client.enabled=true => write zookeeper.ssl.client.enable
+        <sasl>PLAIN|sasl.username=u|sasl.pasword=hunter2 => sasl.password
         zookeeper.ssl.client.enable=yes => true or false
         KAFKA_ZOOKEEPER_SSL_CLIENT_ENABLE=true => write zookeeper.ssl.client.enable
         zookeeper.ssl.client.enable=true|zookeeper.ssl.ocsp.enable=true => revocation";
@@ -278,8 +278,9 @@ fn a_setting_that_cannot_be_honoured_is_named_in_an_error() {
 #[test]
 fn harmless_and_unused_settings_cause_only_a_warning() {
     for (case, warning) in [
-        ("<sasl>GSSAPI|sasl.kerberos.kinit.cmd=/bin/kinit", "never runs kinit"),
+        ("<sasl>GSSAPI|sasl.kerberos.kinit.cmd=/bin/kinit", "from the keytab"),
         ("ssl.key.password=${env:TROUPE_UNSET}", "unencrypted"),
+        ("kafka.csv.metrics.dir=${env:TROUPE_UNSET}", "is ignored"),
         ("<tls>sasl.login.class=com.x.Login", "do not use SASL"),
     ] {
         assert!(read(case).unwrap().report[0].to_string().contains(warning), "{case}");

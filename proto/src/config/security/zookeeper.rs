@@ -1,6 +1,6 @@
 //! Security settings for ZooKeeper.
 
-use super::{Credentials, KerberosConfig, Secret, TlsConfig};
+use super::{Credentials, Secret, TlsConfig};
 use crate::config::ConfigError;
 
 /// Security settings for ZooKeeper. The default is an anonymous plain connection that creates open nodes.
@@ -63,8 +63,6 @@ impl ZooKeeperSecurity {
 pub enum ZooKeeperSasl {
     /// `DIGEST-MD5`.
     DigestMd5(Credentials),
-    /// `GSSAPI`, which also needs the `kerberos` feature.
-    Gssapi(KerberosConfig),
 }
 
 impl ZooKeeperSasl {

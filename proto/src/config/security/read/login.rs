@@ -6,7 +6,7 @@ use super::{Read, Reader, Value};
 use crate::config::providers::read_file;
 use crate::config::security::jaas;
 use crate::config::security::keys::RESTRICTED_SASL;
-use crate::config::{ConfigError, Credentials, KerberosConfig, SaslConfig, ScramConfig};
+use crate::config::{ConfigError, Credentials, KerberosConfig, SaslConfig};
 
 const JAAS: &str = "sasl.jaas.config";
 const MECHANISM: &str = "sasl.mechanism";
@@ -58,7 +58,7 @@ impl Entry {
     }
 
     /// Reads the options of `Krb5LoginModule`. `keytab` overrides them.
-    pub fn kerberos(&self, service_name: String, keytab: Option<String>) -> Read<KerberosConfig> {
+    fn kerberos(&self, service_name: String, keytab: Option<String>) -> Read<KerberosConfig> {
         let use_keytab = keytab.is_some() || self.flag("useKeyTab");
         let use_ticket_cache = self.flag("useTicketCache") || (self.module.is_none() && !use_keytab);
         if !use_keytab && !use_ticket_cache {
@@ -129,11 +129,13 @@ impl Reader<'_> {
                 "{mechanism} needs the options username and password, or sasl.username and sasl.password"
             ))
         })?;
-        let delegation_token = entry.flag("tokenauth");
+        if entry.flag("tokenauth") {
+            return Err(entry.invalid("delegation tokens (tokenauth) are not supported; use a SCRAM user"));
+        }
         Ok(match mechanism {
             "PLAIN" => SaslConfig::Plain(credentials),
-            "SCRAM-SHA-256" => SaslConfig::ScramSha256(ScramConfig { credentials, delegation_token }),
-            _ => SaslConfig::ScramSha512(ScramConfig { credentials, delegation_token }),
+            "SCRAM-SHA-256" => SaslConfig::ScramSha256(credentials),
+            _ => SaslConfig::ScramSha512(credentials),
         })
     }
 

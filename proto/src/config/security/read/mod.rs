@@ -10,11 +10,11 @@ mod zookeeper;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::keys::{self, ALIASES, PROTOCOL, Restricted, ZOOKEEPER_SASL};
+use super::keys::{self, ALIASES, PROTOCOL, Restricted, ZOOKEEPER_SASL, ZOOKEEPER_TLS};
 use super::{Secret, SecurityConfig};
 use crate::config::property::PropertyValue;
 use crate::config::providers::Providers;
-use crate::config::{ConfigError, PropertyNotice};
+use crate::config::{ConfigError, PropertyNotice, nearest};
 
 type Read<T> = Result<T, ConfigError>;
 
@@ -31,7 +31,10 @@ impl SecurityBuilder {
     /// Records a property if it concerns security.
     pub fn set(&mut self, key: &str, value: &str) {
         let value = value.trim();
-        let misspelled = || (layers(value).is_some() && keys::resembles_protocol(key)).then_some(PROTOCOL);
+        let misspelled = || match layers(value) {
+            Some(_) => nearest(key, [PROTOCOL].into_iter()),
+            None => nearest(key, [ZOOKEEPER_TLS].into_iter()).filter(|_| value.eq_ignore_ascii_case("true")),
+        };
         if let Some(key) = keys::names().find(|name| *name == key) {
             self.values.insert(key, value.into());
         } else if let Some(switch) = keys::switch(key).or_else(misspelled) {

@@ -2,7 +2,7 @@
 
 use super::login::{Module, credentials};
 use super::{Read, Reader, tls};
-use crate::config::security::keys::{RESTRICTED_ZOOKEEPER_KERBEROS, ZOOKEEPER_SASL, ZOOKEEPER_TLS};
+use crate::config::security::keys::{ZOOKEEPER_SASL, ZOOKEEPER_TLS};
 use crate::config::{ConfigError, ZooKeeperSasl, ZooKeeperSecurity};
 
 impl Reader<'_> {
@@ -51,12 +51,8 @@ impl Reader<'_> {
                 Some(credentials) => Ok(Some(ZooKeeperSasl::DigestMd5(credentials))),
                 None => Err(entry.invalid("the entry for ZooKeeper needs the options username and password")),
             },
-            Some(Module::Kerberos) => {
-                self.refuse(RESTRICTED_ZOOKEEPER_KERBEROS)?;
-                let service = self.text("zookeeper.sasl.client.username")?.unwrap_or("zookeeper".into());
-                Ok(Some(ZooKeeperSasl::Gssapi(entry.kerberos(service, None)?)))
-            }
-            Some(Module::OAuth) => Err(entry.invalid("ZooKeeper needs DigestLoginModule or Krb5LoginModule")),
+Some(Module::Kerberos) => Err(entry.invalid("Kerberos is not supported for ZooKeeper; use DigestLoginModule, or set zookeeper.sasl.client=false")),
+            Some(Module::OAuth) => Err(entry.invalid("ZooKeeper needs DigestLoginModule")),
         }
     }
 }
