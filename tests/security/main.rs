@@ -7,5 +7,7 @@ mod kerberos;
 mod oauth;
 mod observe;
 mod sasl;
+mod secrets;
 mod support;
 mod tls;
+mod tools;
