@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use kafka_troupe::{ConsumerSystem, FailurePolicy, Health, Record, Subscription, Then};
+use kafka_troupe::{ConsumerSystem, FailurePolicy, Health, Record, Subscription, Then, TopicFilter};
 use troupe_cluster::secure::Resource::{self, Group, Topic};
 use troupe_cluster::secure::{Listener, PASSWORD, SecureCluster, login};
 use troupe_cluster::{KafkaVersion, ProduceRecord, Running, until, until_async};
@@ -83,10 +83,7 @@ async fn check_revocation(cluster: &SecureCluster, name: &str, has_bootstrap_ser
         cluster.revoke("bob", "Read", Topic(name));
         fails_with(&member, &advice("Describe", Topic(name))).await;
         if has_bootstrap_servers {
-            let zookeeper = Running::at(&cluster.zookeeper_connect()).unwrap();
-            let stored = || zookeeper.zookeeper_offsets(name, name).unwrap()[&0];
-            until_async("the final commit, which a deleted topic does not get", async || stored() == END)
-                .await;
+            final_commit(cluster, name).await;
         }
         cluster.produce(name, [ProduceRecord::value("later")]).unwrap();
         cluster.grant("bob", "Read", Topic(name));
@@ -104,6 +101,36 @@ async fn a_topic_that_an_acl_hides_does_not_count_as_deleted() {
 #[actix::test]
 async fn a_member_without_bootstrap_servers_resumes_after_a_denial() {
     check_revocation(SecureCluster::shared(), "revoked-zookeeper", false).await;
+}
+
+#[actix::test]
+async fn a_filter_commits_and_skips_a_hidden_topic_without_failing() {
+    let (cluster, name) = (SecureCluster::shared(), "filtered");
+    let config = config(cluster, name, &(set_up(cluster, name) + "auto.commit.interval.ms=3600000\n"));
+    cluster.grant("bob", "Read", Topic(name));
+    let member = ConsumerSystem::builder(config)
+        .pull_matching(TopicFilter::white_list(name).unwrap(), 1)
+        .start()
+        .await
+        .unwrap();
+    let mut stream = member.matching_streams().remove(0);
+    offsets(&mut stream, RECORDS).await;
+    let (next, ()) = tokio::join!(offsets(&mut stream, 1), async {
+        cluster.revoke("bob", "Read", Topic(name));
+        final_commit(cluster, name).await;
+        until_async("the member is healthy", async || member.health().await == Health::Healthy).await;
+        cluster.produce(name, [ProduceRecord::value("later")]).unwrap();
+        cluster.grant("bob", "Read", Topic(name));
+    });
+    assert_eq!(next, [END]);
+    member.shutdown().await;
+}
+
+/// Waits for the commit of a revoked partition, which a deleted topic does not get.
+async fn final_commit(cluster: &SecureCluster, name: &str) {
+    let zookeeper = Running::at(&cluster.zookeeper_connect()).unwrap();
+    until_async("the final commit", async || zookeeper.zookeeper_offsets(name, name).unwrap()[&0] == END)
+        .await;
 }
 
 /// Each command must name the listed ACLs one after another, and then succeed with only those.
