@@ -44,7 +44,7 @@
 //! | Configure and start a member | [`ConsumerConfig`], [`Builder`] |
 //! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
-//! | Connect to a secured cluster | [`SecurityConfig`](proto::config::SecurityConfig), and `docs/security.md` |
+//! | Connect to a secured cluster | [`SecurityConfig`], and `docs/security.md` |
 //! | Retry, skip or dead-letter records | [`FailurePolicy`] |
 //! | Commit, seek, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
 //! | Monitor health, metrics and traces | [`observing`] |
@@ -57,6 +57,7 @@
 //! |---|---|
 //! | `json` (default) | The `Json` decoder |
 //! | `tls` (default) | TLS for brokers |
+//! | `tls-ring` | TLS by ring, for processors that the default provider does not support |
 //! | `sasl` (default) | SASL for brokers: PLAIN, SCRAM and OAUTHBEARER |
 //! | `kerberos` | SASL/GSSAPI, through the system's library |
 //! | `zookeeper-secure` | TLS and SASL for ZooKeeper |

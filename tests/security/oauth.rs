@@ -11,7 +11,7 @@ use kafka_troupe::proto::config::{OAuthConfig, OAuthToken};
 use kafka_troupe::proto::kafka::metadata::MetadataRequest;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned, crypto};
+use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster, TOKEN_KEY};
 
 use crate::observe::tool_command;
@@ -39,11 +39,10 @@ fn basic_credentials() -> String {
 }
 
 /// Starts an HTTPS token endpoint. Returns its URL and the number of requests.
-#[allow(deprecated, reason = "the provider that Troupe uses")]
 fn endpoint(token: String) -> (String, Arc<AtomicUsize>) {
     let certificate = CertificateDer::from_pem_file(Keys::shared().path("server.pem")).unwrap();
     let key = PrivateKeyDer::from_pem_file(Keys::shared().path("server.key")).unwrap();
-    let tls = ServerConfig::builder_with_provider(crypto::ring::default_provider().into());
+    let tls = ServerConfig::builder_with_provider(rustls_graviola::default_provider().into());
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let tls = Arc::new(tls.with_single_cert(vec![certificate], key).unwrap());
     let (listener, requests) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<AtomicUsize>::default());

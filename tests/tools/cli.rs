@@ -174,7 +174,7 @@ fn secrets_are_never_printed() {
 }
 
 #[test]
-fn the_library_has_no_command_line_in_it() {
+fn the_library_brings_no_tool_dependencies_or_intrusive_features() {
     let arguments =
         ["tree", "--offline", "--package", "kafka-troupe", "--edges", "normal", "--prefix", "none"];
     let tree = |more: &[&str]| {
@@ -188,5 +188,15 @@ fn the_library_has_no_command_line_in_it() {
     let (library, program) = (tree(&["--features", "metrics,web,testkit"]), tree(&["--features", "cli"]));
     for name in ["clap", "clap_complete", "comfy-table", "indicatif", "jiff", "prost-reflect", "ratatui"] {
         assert!(!has(&library, name) && has(&program, name), "{name}");
+    }
+    // these would change how the application's own rustls, flate2 or serde_json behaves
+    let features = tree(&["--features", "metrics,testkit", "--format", "{p} {f}"]);
+    for (name, feature) in
+        [("rustls ", "ring"), ("rustls ", "aws"), ("flate2 ", "zlib"), ("serde_json ", "preserve_order")]
+    {
+        assert!(
+            !features.lines().any(|line| line.starts_with(name) && line.contains(feature)),
+            "{name}{feature}"
+        );
     }
 }

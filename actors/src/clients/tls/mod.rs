@@ -10,6 +10,7 @@ mod identity;
 mod jks;
 mod pem;
 mod pkcs12;
+mod provider;
 mod store;
 mod verifier;
 
@@ -19,14 +20,14 @@ use std::{fmt, io};
 
 use kafka_troupe_proto::config::{TlsConfig, TlsVersion};
 use rustls::client::Resumption;
-use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, SupportedCipherSuite, version};
+use rustls::{ClientConfig, version};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
 
 use crate::base::sync::lock;
 use identity::Identities;
+use provider::{no_cipher_suite, provider};
 use store::Content;
 use verifier::Verifier;
 
@@ -127,7 +128,7 @@ impl TlsClient {
 
     fn build(&self, contents: &Contents) -> Result<Arc<ClientConfig>, String> {
         let settings = &self.0.settings;
-        let provider = Arc::new(provider(settings));
+        let provider = Arc::new(provider(settings)?);
         let versions = [(TlsVersion::Tls13, &version::TLS13), (TlsVersion::Tls12, &version::TLS12)];
         let versions = versions.into_iter().filter(|(name, _)| settings.versions.contains(name));
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -148,27 +149,6 @@ impl TlsClient {
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     }
-}
-
-fn provider(settings: &TlsConfig) -> CryptoProvider {
-    #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but aws-lc takes minutes to build")]
-    let mut provider = ring::default_provider();
-    if !settings.cipher_suites.is_empty() {
-        let named = |name: &String| ring::ALL_CIPHER_SUITES.iter().find(|suite| iana_name(suite) == *name);
-        provider.cipher_suites = settings.cipher_suites.iter().filter_map(named).copied().collect();
-    }
-    provider
-}
-
-fn iana_name(suite: &SupportedCipherSuite) -> String {
-    suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
-}
-
-fn no_cipher_suite(prefix: &str) -> String {
-    let supported = ring::ALL_CIPHER_SUITES.iter().map(iana_name).collect::<Vec<_>>().join(", ");
-    format!(
-        "{prefix}cipher.suites and {prefix}enabled.protocols allow none of the supported suites: {supported}"
-    )
 }
 
 #[cfg(test)]

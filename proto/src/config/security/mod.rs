@@ -110,7 +110,7 @@ impl SecurityConfig {
     pub fn check(&self) -> Result<(), ConfigError> {
         match &self.sasl {
             Some(SaslConfig::Plain(user) | SaslConfig::ScramSha256(user) | SaslConfig::ScramSha512(user)) => {
-                user.check()?
+                user.check()?;
             }
             Some(SaslConfig::OAuthBearer(oauth)) => oauth.check()?,
             Some(SaslConfig::Gssapi(_)) | None => {}

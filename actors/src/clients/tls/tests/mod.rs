@@ -33,7 +33,7 @@ fn certificates(name: &str) -> Vec<CertificateDer<'static>> {
 
 /// A server with `certificate`.pem and `key`.key. If `mutual`, it requires a client certificate from `ca`.
 fn server(certificate: &str, key: &str, mutual: bool) -> TlsAcceptor {
-    let provider = Arc::new(super::provider(&TlsConfig::default()));
+    let provider = Arc::new(super::provider(&TlsConfig::default()).unwrap());
     let key = PrivateKeyDer::from_pem_file(Keys::shared().path(&format!("{key}.key"))).unwrap();
     let key =
         CertifiedKey::new(certificates(certificate), provider.key_provider.load_private_key(key).unwrap());

@@ -86,7 +86,7 @@ impl Relayed {
             }
             ZkState::NotConnected | ZkState::AuthFailed => self.shared.expired(),
             ZkState::Connecting | ZkState::ConnectedReadOnly | ZkState::Associating => {
-                self.shared.set_connected(false)
+                self.shared.set_connected(false);
             }
             ZkState::Closed => {}
         }
