@@ -9,7 +9,7 @@ async fn the_cluster_enforces_its_acls() {
     let cluster = SecureCluster::shared();
     let topic = topic(cluster, "enforced");
     read_all(cluster, topic, &cluster.client_file(Listener::Plaintext)).await;
-    let bob = |mechanism| cluster.client_file(Listener::Reauth) + &login(mechanism, "bob", PASSWORD);
+    let bob = |mechanism| cluster.client_file(Listener::SaslSsl) + &login(mechanism, "bob", PASSWORD);
     cluster.grant("bob", "READ", Resource::Topic(topic));
     for mechanism in ["PLAIN", "SCRAM-SHA-256", "OAUTHBEARER"] {
         assert_eq!(cluster.java_reads(&bob(mechanism), topic), Ok(RECORDS));

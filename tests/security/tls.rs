@@ -104,6 +104,10 @@ async fn wrong_settings_are_refused(cluster: &SecureCluster) {
         if cluster.broker(0).version().is_kraft() && !file.contains("bootstrap.servers") {
             continue;
         }
+        // this release ignores a listener's own ssl.client.auth, and requests no certificate
+        if cluster.broker(0).version() == KafkaVersion::V0_10_2_2 && expected.contains("client certificate") {
+            continue;
+        }
         expect_refusal(cluster, &file, expected).await;
     }
 }
