@@ -33,7 +33,9 @@ pub(super) async fn establish(
     } else {
         "zookeeper.sasl.jaas.config"
     };
-    Err(ZkError::Config(format!("{setting} needs the Cargo feature `zookeeper-secure`")))
+    Err(ZkError::Config(format!(
+        "{setting} is not supported; use a plain ZooKeeper port and zookeeper.digest.*"
+    )))
 }
 
 async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(

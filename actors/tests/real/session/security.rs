@@ -186,6 +186,5 @@ async fn a_server_that_demands_tls_or_sasl_fails_the_start() {
     assert_refused(&plain, "", "requires authentication; set zookeeper.sasl.jaas.config").await;
     assert_refused(&plain, &digest(PASSWORD), "rejected digest authentication").await;
     assert_refused(&format!("localhost:{port}"), "", "requires TLS; set zookeeper.ssl.client.enable").await;
-    #[cfg(not(feature = "zookeeper-secure"))]
-    assert_refused(&plain, "zookeeper.ssl.client.enable=true", "feature `zookeeper-secure`").await;
+    assert_refused(&plain, "zookeeper.ssl.client.enable=true", "is not supported").await;
 }

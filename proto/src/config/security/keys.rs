@@ -96,11 +96,11 @@ applied! {
     "zookeeper.digest.username", "name", default "none";
         "The user for ZooKeeper's `digest` scheme."
     "zookeeper.digest.password", "secret", default "none";
-        "The password for ZooKeeper's `digest` scheme, which is sent unencrypted unless TLS is on."
+        "The password for ZooKeeper's `digest` scheme, which is sent unencrypted."
     "zookeeper.set.acl", "true or false", default "false";
         "Lets only this client's identity change the nodes that it creates. Everyone may read them. All members of the group then need that identity."
     "zookeeper.ssl.client.enable" | "zookeeper.client.secure", "true or false", default "false";
-        "Connects to ZooKeeper over TLS. The `ssl.*` properties for brokers are not inherited. Needs the `zookeeper-secure` feature."
+        "TLS for ZooKeeper is not supported: `true` stops the start. The other `zookeeper.ssl.*` properties are only validated."
     "zookeeper.ssl.truststore.location" | "zookeeper.ssl.trustStore.location", "path", default "the system's roots";
         "Like `ssl.truststore.location`, for ZooKeeper."
     "zookeeper.ssl.truststore.password" | "zookeeper.ssl.trustStore.password", "secret", default "none";
@@ -122,7 +122,7 @@ applied! {
     "zookeeper.ssl.protocol", "TLS, TLSv1.2 or TLSv1.3", default "TLS";
         "A single version is refused when connecting, unless `zookeeper.ssl.enabled.protocols` is set."
     "zookeeper.sasl.jaas.config", "JAAS entry", default "none";
-        "Turns on SASL for ZooKeeper, with the options of `DigestLoginModule` or `PlainLoginModule`. Kerberos is not supported. Needs the `zookeeper-secure` feature."
+        "SASL for ZooKeeper is not supported: a login stops the start."
     "zookeeper.sasl.client", "true or false", default "true if there is a JAAS entry";
         "Whether to use SASL for ZooKeeper."
     "zookeeper.sasl.clientconfig", "name", default "Client";
