@@ -28,7 +28,8 @@ pub use assignor::Strategy;
 pub use failure::{Decision, FailurePolicy, Then};
 pub use in_flight::{InFlight, Lanes, OffsetTracker};
 pub use machine::{
-    ClaimAnswer, Effect, Generation, Input, Machine, Owner, Phase, Progress, Reason, SessionNumber, Settings,
+    ClaimAnswer, Effect, Generation, Grant, Input, Machine, Owner, Phase, Progress, Reason, SessionNumber,
+    Settings,
 };
 pub use peers::PeerCheck;
 pub use snapshot::{GroupSnapshot, Member};

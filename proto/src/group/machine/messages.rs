@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::TopicPartition;
-use crate::group::GroupSnapshot;
+use crate::group::{Grant, GroupSnapshot};
 use crate::zk::ConsumerThreadId;
 
-/// A ZooKeeper session id, as in a znode's `ephemeralOwner`.
+/// A ZooKeeper session id, as in a znode's `ephemeralOwner`. Without ZooKeeper, the number of an unbroken membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionNumber(pub i64);
 
@@ -49,7 +49,7 @@ impl Owner {
 pub enum Reason {
     /// The member registered, at startup or after losing its session or registration.
     Joined,
-    /// The children of `ids` changed.
+    /// The children of `ids` changed, or the group coordinator sent an assignment.
     ConsumersChanged,
     /// The partitions of a subscribed topic changed.
     PartitionsChanged,
@@ -178,6 +178,10 @@ pub enum Input {
     },
     /// Release all partitions and leave the group.
     Shutdown,
+    /// The group coordinator sent an assignment. The latest grant is the plan until it is withdrawn.
+    Granted(Grant),
+    /// The plan is computed from znodes again.
+    GrantWithdrawn,
 }
 
 /// An action for the driver, which starts effects in order without waiting for their results.
@@ -270,6 +274,11 @@ pub enum Effect {
     Report(Progress),
     /// Close the session. This is the machine's last effect.
     Leave,
+    /// Nothing outside the latest grant is held any longer, so the member may rejoin or acknowledge it.
+    Revoked {
+        /// The number of the grant.
+        grant: u64,
+    },
 }
 
 /// A rebalance event for logs, traces, metrics and listeners.

@@ -13,6 +13,7 @@
 //! uses only ordered collections. The [parent module](super) defines the rules and invariants.
 
 mod claiming;
+mod granted;
 mod messages;
 mod reading;
 mod revoking;
@@ -20,6 +21,7 @@ mod revoking;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
+pub use granted::Grant;
 pub use messages::{ClaimAnswer, Effect, Generation, Input, Owner, Progress, Reason, SessionNumber};
 
 use super::assignor::Plan;
@@ -110,6 +112,11 @@ pub struct Machine {
     snapshot: Option<GroupSnapshot>,
     /// This member's share of the assignment.
     plan: Plan,
+    grant: Option<Grant>,
+    /// Whether [`Effect::Revoked`] is still due for the grant.
+    owes_revoked: bool,
+    /// Partitions that grants have stopped since the last plan was reported.
+    revoked_early: BTreeSet<TopicPartition>,
     /// Planned partitions that another session still owns, with the owning thread.
     waiting: BTreeMap<TopicPartition, String>,
     /// Held nodes whose watch could not be set.
@@ -137,6 +144,9 @@ impl Machine {
             overtaken: 0,
             snapshot: None,
             plan: Plan::new(),
+            grant: None,
+            owes_revoked: false,
+            revoked_early: BTreeSet::new(),
             waiting: BTreeMap::new(),
             unwatched: BTreeSet::new(),
             known: None,
@@ -235,6 +245,8 @@ impl Machine {
                 self.timer_rang(now, &mut out);
             }
             Input::Shutdown => self.leave(now, &mut out),
+            Input::Granted(grant) => self.granted(now, grant, &mut out),
+            Input::GrantWithdrawn => self.grant_withdrawn(now, &mut out),
             // results of an earlier generation or session start nothing (INV-10)
             Input::Registered { .. }
             | Input::RegistrationMissing
@@ -244,6 +256,7 @@ impl Machine {
             | Input::OwnerRead { .. }
             | Input::TimerRang { .. } => {}
         }
+        self.report_revoked(&mut out);
         debug_assert!(self.is_sound(), "{self:?}");
         out
     }
@@ -285,6 +298,7 @@ impl Machine {
         let partitions: BTreeSet<_> = mem::take(&mut self.held).into_keys().collect();
         self.unwatched.clear();
         self.plan.clear();
+        self.grant.iter_mut().for_each(|grant| grant.partitions.clear());
         self.snapshot = None;
         if !partitions.is_empty() {
             let why = "session expired".to_owned();

@@ -68,7 +68,10 @@ impl Machine {
         if snapshot.brokers == 0 {
             return self.back_off(now, NO_BROKERS.to_owned(), out);
         }
-        self.plan = self.settings.strategy.assign_to(&snapshot, &self.settings.consumer_id);
+        self.plan = match &self.grant {
+            Some(grant) => self.distribute(grant, &snapshot),
+            None => self.settings.strategy.assign_to(&snapshot, &self.settings.consumer_id),
+        };
         self.note_appeared(&snapshot);
         self.report_plan(out);
         self.revoke(now, out);
@@ -91,9 +94,10 @@ impl Machine {
         self.known = Some(now);
     }
 
-    fn report_plan(&self, out: &mut Vec<Effect>) {
+    fn report_plan(&mut self, out: &mut Vec<Effect>) {
+        let gone = mem::take(&mut self.revoked_early).iter().filter(|tp| !self.holds(tp)).count();
         let planned = |tp: &TopicPartition, holding: &Holding| (self.plan.get(tp), holding.thread().cloned());
-        let (mut kept, mut released, mut moved) = (0, 0, 0);
+        let (mut kept, mut released, mut moved) = (0, gone, 0);
         for (tp, holding) in &self.held {
             match planned(tp, holding) {
                 (Some(to), Some(from)) if *to == from => kept += 1,

@@ -14,7 +14,7 @@ impl Machine {
         self.claim_when_revoked(now, out);
     }
 
-    fn stop_unplanned(&mut self, now: u64, out: &mut Vec<Effect>) {
+    pub(super) fn stop_unplanned(&mut self, now: u64, out: &mut Vec<Effect>) -> BTreeSet<TopicPartition> {
         let mut partitions = BTreeSet::new();
         for (tp, holding) in &mut self.held {
             if let Holding::Running { thread, .. } = holding
@@ -26,11 +26,12 @@ impl Machine {
         }
         if !partitions.is_empty() {
             let deadline = now + self.settings.drain;
-            out.push(Effect::Stop { generation: self.generation, partitions, deadline });
+            out.push(Effect::Stop { generation: self.generation, partitions: partitions.clone(), deadline });
         }
+        partitions
     }
 
-    fn release_stopped(&mut self, out: &mut Vec<Effect>) {
+    pub(super) fn release_stopped(&mut self, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
         for (tp, holding) in &mut self.held {
             if matches!(holding, Holding::Stopped { .. }) && !self.plan.contains_key(tp) {

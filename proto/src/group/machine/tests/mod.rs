@@ -1,5 +1,6 @@
 //! The machine's normal behaviour, step by step. The member under test is `g_b`.
 
+mod grants;
 mod regressions;
 mod story;
 

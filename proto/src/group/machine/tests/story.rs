@@ -37,6 +37,7 @@ fn summary(effect: &Effect) -> Option<String> {
         Effect::Start { partition, thread, .. } => format!("start {partition} for {thread}"),
         Effect::Drop { partitions, .. } => format!("drop {}", names(partitions)),
         Effect::SetTimer { at, .. } => format!("wake at {at}"),
+        Effect::Revoked { grant } => format!("revoked {grant}"),
         Effect::Leave => "leave".to_owned(),
         Effect::Report(Progress::Failing { why, .. }) => format!("failing: {why}"),
         Effect::Report(_) => return None,

@@ -1,0 +1,88 @@
+//! Follows the assignments of a group coordinator instead of computing the plan from znodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Effect, GroupSnapshot, Machine, Phase, Plan, Reason};
+use crate::TopicPartition;
+use crate::zk::ConsumerThreadId;
+
+/// All partitions that the group coordinator allows a member to hold. An eager revocation is an empty grant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Grant {
+    /// Identifies the grant in [`Effect::Revoked`].
+    pub number: u64,
+    /// The granted partitions.
+    pub partitions: BTreeSet<TopicPartition>,
+}
+
+impl Machine {
+    /// The latest grant, or `None` while the plan is computed from znodes.
+    pub fn grant(&self) -> Option<&Grant> {
+        self.grant.as_ref()
+    }
+
+    /// This member's share of the assignment.
+    pub fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    /// Revokes before the topics are read, because the group waits for the revocation and the read may fail.
+    pub(super) fn granted(&mut self, now: u64, grant: Grant, out: &mut Vec<Effect>) {
+        if self.phase == Phase::Leaving {
+            return;
+        }
+        let kept = self.held.iter().filter(|(tp, _)| grant.partitions.contains(tp));
+        self.plan = kept.filter_map(|(tp, holding)| Some((tp.clone(), holding.thread()?.clone()))).collect();
+        (self.grant, self.owes_revoked) = (Some(grant), true);
+        self.trigger(now, Reason::ConsumersChanged, out);
+        let stopped = self.stop_unplanned(now, out);
+        self.revoked_early.extend(stopped);
+        self.release_stopped(out);
+    }
+
+    pub(super) fn grant_withdrawn(&mut self, now: u64, out: &mut Vec<Effect>) {
+        if self.grant.take().is_some() {
+            self.owes_revoked = false;
+            self.trigger(now, Reason::ConsumersChanged, out);
+        }
+    }
+
+    /// Emits [`Effect::Revoked`] once it is true. A leaving member does not, so that it does not rejoin first.
+    pub(super) fn report_revoked(&mut self, out: &mut Vec<Effect>) {
+        if let Some(grant) = &self.grant
+            && self.owes_revoked
+            && self.phase != Phase::Leaving
+            && self.held.keys().all(|tp| grant.partitions.contains(tp))
+        {
+            self.owes_revoked = false;
+            out.push(Effect::Revoked { grant: grant.number });
+        }
+    }
+
+    /// Distributes a grant over the streams. A held partition keeps its stream, and a new one gets the least loaded.
+    /// A partition that the snapshot lacks waits for a later one.
+    pub(super) fn distribute(&self, grant: &Grant, snapshot: &GroupSnapshot) -> Plan {
+        let id = &self.settings.consumer_id;
+        let Some(member) = snapshot.member(id) else { return Plan::new() };
+        let exists =
+            |tp: &&TopicPartition| snapshot.partitions_of(&tp.topic).binary_search(&tp.partition).is_ok();
+        let placed = grant.partitions.iter().filter(exists).filter_map(|tp| {
+            let streams = *member.topics.get(&tp.topic)?;
+            let held = self.held.get(tp).and_then(|holding| Some(holding.thread()?.index()));
+            Some((tp, streams, held.filter(|index| *index < streams)))
+        });
+        let mut placed: Vec<_> = placed.collect();
+        placed.sort_by_key(|(.., held)| held.is_none());
+        // the topics of a filter share their streams, so the load over all topics breaks ties
+        let (mut of_topic, mut total) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, usize>::new());
+        let mut plan = Plan::new();
+        for (tp, streams, held) in placed {
+            let load = |index: &u32| (of_topic.get(&(&tp.topic, *index)), total.get(index));
+            let index = held.or_else(|| (0..streams).min_by_key(load)).unwrap_or(0);
+            *of_topic.entry((&tp.topic, index)).or_default() += 1;
+            *total.entry(index).or_default() += 1;
+            plan.insert(tp.clone(), ConsumerThreadId::new(id, index));
+        }
+        plan
+    }
+}
