@@ -12,6 +12,8 @@
 #![doc = include_str!("rules.md")]
 
 pub mod assignor;
+#[doc(hidden)]
+pub mod bridge;
 pub mod commit;
 mod failure;
 #[cfg(test)]
