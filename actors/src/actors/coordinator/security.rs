@@ -38,9 +38,11 @@ impl SecurityCheck {
                 )
                 .await
             }
+            // a member without security settings waits for a usable broker, and reports that it has none
+            Source::ZooKeeper(..) if self.connect.is_plain() => Ok(()),
             Source::ZooKeeper(znodes, protocol) => match registered_brokers(znodes, *protocol, false).await {
                 Ok((usable, unusable)) if usable.is_empty() => check_listeners(&unusable),
-                Ok((usable, _)) if !self.connect.is_plain() => check_security(&usable, &self.connect).await,
+                Ok((usable, _)) => check_security(&usable, &self.connect).await,
                 // ZooKeeper's errors are reported when the member registers or reads the group
                 _ => Ok(()),
             },
