@@ -83,7 +83,7 @@ fn commits_by_handlers_survive_rebalances(version: KafkaVersion) {
         let (note, offsets) = (group.recorder(member)().0, builder.offsets());
         let handler = async move |record: Record| -> HandlerResult {
             note(&record)?;
-            tokio::time::sleep(Duration::from_millis(1)).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
             offsets.commit_record(&record).await?;
             Ok(())
         };
@@ -93,7 +93,7 @@ fn commits_by_handlers_survive_rebalances(version: KafkaVersion) {
     let flow = |owners: [&str; 4]| {
         group.wait_for_owners(&owners);
         let before = group.history();
-        group.produce(400);
+        group.produce(80);
         (0..4).for_each(|at| group.wait_for_partition(at, before.of(at).count() + 1));
     };
     let (one, alone) = (start("m1"), ["m1-0", "m1-0", "m1-1", "m1-1"]);
