@@ -46,9 +46,18 @@ impl ApiVersions {
         .collect()
     }
 
-    /// The versions that Troupe uses with a 0.9 broker: those of 0.8.2, plus DescribeGroups and ListGroups.
+    /// The versions that Troupe uses with a 0.9 broker: those of 0.8.2, plus the APIs of classic groups.
+    ///
+    /// OffsetCommit stays at version 1, which already carries the generation and the member id.
     pub fn for_0_9() -> Self {
-        let groups = [ApiKey::DescribeGroups, ApiKey::ListGroups];
+        let groups = [
+            ApiKey::JoinGroup,
+            ApiKey::Heartbeat,
+            ApiKey::LeaveGroup,
+            ApiKey::SyncGroup,
+            ApiKey::DescribeGroups,
+            ApiKey::ListGroups,
+        ];
         let mut all = Self::for_0_8();
         all.by_api.extend(groups.map(|api| (api.code(), VersionRange::new(0, 0))));
         all

@@ -146,6 +146,8 @@ error_codes! {
     103 InconsistentTopicId FindLeader "The topic was deleted and recreated.";
     110 FencedMemberEpoch Rebalance "The coordinator has fenced the member.";
     113 StaleMemberEpoch Rebalance "The member's epoch is old.";
+    111 UnreleasedInstanceId Fatal "Another member still uses the same `group.instance.id`.";
+    112 UnsupportedAssignor Fatal "The broker does not offer the assignor that `group.remote.assignor` names.";
 }
 
 impl ErrorCode {

@@ -41,6 +41,18 @@ pub enum ApiKey {
     OffsetDelete = 47,
     /// Describes groups of the new protocol (KIP-848).
     ConsumerGroupDescribe = 69,
+    /// Joins a classic group.
+    JoinGroup = 11,
+    /// Keeps a member of a classic group alive.
+    Heartbeat = 12,
+    /// Leaves a classic group.
+    LeaveGroup = 13,
+    /// Distributes the assignment of a classic group.
+    SyncGroup = 14,
+    /// Reads the settings of a resource, such as a group.
+    DescribeConfigs = 32,
+    /// Maintains the membership in a KIP-848 group.
+    ConsumerGroupHeartbeat = 68,
 }
 
 impl ApiKey {

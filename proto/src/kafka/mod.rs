@@ -2,8 +2,8 @@
 //!
 //! A length field never causes an allocation beyond the size of its frame, and decompression stops at the caller's
 //! limit. Byte strings and record sets are slices of the frame. A decoded response takes at most 24 bytes per byte of
-//! its frame. Flexible versions (KIP-482) are supported only where needed: for topic ids, group types and KIP-848
-//! groups.
+//! its frame, or 48 in the flexible versions of JoinGroup, OffsetCommit and OffsetFetch. Flexible versions (KIP-482)
+//! are supported only where needed: for topic ids, group types and group membership.
 //!
 //! | module | what |
 //! |---|---|
@@ -47,6 +47,22 @@ pub mod produce;
 pub mod records;
 pub mod sasl;
 pub mod wire;
+
+// Membership in Kafka-coordinated groups; public only for Troupe's own crates.
+#[doc(hidden)]
+pub mod consumer_group_heartbeat;
+#[doc(hidden)]
+pub mod consumer_protocol;
+#[doc(hidden)]
+pub mod describe_configs;
+#[doc(hidden)]
+pub mod heartbeat;
+#[doc(hidden)]
+pub mod join_group;
+#[doc(hidden)]
+pub mod leave_group;
+#[doc(hidden)]
+pub mod sync_group;
 
 #[cfg(test)]
 mod judge_tests;

@@ -1,4 +1,4 @@
-//! OffsetCommit 1 and 2: commits offsets to Kafka.
+//! OffsetCommit 1 to 9: commits offsets to Kafka. Only members of Kafka-coordinated groups send versions above 2.
 //!
 //! A commit without a generation and member id (-1 and empty) is not fenced. The broker accepts it only while no
 //! Kafka-coordinated group of that name is active.
@@ -20,6 +20,16 @@ pub struct OffsetCommitRequest {
     pub member: Arc<str>,
     /// One entry per topic.
     pub topics: Vec<CommitTopic>,
+}
+
+/// Commits offsets as a member of a Kafka-coordinated group.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberCommitRequest {
+    /// The offsets, the member id, and the generation or (from version 9) the member epoch.
+    pub commit: OffsetCommitRequest,
+    /// From version 7: Kafka property `group.instance.id`, if set.
+    pub instance: Option<Arc<str>>,
 }
 
 /// The offsets to commit for one topic.
@@ -48,6 +58,8 @@ pub struct CommitPartition {
 pub struct OffsetCommitResponse {
     /// One entry per topic.
     pub topics: Vec<CommittedTopic>,
+    /// How long to wait before the next request, in ms; 0 below version 3.
+    pub throttle_ms: i32,
 }
 
 /// The outcome in one topic.
@@ -67,10 +79,31 @@ impl Request for OffsetCommitRequest {
     type Response = OffsetCommitResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
+        self.encode_as(None, version, out);
+    }
+}
+
+impl Request for MemberCommitRequest {
+    const API: ApiKey = ApiKey::OffsetCommit;
+    const NAME: &'static str = OffsetCommitRequest::NAME;
+    const VERSIONS: VersionRange = VersionRange::new(1, 9);
+    const FLEXIBLE_FROM: i16 = 8;
+    type Response = OffsetCommitResponse;
+
+    fn encode(&self, version: i16, out: &mut Writer) {
+        self.commit.encode_as(self.instance.as_deref(), version, out);
+    }
+}
+
+impl OffsetCommitRequest {
+    fn encode_as(&self, instance: Option<&str>, version: i16, out: &mut Writer) {
         out.string("OffsetCommitRequest.group_id", &self.group);
         out.i32(self.generation);
         out.string("OffsetCommitRequest.member_id", &self.member);
-        if version >= 2 {
+        if version >= 7 {
+            out.nullable_string("OffsetCommitRequest.group_instance_id", instance);
+        }
+        if (2..=4).contains(&version) {
             out.i64(-1); // retention_time_ms: the broker's default
         }
         out.array("OffsetCommitRequest.topics", &self.topics, |out, topic| {
@@ -78,29 +111,46 @@ impl Request for OffsetCommitRequest {
             out.array("OffsetCommitRequest.topics.partitions", &topic.partitions, |out, partition| {
                 out.i32(partition.partition);
                 out.i64(partition.offset);
+                if version >= 6 {
+                    out.i32(-1); // committed_leader_epoch: unknown
+                }
                 if version == 1 {
                     out.i64(-1); // commit_timestamp: the broker's clock
                 }
                 out.string("OffsetCommitRequest.topics.partitions.metadata", &partition.metadata);
+                out.no_tagged_fields();
             });
+            out.no_tagged_fields();
         });
+        out.no_tagged_fields();
     }
 }
 
 impl Response for OffsetCommitResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        OffsetCommitRequest::VERSIONS.check("OffsetCommitResponse", version)?;
-        let mut r = Reader::new(body);
-        let topics = r.array("OffsetCommitResponse.topics", 6, |r| {
-            Ok(CommittedTopic {
+        MemberCommitRequest::VERSIONS.check("OffsetCommitResponse", version)?;
+        let mut r = Reader::new(body).flexible(version >= MemberCommitRequest::FLEXIBLE_FROM);
+        r.tagged_fields("OffsetCommitResponse.header")?;
+        let throttle_ms = if version >= 3 { r.i32("OffsetCommitResponse.throttle_time_ms")? } else { 0 };
+        let topics = r.array("OffsetCommitResponse.topics", 3, |r| {
+            let topic = CommittedTopic {
                 topic: r.string("OffsetCommitResponse.topics.name")?,
                 partitions: r.array("OffsetCommitResponse.topics.partitions", 6, |r| {
                     let partition = r.i32("OffsetCommitResponse.topics.partitions.partition_index")?;
-                    Ok((partition, r.i16("OffsetCommitResponse.topics.partitions.error_code")?.into()))
+                    let error = r.i16("OffsetCommitResponse.topics.partitions.error_code")?;
+                    r.tagged_fields("OffsetCommitResponse.topics.partitions")?;
+                    Ok((partition, error.into()))
                 })?,
-            })
+            };
+            r.tagged_fields("OffsetCommitResponse.topics")?;
+            Ok(topic)
         })?;
+        r.tagged_fields("OffsetCommitResponse")?;
         r.finish("OffsetCommitResponse")?;
-        Ok(Self { topics })
+        Ok(Self { topics, throttle_ms })
+    }
+
+    fn throttle_ms(&self) -> i32 {
+        self.throttle_ms
     }
 }

@@ -1,4 +1,5 @@
-//! OffsetFetch 1 and 2: reads offsets committed to Kafka.
+//! OffsetFetch 1 to 7: reads offsets committed to Kafka. Only members of Kafka-coordinated groups send versions
+//! above 2.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -15,6 +16,11 @@ pub struct OffsetFetchRequest {
     pub topics: Option<Vec<(Arc<str>, Vec<i32>)>>,
 }
 
+/// Requests stable offsets: from version 7, a partition with a pending transactional commit has error 88 (KIP-447).
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StableOffsetFetchRequest(pub OffsetFetchRequest);
+
 /// A group's committed offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -23,6 +29,8 @@ pub struct OffsetFetchResponse {
     pub topics: Vec<FetchedOffsets>,
     /// From version 2: the top-level error code. On error, `topics` is empty even if offsets exist.
     pub error: ErrorCode,
+    /// How long to wait before the next request, in ms; 0 below version 3.
+    pub throttle_ms: i32,
 }
 
 /// The committed offsets of one topic.
@@ -65,32 +73,60 @@ impl Request for OffsetFetchRequest {
             out.array("OffsetFetchRequest.topics.partition_indexes", partitions, |out, partition| {
                 out.i32(*partition);
             });
+            out.no_tagged_fields();
         });
+    }
+}
+
+impl Request for StableOffsetFetchRequest {
+    const API: ApiKey = ApiKey::OffsetFetch;
+    const NAME: &'static str = OffsetFetchRequest::NAME;
+    const VERSIONS: VersionRange = VersionRange::new(1, 7);
+    const FLEXIBLE_FROM: i16 = 6;
+    type Response = OffsetFetchResponse;
+
+    fn encode(&self, version: i16, out: &mut Writer) {
+        self.0.encode(version, out);
+        if version >= 7 {
+            out.bool(true); // require_stable
+        }
+        out.no_tagged_fields();
     }
 }
 
 impl Response for OffsetFetchResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        OffsetFetchRequest::VERSIONS.check("OffsetFetchResponse", version)?;
-        let mut r = Reader::new(body);
-        let topics = r.array("OffsetFetchResponse.topics", 6, |r| {
-            Ok(FetchedOffsets {
+        StableOffsetFetchRequest::VERSIONS.check("OffsetFetchResponse", version)?;
+        let mut r = Reader::new(body).flexible(version >= StableOffsetFetchRequest::FLEXIBLE_FROM);
+        r.tagged_fields("OffsetFetchResponse.header")?;
+        let throttle_ms = if version >= 3 { r.i32("OffsetFetchResponse.throttle_time_ms")? } else { 0 };
+        let topics = r.array("OffsetFetchResponse.topics", 3, |r| {
+            let topic = FetchedOffsets {
                 topic: r.string("OffsetFetchResponse.topics.name")?,
-                partitions: r.array("OffsetFetchResponse.topics.partitions", 16, fetched)?,
-            })
+                partitions: r.array("OffsetFetchResponse.topics.partitions", 16, |r| fetched(version, r))?,
+            };
+            r.tagged_fields("OffsetFetchResponse.topics")?;
+            Ok(topic)
         })?;
         let error = if version >= 2 { r.i16("OffsetFetchResponse.error_code")? } else { 0 };
+        r.tagged_fields("OffsetFetchResponse")?;
         r.finish("OffsetFetchResponse")?;
-        Ok(Self { topics, error: error.into() })
+        Ok(Self { topics, error: error.into(), throttle_ms })
+    }
+
+    fn throttle_ms(&self) -> i32 {
+        self.throttle_ms
     }
 }
 
-fn fetched(r: &mut Reader) -> Result<FetchedOffset, WireError> {
-    Ok(FetchedOffset {
-        partition: r.i32("OffsetFetchResponse.topics.partitions.partition_index")?,
-        offset: Some(r.i64("OffsetFetchResponse.topics.partitions.committed_offset")?)
-            .filter(|offset| *offset >= 0),
-        metadata: r.nullable_string("OffsetFetchResponse.topics.partitions.metadata")?,
-        error: r.i16("OffsetFetchResponse.topics.partitions.error_code")?.into(),
-    })
+fn fetched(version: i16, r: &mut Reader) -> Result<FetchedOffset, WireError> {
+    let partition = r.i32("OffsetFetchResponse.topics.partitions.partition_index")?;
+    let offset = r.i64("OffsetFetchResponse.topics.partitions.committed_offset")?;
+    if version >= 5 {
+        r.i32("OffsetFetchResponse.topics.partitions.committed_leader_epoch")?;
+    }
+    let metadata = r.nullable_string("OffsetFetchResponse.topics.partitions.metadata")?;
+    let error = r.i16("OffsetFetchResponse.topics.partitions.error_code")?.into();
+    r.tagged_fields("OffsetFetchResponse.topics.partitions")?;
+    Ok(FetchedOffset { partition, offset: (offset >= 0).then_some(offset), metadata, error })
 }

@@ -223,6 +223,29 @@ impl BrokerConnection {
         answered.map_err(|problem| self.error(problem))
     }
 
+    /// Like [`Self::call`] for a request that the broker holds back, such as JoinGroup: waits `timeout` instead of
+    /// `socket.timeout.ms` for the response to begin.
+    pub(crate) async fn call_with_timeout<R: Request>(
+        &mut self,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, ConnectionError> {
+        let version = self.version_of::<R>()?;
+        let answered = async {
+            let id = self.send(request, version).await?;
+            let usual = std::mem::replace(&mut self.options.socket_timeout, timeout);
+            let head = self.read_head(id, MAX_RESPONSE_BYTES).await;
+            self.options.socket_timeout = usual;
+            if let Err(ConnectionProblem::TimedOut { .. }) = head {
+                // the text of `TimedOut` would blame socket.timeout.ms
+                let text = format!("waited {timeout:?} for the response to {}", R::NAME);
+                return Err(std::io::Error::new(std::io::ErrorKind::TimedOut, text).into());
+            }
+            self.read_response(version, head?).await
+        };
+        answered.await.map_err(|problem| self.error(problem))
+    }
+
     async fn exchange<R: Request>(
         &mut self,
         request: &R,
@@ -230,7 +253,15 @@ impl BrokerConnection {
     ) -> Result<R::Response, ConnectionProblem> {
         let id = self.send(request, version).await?;
         let size = self.read_head(id, MAX_RESPONSE_BYTES).await?;
-        let response = R::Response::decode(version, self.read_body(size).await?)?;
+        self.read_response(version, size).await
+    }
+
+    async fn read_response<R: Response>(
+        &mut self,
+        version: i16,
+        size: usize,
+    ) -> Result<R, ConnectionProblem> {
+        let response = R::decode(version, self.read_body(size).await?)?;
         self.throttled(response.throttle_ms());
         Ok(response)
     }

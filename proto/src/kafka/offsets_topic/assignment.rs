@@ -1,5 +1,6 @@
 use crate::TopicPartition;
-use crate::kafka::wire::{Reader, WireError, WireProblem};
+use crate::kafka::consumer_protocol::{read_partitions, read_version};
+use crate::kafka::wire::{Reader, WireError};
 use bytes::Bytes;
 
 /// The assignment of a member of a Kafka-coordinated consumer group (`ConsumerProtocolAssignment`).
@@ -27,26 +28,9 @@ impl ConsumerAssignment {
             return Ok(Self::default());
         }
         let mut r = Reader::new(bytes);
-        let version = r.i16("ConsumerProtocolAssignment.version")?;
-        if version < 0 {
-            let problem = WireProblem::Version { version, min: 0, max: i16::MAX };
-            return Err(WireError { what: "ConsumerProtocolAssignment.version", at: 0, problem });
-        }
-        let mut partitions = Vec::new();
-        let what = "ConsumerProtocolAssignment.assigned_partitions";
-        r.array(what, 6, |r| topic(r, &mut partitions))?;
+        let version = read_version(&mut r, "ConsumerProtocolAssignment.version")?;
+        let partitions = read_partitions(&mut r, "ConsumerProtocolAssignment.assigned_partitions")?;
         let user_data = r.nullable_bytes("ConsumerProtocolAssignment.user_data")?;
         Ok(Self { version, partitions, user_data })
     }
-}
-
-fn topic(r: &mut Reader, all: &mut Vec<TopicPartition>) -> Result<(), WireError> {
-    let topic = r.string("ConsumerProtocolAssignment.assigned_partitions.topic")?;
-    let what = "ConsumerProtocolAssignment.assigned_partitions.partitions";
-    r.array(what, 4, |r| {
-        let partition = r.i32(what)?;
-        all.push(TopicPartition::new(topic.clone(), partition));
-        Ok(())
-    })?;
-    Ok(())
 }
