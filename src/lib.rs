@@ -118,8 +118,9 @@ pub use kafka_troupe_actors::{
 };
 pub use kafka_troupe_proto::TopicPartition;
 pub use kafka_troupe_proto::config::{
-    ConsumerConfig, ConsumerConfigBuilder, KerberosConfig, OAuthConfig, OAuthToken, SaslConfig, Secret,
-    SecurityConfig, Store, TlsConfig, TlsVersion, TokenEndpoint, ZooKeeperSasl, ZooKeeperSecurity,
+    Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupProtocol, KerberosConfig,
+    OAuthConfig, OAuthToken, SaslConfig, Secret, SecurityConfig, Store, TlsConfig, TlsVersion, TokenEndpoint,
+    ZooKeeperSasl, ZooKeeperSecurity,
 };
 pub use kafka_troupe_proto::group::{FailurePolicy, InFlight, Then};
 pub use kafka_troupe_proto::health::Health;

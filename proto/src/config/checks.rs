@@ -2,24 +2,43 @@
 
 use std::time::Duration;
 
-use super::{ConfigError, ConsumerConfig, OffsetReset};
+use super::{ConfigError, ConsumerConfig, Coordination, OffsetReset, explained};
 
 type Check = Result<(), String>;
 
-/// Group names are path segments in ZooKeeper and strings on Kafka's wire; the old consumer allows the same
-/// characters.
-pub(super) fn group_id(name: &String) -> Check {
-    if name.is_empty() {
-        return Err("the name must not be empty".into());
+/// In ZooKeeper a group name is a path segment, with the characters that the old consumer allows. Brokers accept any
+/// name, so only the syntax of another file format is refused: it would silently name another group.
+pub(super) fn group_id(coordination: Coordination) -> impl Fn(&String) -> Check {
+    move |name| match (name.as_str(), coordination == Coordination::Kafka) {
+        ("", _) => Err("the name must not be empty".into()),
+        ("." | "..", false) => Err(format!("{name:?} is not a valid ZooKeeper node name")),
+        (_, true) if name.starts_with(['"', '\'']) || name.contains(" #") => {
+            Err(explained(name, format!("{name:?} is not a valid name")))
+        }
+        _ => client_id(coordination)(name),
     }
-    if matches!(name.as_str(), "." | "..") {
-        return Err(format!("{name:?} is not a valid ZooKeeper node name"));
-    }
-    client_id(name)
 }
 
 /// A client id may be empty.
-pub(super) fn client_id(name: &String) -> Check {
+pub(super) fn client_id(coordination: Coordination) -> impl Fn(&String) -> Check {
+    move |name| match coordination {
+        Coordination::Kafka if name.contains(char::is_control) => {
+            Err(format!("{name:?} contains a control character"))
+        }
+        Coordination::Kafka => wire_string(name),
+        Coordination::Zookeeper | Coordination::Bridge => plain_name(name),
+    }
+}
+
+/// The Java consumer allows the characters and the length of a topic name.
+pub(super) fn instance_id(id: &Option<String>) -> Check {
+    match id.as_deref() {
+        Some(id) if !(1..=249).contains(&id.len()) => Err("the name must have 1 to 249 characters".into()),
+        id => id.map_or(Ok(()), plain_name),
+    }
+}
+
+fn plain_name(name: &str) -> Check {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if let Some(illegal) = name.chars().find(|c| !legal(*c)) {
         return Err(format!(
@@ -44,7 +63,7 @@ pub(super) fn consumer_id(id: &Option<String>) -> Check {
     }
 }
 
-pub(super) fn client_rack(name: &Option<String>) -> Check {
+pub(super) fn optional_string(name: &Option<String>) -> Check {
     name.as_deref().map_or(Ok(()), wire_string)
 }
 
@@ -71,6 +90,11 @@ pub(super) fn session_timeout(value: &Duration) -> Check {
     millis::<1500>(value).map_err(|why| why + ", below which the ZooKeeper client cannot wait for a reply")
 }
 
+/// A negative value is parsed as `None`.
+pub(super) fn group_session_timeout(value: &Option<Duration>) -> Check {
+    value.as_ref().map_or(Err("the timeout must not be negative".into()), millis::<1>)
+}
+
 pub(super) fn optional_millis(value: &Option<Duration>) -> Check {
     value.as_ref().map_or(Ok(()), millis::<0>)
 }
@@ -91,8 +115,19 @@ fn drain_limit(rebalance_backoff: Duration, rebalance_max_retries: u32) -> Durat
 }
 
 /// Default of `troupe.drain.timeout.ms`.
-pub(super) fn default_drain(rebalance_backoff: Duration, rebalance_max_retries: u32) -> Duration {
-    drain_limit(rebalance_backoff, rebalance_max_retries).min(Duration::from_secs(4))
+pub(super) fn default_drain(
+    coordination: Coordination,
+    rebalance_backoff: Duration,
+    rebalance_max_retries: u32,
+    max_poll_interval: Duration,
+) -> Duration {
+    let beside_scala = drain_limit(rebalance_backoff, rebalance_max_retries).min(Duration::from_secs(4));
+    match coordination {
+        Coordination::Zookeeper => beside_scala,
+        Coordination::Bridge => beside_scala.min(max_poll_interval / 2),
+        // leaves time for the final commit within the default shutdown timeout
+        Coordination::Kafka => Duration::from_secs(20).min(max_poll_interval / 2),
+    }
 }
 
 /// Checks the constraints between properties.
@@ -115,7 +150,19 @@ pub(super) fn across(config: &ConsumerConfig) -> Vec<ConfigError> {
         config.drain_timeout.as_millis(),
         limit.as_millis()
     );
-    refuse(config.drain_timeout > limit, "troupe.drain.timeout.ms", reason);
+    refuse(config.zookeeper().is_some() && config.drain_timeout > limit, "troupe.drain.timeout.ms", reason);
+
+    let (drain, limit) = (config.drain_timeout, config.max_poll_interval / 2);
+    let reason = format!(
+        "{} ms is more than {} ms, half of max.poll.interval.ms",
+        drain.as_millis(),
+        limit.as_millis()
+    );
+    refuse(
+        config.coordination != Coordination::Zookeeper && drain > limit,
+        "troupe.drain.timeout.ms",
+        reason,
+    );
 
     let message = config.fetch_message_max_bytes;
     for (property, bytes) in [

@@ -31,11 +31,33 @@ macro_rules! choice {
 }
 
 choice! {
+    /// What coordinates the group: `troupe.coordination`.
+    Coordination {
+        /// `zookeeper`: members register and claim partitions in ZooKeeper, like the old Scala consumer.
+        Zookeeper = "zookeeper",
+        /// `kafka`: a broker coordinates the group, as for the Java consumer. Requires Kafka 0.9 or later.
+        Kafka = "kafka",
+        /// `bridge`: the member uses both, so that a running group can move between ZooKeeper and the brokers.
+        Bridge = "bridge",
+    }
+}
+
+choice! {
+    /// The protocol of a broker-coordinated group: `group.protocol`.
+    GroupProtocol {
+        /// `classic`: one member assigns the partitions, through JoinGroup and SyncGroup.
+        Classic = "classic",
+        /// `consumer`: the broker assigns the partitions (KIP-848). Requires Kafka 4.0 or later.
+        Consumer = "consumer",
+    }
+}
+
+choice! {
     /// Where offsets are committed: `offsets.storage`.
     OffsetsStorage {
         /// `zookeeper`: commits are fenced, so a member that lost a partition cannot overwrite its successor's offset.
         Zookeeper = "zookeeper",
-        /// `kafka`: cheaper for many partitions, but not fenced.
+        /// `kafka`: cheaper for many partitions, but fenced only if brokers coordinate the group.
         Kafka = "kafka",
     }
 }

@@ -27,6 +27,9 @@ macro_rules! declare {
         )+
             /// TLS, SASL and ZooKeeper credentials: see [`security_properties`](super::security_properties).
             pub security: SecurityConfig,
+            /// The assignors that the member offers to a broker-coordinated group, in order of preference. With
+            /// [`Coordination::Kafka`] they come from `partition.assignment.strategy`.
+            pub assignors: Vec<Assignor>,
         }
 
         /// Builds a [`ConsumerConfig`] from typed values or properties. `build` reports any errors.
@@ -35,6 +38,9 @@ macro_rules! declare {
             $( pub(super) $field: Option<$ty>, )+
             /// The value of `enable.auto.commit`.
             pub(super) java_auto_commit: Option<Result<bool, String>>,
+            /// Every key that was set, with its latest text; `None` if that value was typed.
+            pub(super) given: BTreeMap<String, Option<Secret>>,
+            pub(super) assignors: Vec<Assignor>,
             pub(super) security: SecurityBuilder,
             pub(super) providers: Providers,
             /// Values that depend on the providers or the security protocol, which may be set later.
@@ -49,6 +55,7 @@ macro_rules! declare {
                 #[doc = describe!($key, $unit, $default, $about)]
                 pub fn $field(mut self, value: impl TryInto<first!($($given,)? $ty), Error: Display>) -> Self {
                     self.deferred.remove($key);
+                    self.given.insert($key.to_owned(), None);
                     match given::<first!($($given,)? $ty), _>(value) {
                         Ok(value) => {
                             self.$field = Some(value.into());
@@ -77,7 +84,7 @@ macro_rules! declare {
                         }
                     };
                 )+
-                (ConsumerConfig { $($field,)+ security }, problems)
+                (ConsumerConfig { $($field,)+ security, assignors: self.assignors }, problems)
             }
         }
 

@@ -13,7 +13,7 @@ use crate::secrets::without_credentials;
 #[non_exhaustive]
 pub enum ConfigError {
     /// A required property is not set.
-    #[error("missing required property `{property}`")]
+    #[error("missing required property `{property}`{}", alternative(.property))]
     Missing {
         /// The property.
         property: &'static str,
@@ -40,6 +40,15 @@ pub enum ConfigError {
     /// The whole properties file is invalid.
     #[error("{0}")]
     File(InputError),
+}
+
+/// What can be set instead of a missing property.
+pub(super) fn alternative(property: &str) -> &'static str {
+    if property == "zookeeper.connect" {
+        " (or `bootstrap.servers`, for a group without ZooKeeper)"
+    } else {
+        ""
+    }
 }
 
 impl ConfigError {
@@ -87,7 +96,7 @@ pub enum PropertyNotice {
         /// The key as given.
         key: String,
     },
-    /// A property of the old consumer that Troupe ignores.
+    /// A known property that has no effect in this configuration.
     NotActedOn {
         /// The key.
         key: &'static str,

@@ -1,4 +1,4 @@
-//! Configuration: every property of the old consumer, and Troupe's own under `troupe.`.
+//! Configuration: every property of the old consumer, the Java consumer's group properties, and Troupe's own under `troupe.`.
 //!
 //! One table (`table.rs`) declares each property's key, type, default, unit, validation and description. It generates
 //! [`ConsumerConfig`], its builder, the property parsers and the list that [`properties`] returns.
@@ -21,8 +21,10 @@
 //! # Ok::<(), kafka_troupe_proto::config::ConfigErrors>(())
 //! ```
 
+mod assignor;
 mod checks;
 mod choices;
+mod coordination;
 mod declare;
 mod errors;
 mod file_check;
@@ -38,7 +40,11 @@ mod table;
 
 pub use crate::servers::{BootstrapServers, ServerAddress, ServerError};
 pub use crate::zk::broker::SecurityProtocol;
-pub use choices::{AssignmentStrategy, InternalTopicsPeers, IsolationLevel, OffsetsStorage, RoundRobinPeers};
+pub use assignor::Assignor;
+pub use choices::{
+    AssignmentStrategy, Coordination, GroupProtocol, InternalTopicsPeers, IsolationLevel, OffsetsStorage,
+    RoundRobinPeers,
+};
 pub use errors::{ConfigError, ConfigErrors, PropertyNotice};
 pub use file_check::{CheckedProperty, Treatment, check_file};
 pub use iso_duration::parse as parse_duration;
@@ -79,12 +85,12 @@ impl ConsumerConfig {
         }
     }
 
-    /// Starts a configuration; `zookeeper_connect` and `group_id` are required.
+    /// Starts a configuration. It needs `group_id`, and `bootstrap_servers` or `zookeeper_connect`.
     pub fn builder() -> ConsumerConfigBuilder {
         ConsumerConfigBuilder::default()
     }
 
-    /// Reads the text of a Java `.properties` file, as given to the old consumer. All problems are reported
+    /// Reads the text of a Java `.properties` file for the old or the Java consumer. All problems are reported
     /// at once.
     pub fn from_properties(text: &str) -> Result<Parsed, ConfigErrors> {
         Self::builder().properties(text).build_with_report()
@@ -118,8 +124,14 @@ impl ConsumerConfigBuilder {
     /// Sets one property from text, with white space around its value removed. An unknown key becomes a
     /// notice. References such as `${env:NAME}` are resolved by [`build`](Self::build).
     pub fn property(mut self, key: &str, value: &str) -> Self {
+        self.given.insert(secrets::without_secret(key).to_owned(), Some(value.into()));
         let is_deferred = value.contains("${") || (key == BOOTSTRAP_SERVERS && value.contains("://"));
-        if is_deferred && (key == JAVA_AUTO_COMMIT || properties().any(|it| it.key == key)) {
+        if is_deferred
+            && matches!(
+                property::Known::of(key),
+                property::Known::Property(_) | property::Known::JavaAutoCommit
+            )
+        {
             self.deferred.insert(key.to_owned(), value.into());
         } else {
             self.deferred.remove(key);
@@ -161,11 +173,7 @@ impl ConsumerConfigBuilder {
             }
             Err(why) => return self.record(key, Err(why)),
         };
-        let explain = |why| match value == given.trim() {
-            true => explained(given, why),
-            // a provider's value may be a secret
-            false => explained(given, format!("{given:?} resolves to an invalid value")),
-        };
+        let explain = |why| explained_reference(given, &value, why);
         if key == BOOTSTRAP_SERVERS {
             let outcome =
                 security.bootstrap_servers(&value).map(|servers| self.bootstrap_servers = Some(servers));
@@ -234,17 +242,27 @@ impl ConsumerConfigBuilder {
             self.set_deferred(&key, value.expose(), &security);
         }
         self.notices.extend(unused);
+        let aliases = self.coordinate();
         self.apply_java_auto_commit();
         let report = std::mem::take(&mut self.notices);
         let strict = self.strict;
         let (config, mut problems) = self.resolve(security);
         problems.extend(checks::across(&config));
+        coordination::name_aliases(&mut problems, &aliases);
         if strict {
             let ignored = report.iter().filter(|notice| !matches!(notice, PropertyNotice::Alias { .. }));
             problems.extend(ignored.cloned().map(ConfigError::NoEffect));
         }
         (Parsed { config, report }, problems)
     }
+}
+
+/// Like [`explained`], for text that resolved to `value`. A provider's value may be a secret, so it is not quoted.
+fn explained_reference(given: &str, value: &str, why: String) -> String {
+    explained(
+        given,
+        if value == given.trim() { why } else { format!("{given:?} resolves to an invalid value") },
+    )
 }
 
 /// Why a value is invalid, with a hint where it uses the syntax of another format, and without secrets.

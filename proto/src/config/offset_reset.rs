@@ -58,9 +58,9 @@ impl FromStr for OffsetReset {
             return millis.map(Self::ToTime).ok_or_else(why);
         }
         match text.to_ascii_lowercase().as_str() {
-            "smallest" | "earliest" => Ok(Self::Smallest),
-            "largest" | "latest" => Ok(Self::Largest),
-            "none" => Ok(Self::None),
+            "smallest" | "earliest" | "beginning" => Ok(Self::Smallest),
+            "largest" | "latest" | "end" => Ok(Self::Largest),
+            "none" | "error" => Ok(Self::None),
             _ => Err(format!(
                 "{text:?} is not one of smallest, largest, none, {BY_DURATION}<ISO-8601 duration>, {TO_TIME}<ms since 1970>"
             )),
@@ -80,6 +80,10 @@ mod tests {
             ("largest", OffsetReset::Largest),
             ("latest", OffsetReset::Largest),
             ("none", OffsetReset::None),
+            // librdkafka
+            ("beginning", OffsetReset::Smallest),
+            ("end", OffsetReset::Largest),
+            ("error", OffsetReset::None),
             ("by_duration:P1DT6H", OffsetReset::ByDuration(Duration::from_secs(30 * 3600))),
             ("to_time:0", OffsetReset::ToTime(0)),
             ("to_time:1500000000000", OffsetReset::ToTime(1_500_000_000_000)),

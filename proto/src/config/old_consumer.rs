@@ -125,4 +125,6 @@ pub(super) const NEVER_ACTED_ON: &[(&str, &str)] = &[
         "Java consumer property; use refresh.leader.backoff.ms, or offsets.channel.backoff.ms for commits",
     ),
     ("group.instance.id", "Java consumer property; use consumer.id"),
+    ("group.protocol", "Java consumer property; ZooKeeper coordinates this group, see troupe.coordination"),
+    ("group.remote.assignor", "Java consumer property; use partition.assignment.strategy"),
 ];

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use super::coordination::keys::MEMBERSHIP;
 use super::errors::PropertyNotice;
 use super::nearest::nearest;
 use super::offset_reset::OffsetReset;
@@ -93,7 +94,7 @@ pub(super) fn advice(key: &str) -> Option<String> {
     nearest(key, known).map(|meant| format!("did you mean {meant}?"))
 }
 
-/// The classification of a key.
+/// The classification of a key under ZooKeeper coordination.
 pub(super) enum Known {
     Property(&'static Property),
     Renamed(&'static str, Option<&'static str>),
@@ -107,8 +108,12 @@ pub(super) enum Known {
 }
 
 impl Known {
+    pub(super) fn in_table(key: &str) -> Option<&'static Property> {
+        TABLE.iter().find(|property| property.key == key)
+    }
+
     pub(super) fn of(key: &str) -> Self {
-        if let Some(property) = TABLE.iter().find(|property| property.key == key) {
+        if let Some(property) = Self::in_table(key).filter(|_| !MEMBERSHIP.contains(&key)) {
             return Self::Property(property);
         }
         match RENAMED.iter().find(|(old, _)| *old == key) {

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
+use super::assignor::Assignor;
 use super::checks;
 use super::choices::{
-    AssignmentStrategy, InternalTopicsPeers, IsolationLevel, OffsetsStorage, RoundRobinPeers,
+    AssignmentStrategy, Coordination, GroupProtocol, InternalTopicsPeers, IsolationLevel, OffsetsStorage,
+    RoundRobinPeers,
 };
 use super::declare::{declare, default, describe, first};
 use super::errors::{ConfigError, PropertyNotice};
@@ -19,12 +21,16 @@ use crate::zk::connect_string::ConnectString;
 
 declare! {
     acted_on {
+        coordination: Coordination {
+            "troupe.coordination", "zookeeper, kafka or bridge", default "zookeeper if zookeeper.connect is set, else kafka" => Coordination::Zookeeper;
+            "What coordinates the group. `zookeeper` needs `zookeeper.connect`. `kafka` needs `bootstrap.servers` and brokers 0.9 or later; it must be explicit if any `zookeeper.*` key is set. `bridge` needs both addresses, implies dual commit, and lets a running group move between the two."
+        }
         zookeeper_connect: ConnectString {
             "zookeeper.connect", "host:port,host:port/chroot", default "required" => parse_default("localhost");
-            "The ZooKeeper ensemble of the Kafka cluster. The chroot must exist; Troupe never creates it."
+            "The ZooKeeper ensemble of the Kafka cluster. The chroot must exist; Troupe never creates it. Not needed with `troupe.coordination=kafka`, where the field holds a placeholder and `ConsumerConfig::zookeeper` returns `None`."
         }
         group_id: String {
-            "group.id", "name", default "required" => String::new(), check checks::group_id;
+            "group.id", "name", default "required" => String::new(), check checks::group_id(coordination);
             "The consumer group. Its members share the partitions of the topics that they subscribe to."
         }
         consumer_id: Option<String>, set by String {
@@ -32,7 +38,7 @@ declare! {
             "A fixed member id, which replaces the generated host, time and random suffix. Two members with the same id cannot be registered at once. If unset, a restarted member joins under a new id."
         }
         client_id: String {
-            "client.id", "name", default "group.id" => group_id.clone(), check checks::client_id;
+            "client.id", "name", default "group.id" => group_id.clone(), check checks::client_id(coordination);
             "The client name sent to brokers, for their logs, metrics and quotas. May be empty."
         }
         zookeeper_session_timeout: Duration {
@@ -48,13 +54,37 @@ declare! {
             "zookeeper.sync.time.ms", "milliseconds", default "2000", check checks::millis::<0>;
             "How far a ZooKeeper follower may lag. Used only as the default of `rebalance.backoff.ms`."
         }
+        group_protocol: GroupProtocol {
+            "group.protocol", "classic or consumer", default "classic";
+            "The protocol of a broker-coordinated group. `consumer` (KIP-848) needs brokers 4.0 or later and does not fall back to `classic`."
+        }
+        session_timeout: Option<Duration>, set by Duration {
+            "session.timeout.ms", "milliseconds", default "45000, or 30000 on Kafka 0.9" => None, check checks::group_session_timeout;
+            "How long an unresponsive member of a broker-coordinated group keeps its partitions. Delivery stops when the group coordinator has been silent for two thirds of it. Brokers enforce `group.min.session.timeout.ms` and `group.max.session.timeout.ms`. With `group.protocol=consumer` the brokers set the timeout, and this value is assumed only if theirs cannot be read."
+        }
+        heartbeat_interval: Duration {
+            "heartbeat.interval.ms", "milliseconds", default "3000", check checks::millis::<1>;
+            "The interval between heartbeats in the classic protocol of a broker-coordinated group. Lower values detect a rebalance sooner. A value above a third of `session.timeout.ms` is lowered to that."
+        }
+        max_poll_interval: Duration {
+            "max.poll.interval.ms", "milliseconds", default "300000", check checks::millis::<1>;
+            "How long a broker-coordinated group waits for this member in a rebalance. Unlike in the Java consumer, a slow handler does not remove the member from its group. A value below `session.timeout.ms` is raised to that."
+        }
+        group_instance_id: Option<String>, set by String {
+            "group.instance.id", "name", default "none" => None, check checks::instance_id;
+            "Makes a member of a broker-coordinated group static: if it restarts within the session timeout, it gets its partitions back without a rebalance. Must be unique in the group. Needs brokers 2.3 or later."
+        }
+        group_remote_assignor: Option<String>, set by String {
+            "group.remote.assignor", "name", default "none" => None, check checks::optional_string;
+            "With `group.protocol=consumer`, the brokers' assignor, such as `uniform` or `range`. If unset, the brokers choose."
+        }
         auto_offset_reset: OffsetReset {
             "auto.offset.reset", "smallest, largest, none, by_duration:PnDTnHnMnS or to_time:milliseconds-since-1970", default "largest";
             "Where to start when the committed offset is missing, is out of range or predates a recreated topic. `largest` (or `latest`) skips existing records and logs how many. `smallest` (or `earliest`) starts at the oldest record. `none` reports an error. `by_duration:PT6H` (six hours ago) and `to_time` start at the first record at or after that time, or else at the end. Both need message format 0.10 or later, except on brokers before 0.10.1, which return the start of an earlier log segment."
         }
         offsets_storage: OffsetsStorage {
             "offsets.storage", "zookeeper or kafka", default "zookeeper";
-            "Where offsets are committed. Only ZooKeeper rejects commits from a member that has lost the partition. Kafka is cheaper for frequent commits; each includes all offsets, because brokers expire them after `offsets.retention.minutes`. `kafka` needs brokers 0.8.2 or later, or 0.9 or later if the group has old consumers of 0.9 or later."
+            "Where a ZooKeeper-coordinated group commits offsets. Only ZooKeeper rejects commits from a member that has lost the partition. Kafka is cheaper for frequent commits; each includes all offsets, because brokers expire them after `offsets.retention.minutes`. `kafka` needs brokers 0.8.2 or later, or 0.9 or later if the group has old consumers of 0.9 or later."
         }
         dual_commit_enabled: bool {
             "dual.commit.enabled", "true or false", default "true if offsets.storage is kafka" => offsets_storage == OffsetsStorage::Kafka;
@@ -66,7 +96,7 @@ declare! {
         }
         auto_commit_interval: Duration {
             "auto.commit.interval.ms", "milliseconds", default "60000", check checks::millis::<1>;
-            "The interval between automatic commits. Lower values mean fewer redeliveries after a crash, but more writes."
+            "The interval between automatic commits. Lower values mean fewer redeliveries after a crash, but more writes. With `troupe.coordination=kafka` the default is 5000."
         }
         offsets_commit_max_retries: u32 {
             "offsets.commit.max.retries", "count", default "5", check checks::at_least::<0>;
@@ -78,11 +108,11 @@ declare! {
         }
         offsets_channel_socket_timeout: Duration {
             "offsets.channel.socket.timeout.ms", "milliseconds", default "10000", check checks::millis::<1>;
-            "With `offsets.storage=kafka`, the connect and request timeout for the group coordinator. Commits also time out with the session lease (at most two thirds of `zookeeper.session.timeout.ms`), after which another member may own the partition. A release waits for a commit in flight, so lower values limit how long the next owner waits."
+            "With `offsets.storage=kafka`, the connect and request timeout for the group coordinator. Commits also time out with the session lease (at most two thirds of the session timeout), after which another member may own the partition. A release waits for a commit in flight, so lower values limit how long the next owner waits."
         }
         partition_assignment_strategy: AssignmentStrategy {
-            "partition.assignment.strategy", "range or roundrobin", default "range";
-            "How partitions are assigned to members. All members must use the same strategy, or the group never settles; ZooKeeper does not record it."
+            "partition.assignment.strategy", "range, roundrobin or cooperative-sticky", default "range";
+            "How partitions are assigned to members. In ZooKeeper, all members must use either `range` or `roundrobin`, or the group never settles; ZooKeeper does not record the choice. With `troupe.coordination=kafka` the value is a list of names or Java classes in order of preference, by default `cooperative-sticky`, and all members must share an entry."
         }
         roundrobin_peers: RoundRobinPeers {
             "troupe.roundrobin.peers", "before-1.0 or 1.0", default "1.0";
@@ -108,9 +138,9 @@ declare! {
         drain_timeout: Duration {
             "troupe.drain.timeout.ms", "milliseconds",
             default "min(4000, rebalance.backoff.ms x (rebalance.max.retries - 1) - 500)"
-                => checks::default_drain(rebalance_backoff, rebalance_max_retries),
+                => checks::default_drain(coordination, rebalance_backoff, rebalance_max_retries, max_poll_interval),
             check checks::millis::<0>;
-            "How long handlers may take to finish the records of a revoked partition. The next owner receives unfinished records again. Must not exceed the time that an old consumer waits for a partition. With a rebalance listener, handlers get three quarters of this time and the listener gets the rest."
+            "How long handlers may take to finish the records of a revoked partition. The next owner receives unfinished records again. Must not exceed the time that an old consumer waits for a partition. With `troupe.coordination=kafka` the default is 20000, and the limit is half of `max.poll.interval.ms`. With a rebalance listener, handlers get three quarters of this time and the listener gets the rest."
         }
         shutdown_timeout: Duration {
             "troupe.shutdown.timeout.ms", "milliseconds", default "25000", check checks::millis::<1>;
@@ -142,14 +172,14 @@ declare! {
         }
         bootstrap_servers: BootstrapServers {
             "bootstrap.servers", "host:port,host:port", default "none" => BootstrapServers::default();
-            "The brokers to query for topics, partitions and brokers. Set it for KRaft clusters (including Kafka 4.0 and later); `zookeeper.connect` then only coordinates the group. Leave it empty if the brokers register in ZooKeeper: polling finds new partitions up to `metadata.max.age.ms` later than watches do, which can make the rebalance of an old consumer in the group fail."
+            "The brokers to query for topics, partitions and brokers. Without `zookeeper.connect`, they also coordinate the group. A ZooKeeper-coordinated group needs it for KRaft clusters (including Kafka 4.0 and later), and should leave it empty if the brokers register in ZooKeeper: polling finds new partitions up to `metadata.max.age.ms` later than watches do, which can make the rebalance of an old consumer in the group fail."
         }
         metadata_max_age: Duration {
             "metadata.max.age.ms", "milliseconds", default "5000", check checks::millis::<1>;
             "The interval between refreshes of partition leaders (at least 30 s if brokers before 0.11 also return unrelated topics). With `bootstrap.servers`, also the interval between polls for new topics, partitions and brokers. The default is lower than the Java consumer's 300000 because polling replaces ZooKeeper watches."
         }
         client_rack: Option<String>, set by String {
-            "client.rack", "name", default "none" => None, check checks::client_rack;
+            "client.rack", "name", default "none" => None, check checks::optional_string;
             "The rack of this client. Brokers 2.4 and later with a replica selector redirect fetches to a replica in that rack, which may lag behind the leader. Not a property of the old consumer."
         }
         socket_timeout: Duration {

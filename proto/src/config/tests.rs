@@ -294,7 +294,8 @@ fn the_table_knows_every_old_key_once() {
     }
     let ours = properties().filter(|property| !OLD.iter().any(|(key, _)| *key == property.key));
     for property in ours {
-        assert!(property.key.starts_with("troupe.") || NEWER.contains(&property.key), "{}", property.key);
+        let is_java = NEWER.contains(&property.key) || coordination::keys::MEMBERSHIP.contains(&property.key);
+        assert!(property.key.starts_with("troupe.") || is_java, "{}", property.key);
     }
     for (_, successor) in RENAMED {
         assert!(successor.is_none_or(|successor| properties().any(|property| property.key == successor)));

@@ -20,8 +20,8 @@ const MAX_ROWS: usize = 20;
 pub enum Command {
     /// Show how Troupe treats each property of a consumer.properties file
     ///
-    /// Exits with 0 if a consumer can start with this file alone, and with 1 if not. zookeeper.connect and group.id
-    /// must be in the file, even if you normally pass --zookeeper and --group.
+    /// Exits with 0 if a consumer can start with this file alone, and with 1 if not. group.id, and bootstrap.servers or
+    /// zookeeper.connect, must be in the file, even if you normally pass them as flags.
     Check(Args),
 }
 

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use super::coordination::keys::{ALIASES, DEFAULTS, MEMBERSHIP, lookup};
+use super::errors::alternative;
 use super::java_properties;
 use super::old_consumer::OLD_KEYS;
-use super::property::{AUTO_COMMIT, Effect, JAVA_AUTO_COMMIT, Known, advice, properties};
-use super::{ConfigError, ConsumerConfig, PropertyNotice, nearest, security, security_properties};
+use super::property::{AUTO_COMMIT, Effect, Known, advice, properties};
+use super::{
+    ConfigError, ConsumerConfig, Coordination, Parsed, PropertyNotice, nearest, security, security_properties,
+};
 use crate::secrets::{HIDDEN, is_secret, without_credentials, without_secret};
 
 /// What Troupe does with a property.
@@ -13,7 +17,7 @@ use crate::secrets::{HIDDEN, is_secret, without_credentials, without_secret};
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Treatment {
-    /// Applied as in the old consumer.
+    /// Applied. In a group that uses ZooKeeper, it behaves as in the old consumer.
     ActedOn,
     /// Applied, with behaviour that differs from the old consumer's.
     ActedOnDifferently,
@@ -72,7 +76,7 @@ pub struct CheckedProperty {
     pub note: String,
     /// Troupe's default, if Troupe applies the property.
     pub default: Option<&'static str>,
-    /// The old consumer's default, if it has the property.
+    /// The old consumer's default, if it has the property and the group uses ZooKeeper.
     pub old_default: Option<&'static str>,
 }
 
@@ -94,24 +98,39 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
         Err(error) => unreadable(*line, error),
         Ok((key, value)) => match last[key.as_str()] {
             by if by != *line => overridden(*line, key, value, by),
-            _ if key == JAVA_AUTO_COMMIT && last.contains_key(AUTO_COMMIT) => {
-                let note = format!("{AUTO_COMMIT} in line {} takes precedence", last[AUTO_COMMIT]);
-                checked(*line, key, value, Treatment::Overridden, note)
-            }
-            _ => property(*line, key, value, &problems, &parsed.report),
+            _ => property(*line, key, value, &problems, &parsed, &last),
         },
     });
     let missing = problems.iter().filter_map(|problem| match problem {
-        ConfigError::Missing { property } => {
-            Some(absent(property, Treatment::Missing, "required, with no default"))
-        }
+        ConfigError::Missing { property } => Some(absent(
+            property,
+            Treatment::Missing,
+            &format!("required, with no default{}", alternative(property)),
+        )),
         // its default conflicts with a value in the file
         ConfigError::Invalid { property, reason } if !last.contains_key(property.as_str()) => {
             Some(absent(property, Treatment::Refused, reason))
         }
         _ => None,
     });
-    checked.chain(missing).collect()
+    checked.chain(missing).map(|property| with_defaults(property, parsed.config.coordination)).collect()
+}
+
+/// Fills in the defaults that apply under a coordination.
+fn with_defaults(property: CheckedProperty, coordination: Coordination) -> CheckedProperty {
+    let key = property.key.as_str();
+    let ours = |key: &str| {
+        let mut known = properties().chain(security_properties());
+        known.find(|it| it.key == key && it.effect == Effect::Full).map(|it| it.default)
+    };
+    let (default, old_default) = match coordination {
+        Coordination::Kafka => {
+            (lookup(DEFAULTS, key).or_else(|| ours(lookup(ALIASES, key).unwrap_or(key))), None)
+        }
+        Coordination::Zookeeper if MEMBERSHIP.contains(&key) => (None, None),
+        _ => (ours(key), OLD_KEYS.iter().find(|old| old.key == key).map(|old| old.default)),
+    };
+    CheckedProperty { default, old_default, ..property }
 }
 
 fn property(
@@ -119,11 +138,15 @@ fn property(
     key: &str,
     value: &str,
     problems: &[ConfigError],
-    notices: &[PropertyNotice],
+    parsed: &Parsed,
+    lines: &BTreeMap<&str, usize>,
 ) -> CheckedProperty {
-    let (treatment, note) = match notices.iter().find(|notice| notice.key() == key) {
+    let (treatment, note) = match parsed.report.iter().find(|notice| notice.key() == key) {
         Some(PropertyNotice::NotActedOn { about, .. }) => (Treatment::NotNeeded, (*about).to_owned()),
-        _ => treated(key),
+        Some(PropertyNotice::Overridden { by, .. }) => {
+            (Treatment::Overridden, format!("{by} in line {} takes precedence", lines[by]))
+        }
+        _ => treated(key, parsed.config.coordination),
     };
     let refused: Vec<&str> = problems
         .iter()
@@ -138,7 +161,20 @@ fn property(
     }
 }
 
-fn treated(key: &str) -> (Treatment, String) {
+fn treated(key: &str, coordination: Coordination) -> (Treatment, String) {
+    if coordination != Coordination::Zookeeper && MEMBERSHIP.contains(&key) {
+        return (Treatment::ActedOn, String::new());
+    }
+    match (coordination, lookup(ALIASES, key), Known::of(key)) {
+        (Coordination::Kafka, Some(property), _) => (Treatment::ActedOn, format!("applied as {property}")),
+        (Coordination::Kafka, _, Known::Property(_) | Known::Security | Known::Provider) => {
+            (Treatment::ActedOn, String::new())
+        }
+        _ => compared_with_old_consumer(key),
+    }
+}
+
+fn compared_with_old_consumer(key: &str) -> (Treatment, String) {
     let old = OLD_KEYS.iter().find(|old| old.key == key);
     match Known::of(key) {
         Known::Property(property) => match (property.effect, old) {
@@ -191,10 +227,6 @@ fn absent(key: &str, treatment: Treatment, note: &str) -> CheckedProperty {
 }
 
 fn checked(line: usize, key: &str, value: &str, treatment: Treatment, note: String) -> CheckedProperty {
-    let known = properties()
-        .chain(security_properties())
-        .find(|property| property.key == key && property.effect == Effect::Full);
-    let old = OLD_KEYS.iter().find(|old| old.key == key);
     let meant = nearest(key, security::names());
     let value = if is_secret(key) || meant.is_some_and(is_secret) {
         HIDDEN.to_owned()
@@ -207,8 +239,8 @@ fn checked(line: usize, key: &str, value: &str, treatment: Treatment, note: Stri
         value: Some(value),
         treatment,
         note,
-        default: known.map(|property| property.default),
-        old_default: old.map(|old| old.default),
+        default: None,
+        old_default: None,
     }
 }
 

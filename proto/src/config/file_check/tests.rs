@@ -159,7 +159,7 @@ const OF_THE_CLASSES: &str = "auto.commit.enable auto.commit.interval.ms auto.of
 #[test]
 fn every_key_of_the_old_consumers_classes_is_explained() {
     for key in OF_THE_CLASSES.split_whitespace() {
-        let (treatment, note) = treated(key);
+        let (treatment, note) = treated(key, Coordination::Zookeeper);
         match key.starts_with("mirror.") {
             true => assert_eq!(treatment, Treatment::Unknown, "{key}"),
             false => assert!(OLD_KEYS.iter().any(|old| old.key == key), "{key}"),

@@ -42,6 +42,11 @@ impl SecurityBuilder {
         }
     }
 
+    /// Whether a typed method has set security for ZooKeeper.
+    pub fn has_typed_zookeeper(&self) -> bool {
+        self.typed.zookeeper != Default::default()
+    }
+
     /// Returns the settings, and a notice for each property that has no effect.
     pub fn build(
         &self,

@@ -1,0 +1,85 @@
+//! The keys whose meaning depends on `troupe.coordination`.
+
+use crate::config::property::{AUTO_COMMIT, JAVA_AUTO_COMMIT};
+
+pub const COORDINATION: &str = "troupe.coordination";
+pub const ZOOKEEPER_CONNECT: &str = "zookeeper.connect";
+pub const STRATEGY: &str = "partition.assignment.strategy";
+pub const STORAGE: &str = "offsets.storage";
+pub const DUAL_COMMIT: &str = "dual.commit.enabled";
+pub const PROTOCOL: &str = "group.protocol";
+pub const SESSION_TIMEOUT: &str = "session.timeout.ms";
+pub const HEARTBEAT_INTERVAL: &str = "heartbeat.interval.ms";
+pub const MAX_POLL_INTERVAL: &str = "max.poll.interval.ms";
+pub const INSTANCE_ID: &str = "group.instance.id";
+pub const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
+pub const FETCH_MAX_BYTES: &str = "fetch.max.bytes";
+
+/// The properties of a membership in a broker-coordinated group. ZooKeeper coordination treats them as unknown keys,
+/// whatever their values.
+pub const MEMBERSHIP: &[&str] =
+    &[PROTOCOL, SESSION_TIMEOUT, HEARTBEAT_INTERVAL, MAX_POLL_INTERVAL, INSTANCE_ID, REMOTE_ASSIGNOR];
+
+/// The Java consumer's keys that Kafka coordination applies, each with the property that it sets.
+pub const ALIASES: &[(&str, &str)] = &[
+    (JAVA_AUTO_COMMIT, AUTO_COMMIT),
+    ("max.partition.fetch.bytes", "fetch.message.max.bytes"),
+    (FETCH_MAX_BYTES, "troupe.fetch.response.max.bytes"),
+    ("fetch.max.wait.ms", "fetch.wait.max.ms"),
+    ("request.timeout.ms", "socket.timeout.ms"),
+    ("retry.backoff.ms", "refresh.leader.backoff.ms"),
+];
+
+/// The defaults of Kafka coordination that differ from those in the property table.
+pub const DEFAULTS: &[(&str, &str)] = &[
+    (ZOOKEEPER_CONNECT, "none"),
+    ("bootstrap.servers", "required"),
+    (STRATEGY, "cooperative-sticky"),
+    (STORAGE, "kafka"),
+    (DUAL_COMMIT, "false"),
+    ("auto.commit.interval.ms", "5000"),
+    ("troupe.drain.timeout.ms", "20000"),
+];
+
+/// The keys of the Java consumer and librdkafka that Kafka coordination ignores, grouped by the reason.
+const IGNORED: &[(&str, &str)] = &[
+    ("key.deserializer value.deserializer", "set a decoder on the subscription"),
+    ("max.poll.records", "set the batch size on the handler"),
+    ("interceptor.classes", "Java interceptors are not supported"),
+    ("allow.auto.create.topics", "a subscription never creates a topic"),
+    ("enable.auto.offset.store", "an offset can be committed once its record is acknowledged"),
+    ("enable.partition.eof", "handlers receive only records"),
+    ("metadata.broker.list", "use bootstrap.servers"),
+    ("topic.metadata.refresh.interval.ms", "use metadata.max.age.ms"),
+    ("queued.min.messages queued.max.messages.kbytes", "use troupe.queued.max.bytes"),
+    ("default.api.timeout.ms", "use offsets.channel.socket.timeout.ms and offsets.commit.max.retries"),
+    (
+        "receive.buffer.bytes send.buffer.bytes socket.send.buffer.bytes",
+        "the operating system sizes socket buffers",
+    ),
+    (
+        "reconnect.backoff.ms reconnect.backoff.max.ms retry.backoff.max.ms fetch.error.backoff.ms",
+        "use retry.backoff.ms, or offsets.channel.backoff.ms for commits",
+    ),
+    ("socket.connection.setup.timeout.ms socket.connection.setup.timeout.max.ms", "use request.timeout.ms"),
+    (
+        "client.dns.lookup connections.max.idle.ms socket.keepalive.enable api.version.request \
+         metadata.recovery.strategy metadata.recovery.rebootstrap.trigger.ms",
+        "this part of connection handling is not configurable",
+    ),
+    (
+        "metric.reporters metrics.num.samples metrics.recording.level metrics.sample.window.ms enable.metrics.push \
+         auto.include.jmx.reporter statistics.interval.ms",
+        "use Troupe's metrics",
+    ),
+];
+
+/// The value of `key` in [`ALIASES`] or [`DEFAULTS`].
+pub fn lookup(table: &[(&str, &'static str)], key: &str) -> Option<&'static str> {
+    table.iter().find(|(known, _)| *known == key).map(|(_, value)| *value)
+}
+
+/// Each ignored key with the reason.
+pub fn ignored() -> impl Iterator<Item = (&'static str, &'static str)> {
+    IGNORED.iter().flat_map(|(keys, why)| keys.split_whitespace().map(|key| (key, *why)))
+}

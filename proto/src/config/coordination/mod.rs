@@ -1,0 +1,253 @@
+//! Chooses the coordination, and applies the properties whose meaning depends on it.
+//!
+//! Properties arrive in any order, so the builder first reads each one as ZooKeeper coordination does, and keeps its
+//! text. If brokers turn out to coordinate the group, the affected keys are read again.
+
+pub(super) mod keys;
+
+use std::time::Duration;
+
+use self::keys::*;
+use super::property::{Known, parse_default};
+use super::{
+    Assignor, BOOTSTRAP_SERVERS, ConfigError, ConsumerConfig, ConsumerConfigBuilder, Coordination,
+    GroupProtocol, OffsetsStorage, PropertyNotice, explained_reference, nearest,
+};
+use crate::input::excerpt;
+use crate::zk::connect_string::ConnectString;
+
+/// The value of `zookeeper_connect` without ZooKeeper. Names under `.invalid` never resolve.
+const NO_ZOOKEEPER: &str = "zookeeper.invalid";
+const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(45);
+
+impl ConsumerConfig {
+    /// The ZooKeeper ensemble of the group, or `None` with [`Coordination::Kafka`].
+    pub fn zookeeper(&self) -> Option<&ConnectString> {
+        (self.coordination != Coordination::Kafka).then_some(&self.zookeeper_connect)
+    }
+}
+
+impl ConsumerConfigBuilder {
+    /// Sets the assignors that a member offers to a broker-coordinated group, in order of preference.
+    ///
+    /// Property `partition.assignment.strategy`, default with [`Coordination::Kafka`]: `cooperative-sticky`.
+    pub fn assignors(self, assignors: impl IntoIterator<Item = Assignor>) -> Self {
+        let names: Vec<_> = assignors.into_iter().map(Assignor::protocol_name).collect();
+        self.property(STRATEGY, &names.join(","))
+    }
+
+    /// Sets the coordination and what follows from it. Returns the applied aliases, each with its property.
+    pub(super) fn coordinate(&mut self) -> Vec<(&'static str, &'static str)> {
+        let coordination = self.coordination.unwrap_or_else(|| self.infer());
+        self.require_addresses();
+        self.coordination = Some(coordination);
+        self.assignors = vec![Assignor::CooperativeSticky];
+        match coordination {
+            Coordination::Zookeeper => self.by_zookeeper(),
+            Coordination::Bridge => self.by_both(),
+            Coordination::Kafka => {
+                self.by_brokers();
+                return self.apply_java_keys();
+            }
+        }
+        Vec::new()
+    }
+
+    /// Whether brokers are named, even by an invalid value.
+    fn has_brokers(&self) -> bool {
+        let is_given = self.given.contains_key(BOOTSTRAP_SERVERS);
+        self.bootstrap_servers.as_ref().map_or(is_given, |servers| !servers.is_empty())
+    }
+
+    fn infer(&mut self) -> Coordination {
+        if self.given.contains_key(ZOOKEEPER_CONNECT) || !self.has_brokers() {
+            return Coordination::Zookeeper;
+        }
+        // a lost or misspelled line must not start a second group that reads the same topics
+        let typed = self.security.has_typed_zookeeper().then_some("zookeeper_security");
+        let Some(key) = self.given.keys().map(String::as_str).find(|key| is_for_zookeeper(key)).or(typed)
+        else {
+            return Coordination::Kafka;
+        };
+        let key = excerpt(key, 100);
+        let why =
+            format!("required because {key} is set; for a group without ZooKeeper, set {COORDINATION}=kafka");
+        self.record(ZOOKEEPER_CONNECT, Err(why));
+        Coordination::Zookeeper
+    }
+
+    /// Checks that an explicit coordination has the addresses that it needs.
+    fn require_addresses(&mut self) {
+        let Some(coordination) = self.coordination else { return };
+        let why = format!("required with {COORDINATION}={coordination}");
+        if coordination != Coordination::Kafka && !self.given.contains_key(ZOOKEEPER_CONNECT) {
+            self.record(ZOOKEEPER_CONNECT, Err(why.clone()));
+        }
+        if coordination != Coordination::Zookeeper && !self.has_brokers() {
+            self.record(BOOTSTRAP_SERVERS, Err(why));
+        }
+    }
+
+    fn by_zookeeper(&mut self) {
+        for key in MEMBERSHIP {
+            // a value given as text already has its notice
+            if matches!(self.given.get(*key), Some(None)) {
+                self.ignore(key, "ZooKeeper coordinates this group; see troupe.coordination");
+            }
+        }
+    }
+
+    fn by_both(&mut self) {
+        self.apply_membership();
+        let later =
+            |what| Err(format!("a bridge cannot use {what}; set it together with {COORDINATION}=kafka"));
+        if self.group_protocol == Some(GroupProtocol::Consumer) {
+            self.record(PROTOCOL, later("the consumer protocol"));
+        }
+        if matches!(self.group_instance_id, Some(Some(_))) {
+            self.record(INSTANCE_ID, later("static membership"));
+        }
+        let about = "a bridge commits to both ZooKeeper and Kafka";
+        if self.offsets_storage.replace(OffsetsStorage::Kafka) == Some(OffsetsStorage::Zookeeper) {
+            self.ignore(STORAGE, about);
+        }
+        if self.dual_commit_enabled.replace(true) == Some(false) {
+            self.ignore(DUAL_COMMIT, about);
+        }
+    }
+
+    fn by_brokers(&mut self) {
+        self.apply_membership();
+        self.apply_assignors();
+        let conflict = "a group without ZooKeeper commits only to Kafka; remove this property, or set \
+                        zookeeper.connect and leave troupe.coordination unset";
+        if self.offsets_storage.replace(OffsetsStorage::Kafka) == Some(OffsetsStorage::Zookeeper) {
+            self.record(STORAGE, Err(conflict.into()));
+        }
+        if self.dual_commit_enabled.replace(false) == Some(true) {
+            self.record(DUAL_COMMIT, Err(conflict.into()));
+        }
+        self.auto_commit_interval.get_or_insert(Duration::from_secs(5));
+        let keys = super::properties().map(|property| property.key);
+        for key in keys.filter(|key| key.starts_with("zookeeper.") || *key == "troupe.roundrobin.peers") {
+            self.ignore(key, "troupe.coordination=kafka does not use ZooKeeper");
+        }
+        self.zookeeper_connect = Some(parse_default(NO_ZOOKEEPER));
+        self.zookeeper_session_timeout = None;
+        self.zookeeper_connection_timeout = None;
+        self.zookeeper_sync_time = None;
+    }
+
+    fn apply_membership(&mut self) {
+        MEMBERSHIP.iter().for_each(|key| self.apply(key, key));
+        if self.group_protocol == Some(GroupProtocol::Consumer) {
+            self.heartbeat_interval = None;
+            self.ignore(HEARTBEAT_INTERVAL, "with group.protocol=consumer, brokers set the interval");
+        } else {
+            self.group_remote_assignor = None;
+            self.ignore(REMOTE_ASSIGNOR, "brokers assign partitions only with group.protocol=consumer");
+        }
+        // The lease needs these bounds. The Java consumer accepts values outside them, so they are no errors.
+        let session = self.session_timeout.flatten().unwrap_or(DEFAULT_SESSION_TIMEOUT);
+        let longest = (session / 3).max(Duration::from_millis(1));
+        self.heartbeat_interval =
+            Some(self.heartbeat_interval.unwrap_or(Duration::from_secs(3)).min(longest));
+        self.max_poll_interval =
+            Some(self.max_poll_interval.unwrap_or(Duration::from_secs(300)).max(session));
+    }
+
+    fn apply_assignors(&mut self) {
+        if self.group_protocol == Some(GroupProtocol::Consumer) {
+            return self.ignore(STRATEGY, "with group.protocol=consumer, use group.remote.assignor");
+        }
+        if let Some(strategy) = self.partition_assignment_strategy {
+            self.assignors = vec![strategy.into()];
+            self.record(STRATEGY, Ok(()));
+        }
+        self.reread(STRATEGY, |builder, text| {
+            Assignor::parse_list(text).map(|list| builder.assignors = list)
+        });
+    }
+
+    /// Applies the aliases, and explains the other keys of current Kafka clients.
+    fn apply_java_keys(&mut self) -> Vec<(&'static str, &'static str)> {
+        ignored().for_each(|(key, about)| self.ignore(key, about));
+        self.java_auto_commit = None;
+        let mut applied = Vec::new();
+        for &(key, property) in ALIASES {
+            match (self.given.contains_key(key), self.given.contains_key(property)) {
+                (false, _) => {}
+                (true, true) => {
+                    self.forget(key);
+                    self.notices.push(PropertyNotice::Overridden { key, by: property });
+                }
+                (true, false) => {
+                    self.apply(key, property);
+                    applied.push((key, property));
+                }
+            }
+        }
+        // as in Java, the limit of a response also bounds each of its partitions
+        if let Some(response @ 1..) = lookup(&applied, FETCH_MAX_BYTES).and(self.fetch_response_max_bytes) {
+            self.fetch_message_max_bytes =
+                Some(self.fetch_message_max_bytes.unwrap_or(1 << 20).min(response));
+        }
+        applied
+    }
+
+    /// Sets `property` to the text that was given for `key`, if any.
+    fn apply(&mut self, key: &str, property: &str) {
+        if let Some(property) = Known::in_table(property) {
+            self.reread(key, property.set);
+        }
+    }
+
+    /// Parses the text of `key` with `set`, whose outcome replaces the key's notices and errors.
+    fn reread(&mut self, key: &str, set: fn(&mut Self, &str) -> Result<(), String>) {
+        self.notices.retain(|notice| notice.key() != key);
+        let Some(Some(given)) = self.given.get(key).cloned() else { return };
+        let given = given.expose();
+        let outcome = self
+            .providers
+            .resolve(given)
+            .and_then(|value| set(self, value.trim()).map_err(|why| explained_reference(given, &value, why)));
+        self.record(key, outcome);
+    }
+
+    /// Reports that `key`, if it was given, has no effect.
+    fn ignore(&mut self, key: &'static str, about: &'static str) {
+        if self.given.contains_key(key) {
+            self.forget(key);
+            self.notices.push(PropertyNotice::NotActedOn { key, about });
+        }
+    }
+
+    /// Removes the notices and errors of `key`.
+    fn forget(&mut self, key: &str) {
+        self.notices.retain(|notice| notice.key() != key);
+        self.record(key, Ok(()));
+    }
+}
+
+/// Whether a key, in any spelling, suggests that the group is in ZooKeeper.
+fn is_for_zookeeper(key: &str) -> bool {
+    let spelled = nearest::spelled(key);
+    spelled.split('.').any(|word| matches!(word, "zookeeper" | "zk"))
+        || nearest(key, [ZOOKEEPER_CONNECT].into_iter()).is_some()
+}
+
+/// Makes errors name the alias that the user wrote instead of the property that it set.
+pub(super) fn name_aliases(problems: &mut [ConfigError], applied: &[(&str, &str)]) {
+    for problem in problems {
+        let ConfigError::Invalid { property, reason } = problem else { continue };
+        for (alias, name) in applied {
+            if property == name {
+                *property = (*alias).to_owned();
+            }
+            *reason = reason.replace(name, alias);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
