@@ -16,6 +16,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rustix::time::Timespec;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 use crate::base::clock;
 use crate::base::sync::lock;
@@ -85,6 +87,7 @@ pub struct Lease {
     /// The session to which the deadline applies.
     holder: AtomicU64,
     writer: Mutex<Writer>,
+    renewed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -157,7 +160,13 @@ impl Lease {
         } else {
             self.deadline.fetch_max(until.0, Ordering::AcqRel);
         }
+        self.renewed.notify_waiters();
         true
+    }
+
+    /// Completes at the first extension after this call.
+    pub(crate) fn renewed(&self) -> Notified<'_> {
+        self.renewed.notified()
     }
 
     /// Limits the lease of `session` to `left` from now, until the next extension.

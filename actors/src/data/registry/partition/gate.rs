@@ -128,6 +128,14 @@ impl DeliveryGate {
         self.lease.is_live_in(self.membership)
     }
 
+    /// Waits for the next extension of the lease, unless the lease is live.
+    pub(crate) async fn lease_renewed(&self) {
+        let renewed = self.lease.renewed();
+        if !self.is_leased() {
+            renewed.await;
+        }
+    }
+
     /// The remaining time of the lease.
     pub(crate) fn lease_left(&self) -> Duration {
         let left = self.lease.remaining();
