@@ -32,7 +32,7 @@ pub struct Broker {
     /// Of the first listener.
     port: AtomicU16,
     listeners: Vec<Listener>,
-    controller_port: u16,
+    controller: Listener,
     ensemble: Arc<Ensemble>,
     chroot: String,
     overrides: Vec<(String, String)>,
@@ -61,7 +61,7 @@ pub(crate) struct Shared<'a> {
     /// Their names.
     pub(crate) listeners: &'a [String],
     /// Of broker 0 in KRaft mode.
-    pub(crate) controller_port: u16,
+    pub(crate) controller: Listener,
     pub(crate) proxied: bool,
 }
 
@@ -81,7 +81,7 @@ impl Broker {
             releases: Mutex::new(Releases { version: shared.version, protocol: shared.version }),
             port: AtomicU16::new(port),
             listeners: listeners.collect::<Result<_, ClusterError>>()?,
-            controller_port: shared.controller_port,
+            controller: shared.controller.clone(),
             ensemble: Arc::clone(shared.ensemble),
             chroot: shared.chroot.to_owned(),
             overrides: shared.overrides.iter().cloned().chain(own).collect(),
@@ -305,7 +305,7 @@ impl Broker {
             version,
             protocol,
             listeners: &self.listeners(),
-            controller_port: self.controller_port,
+            controller: &self.controller,
             zookeeper: self.zookeeper_connect(),
             data: self.data().display().to_string(),
         };

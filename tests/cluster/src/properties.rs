@@ -36,7 +36,7 @@ pub(crate) const DEFAULT_LISTENER: &str = "PLAINTEXT";
 /// A listener of this name is advertised as `localhost`, because Kerberos principals contain host names.
 pub(crate) const NAMED_LISTENER: &str = "KERBEROS";
 /// The listener of the broker that is the controller too.
-const CONTROLLER: &str = "CONTROLLER";
+pub(crate) const CONTROLLER: &str = "CONTROLLER";
 
 /// A listener: its name, its own port, and the port that clients are told.
 #[derive(Debug, Clone)]
@@ -56,7 +56,7 @@ pub(crate) struct Description<'a> {
     /// The first is for the other brokers too.
     pub(crate) listeners: &'a [Listener],
     /// Of broker 0 in KRaft mode.
-    pub(crate) controller_port: u16,
+    pub(crate) controller: &'a Listener,
     pub(crate) zookeeper: String,
     pub(crate) data: String,
 }
@@ -89,7 +89,7 @@ impl Description<'_> {
         vec![
             ("node.id", self.id.to_string()),
             ("process.roles", roles.to_owned()),
-            ("controller.quorum.voters", format!("0@127.0.0.1:{}", self.controller_port)),
+            ("controller.quorum.voters", format!("0@127.0.0.1:{}", self.controller.port)),
         ]
     }
 
@@ -114,9 +114,10 @@ impl Description<'_> {
             NAMED_LISTENER => format!("{NAMED_LISTENER}://localhost:{}", it.advertised),
             name => socket(name, it.advertised),
         };
-        let advertised = self.listeners.iter().map(advertise).collect();
+        let mut advertised: Vec<_> = self.listeners.iter().map(advertise).collect();
         if self.is_controller() {
-            own.push(socket(CONTROLLER, self.controller_port));
+            own.push(socket(CONTROLLER, self.controller.port));
+            advertised.push(advertise(self.controller));
         }
         let mut lines = vec![("listeners", join(own)), ("advertised.listeners", join(advertised))];
         if self.version.is_kraft() || self.listeners.len() > 1 || first.name != DEFAULT_LISTENER {

@@ -15,6 +15,7 @@ pub struct ClusterBuilder {
     pub(super) own_properties: Vec<(i32, String, String)>,
     pub(super) listeners: Vec<String>,
     pub(super) proxied: bool,
+    pub(super) proxied_control: Option<i32>,
     pub(super) chroot: String,
 }
 
@@ -85,11 +86,20 @@ impl ClusterBuilder {
         self
     }
 
-    /// Puts a [`Proxy`](crate::Proxy) in front of every broker, whose address the broker advertises; not so if not
+    /// Puts a [`Proxy`] in front of every broker, whose address the broker advertises; not so if not
     /// set. All go through it: clients, other brokers and this cluster's own calls.
     #[must_use]
     pub fn proxied_brokers(mut self) -> Self {
         self.proxied = true;
+        self
+    }
+
+    /// Routes one broker's link to ZooKeeper, or to the KRaft controller, through [`Cluster::control_proxy`]. While
+    /// that link is down, the broker loses its leaderships without learning of it. In KRaft mode, `broker` must not be
+    /// 0, and further brokers also fetch the metadata log through the proxy.
+    #[must_use]
+    pub fn proxied_control(mut self, broker: i32) -> Self {
+        self.proxied_control = Some(broker);
         self
     }
 
@@ -105,7 +115,7 @@ impl ClusterBuilder {
     /// # Errors
     /// [`ClusterError::Fetch`] without Java or jars, [`ClusterError::Server`] if a server does not come up,
     /// [`ClusterError::Invalid`] for listeners that the release cannot have.
-    pub fn start(self) -> Result<Cluster, ClusterError> {
+    pub fn start(mut self) -> Result<Cluster, ClusterError> {
         let named = self.listeners != [DEFAULT_LISTENER];
         if self.listeners.is_empty() || named && self.kafka < KafkaVersion::V0_10_2_2 {
             let what = format!("Kafka {} cannot have the listeners {:?}", self.kafka, self.listeners);
@@ -127,6 +137,8 @@ impl ClusterBuilder {
         )?;
         let ensemble = Arc::new(ensemble);
         let ids: Vec<i32> = (0..).take(self.brokers).collect();
+        let controller_port = if self.kafka.is_kraft() { free_port()? } else { 0 };
+        let control_proxy = self.start_control_proxy(&ensemble, controller_port)?;
         let shared = Shared {
             scratch: &scratch,
             ensemble: &ensemble,
@@ -135,7 +147,11 @@ impl ClusterBuilder {
             overrides: &self.properties,
             own: &self.own_properties,
             listeners: &self.listeners,
-            controller_port: if self.kafka.is_kraft() { free_port()? } else { 0 },
+            controller: Listener {
+                name: CONTROLLER.to_owned(),
+                port: controller_port,
+                advertised: control_proxy.as_ref().map_or(controller_port, Proxy::port),
+            },
             proxied: self.proxied,
         };
         let brokers = ids.iter().map(|&id| Broker::launch_new(id, &shared)).collect::<Result<Vec<_>, _>>()?;
@@ -145,6 +161,23 @@ impl ClusterBuilder {
             let made = Znodes::open(&ensemble.connect()).and_then(|mut znodes| znodes.create(&chroot, ""));
             made.map_err(ClusterError::io(format!("create {chroot} in ZooKeeper")))?;
         }
-        Ok(Cluster { brokers, ensemble, chroot, java_children: AtomicUsize::new(0), scratch })
+        Ok(Cluster { brokers, control_proxy, ensemble, chroot, java_children: AtomicUsize::new(0), scratch })
+    }
+
+    fn start_control_proxy(
+        &mut self,
+        ensemble: &Ensemble,
+        controller_port: u16,
+    ) -> Result<Option<Proxy>, ClusterError> {
+        let Some(broker) = self.proxied_control else { return Ok(None) };
+        let (key, value, proxy) = if self.kafka.is_kraft() {
+            let proxy = Proxy::start(format!("127.0.0.1:{controller_port}"))?;
+            ("controller.quorum.voters", format!("0@{}", proxy.address()), proxy)
+        } else {
+            let proxy = Proxy::start(ensemble.servers()[0].connect())?;
+            ("zookeeper.connect", proxy.address() + &self.chroot, proxy)
+        };
+        self.own_properties.push((broker, key.to_owned(), value));
+        Ok(Some(proxy))
     }
 }

@@ -6,12 +6,12 @@ pub use builder::ClusterBuilder;
 
 use crate::{
     Broker, Client, ClusterError, Ensemble, JavaChild, JavaProducer, JavaRecord, KafkaVersion, ProduceRecord,
-    ZooKeeper, ZooKeeperVersion,
+    Proxy, ZooKeeper, ZooKeeperVersion,
     broker::Shared,
     free_port,
     java_clients::read_all,
     jvm::{BROKER, Jvm, ZOOKEEPER},
-    properties::DEFAULT_LISTENER,
+    properties::{CONTROLLER, DEFAULT_LISTENER, Listener},
     scratch::Scratch,
     znodes::Znodes,
 };
@@ -30,6 +30,7 @@ use std::{
 pub struct Cluster {
     // the order is the order of the end: brokers, ZooKeeper, then their folder
     brokers: Vec<Broker>,
+    control_proxy: Option<Proxy>,
     ensemble: Arc<Ensemble>,
     chroot: String,
     java_children: AtomicUsize,
@@ -88,6 +89,7 @@ impl Cluster {
             own_properties: Vec::new(),
             listeners: vec![DEFAULT_LISTENER.to_owned()],
             proxied: false,
+            proxied_control: None,
             chroot: String::new(),
         }
     }
@@ -118,6 +120,11 @@ impl Cluster {
     /// All brokers, by id.
     pub fn brokers(&self) -> &[Broker] {
         &self.brokers
+    }
+
+    /// The proxy of [`ClusterBuilder::proxied_control`].
+    pub fn control_proxy(&self) -> Option<&Proxy> {
+        self.control_proxy.as_ref()
     }
 
     /// The folder with all data and logs, which goes with the cluster.

@@ -93,6 +93,11 @@ impl Proxy {
         self.network.state().open.len()
     }
 
+    /// How many connections have been opened in total.
+    pub fn accepted(&self) -> u64 {
+        self.network.state().count
+    }
+
     /// Holds every reply back for this long, one after the other, until [`Proxy::heal`].
     pub fn delay(&self, delay: Duration) {
         self.network.state().delay = delay;
