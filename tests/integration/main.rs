@@ -5,6 +5,7 @@
 //!
 //! Tests that leave the servers alone share one cluster per version, so their topic and group names must be unique.
 
+mod broker_groups;
 mod brokers;
 mod consuming;
 mod differential;

@@ -1,6 +1,7 @@
 //! TLS, SASL and ACLs against real servers. Kafka's Java consumer judges whether a client file should work.
 
 mod acls;
+mod broker_groups;
 mod cluster;
 #[cfg(feature = "kerberos")]
 mod kerberos;

@@ -27,6 +27,8 @@ pub struct Group<'a> {
     pub topic: String,
     pub(super) journal: Arc<Mutex<Journal>>,
     pub(super) load: RefCell<Option<Load>>,
+    /// The settings of all members, if brokers coordinate the group.
+    pub(super) on_brokers: Option<Vec<String>>,
     zookeeper: Rc<RefCell<Follower>>,
 }
 
@@ -42,15 +44,21 @@ impl<'a> Group<'a> {
     }
 
     pub fn without_topic(cluster: &'a Cluster, name: &str) -> Self {
-        let (journal, load) = Default::default();
+        let (journal, load, on_brokers) = Default::default();
         let zookeeper = Rc::new(RefCell::new(Follower::new(cluster, name)));
-        Self { cluster, name: name.to_owned(), topic: name.to_owned(), journal, load, zookeeper }
+        Self { cluster, name: name.to_owned(), topic: name.to_owned(), journal, load, on_brokers, zookeeper }
     }
 
     /// The same group, observed on another topic.
     pub fn on(&self, topic: &str) -> Self {
         let (journal, zookeeper) = (Arc::clone(&self.journal), Rc::clone(&self.zookeeper));
-        Self { topic: topic.to_owned(), journal, zookeeper, ..Self::without_topic(self.cluster, &self.name) }
+        Self {
+            topic: topic.to_owned(),
+            journal,
+            zookeeper,
+            on_brokers: self.on_brokers.clone(),
+            ..Self::without_topic(self.cluster, &self.name)
+        }
     }
 
     /// Creates the topic.
@@ -61,6 +69,16 @@ impl<'a> Group<'a> {
 
     /// A member's properties: read from the beginning and commit often. `more` overrides them.
     pub fn properties(&self, member: &str, more: &[&str]) -> BTreeMap<String, String> {
+        let lines = match &self.on_brokers {
+            Some(settings) => self.broker_properties(member, settings),
+            None => self.zookeeper_properties(member),
+        };
+        let pairs =
+            lines.split_whitespace().chain(more.iter().copied()).map(|line| line.split_once('=').unwrap());
+        pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    fn zookeeper_properties(&self, member: &str) -> String {
         let mut lines = format!(
             "zookeeper.connect={} group.id={} consumer.id={member} {LONG_SESSION} auto.offset.reset=smallest \
              rebalance.backoff.ms=1000 auto.commit.interval.ms=100",
@@ -70,8 +88,7 @@ impl<'a> Group<'a> {
         if self.cluster.broker(0).version().is_kraft() {
             lines += &format!(" bootstrap.servers={} metadata.max.age.ms=500", self.cluster.bootstrap());
         }
-        let pairs = lines.split(' ').chain(more.iter().copied()).map(|line| line.split_once('=').unwrap());
-        pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        lines
     }
 
     /// A proxy in front of ZooKeeper, and the property that sends a member through it.

@@ -145,6 +145,24 @@ impl History {
         zookeeper.check_commits_only_grow();
     }
 
+    /// Asserts that each delivery to `member` is followed by the partition's next offset, whoever receives it. A second
+    /// reader or an incomplete final commit would repeat a record.
+    #[track_caller]
+    pub fn check_hand_overs_from(&self, member: &str) {
+        for partition in self.partitions() {
+            let pairs = self.of(partition).zip(self.of(partition).skip(1));
+            for (last, next) in pairs.filter(|(last, _)| last.member == member) {
+                assert_eq!(
+                    next.offset,
+                    last.offset + 1,
+                    "{}-{partition} from {member} to {}",
+                    self.topic,
+                    next.member
+                );
+            }
+        }
+    }
+
     /// Asserts that no partition has a gap after its first delivery.
     #[track_caller]
     pub fn check_nothing_is_skipped(&self) {

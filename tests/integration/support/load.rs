@@ -61,13 +61,18 @@ impl Group<'_> {
 
     /// Produces a round of [`placed`] records every 50 ms, to the partitions that the topic has now.
     pub fn start_load(&self) {
+        self.start_load_every(Duration::from_millis(50));
+    }
+
+    /// Like [`Self::start_load`], at another pace.
+    pub fn start_load_every(&self, interval: Duration) {
         self.stop_load();
         let (client, topic) = (self.cluster.client(), self.topic.clone());
         let mut ends: Vec<i64> = self.ends().into_values().collect();
         let (stop, stopped) = mpsc::channel();
         let thread = std::thread::spawn(move || {
             let mut produced = 0;
-            while stopped.recv_timeout(Duration::from_millis(50)) == Err(RecvTimeoutError::Timeout) {
+            while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
                 produced += client.produce(&topic, placed(ends.clone())).unwrap();
                 ends.iter_mut().for_each(|end| *end += 10);
             }

@@ -1,5 +1,6 @@
 //! The harness, which each test module imports whole. Tests are synchronous; [`Wait::wait`] runs a future.
 
+mod broker_group;
 mod group;
 mod history;
 pub mod listener;
@@ -22,6 +23,7 @@ use tokio::runtime::Runtime;
 pub use troupe_cluster::KafkaVersion::{self, *};
 pub use troupe_cluster::{Cluster, JavaRecord, ProduceRecord, until};
 
+pub use broker_group::{KIP_848, Kcat, RANGE, ROUND_ROBIN, STICKY};
 pub use group::{Group, Leave, Offsets};
 pub use history::History;
 pub use local::{Local, Start, blocks_at, next, white_list};

@@ -15,8 +15,12 @@ pub struct Process {
 }
 
 pub fn consume(zookeeper: &str, group: &str, topic: &str) -> Command {
+    consume_from(["--zookeeper", zookeeper], group, topic)
+}
+
+fn consume_from([flag, address]: [&str; 2], group: &str, topic: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_troupe"));
-    command.args(["consume", "--zookeeper", zookeeper, "--group", group, "--topic", topic]);
+    command.args(["consume", flag, address, "--group", group, "--topic", topic]);
     command
 }
 
@@ -25,7 +29,11 @@ impl Group<'_> {
     pub fn spawn(&self, member: &str, threads: u32, more: &[&str]) -> Process {
         let mut properties = self.properties(member, more);
         let mut take = |key| properties.remove(key).unwrap();
-        let mut command = consume(&take("zookeeper.connect"), &take("group.id"), &self.topic);
+        let (flag, address) = match self.on_brokers {
+            Some(_) => ("--bootstrap-server", take("bootstrap.servers")),
+            None => ("--zookeeper", take("zookeeper.connect")),
+        };
+        let mut command = consume_from([flag, &address], &take("group.id"), &self.topic);
         // the timeout ends a member that outlives the test process
         command.args(["--threads", &threads.to_string(), "--timeout-ms", "120000"]);
         // each line ends with the member's name and is written at once, so the shared file has the true order
