@@ -4,6 +4,8 @@
 //! once, then lets each contender consume the whole topic as a process of its own, in turn, some times over. Machines
 //! are noisy: only ratios of one run count. Results are kept in `benches/RESULTS.md`.
 //!
+//! `--kafka 4.1.1 --only handle,classic,consumer` compares a ZooKeeper group with groups that brokers coordinate.
+//!
 //! With `--tls`, Troupe and librdkafka read over TLS. That needs the Debian packages librdkafka-dev and pkg-config.
 
 #[path = "consume/contender.rs"]
@@ -109,6 +111,12 @@ fn measure(
     eprintln!("producing {records} records of {} B to Kafka {}", arguments.size, arguments.kafka);
     produce::produce(cluster.broker(0).port(), per_partition, arguments.size, arguments.batch)?;
     let mut outcomes = vec![Vec::new(); contenders.len()];
+    let servers = [format!("bootstrap.servers={bootstrap}")];
+    let has_broker_group = contenders.iter().any(|it| matches!(it, Contender::Classic | Contender::Consumer));
+    if has_broker_group {
+        // creates the offsets topic, for which the first contender would otherwise wait
+        cluster.client().committed_offsets(TOPIC, TOPIC)?;
+    }
     for run in 0..arguments.runs {
         for (contender, outcomes) in contenders.iter().zip(&mut outcomes) {
             let job = Job {
@@ -119,7 +127,10 @@ fn measure(
                 per_partition,
                 streams: arguments.streams,
                 properties: match contender {
-                    Contender::Rdkafka => [security, &[format!("bootstrap.servers={bootstrap}")]].concat(),
+                    Contender::Rdkafka => [security, &servers].concat(),
+                    _ if has_broker_group || arguments.kafka.is_kraft() => {
+                        [security, &servers, &arguments.property].concat()
+                    }
                     _ => [security, &arguments.property].concat(),
                 },
             };

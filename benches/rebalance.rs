@@ -5,9 +5,15 @@
 //! its own, in turn: of two members that are settled, a third joins, leaves, joins again and is killed. Each member is
 //! a process: `troupe consume`, and Kafka's console consumer. The times come from ZooKeeper's transaction log
 //! and by the members' output. Machines are noisy: only ratios of one run count. Results are in `benches/RESULTS.md`.
+//!
+//! `--scenario join` and `--scenario switch` measure groups that brokers coordinate; see the modules of those names.
 
+#[path = "rebalance/flow.rs"]
+mod flow;
 #[path = "rebalance/group.rs"]
 mod group;
+#[path = "rebalance/join.rs"]
+mod join;
 #[path = "consume/link.rs"]
 mod link;
 #[path = "rebalance/load.rs"]
@@ -18,17 +24,19 @@ mod member;
 mod ownership;
 #[path = "consume/produce_request.rs"]
 mod produce_request;
+#[path = "rebalance/switch.rs"]
+mod switch;
 #[path = "rebalance/table.rs"]
 mod table;
 
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use group::{Group, Outcome};
 use load::Load;
 use member::Kind;
-use troupe_cluster::{Cluster, ClusterError, KafkaVersion};
+use troupe_cluster::{Cluster, ClusterBuilder, ClusterError, KafkaVersion};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
@@ -36,15 +44,34 @@ const TOPIC: &str = "bench";
 /// Kafka's TOPIC_ALREADY_EXISTS.
 const EXISTS: i16 = 36;
 
+#[derive(Clone, Copy, ValueEnum)]
+enum Scenario {
+    /// Joins, leaves and kills in a ZooKeeper group, against the Scala consumer
+    Zookeeper,
+    /// Joins in a group that brokers coordinate, against the Java consumer
+    Join,
+    /// The switch of a running group from ZooKeeper to the brokers and back
+    Switch,
+}
+
 #[derive(Parser)]
 struct Arguments {
+    /// What to measure
+    #[arg(long, default_value = "zookeeper")]
+    scenario: Scenario,
+    /// The protocols of the join scenario
+    #[arg(long, value_delimiter = ',', default_value = "range,cooperative-sticky,consumer")]
+    protocols: Vec<join::Protocol>,
+    /// The heartbeat interval of the join scenario; with a long one, the phase of the heartbeats decides the result
+    #[arg(long, default_value_t = 100)]
+    heartbeat_ms: u32,
     /// Numbers of partitions
     #[arg(long, value_delimiter = ',', default_values_t = [64, 1000])]
     partitions: Vec<usize>,
     /// How often each kind of group goes through all events
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Only these kinds of members: troupe, scala
+    /// Only these kinds of members in the zookeeper scenario: troupe, scala
     #[arg(long, value_delimiter = ',')]
     only: Vec<Kind>,
     /// Records per second to each partition; 20 up to 100 partitions, else 1
@@ -84,16 +111,24 @@ fn main() -> Result {
         return Ok(());
     }
     let arguments = Arguments::parse();
-    let mut results = Vec::new();
-    for partitions in &arguments.partitions {
-        results.push((*partitions, measure(&arguments, *partitions)?));
+    match arguments.scenario {
+        Scenario::Zookeeper => table::print(&for_each_size(&arguments, measure)?),
+        Scenario::Join => join::print(&for_each_size(&arguments, join::measure)?),
+        Scenario::Switch => switch::print(&for_each_size(&arguments, switch::measure)?),
     }
-    table::print(&results);
     Ok(())
 }
 
-fn measure(arguments: &Arguments, partitions: usize) -> Result<Outcomes> {
-    let cluster = Cluster::start(KafkaVersion::V1_1_1, 1)?;
+fn for_each_size<T>(
+    arguments: &Arguments,
+    measure: fn(&Arguments, usize) -> Result<T>,
+) -> Result<Vec<(usize, T)>> {
+    arguments.partitions.iter().map(|&partitions| Ok((partitions, measure(arguments, partitions)?))).collect()
+}
+
+/// Starts the servers, creates the topic and starts the producer.
+fn set_up(builder: ClusterBuilder, arguments: &Arguments, partitions: usize) -> Result<(Cluster, Load)> {
+    let cluster = builder.start()?;
     match cluster.create_topic(TOPIC, i32::try_from(partitions)?, 1) {
         // so many partitions may take longer than one attempt
         Ok(()) | Err(ClusterError::Kafka { code: EXISTS, .. }) => cluster.wait_for_leaders(TOPIC)?,
@@ -101,6 +136,11 @@ fn measure(arguments: &Arguments, partitions: usize) -> Result<Outcomes> {
     }
     let rate = arguments.rate.unwrap_or(if partitions <= 100 { 20 } else { 1 });
     let load = Load::start(cluster.broker(0).port(), partitions, rate);
+    Ok((cluster, load))
+}
+
+fn measure(arguments: &Arguments, partitions: usize) -> Result<Outcomes> {
+    let (cluster, load) = set_up(Cluster::builder().kafka(KafkaVersion::V1_1_1), arguments, partitions)?;
     let mut outcomes = Outcomes::new();
     for round in 0..arguments.rounds {
         for kind in Kind::ALL {

@@ -22,12 +22,17 @@ pub enum Contender {
     Floor,
     Handle,
     Pull,
+    /// As `Handle`, in a broker group with the classic protocol.
+    Classic,
+    /// As `Handle`, in a broker group with the protocol of KIP-848.
+    Consumer,
     Scala,
     Rdkafka,
 }
 
 impl Contender {
-    const ALL: [Self; 5] = [Self::Floor, Self::Handle, Self::Pull, Self::Scala, Self::Rdkafka];
+    const ALL: [Self; 7] =
+        [Self::Floor, Self::Handle, Self::Pull, Self::Classic, Self::Consumer, Self::Scala, Self::Rdkafka];
 
     /// Returns the contenders of a run: those in `only`, or the defaults.
     pub fn select(only: &[Self], tls: bool) -> Result<Vec<Self>> {
@@ -47,6 +52,8 @@ impl Contender {
             Self::Floor => "floor: fetch, walk, checksum",
             Self::Handle => "Troupe, handler actor one by one",
             Self::Pull => "Troupe, pulled stream",
+            Self::Classic => "Troupe, handler actor, classic protocol",
+            Self::Consumer => "Troupe, handler actor, KIP-848",
             Self::Scala => "Scala consumer 1.1.1",
             Self::Rdkafka => "rdkafka, BaseConsumer",
         }
@@ -59,6 +66,8 @@ impl fmt::Display for Contender {
             Self::Floor => "floor",
             Self::Handle => "handle",
             Self::Pull => "pull",
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
             Self::Scala => "scala",
             Self::Rdkafka => "rdkafka",
         })
@@ -70,7 +79,7 @@ impl FromStr for Contender {
 
     fn from_str(text: &str) -> std::result::Result<Self, String> {
         let found = Self::ALL.into_iter().find(|contender| contender.to_string() == text);
-        found.ok_or_else(|| "one of floor, handle, pull, scala, rdkafka".to_owned())
+        found.ok_or_else(|| "one of floor, handle, pull, classic, consumer, scala, rdkafka".to_owned())
     }
 }
 
@@ -139,7 +148,7 @@ impl Job {
     pub fn run(&self) -> Result {
         let tally = match self.contender {
             Contender::Floor => floor::consume(self.port, self.per_partition)?,
-            Contender::Handle => troupe::handle(self)?,
+            Contender::Handle | Contender::Classic | Contender::Consumer => troupe::handle(self)?,
             Contender::Pull => troupe::pull(self)?,
             Contender::Scala | Contender::Rdkafka => {
                 return Err("that contender is a separate program".into());

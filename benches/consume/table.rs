@@ -30,20 +30,21 @@ pub fn print(contenders: &[Contender], outcomes: &[Vec<Outcome>]) {
     };
     let (floor, scala) = (median_of(Contender::Floor), median_of(Contender::Scala));
     println!(
-        "| | CPU s | CPU s per M records | x floor | x Scala | x rdkafka | M records/s | broker CPU s | RSS MB |\n\
-         |---|---|---|---|---|---|---|---|---|"
+        "| | CPU s | CPU s per M records | x floor | x Scala | x rdkafka | x handler with ZooKeeper | M records/s | broker CPU s | RSS MB |\n\
+         |---|---|---|---|---|---|---|---|---|---|"
     );
     for (contender, outcomes) in contenders.iter().zip(outcomes) {
         let cost = Spread::of(outcomes, per_million);
         let ratio = |to: Option<f64>| to.map_or_else(String::new, |to| format!("{:.2}", cost.0 / to));
         println!(
-            "| {} | {} | {} | {} | {} | {} | {} | {} | {} |",
+            "| {} | {} | {} | {} | {} | {} | {} | {} | {} | {} |",
             contender.title(),
             Spread::of(outcomes, |outcome| outcome.cpu).show(2),
             cost.show(3),
             ratio(floor),
             ratio(scala),
             ratio(median_of(Contender::Rdkafka)),
+            ratio(median_of(Contender::Handle)),
             Spread::of(outcomes, |outcome| outcome.rate / 1e6).show(2),
             Spread::of(outcomes, |outcome| outcome.broker_cpu).show(2),
             Spread::of(outcomes, |outcome| outcome.rss_mb).show(0),

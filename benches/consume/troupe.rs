@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, KafkaStream, Record};
 use tokio::sync::Notify;
 
-use crate::contender::{Job, Tally};
+use crate::contender::{Contender, Job, Tally};
 use crate::{PARTITIONS, Result, TOPIC};
 
 /// What the streams of one run share; touched once per partition, not per record.
@@ -87,10 +87,13 @@ impl Handler<Record> for Runner {
 }
 
 fn config(job: &Job) -> Result<ConsumerConfig> {
-    let mut config = ConsumerConfig::builder()
-        .property("zookeeper.connect", &job.zookeeper)
-        .property("group.id", &job.group)
-        .property("auto.offset.reset", "smallest");
+    let mut config =
+        ConsumerConfig::builder().property("group.id", &job.group).property("auto.offset.reset", "smallest");
+    config = match job.contender {
+        Contender::Classic => config.property("group.protocol", "classic"),
+        Contender::Consumer => config.property("group.protocol", "consumer"),
+        _ => config.property("zookeeper.connect", &job.zookeeper),
+    };
     for property in &job.properties {
         let (key, value) = property.split_once('=').ok_or("--property wants KEY=VALUE")?;
         config = config.property(key, value);

@@ -1,13 +1,13 @@
 //! One group that goes through all events.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use troupe_cluster::Cluster;
 
 use crate::load::Load;
-use crate::member::{Kind, Member, now};
+use crate::member::{Kind, Member, lost, millis, now};
 use crate::ownership::Ownership;
 use crate::{Arguments, Event, Result};
 
@@ -15,7 +15,7 @@ use crate::{Arguments, Event, Result};
 const QUIET: Duration = Duration::from_secs(1);
 /// How often the log is read: it takes no time that counts, for what counts is in the log.
 const LOOK: Duration = Duration::from_millis(50);
-const LIMIT: Duration = Duration::from_secs(90);
+pub const LIMIT: Duration = Duration::from_secs(90);
 /// The one that comes and goes; last by name, so that partitions of all members move.
 const THIRD: &str = "m3";
 
@@ -105,7 +105,7 @@ impl<'a> Group<'a> {
         for member in self.members.values_mut() {
             member.wait()?;
         }
-        match (self.lost(), self.kind) {
+        match (lost(self.members.values().chain(&self.past)), self.kind) {
             (0, _) => {}
             (lost, Kind::Troupe) => {
                 return Err(format!("{} has delivered {lost} records to nobody", self.name).into());
@@ -114,21 +114,6 @@ impl<'a> Group<'a> {
             (lost, Kind::Scala) => eprintln!("{} has delivered {lost} records to nobody", self.name),
         }
         Ok(outcomes)
-    }
-
-    /// Records that nobody has delivered, though the ones before and after were.
-    fn lost(&self) -> u64 {
-        let mut numbers: BTreeMap<i32, BTreeSet<u64>> = BTreeMap::new();
-        for member in self.members.values().chain(&self.past) {
-            for delivery in member.delivered().iter() {
-                numbers.entry(delivery.partition).or_default().insert(delivery.number);
-            }
-        }
-        let missing = |numbers: &BTreeSet<u64>| {
-            let ends = numbers.first().zip(numbers.last());
-            ends.map_or(0, |(first, last)| last - first + 1 - numbers.len() as u64)
-        };
-        numbers.values().map(missing).sum()
     }
 
     /// Time zero is the registration of who joins, the signal to who leaves, the end of the session of who was killed.
@@ -229,8 +214,4 @@ fn by_partition(member: &Member, since: i64) -> Times {
         times.entry(delivery.partition).or_default().push((delivery.at, delivery.produced));
     }
     times
-}
-
-fn millis(micros: i64) -> f64 {
-    micros as f64 / 1000.0
 }

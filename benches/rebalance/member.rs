@@ -1,5 +1,6 @@
 //! A member as a process of its own, and when it delivered what.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -47,6 +48,25 @@ pub fn now() -> i64 {
     i64::try_from(elapsed.as_micros()).unwrap_or_default()
 }
 
+pub fn millis(micros: i64) -> f64 {
+    micros as f64 / 1000.0
+}
+
+/// Counts the records that no member delivered, although earlier and later ones were delivered.
+pub fn lost<'a>(members: impl Iterator<Item = &'a Member>) -> u64 {
+    let mut numbers: BTreeMap<i32, BTreeSet<u64>> = BTreeMap::new();
+    for member in members {
+        for delivery in member.delivered().iter() {
+            numbers.entry(delivery.partition).or_default().insert(delivery.number);
+        }
+    }
+    let missing = |numbers: &BTreeSet<u64>| {
+        let ends = numbers.first().zip(numbers.last());
+        ends.map_or(0, |(first, last)| last - first + 1 - numbers.len() as u64)
+    };
+    numbers.values().map(missing).sum()
+}
+
 /// A record that came out of a member.
 pub struct Delivery {
     pub partition: i32,
@@ -73,10 +93,20 @@ impl Member {
         group: &str,
         name: &str,
     ) -> Result<Self> {
-        let mut command = match kind {
-            Kind::Troupe => troupe(cluster, arguments, group, name),
+        let command = match kind {
+            Kind::Troupe => troupe(
+                arguments,
+                ["--zookeeper", &cluster.zookeeper_connect()],
+                group,
+                &[format!("consumer.id={name}")],
+            ),
             Kind::Scala => scala(cluster, group, name)?,
         };
+        Self::spawn(command, arguments)
+    }
+
+    /// Starts a consumer that prints the value of each record.
+    pub fn spawn(mut command: Command, arguments: &Arguments) -> Result<Self> {
         let errors = if arguments.log.is_some() { Stdio::inherit() } else { Stdio::null() };
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors).spawn()?;
         let delivered = Arc::default();
@@ -145,26 +175,30 @@ fn parse(line: &str, at: i64) -> Option<Delivery> {
     })
 }
 
-fn troupe(cluster: &Cluster, arguments: &Arguments, group: &str, name: &str) -> Command {
+/// `troupe consume`. `servers` is a flag and its address.
+pub fn troupe(arguments: &Arguments, servers: [&str; 2], group: &str, properties: &[String]) -> Command {
     let mut command = Command::new(&arguments.troupe);
-    command.args(["consume", "--zookeeper", &cluster.zookeeper_connect()]);
-    command.args(["--group", group, "--topic", TOPIC, "--property", &format!("consumer.id={name}")]);
-    for property in &arguments.property {
+    command.arg("consume").args(servers).args(["--group", group, "--topic", TOPIC]);
+    for property in properties.iter().chain(&arguments.property) {
         command.args(["--property", property]);
     }
     command.env("RUST_LOG", arguments.log.as_deref().unwrap_or("off"));
     command
 }
 
-/// With the flags of Kafka's own scripts.
-fn scala(cluster: &Cluster, group: &str, name: &str) -> Result<Command> {
-    let version = KafkaVersion::V1_1_1;
-    let file = cluster.folder().join(format!("{group}-{name}.properties"));
-    // on a busy machine its default of 4 attempts would end it for good; this changes no time before that
-    fs::write(&file, format!("group.id={group}\nconsumer.id={name}\nrebalance.max.retries=20\n"))?;
+/// A JVM with the flags of Kafka's own scripts.
+pub fn java(version: KafkaVersion) -> Command {
     let mut command = Command::new("java");
     command.args(["-server", "-Xmx512m", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-cp"]);
     command.arg(cache_root().join(version.to_string()).join("*"));
+    command
+}
+
+fn scala(cluster: &Cluster, group: &str, name: &str) -> Result<Command> {
+    let file = cluster.folder().join(format!("{group}-{name}.properties"));
+    // on a busy machine its default of 4 attempts would end it for good; this changes no time before that
+    fs::write(&file, format!("group.id={group}\nconsumer.id={name}\nrebalance.max.retries=20\n"))?;
+    let mut command = java(KafkaVersion::V1_1_1);
     command.args(["kafka.tools.ConsoleConsumer", "--zookeeper", &cluster.zookeeper_connect()]);
     command.args(["--topic", TOPIC, "--consumer.config"]).arg(file);
     Ok(command)

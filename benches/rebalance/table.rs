@@ -1,14 +1,13 @@
 //! The results, as a Markdown table.
 
-use crate::group::Outcome;
 use crate::member::Kind;
 use crate::{Event, Outcomes};
 
 /// Median, least and most.
-struct Spread(f64, f64, f64);
+pub struct Spread(pub f64, f64, f64);
 
 impl Spread {
-    fn of(outcomes: &[Outcome], value: impl Fn(&Outcome) -> Option<f64>) -> Option<Self> {
+    pub fn of<T>(outcomes: &[T], value: impl Fn(&T) -> Option<f64>) -> Option<Self> {
         let mut all: Vec<f64> = outcomes.iter().filter_map(value).collect();
         all.sort_by(f64::total_cmp);
         let (least, most) = (*all.first()?, *all.last()?);
@@ -16,7 +15,7 @@ impl Spread {
     }
 }
 
-fn show(spread: Option<Spread>) -> String {
+pub fn show(spread: Option<Spread>) -> String {
     spread
         .map_or_else(String::new, |Spread(median, least, most)| format!("{median:.0} ({least:.0}-{most:.0})"))
 }
