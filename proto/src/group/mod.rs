@@ -20,6 +20,8 @@ mod failure;
 mod golden;
 mod in_flight;
 mod machine;
+#[doc(hidden)]
+pub mod moving;
 pub mod offsets_copy;
 pub mod peers;
 pub mod reset;

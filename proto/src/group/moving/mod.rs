@@ -1,0 +1,170 @@
+//! The decisions of `troupe groups move`: a group's stage, what blocks its move, and the next step.
+//!
+//! A move makes one write, which creates or deletes the marker, and the bridges do the rest. The plan depends only on
+//! what the servers store, so a command that was killed can simply run again.
+
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::bridge::{self, KafkaOffset, Marker};
+use crate::TopicPartition;
+pub use report::{MoveBlocker, MovePlan, MoveStage, MoveStep, MoveTarget};
+
+/// What the servers store about a group. The fields must be read in the order of their declaration: for example, an
+/// outsider that left before the members were read has made its last commit before the offsets are read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Facts {
+    /// Whether ZooKeeper has no node for the group.
+    pub is_absent: bool,
+    /// The marker, if it exists.
+    pub marker: Option<Marker>,
+    /// The registrations in ZooKeeper, by consumer id.
+    pub registered: BTreeMap<String, Registered>,
+    /// The client ids of the broker group's members, by member id.
+    pub in_broker_group: BTreeMap<String, String>,
+    /// The offsets of existing partitions. Only needed until the marker [is written](Self::is_written).
+    pub offsets: BTreeMap<TopicPartition, Stored>,
+}
+
+/// A member that is registered in ZooKeeper.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Registered {
+    /// A bridge, with the marker that it has acknowledged.
+    Bridge(Option<Marker>),
+    /// A member whose session has no node below `bridges`.
+    Other,
+}
+
+/// The offsets of one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Stored {
+    /// The offset in ZooKeeper.
+    pub zookeeper: Option<i64>,
+    /// The offset in Kafka.
+    pub kafka: Option<KafkaOffset>,
+    /// Whether a registered member subscribes to the topic.
+    pub is_subscribed: bool,
+}
+
+impl Stored {
+    fn is_tagged(&self) -> bool {
+        self.kafka.is_some_and(|it| it.is_tagged)
+    }
+
+    /// Whether the move changes the offset from which the group resumes.
+    fn is_changed_by(&self, to: MoveTarget) -> bool {
+        let is_behind = self.kafka.map(|it| it.offset) < self.zookeeper;
+        is_behind && (to == MoveTarget::Kafka || self.kafka.is_some_and(|it| !it.is_tagged))
+    }
+}
+
+impl Facts {
+    /// Whether the marker is already as a move to `to` leaves it.
+    pub fn is_written(&self, to: MoveTarget) -> bool {
+        self.marker.is_some() == (to == MoveTarget::Kafka)
+    }
+
+    /// The group's stage.
+    pub fn stage(&self) -> MoveStage {
+        let has_bridges = self.registered.values().any(|it| *it != Registered::Other);
+        match self.marker {
+            Some(_) if self.registered.is_empty() => MoveStage::Kafka,
+            Some(_) if self.others().chain(self.unacknowledged()).next().is_some() => MoveStage::Switching,
+            Some(_) => MoveStage::Switched,
+            None if self.not_returned().next().is_some() => MoveStage::Returning,
+            None if has_bridges => MoveStage::Bridging,
+            None if self.registered.is_empty() && !self.in_broker_group.is_empty() => MoveStage::Kafka,
+            None => MoveStage::ZooKeeper,
+        }
+    }
+
+    /// Decides the next step of a move. `force` turns the checks before the write into warnings, except that a group
+    /// never returns to ZooKeeper while it has outsiders.
+    pub fn plan(&self, to: MoveTarget, force: bool) -> MovePlan {
+        let (mut blockers, mut warnings) = (Vec::from_iter(self.other_zookeeper()), Vec::new());
+        let is_written = self.is_written(to);
+        match to {
+            MoveTarget::Kafka if is_written => blockers.extend(self.others().chain(self.unacknowledged())),
+            MoveTarget::ZooKeeper if is_written => {
+                blockers.extend(self.outsiders().chain(self.not_returned()))
+            }
+            // a stopped group, or one that brokers have always coordinated
+            MoveTarget::Kafka if self.registered.is_empty() => blockers.extend(self.differing(to)),
+            MoveTarget::ZooKeeper if self.registered.is_empty() => {
+                blockers.extend(self.outsiders().chain(self.differing(to)));
+            }
+            _ => {
+                blockers.extend(self.others().chain(self.outsiders()));
+                // until all members are bridges, untagged offsets are expected and would only bury the members' names
+                if blockers.is_empty() {
+                    blockers.extend(self.untagged());
+                }
+                warnings.extend(self.differing(to));
+            }
+        }
+        if force && !is_written {
+            let is_forced =
+                |it: &mut MoveBlocker| to == MoveTarget::Kafka || !matches!(it, MoveBlocker::Outsider { .. });
+            warnings.extend(blockers.extract_if(.., is_forced));
+        }
+        let step = match (is_written, blockers.is_empty()) {
+            (false, false) => MoveStep::Prepare,
+            (false, true) => MoveStep::Switch,
+            (true, false) => MoveStep::Wait,
+            (true, true) => MoveStep::Done,
+        };
+        MovePlan { to, stage: self.stage(), step, registered: self.registered.len(), blockers, warnings }
+    }
+
+    /// Under a wrong chroot, a running group would look like a stopped one.
+    fn other_zookeeper(&self) -> Option<MoveBlocker> {
+        let has_bridges =
+            self.offsets.values().any(Stored::is_tagged) || self.not_returned().next().is_some();
+        (self.is_absent && has_bridges).then_some(MoveBlocker::OtherZooKeeper)
+    }
+
+    fn others(&self) -> impl Iterator<Item = MoveBlocker> {
+        let others = self.registered.iter().filter(|(_, it)| **it == Registered::Other);
+        others.map(|(id, _)| MoveBlocker::NotBridge { member: id.clone() })
+    }
+
+    fn outsiders(&self) -> impl Iterator<Item = MoveBlocker> {
+        let outsiders =
+            self.in_broker_group.iter().filter(|(_, client)| bridge::consumer_id(client).is_none());
+        outsiders.map(|(id, client)| MoveBlocker::Outsider { member: id.clone(), client_id: client.clone() })
+    }
+
+    /// The bridges whose acknowledgement differs from the marker.
+    fn lagging(&self) -> impl Iterator<Item = &str> {
+        let lags = |it: &Registered| matches!(it, Registered::Bridge(seen) if *seen != self.marker);
+        self.registered.iter().filter(move |(_, it)| lags(it)).map(|(id, _)| id.as_str())
+    }
+
+    fn unacknowledged(&self) -> impl Iterator<Item = MoveBlocker> {
+        self.lagging().map(|id| MoveBlocker::NotJoined { member: id.to_owned() })
+    }
+
+    fn not_returned(&self) -> impl Iterator<Item = MoveBlocker> {
+        let joined = self.in_broker_group.values().filter_map(|client| bridge::consumer_id(client));
+        let ids: BTreeSet<_> = self.lagging().chain(joined).collect();
+        ids.into_iter().map(|id| MoveBlocker::NotLeft { member: id.to_owned() })
+    }
+
+    fn untagged(&self) -> impl Iterator<Item = MoveBlocker> {
+        let stored = self.offsets.iter().filter(|(_, it)| it.zookeeper.is_some() || it.kafka.is_some());
+        let untagged = stored.filter(|(_, it)| it.is_subscribed && !it.is_tagged());
+        untagged.map(|(key, _)| MoveBlocker::NotCommitted { partition: key.clone() })
+    }
+
+    /// The offsets that the move would change, and that no bridge is going to rewrite.
+    fn differing(&self, to: MoveTarget) -> impl Iterator<Item = MoveBlocker> {
+        let changed = self.offsets.iter().filter(move |(_, it)| !it.is_subscribed && it.is_changed_by(to));
+        changed.filter_map(|(key, it)| {
+            let (zookeeper, kafka) = (it.zookeeper?, it.kafka.map(|it| it.offset));
+            Some(MoveBlocker::OffsetsDiffer { partition: key.clone(), zookeeper, kafka })
+        })
+    }
+}
