@@ -59,6 +59,8 @@ pub struct DescribedConsumer {
     pub partitions: Vec<TopicPartition>,
     /// The member's target assignment, reached when reconciliation completes.
     pub target: Vec<TopicPartition>,
+    /// The topics that the member subscribes to by name.
+    pub topics: Vec<Arc<str>>,
 }
 
 impl Request for ConsumerGroupDescribeRequest {
@@ -118,7 +120,7 @@ fn member(version: i16, r: &mut Reader) -> Result<DescribedConsumer, WireError> 
     let client_id = r.string("ConsumerGroupDescribeResponse.groups.members.client_id")?;
     let client_host = r.string("ConsumerGroupDescribeResponse.groups.members.client_host")?;
     let what = "ConsumerGroupDescribeResponse.groups.members.subscribed_topic_names";
-    r.array(what, 1, |r| r.string(what).map(drop))?;
+    let topics = r.array(what, 1, |r| r.string(what))?;
     r.nullable_string("ConsumerGroupDescribeResponse.groups.members.subscribed_topic_regex")?;
     let partitions = assignment(r)?;
     let target = assignment(r)?;
@@ -126,7 +128,7 @@ fn member(version: i16, r: &mut Reader) -> Result<DescribedConsumer, WireError> 
         r.i8("ConsumerGroupDescribeResponse.groups.members.member_type")?;
     }
     r.tagged_fields("ConsumerGroupDescribeResponse.groups.members")?;
-    Ok(DescribedConsumer { member, instance, client_id, client_host, partitions, target })
+    Ok(DescribedConsumer { member, instance, client_id, client_host, partitions, target, topics })
 }
 
 fn assignment(r: &mut Reader) -> Result<Vec<TopicPartition>, WireError> {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::group::v1::GroupPartition;
+use super::group::v1::{GroupMember, GroupPartition};
 
 /// A problem of a partition in a group view. `Display` gives a short message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,25 @@ impl fmt::Display for PartitionProblem<'_> {
     }
 }
 
+impl GroupMember {
+    /// The `pattern` of a member that the group coordinator reports.
+    #[doc(hidden)]
+    pub const IN_KAFKA: &str = "kafka";
+
+    /// Whether the member is registered in ZooKeeper. Other members have no session id, streams or start time.
+    pub fn is_registered(&self) -> bool {
+        self.pattern != Self::IN_KAFKA
+    }
+}
+
 impl GroupPartition {
+    /// The start of the `error` of a partition that has one owner in ZooKeeper and another in the broker group.
+    #[doc(hidden)]
+    pub const ALSO_ASSIGNED: &str = "the brokers have also assigned it to";
+    /// The `error` of a partition whose owner is unknown because a classic group is rebalancing.
+    #[doc(hidden)]
+    pub const REBALANCING: &str = "the group coordinator reports no owners during a rebalance";
+
     /// The offset from which the group resumes: the larger of those in ZooKeeper and in Kafka.
     pub fn committed(&self) -> Option<i64> {
         self.committed_zookeeper.max(self.committed_kafka)

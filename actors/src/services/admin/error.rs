@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::moving::MovePlan;
 
 use crate::clients::zookeeper::ZkError;
 
@@ -135,11 +136,35 @@ pub enum AdminError {
         /// Names the cause and the setting.
         why: String,
     },
+    /// The group has moved to the brokers, so the operation cannot be done in ZooKeeper alone.
+    #[error(
+        "the group {group:?} has moved to the brokers: delete it with `troupe groups delete`, giving both --zookeeper and --bootstrap-server"
+    )]
+    Moved {
+        /// The group id.
+        group: String,
+    },
+    /// A move has reached its timeout. It continues when it is run again.
+    #[error("the move of group {group:?} is incomplete{}", listed(&plan.blockers))]
+    MoveIncomplete {
+        /// The group id.
+        group: String,
+        /// The last plan, which shows whether the group is switched and what blocks the move.
+        plan: Box<MovePlan>,
+    },
+    /// The switch of a group was undone while a move waited for the members.
+    #[error(
+        "the group {group:?} was switched again during this move: check that no other move is running, and retry"
+    )]
+    MoveReversed {
+        /// The group id.
+        group: String,
+    },
 }
 
-fn listed(members: &[String]) -> String {
+fn listed(members: &[impl ToString]) -> String {
     match members {
         [] => String::new(),
-        members => format!(": {}", members.join(", ")),
+        members => format!(": {}", members.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
     }
 }

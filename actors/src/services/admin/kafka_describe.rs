@@ -3,6 +3,7 @@
 use kafka_troupe_proto::kafka::consumer_group_describe::{
     ConsumerGroupDescribeRequest, DescribedConsumerGroup,
 };
+use kafka_troupe_proto::kafka::consumer_protocol::ConsumerSubscription;
 use kafka_troupe_proto::kafka::describe_groups::{DescribeGroupsRequest, DescribedGroup, DescribedMember};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::offsets_topic::ConsumerAssignment;
@@ -15,16 +16,28 @@ use crate::clients::brokers::Acl;
 /// The state that DescribeGroups reports for an unknown group.
 const DEAD: &str = "Dead";
 
-/// Tries ConsumerGroupDescribe, DescribeGroups and ListGroups in turn. The first does not find classic groups, the
-/// second reports KIP-848 groups as `Dead`, and only the third shows share and streams groups.
+/// Describes a classic or KIP-848 group. ConsumerGroupDescribe does not find the former, and DescribeGroups reports the
+/// latter as `Dead`.
+pub(super) async fn consumers_at(
+    connection: &mut BrokerConnection,
+    group: &str,
+) -> Result<Option<KafkaGroup>, AttemptError> {
+    if let Some(found) = consumer(connection, group).await? {
+        return Ok(Some(found));
+    }
+    match classic(connection, group).await? {
+        // a KIP-848 member may have converted the group between the two requests
+        None => consumer(connection, group).await,
+        found => Ok(found),
+    }
+}
+
+/// Describes a group of any type. Only ListGroups shows share and streams groups.
 pub(super) async fn describe_at(
     connection: &mut BrokerConnection,
     group: &str,
 ) -> Result<KafkaGroup, AttemptError> {
-    if let Some(found) = consumer(connection, group).await? {
-        return Ok(found);
-    }
-    if let Some(found) = classic(connection, group).await? {
+    if let Some(found) = consumers_at(connection, group).await? {
         return Ok(found);
     }
     let listed = list(connection).await?.into_iter().find(|listed| listed.name == group);
@@ -66,6 +79,7 @@ fn of_consumers(group: DescribedConsumerGroup) -> KafkaGroup {
         host: host(&member.client_host),
         instance: member.instance.map(|instance| instance.to_string()),
         partitions: member.partitions,
+        topics: member.topics,
     });
     KafkaGroup {
         name: group.group.to_string(),
@@ -99,12 +113,14 @@ fn of_classic(group: DescribedGroup) -> KafkaGroup {
 /// An assignment that cannot be decoded is in another format, and counts as empty.
 fn of_member(member: DescribedMember, is_consumer: bool) -> KafkaMember {
     let assignment = is_consumer.then(|| ConsumerAssignment::decode(member.assignment).ok()).flatten();
+    let subscription = is_consumer.then(|| ConsumerSubscription::decode(member.metadata).ok()).flatten();
     KafkaMember {
         id: member.member.to_string(),
         client_id: member.client_id.to_string(),
         host: host(&member.client_host),
         instance: member.instance.map(|instance| instance.to_string()),
         partitions: assignment.map(|it| it.partitions).unwrap_or_default(),
+        topics: subscription.map(|it| it.topics).unwrap_or_default(),
     }
 }
 

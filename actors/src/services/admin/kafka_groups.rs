@@ -13,7 +13,7 @@ use kafka_troupe_proto::kafka::list_groups::{ListGroupsRequest, ListedGroup};
 use kafka_troupe_proto::kafka::offsets_topic::OFFSETS_TOPIC;
 
 use super::kafka::AttemptError;
-use super::kafka_describe::describe_at;
+use super::kafka_describe::{consumers_at, describe_at};
 use super::{AdminError, KafkaAdmin};
 use crate::clients::broker_connection::BrokerConnection;
 use crate::clients::brokers::{Acl, BrokerAddress, find_leaders};
@@ -69,6 +69,8 @@ pub struct KafkaMember {
     pub instance: Option<String>,
     /// The assigned partitions, sorted; empty while a classic group rebalances, or if the member is not a consumer.
     pub partitions: Vec<TopicPartition>,
+    /// The topics that the member subscribes to by name; empty while a classic group rebalances.
+    pub topics: Vec<Arc<str>>,
 }
 
 impl KafkaAdmin {
@@ -146,6 +148,15 @@ impl KafkaAdmin {
             }
             described => described,
         }
+    }
+
+    /// Describes a classic or KIP-848 group without listing groups. `None` if the coordinator has no such group.
+    pub(crate) async fn consumers(&self, group: &str) -> Result<Option<KafkaGroup>, AdminError> {
+        let described = async || match self.coordinator_if_any(group).await? {
+            Some(mut coordinator) => consumers_at(&mut coordinator, group).await,
+            None => Ok(None),
+        };
+        self.retry_for_group(format!("members of group {group:?}"), group, described).await
     }
 
     /// Deletes an empty group and its offsets.

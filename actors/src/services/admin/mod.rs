@@ -4,6 +4,7 @@
 //! joins a group or holds an ephemeral node, and reading topics or offsets never creates a topic.
 //!
 //! - [`ZooKeeperAdmin`]: ZooKeeper-coordinated groups, their offsets, and the brokers and topics registered there.
+//!   It also [moves a group](ZooKeeperAdmin::move_group) to the brokers and back.
 //! - [`KafkaAdmin`]: topics, log offsets, groups and committed offsets, as the brokers report them.
 //! - [`PartitionReader`]: the records of chosen partitions.
 
@@ -23,7 +24,9 @@ pub use kafka::KafkaAdmin;
 pub use kafka_groups::{KafkaGroup, KafkaGroupListing, KafkaMember};
 pub use kafka_logs::LogOffsets;
 pub use kafka_offsets::Committed;
+#[doc(inline)]
+pub use kafka_troupe_proto::group::moving::{MoveBlocker, MovePlan, MoveStage, MoveStep, MoveTarget};
 pub use partition_reader::{
     PartitionReadError, PartitionReadOptions, PartitionReader, ReadProgress, ReadUntil, StartAt,
 };
-pub use zookeeper::{ClusterChange, OffsetNode, ZooKeeperAdmin};
+pub use zookeeper::{ClusterChange, GroupMove, OffsetNode, ZooKeeperAdmin};

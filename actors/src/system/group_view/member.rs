@@ -24,6 +24,7 @@ impl MembersReading {
     pub(super) fn new(parts: ReaderParts) -> (Self, ExitGuard) {
         let ReaderParts { config, consumer_id, session, metadata, brokers, connect, guard } = parts;
         let reading = Reading {
+            group: config.group_id.clone(),
             nodes: Nodes::new(&config.group_id, Arc::new(session)),
             kept_out: config.kept_out_topics(),
             topics_from: match config.bootstrap_servers.is_empty() {
@@ -39,7 +40,7 @@ impl MembersReading {
     /// Fails only if the members cannot be listed. Other errors are part of the view.
     pub(super) async fn read(&self) -> Result<GroupView, GroupViewError> {
         let (taking, group) = (Taking::begun(), &self.config.group_id);
-        let read = self.reading.read(BTreeMap::new()).await;
+        let read = self.reading.read(BTreeMap::new(), Some(&self.brokers.admin())).await;
         let (mut found, known) = read.map_err(|why| GroupViewError::new(group, why))?;
         self.ask_brokers(&known, &mut found).await;
         Ok(GroupView { consumer_id: self.consumer_id.clone(), ..taking.ended(group, found, &known) })

@@ -1,7 +1,8 @@
 //! Verifies that every partition is owned by a registered member with a live session, and that its offset advances.
 //! This extends Kafka's `VerifyConsumerRebalance`, which only checks that each owner is a registered thread.
 //!
-//! A partition has one owner node, so it cannot have two owners. An ephemeral node proves that its session is alive.
+//! A partition has one owner node, and an ephemeral node proves that its session is alive. In a group that has moved to
+//! the brokers, the group coordinator's assignment counts for members that are not registered.
 
 mod looking;
 mod reason;
@@ -10,6 +11,7 @@ use std::collections::BTreeMap;
 
 use crate::TopicPartition;
 use crate::group::Member;
+use crate::group::moving::MoveBlocker;
 use crate::schemas::group::v1::{GroupMember, GroupPartition, GroupView};
 use crate::zk::ConsumerThreadId;
 use crate::zk::paths::GroupPaths;
@@ -30,6 +32,16 @@ pub struct Verdict {
 }
 
 impl Verdict {
+    /// Adds a problem for each member of the broker group that reads beside a group which has not been switched.
+    #[doc(hidden)]
+    pub fn add_outsiders(&mut self, group: &str, blockers: &[MoveBlocker]) {
+        for outsider in blockers.iter().filter(|it| matches!(it, MoveBlocker::Outsider { .. })) {
+            let why = format!("{outsider}, so partitions may be read twice");
+            let reason = Reason::of_group(ReasonKind::TwoOwners, GroupPaths::new(group).ids(), why);
+            self.reasons.push(Reason { member: outsider.member().map(str::to_owned), ..reason });
+        }
+    }
+
     /// Whether the verification was complete and found no problem.
     pub fn is_good(&self) -> bool {
         self.reasons.is_empty() && self.unknown.is_empty()
@@ -81,7 +93,7 @@ impl Judged<'_> {
         let (kind, why) = if !member.error.is_empty() {
             let why = format!("cannot read the subscription of {}: {}", member.id, member.error);
             (ReasonKind::MemberUnreadable, why)
-        } else if member.session_id == 0 {
+        } else if member.session_id == 0 && member.is_registered() {
             let why = format!("the registration of {} is not ephemeral and will never expire", member.id);
             (ReasonKind::MemberWithoutSession, why)
         } else {
@@ -108,6 +120,12 @@ impl Judged<'_> {
             let why = format!("its owner {thread} is not a registered member{forever}");
             return about(ReasonKind::OwnerGone, why);
         };
+        if has_two_owners(shown) {
+            return about(ReasonKind::TwoOwners, format!("{thread} owns it, and {}", shown.error));
+        }
+        if !member.is_registered() {
+            return None;
+        }
         if shown.session_id == 0 {
             let why = format!("the node of its owner {thread} is not ephemeral and will never expire");
             return about(ReasonKind::OwnerWithoutSession, why);
@@ -141,7 +159,7 @@ impl Judged<'_> {
     /// Checks the partition's offset. Fails if the log end is unknown.
     fn progress(&self, shown: &GroupPartition) -> Result<Option<Reason>, String> {
         let about = |kind, why| Ok(Some(self.about_offset(shown, kind, why)));
-        if shown.owner_thread.is_some() && !shown.error.is_empty() {
+        if shown.owner_thread.is_some() && !shown.error.is_empty() && !has_two_owners(shown) {
             return about(ReasonKind::OffsetUnreadable, shown.error.clone());
         }
         let Some(end) = shown.log_end else {
@@ -191,6 +209,10 @@ impl Judged<'_> {
             ..Reason::of_group(kind, self.paths.offset(&key(shown)), why)
         }
     }
+}
+
+fn has_two_owners(shown: &GroupPartition) -> bool {
+    shown.error.starts_with(GroupPartition::ALSO_ASSIGNED)
 }
 
 fn key(shown: &GroupPartition) -> TopicPartition {

@@ -50,6 +50,8 @@ pub enum ReasonKind {
     OffsetBeyondEnd,
     /// The partition has lag, and its committed offset does not advance.
     OffsetStuck,
+    /// A partition of a moving group has one owner in ZooKeeper and another in the broker group.
+    TwoOwners,
 }
 
 impl ReasonKind {
@@ -69,6 +71,7 @@ impl ReasonKind {
             Self::NoOffset => "no_offset",
             Self::OffsetBeyondEnd => "offset_beyond_end",
             Self::OffsetStuck => "offset_stuck",
+            Self::TwoOwners => "two_owners",
         }
     }
 

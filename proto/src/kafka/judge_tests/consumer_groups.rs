@@ -57,7 +57,18 @@ fn member() -> impl Strategy<Value = (DescribedConsumer, Member)> {
                 .with_target_assignment(judge_assignment(&target))
                 .with_unknown_tagged_fields(judge_tags());
             let (partitions, target) = (partitions(&has), partitions(&target));
-            (DescribedConsumer { member, instance, client_id, client_host, partitions, target }, judged)
+            (
+                DescribedConsumer {
+                    member,
+                    instance,
+                    client_id,
+                    client_host,
+                    partitions,
+                    target,
+                    topics: subscribed,
+                },
+                judged,
+            )
         },
     )
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::bridge::TAG;
 use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView, SubscribedTopic};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use kafka_troupe_proto::zk::registration::{Registration, Subscription};
@@ -14,19 +15,24 @@ use std::time::SystemTime;
 
 use tokio::time::Instant;
 
+use super::broker_group::BrokerGroup;
 use super::reading::Known;
 use crate::base::clock;
 use crate::clients::zookeeper::port::Stat;
+use crate::services::admin::Committed;
 
 /// The raw data of a view.
 #[derive(Default)]
 pub(crate) struct Found {
     pub(crate) members: Vec<FoundMember>,
+    /// Whether the group has the marker of a move to the brokers.
+    pub(crate) is_moved: bool,
+    pub(crate) broker_group: BrokerGroup,
     /// The partitions to show, sorted.
     pub(crate) partitions: Vec<TopicPartition>,
     pub(crate) owners: BTreeMap<TopicPartition, Result<FoundOwner, String>>,
     pub(crate) committed: BTreeMap<TopicPartition, Result<i64, String>>,
-    pub(crate) committed_kafka: BTreeMap<TopicPartition, i64>,
+    pub(crate) committed_kafka: BTreeMap<TopicPartition, Committed>,
     pub(crate) log_ends: BTreeMap<TopicPartition, i64>,
     pub(crate) log_starts: BTreeMap<TopicPartition, i64>,
     pub(crate) errors: Vec<String>,
@@ -76,7 +82,8 @@ impl Taking {
 }
 
 fn assemble(found: Found, known: &Known) -> GroupView {
-    let mut members: Vec<_> = found.members.iter().map(describe_member).collect();
+    let mut members: Vec<_> =
+        found.members.iter().map(describe_member).chain(found.broker_group.members()).collect();
     members.sort_by(|one, other| one.id.cmp(&other.id));
     let partitions: Vec<_> =
         found.partitions.iter().map(|key| partition(key, &found, &members, known)).collect();
@@ -129,14 +136,17 @@ fn subscribed(member: GroupMember, subscription: &Subscription) -> GroupMember {
 }
 
 fn partition(key: &TopicPartition, found: &Found, members: &[GroupMember], known: &Known) -> GroupPartition {
-    let committed = found.committed.get(key);
+    let in_kafka = found.committed_kafka.get(key);
+    // after a move, only bridges keep ZooKeeper up to date
+    let is_superseded = found.is_moved && in_kafka.is_some_and(|it| it.metadata != TAG);
+    let committed = found.committed.get(key).filter(|_| !is_superseded);
     let mut shown = GroupPartition {
         topic: key.topic.to_string(),
         partition: key.partition,
         exists: known.exists(key),
         is_subscribed: known.is_wanted(key),
         committed_zookeeper: committed.and_then(|read| read.as_ref().ok().copied()),
-        committed_kafka: found.committed_kafka.get(key).copied(),
+        committed_kafka: in_kafka.map(|it| it.offset),
         log_end: found.log_ends.get(key).copied(),
         log_start: found.log_starts.get(key).copied(),
         error: committed.and_then(|read| read.as_ref().err().cloned()).unwrap_or_default(),
@@ -149,6 +159,7 @@ fn partition(key: &TopicPartition, found: &Found, members: &[GroupMember], known
         Some(Err(why)) => shown.error.clone_from(why),
         Some(Ok(owner)) => owned(&mut shown, owner, members),
     }
+    found.broker_group.assign(key, &mut shown);
     shown
 }
 

@@ -10,7 +10,7 @@ use kafka_troupe_proto::kafka::list_offsets::LATEST;
 
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::KnownBrokers;
-use crate::services::admin::{KafkaAdmin, LogOffsets};
+use crate::services::admin::{Committed, KafkaAdmin, LogOffsets};
 
 /// The timeout for broker requests. Later results are omitted from the view.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -29,9 +29,13 @@ impl Brokers {
     }
 
     /// A client without retries: the next view asks again.
-    fn admin(&self) -> KafkaAdmin {
+    pub(crate) fn admin(&self) -> KafkaAdmin {
         let admin = KafkaAdmin::from_brokers(self.known.get(), self.connect.clone());
-        admin.with_timeout(PATIENCE).asking_once().with_read_committed(self.read_committed)
+        admin
+            .with_timeout(PATIENCE)
+            .asking_once()
+            .of_groups_in_kafka()
+            .with_read_committed(self.read_committed)
     }
 
     /// Returns the log end offsets, and the errors for those that are missing.
@@ -46,10 +50,8 @@ impl Brokers {
     pub(crate) async fn committed(
         &self,
         keys: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, i64>, String> {
-        let committed = self.admin().of_groups_in_kafka().committed(&self.group, Some(keys)).await;
-        let committed = committed.map_err(|error| error.to_string())?;
-        Ok(committed.into_iter().map(|(key, committed)| (key, committed.offset)).collect())
+    ) -> Result<BTreeMap<TopicPartition, Committed>, String> {
+        self.admin().committed(&self.group, Some(keys)).await.map_err(|error| error.to_string())
     }
 }
 

@@ -5,19 +5,23 @@ use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::Member;
+use kafka_troupe_proto::group::bridge::MARKER;
 use kafka_troupe_proto::zk::offset::parse_offset;
 use kafka_troupe_proto::zk::registration::Registration;
 use kafka_troupe_proto::zk::{ConsumerThreadId, paths, topic};
 
 use super::assembled::{Found, FoundMember, FoundOwner};
+use super::broker_group::BrokerGroup;
 use super::nodes::Nodes;
 use crate::base::supervise::Slot;
 use crate::clients::brokers::topic_denial;
 use crate::clients::zookeeper::ZkError;
-use crate::services::topic_metadata::{ReadTopics, TopicMetadata};
+use crate::services::admin::{Committed, KafkaAdmin};
+use crate::services::topic_metadata::{KnownTopic, ReadTopics, TopicMetadata};
 
 /// The sources and options for reading a group.
 pub(crate) struct Reading {
+    pub(crate) group: String,
     pub(crate) nodes: Nodes,
     /// Topics that no filter matches.
     pub(crate) kept_out: &'static [&'static str],
@@ -33,6 +37,12 @@ pub(crate) enum TopicsFrom {
     Metadata(Slot<TopicMetadata>),
     /// Metadata that was already fetched from the brokers.
     Told(Topics),
+}
+
+impl From<&BTreeMap<Arc<str>, KnownTopic>> for TopicsFrom {
+    fn from(topics: &BTreeMap<Arc<str>, KnownTopic>) -> Self {
+        Self::Told(topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect())
+    }
 }
 
 /// Partition numbers by topic.
@@ -83,14 +93,24 @@ impl Known {
 
 impl Reading {
     /// Reads the group's nodes and topics, and adds the offsets `in_kafka`. Fails only if members cannot be listed.
+    /// With `kafka`, a moved group includes the members that only the brokers know.
     pub(crate) async fn read(
         &self,
-        in_kafka: BTreeMap<TopicPartition, i64>,
+        in_kafka: BTreeMap<TopicPartition, Committed>,
+        kafka: Option<&KafkaAdmin>,
     ) -> Result<(Found, Known), String> {
         let mut found =
             Found { members: self.members().await?, committed_kafka: in_kafka, ..Found::default() };
+        found.is_moved = found.members.extract_if(.., |member| member.id == MARKER).count() > 0;
         self.owners(&mut found).await;
         self.latecomers(&mut found).await;
+        if let Some(kafka) = kafka.filter(|_| found.is_moved) {
+            let registered: Vec<_> = found.members.iter().map(|member| member.id.as_str()).collect();
+            match BrokerGroup::read(kafka, &self.group, &registered).await {
+                Ok(group) => found.broker_group = group,
+                Err(error) => found.errors.push(error.to_string()),
+            }
+        }
         let mut keys: BTreeSet<_> =
             found.owners.keys().chain(found.committed_kafka.keys()).cloned().collect();
         if self.shows_left_offsets {
@@ -167,7 +187,7 @@ impl Reading {
     }
 
     fn wanted(&self, names: &[String], found: &mut Found) -> BTreeSet<Arc<str>> {
-        let mut wanted = BTreeSet::new();
+        let mut wanted = found.broker_group.topics.clone();
         for member in &mut found.members {
             let Ok(registration) = &member.registration else { continue };
             match Member::expand(&member.id, &registration.subscription, names, self.kept_out) {

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use kafka_troupe_proto::group::bridge::marker_path;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 
 use super::retrying::WINDOW;
 use super::{AdminError, ZooKeeperAdmin, named};
 use crate::clients::zookeeper::ZkError;
+use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::nodes::Nodes;
 
 /// A node to delete.
@@ -27,7 +29,7 @@ impl ZooKeeperAdmin {
     ///
     /// # Errors
     /// [`AdminError::NoSuchGroup`]; [`AdminError::Active`] if a member is registered (nothing is deleted);
-    /// [`AdminError::Used`] if a member joined during the deletion; ZooKeeper does not respond.
+    /// [`AdminError::Used`] if a member joined during the deletion; [`AdminError::Moved`]; ZooKeeper does not respond.
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         let paths = self.group(group)?;
         if !self.group_exists(group).await? {
@@ -38,7 +40,22 @@ impl ZooKeeperAdmin {
         self.delete_seen(group, &paths, seen).await
     }
 
-    /// Deletes the group's nodes for one topic, or the whole group if that is its only topic.
+    /// Deletes the nodes of a [moved](Self::is_moved) group that has no members in either system. Its offsets in Kafka
+    /// remain; see [`KafkaAdmin::delete_group`].
+    ///
+    /// # Errors
+    /// As [`delete_group`](Self::delete_group); [`AdminError::OtherCluster`]; the brokers do not respond.
+    pub async fn delete_moved_group(&self, group: &str, kafka: &KafkaAdmin) -> Result<(), AdminError> {
+        self.check_cluster(group, kafka).await?;
+        self.check_idle(group).await?;
+        if kafka.consumers(group).await?.is_some_and(|it| !it.members.is_empty()) {
+            return Err(kafka.active(group.to_owned()).await);
+        }
+        self.client.delete(&marker_path(&self.group(group)?), None).await?;
+        self.delete_group(group).await
+    }
+
+    /// Deletes the group's nodes for one topic, or the whole group if that is its only topic and it has not moved.
     ///
     /// # Errors
     /// As [`delete_group`](Self::delete_group); [`AdminError::NothingOfTopic`], which leaves the group unchanged.
@@ -51,7 +68,7 @@ impl ZooKeeperAdmin {
         self.check_idle(group).await?;
         let topics = self.topics(&paths).await?;
         // a group without topics is unrelated to this topic, and must remain
-        if !topics.is_empty() && topics.iter().all(|it| it == topic) {
+        if !topics.is_empty() && topics.iter().all(|it| it == topic) && !self.is_moved(group).await? {
             return self.delete_group(group).await;
         }
         if !topics.contains(topic) && self.client.stat(&paths.topic(topic)).await?.is_none() {
@@ -86,6 +103,9 @@ impl ZooKeeperAdmin {
     async fn delete_ids(&self, group: &str, paths: &GroupPaths) -> Result<(), AdminError> {
         for _ in 0..ATTEMPTS {
             match self.client.delete(&paths.ids(), None).await {
+                Err(ZkError::NotEmpty(_)) if self.is_moved(group).await? => {
+                    return Err(AdminError::Moved { group: group.to_owned() });
+                }
                 // retry if the member has already left
                 Err(ZkError::NotEmpty(_)) => self.check_idle(group).await?,
                 deleted => return Ok(deleted?),

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod deleting;
+mod moving;
 mod offsets;
 mod retrying;
 mod viewing;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::config::ZooKeeperSecurity;
+use kafka_troupe_proto::group::bridge::MARKER;
 use kafka_troupe_proto::zk::broker::{BrokerRegistration, SecurityProtocol};
 use kafka_troupe_proto::zk::connect_string::ConnectString;
 use kafka_troupe_proto::zk::paths::{self, GroupPaths};
@@ -22,6 +24,7 @@ use crate::clients::zookeeper::{SessionConfig, ZooKeeperAsync};
 use crate::data::lease::SessionEpoch;
 use crate::services::admin::group::nodes::Nodes;
 pub use cluster::ClusterChange;
+pub use moving::GroupMove;
 pub use offsets::OffsetNode;
 use retrying::RetryingClient;
 
@@ -99,12 +102,13 @@ impl ZooKeeperAdmin {
         Ok(self.client.stat(self.group(group)?.root()).await?.is_some())
     }
 
-    /// Lists the ids of the group's registered members, sorted.
+    /// Lists the ids of the group's registered members, sorted. A [moved](Self::is_moved) group can have others.
     ///
     /// # Errors
     /// ZooKeeper does not respond, or the name is invalid.
     pub async fn members(&self, group: &str) -> Result<Vec<String>, AdminError> {
         let mut members = self.nodes(group).children(&self.group(group)?.ids()).await?;
+        members.retain(|id| id != MARKER);
         members.sort_unstable();
         Ok(members)
     }

@@ -10,15 +10,16 @@ use kafka_troupe_proto::zk::paths;
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 
 use super::{AdminError, ZooKeeperAdmin};
-use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::assembled::{Found, Taking};
 use crate::services::admin::group::brokers::reported;
 use crate::services::admin::group::reading::{Known, Reading, TopicsFrom, partitions_below};
+use crate::services::admin::{Committed, KafkaAdmin};
 
 impl ZooKeeperAdmin {
     /// Reads the group's members, owners and offsets. With `brokers`, the view also has log end offsets and offsets
     /// committed to Kafka. It includes partitions that only have an offset, even if their topic is no longer subscribed
-    /// to or has been deleted (see `exists`).
+    /// to or has been deleted (see `exists`). A [moved](Self::is_moved) group includes the members that only the
+    /// brokers know.
     ///
     /// The view of an unknown group is empty. Members' topic filters are assumed to exclude internal topics
     /// (`exclude.internal.topics`). Partial failures are listed in `errors`. The reads are not atomic.
@@ -32,12 +33,7 @@ impl ZooKeeperAdmin {
         let topics_from = self.topics_from(brokers, &mut errors).await?;
         // brokers that failed the metadata request would fail the other requests too
         let brokers = brokers.filter(|_| errors.is_empty());
-        let reading = Reading {
-            nodes: self.nodes(group),
-            kept_out: INTERNAL_TOPICS,
-            topics_from,
-            shows_left_offsets: true,
-        };
+        let reading = self.reading(group, topics_from);
         let in_kafka = match brokers {
             Some(brokers) if self.may_keep_offsets(&reading.topics_from).await? => {
                 committed(brokers, group, &mut errors).await
@@ -45,7 +41,7 @@ impl ZooKeeperAdmin {
             _ => BTreeMap::new(),
         };
         let root = reading.nodes.paths.root().to_owned();
-        let read = self.client.unless_silent(&root, reading.read(in_kafka)).await?;
+        let read = self.client.unless_silent(&root, reading.read(in_kafka, brokers)).await?;
         let (mut found, mut known) = read.map_err(|why| AdminError::Unreadable { why })?;
         found.errors.splice(0..0, errors);
         if let Some(brokers) = brokers {
@@ -54,10 +50,18 @@ impl ZooKeeperAdmin {
                 known.are_all = false;
             }
             ask_logs(brokers, &known, &mut found).await;
+        } else if found.is_moved {
+            let why = "the group has moved to the brokers: without them, members may be missing and offsets out of date";
+            found.errors.push(why.to_owned());
         }
         // fail if ZooKeeper has become unreachable: nodes that could not be read would look absent
         self.client.stat(paths::CONSUMERS).await?;
         Ok(taking.ended(group, found, &known))
+    }
+
+    pub(super) fn reading(&self, group: &str, topics_from: TopicsFrom) -> Reading {
+        let (group, nodes) = (group.to_owned(), self.nodes(group));
+        Reading { group, nodes, kept_out: INTERNAL_TOPICS, topics_from, shows_left_offsets: true }
     }
 
     /// The consumer thread id in each of the group's owner nodes. Unlike [`view`](Self::view), this reads no offsets.
@@ -100,10 +104,7 @@ impl ZooKeeperAdmin {
             return Ok(TopicsFrom::ZooKeeper);
         }
         let topics = brokers.topics().await.map_err(|error| errors.push(error.to_string()));
-        let numbers = |topics: BTreeMap<_, crate::services::topic_metadata::KnownTopic>| {
-            TopicsFrom::Told(topics.into_iter().map(|(name, topic)| (name, topic.partitions)).collect())
-        };
-        Ok(topics.map_or(TopicsFrom::ZooKeeper, numbers))
+        Ok(topics.as_ref().map_or(TopicsFrom::ZooKeeper, TopicsFrom::from))
     }
 }
 
@@ -111,9 +112,9 @@ async fn committed(
     brokers: &KafkaAdmin,
     group: &str,
     errors: &mut Vec<String>,
-) -> BTreeMap<TopicPartition, i64> {
+) -> BTreeMap<TopicPartition, Committed> {
     match brokers.committed(group, None).await {
-        Ok(committed) => committed.into_iter().map(|(key, committed)| (key, committed.offset)).collect(),
+        Ok(committed) => committed,
         // brokers this old cannot store offsets
         Err(AdminError::Unsupported { .. }) => BTreeMap::new(),
         Err(error) => {

@@ -1,0 +1,78 @@
+//! The part of a view that comes from the group coordinator: the members that are not registered in ZooKeeper.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::bridge;
+use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, SubscribedTopic};
+
+use crate::services::admin::{AdminError, KafkaAdmin, KafkaMember};
+
+/// The states in which the coordinator of a classic group reports neither subscriptions nor assignments.
+const REBALANCING: [&str; 3] = ["PreparingRebalance", "CompletingRebalance", "AwaitingSync"];
+
+/// Members of a group that brokers coordinate.
+#[derive(Default)]
+pub(crate) struct BrokerGroup {
+    members: Vec<KafkaMember>,
+    /// The member id of each assigned partition's owner.
+    owners: BTreeMap<TopicPartition, String>,
+    /// The topics that the members subscribe to.
+    pub(super) topics: BTreeSet<Arc<str>>,
+    is_rebalancing: bool,
+}
+
+impl BrokerGroup {
+    /// Describes the group without the bridges whose consumer ids are `registered`: their nodes describe them.
+    pub(super) async fn read(
+        kafka: &KafkaAdmin,
+        group: &str,
+        registered: &[&str],
+    ) -> Result<Self, AdminError> {
+        let Some(described) = kafka.consumers(group).await? else { return Ok(Self::default()) };
+        let mut read = Self { members: described.members, ..Self::default() };
+        read.members
+            .retain(|it| bridge::consumer_id(&it.client_id).is_none_or(|id| !registered.contains(&id)));
+        for member in &read.members {
+            read.owners.extend(member.partitions.iter().map(|key| (key.clone(), member.id.clone())));
+            read.topics.extend(topics(member).into_iter().map(Arc::from));
+        }
+        read.is_rebalancing = !read.members.is_empty() && REBALANCING.contains(&described.state.as_str());
+        if read.is_rebalancing {
+            // otherwise the group's lag would seem to vanish during each rebalance
+            read.topics.extend(kafka.committed(group, None).await?.into_keys().map(|key| key.topic));
+        }
+        Ok(read)
+    }
+
+    pub(super) fn members(&self) -> impl Iterator<Item = GroupMember> {
+        self.members.iter().map(|member| {
+            let topics = Vec::from_iter(topics(member));
+            let text = format!("{} (client {} at {})", topics.join(", "), member.client_id, member.host);
+            let subscribed = |topic: &str| SubscribedTopic { topic: topic.to_owned(), streams: 0 };
+            GroupMember {
+                id: member.id.clone(),
+                pattern: GroupMember::IN_KAFKA.to_owned(),
+                subscription: text.trim_start().to_owned(),
+                topics: topics.into_iter().map(subscribed).collect(),
+                ..GroupMember::default()
+            }
+        })
+    }
+
+    /// Adds the group coordinator's assignment to a partition that already shows its owner node.
+    pub(super) fn assign(&self, key: &TopicPartition, shown: &mut GroupPartition) {
+        match (self.owners.get(key), &shown.owner_thread) {
+            (Some(id), None) => (shown.owner_thread, shown.owner_member) = (Some(id.clone()), id.clone()),
+            (Some(id), Some(_)) => shown.error = format!("{} {id}", GroupPartition::ALSO_ASSIGNED),
+            (None, None) if self.is_rebalancing => GroupPartition::REBALANCING.clone_into(&mut shown.error),
+            (None, _) => {}
+        }
+    }
+}
+
+/// Includes the assigned topics, because a KIP-848 member that subscribes by a regular expression names none.
+fn topics(member: &KafkaMember) -> BTreeSet<&str> {
+    member.topics.iter().chain(member.partitions.iter().map(|key| &key.topic)).map(|it| &**it).collect()
+}

@@ -1,0 +1,231 @@
+//! Moves a running group between ZooKeeper and the brokers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::bridge::{self, KafkaOffset, MARKER_DATA, Marker};
+use kafka_troupe_proto::group::moving::{
+    Facts, MovePlan, MoveStage, MoveStep, MoveTarget, Registered, Stored,
+};
+use tokio::time::{Instant, sleep};
+
+use super::{AdminError, ZooKeeperAdmin};
+use crate::clients::zookeeper::ZkError;
+use crate::services::admin::KafkaAdmin;
+use crate::services::admin::group::nodes::Nodes;
+
+/// The pause between two reads of a moving group.
+const POLL: Duration = Duration::from_millis(500);
+
+/// The direction and options of [`ZooKeeperAdmin::move_group`].
+#[derive(Clone, Copy, Debug)]
+pub struct GroupMove {
+    to: MoveTarget,
+    force: bool,
+    timeout: Duration,
+}
+
+impl GroupMove {
+    /// A move with all checks and a timeout of two minutes.
+    pub fn to(to: MoveTarget) -> Self {
+        Self { to, force: false, timeout: Duration::from_secs(120) }
+    }
+
+    /// Sets whether the group is switched even if checks fail, which can make it repeat or skip records. This is meant
+    /// for a moved group that ZooKeeper has lost. Members that only the brokers know still block a move to ZooKeeper.
+    pub fn with_force(self, force: bool) -> Self {
+        Self { force, ..self }
+    }
+
+    /// Sets how long the move waits for the members. A request in flight still runs to its own timeout.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+}
+
+impl ZooKeeperAdmin {
+    /// Whether the group is switched to the brokers. Such a group can have members that [`members`](Self::members) does
+    /// not list, and these ignore the offsets in ZooKeeper.
+    ///
+    /// # Errors
+    /// ZooKeeper does not respond, or the name is invalid.
+    pub async fn is_moved(&self, group: &str) -> Result<bool, AdminError> {
+        Ok(self.marker(group).await?.is_some())
+    }
+
+    /// The stage of the group's move, as far as ZooKeeper shows it.
+    ///
+    /// # Errors
+    /// ZooKeeper does not respond, or the name is invalid.
+    pub async fn move_stage(&self, group: &str) -> Result<MoveStage, AdminError> {
+        Ok(self.registrations(group).await?.stage())
+    }
+
+    /// Returns what [`move_group`](Self::move_group) would do next and what blocks it, without writing anything.
+    ///
+    /// # Errors
+    /// [`AdminError::NoSuchGroup`] if neither system has the group; [`AdminError::OtherCluster`];
+    /// ZooKeeper or the brokers do not respond.
+    pub async fn plan_move(
+        &self,
+        group: &str,
+        kafka: &KafkaAdmin,
+        how: GroupMove,
+    ) -> Result<MovePlan, AdminError> {
+        self.check_cluster(group, kafka).await?;
+        Ok(self.facts(group, kafka, how).await?.plan(how.to, how.force))
+    }
+
+    /// Switches a group of bridges (`troupe.coordination=bridge`) to the brokers or back, while it consumes.
+    ///
+    /// The call waits until nothing blocks the switch, makes one write to ZooKeeper, and waits until all members have
+    /// followed. It passes each changed plan to `progress`, and returns the last one. Start only bridges until it has
+    /// succeeded. It is safe to cancel the call at any moment, and to repeat it after any error.
+    ///
+    /// # Errors
+    /// [`AdminError::MoveIncomplete`] at the timeout; [`AdminError::MoveReversed`]; the errors of
+    /// [`plan_move`](Self::plan_move).
+    pub async fn move_group(
+        &self,
+        group: &str,
+        kafka: &KafkaAdmin,
+        how: GroupMove,
+        mut progress: impl FnMut(&MovePlan),
+    ) -> Result<MovePlan, AdminError> {
+        let began = Instant::now();
+        self.check_cluster(group, kafka).await?;
+        // the state of the marker that the members are expected to follow
+        let mut awaited: Option<Option<Marker>> = None;
+        let mut reported = None;
+        loop {
+            let facts = match self.facts(group, kafka, how).await {
+                Err(error) if is_transient(&error) && began.elapsed() < how.timeout => {
+                    tracing::warn!(group, %error, "cannot read the moving group; retrying");
+                    sleep(POLL).await;
+                    continue;
+                }
+                facts => facts?,
+            };
+            if self.marker(group).await? != facts.marker {
+                // the facts are a mix from before and after another client's switch
+                continue;
+            }
+            if awaited.is_some_and(|marker| marker != facts.marker || !facts.is_written(how.to)) {
+                return Err(AdminError::MoveReversed { group: group.to_owned() });
+            }
+            awaited = facts.is_written(how.to).then_some(facts.marker);
+            let plan = facts.plan(how.to, how.force);
+            if reported.as_ref() != Some(&plan) {
+                progress(reported.insert(plan.clone()));
+            }
+            match plan.step {
+                MoveStep::Done => return Ok(plan),
+                MoveStep::Switch => awaited = Some(self.switch(group, how.to).await?),
+                _ if began.elapsed() < how.timeout => sleep(POLL).await,
+                _ => {
+                    return Err(AdminError::MoveIncomplete { group: group.to_owned(), plan: Box::new(plan) });
+                }
+            }
+        }
+    }
+
+    /// Creates or deletes the marker, and returns its new state.
+    async fn switch(&self, group: &str, to: MoveTarget) -> Result<Option<Marker>, AdminError> {
+        let path = bridge::marker_path(&self.group(group)?);
+        let written = match to {
+            MoveTarget::Kafka => self.client.create(&path, MARKER_DATA.as_bytes()).await,
+            _ => self.client.delete(&path, None).await,
+        };
+        match written {
+            // an attempt whose response was lost, or a concurrent move, may have created it
+            Ok(()) | Err(ZkError::NodeExists(_)) => self.marker(group).await,
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn marker(&self, group: &str) -> Result<Option<Marker>, AdminError> {
+        let stat = self.client.stat(&bridge::marker_path(&self.group(group)?)).await?;
+        Ok(stat.map(|stat| Marker(stat.czxid)))
+    }
+
+    async fn facts(&self, group: &str, kafka: &KafkaAdmin, how: GroupMove) -> Result<Facts, AdminError> {
+        let is_absent = !self.group_exists(group).await?;
+        let mut facts = Facts { is_absent, ..self.registrations(group).await? };
+        // a coordinator lookup creates the offsets topic, but bridges have already made one
+        let is_used = facts.stage() != MoveStage::ZooKeeper;
+        let kafka = &if is_used { kafka.clone().of_groups_in_kafka() } else { kafka.clone() };
+        let members = kafka.consumers(group).await?.into_iter().flat_map(|it| it.members);
+        facts.in_broker_group = members.map(|it| (it.id, it.client_id)).collect();
+        if is_absent || !facts.is_written(how.to) {
+            facts.offsets = self.stored(group, kafka, how.force).await?;
+        }
+        if is_absent && facts.in_broker_group.is_empty() && facts.offsets.is_empty() && !how.force {
+            return Err(AdminError::NoSuchGroup { group: group.to_owned() });
+        }
+        Ok(facts)
+    }
+
+    /// Reads the marker first, so that the list has every member that registered before the marker was created.
+    async fn registrations(&self, group: &str) -> Result<Facts, AdminError> {
+        let mut facts = Facts { marker: self.marker(group).await?, ..Facts::default() };
+        let nodes = self.nodes(group);
+        let read =
+            nodes.each(self.members(group).await?, async |id: String| (registered(&nodes, &id).await, id));
+        for (registered, id) in self.client.unless_silent(nodes.paths.root(), read).await? {
+            facts.registered.insert(id, registered?);
+        }
+        Ok(facts)
+    }
+
+    /// Reads both offsets of each existing partition. Without `force`, anything unreadable is an error.
+    async fn stored(
+        &self,
+        group: &str,
+        kafka: &KafkaAdmin,
+        force: bool,
+    ) -> Result<BTreeMap<TopicPartition, Stored>, AdminError> {
+        let topics = kafka.topics().await?;
+        let reading = self.reading(group, (&topics).into());
+        let read = reading.read(kafka.committed(group, None).await?, None);
+        let read = self.client.unless_silent(reading.nodes.paths.root(), read).await?;
+        let (found, known) = read.map_err(|why| AdminError::Unreadable { why })?;
+        if !force {
+            // brokers omit the offsets of a denied topic
+            kafka.check_access(known.omitted(&found.partitions)).await?;
+            let members = found.members.iter().filter(|it| it.stat.is_none());
+            let members = members.filter_map(|it| it.registration.as_ref().err());
+            let offsets = found.committed.values().filter_map(|it| it.as_ref().err());
+            if let Some(why) = found.errors.iter().chain(members).chain(offsets).next() {
+                return Err(AdminError::Unreadable { why: why.clone() });
+            }
+        }
+        let stored = |key: &TopicPartition| Stored {
+            zookeeper: found.committed.get(key).and_then(|it| it.clone().ok()),
+            kafka: found
+                .committed_kafka
+                .get(key)
+                .map(|it| KafkaOffset { offset: it.offset, is_tagged: it.metadata == bridge::TAG }),
+            is_subscribed: known.is_wanted(key),
+        };
+        Ok(known.existing(&found.partitions).iter().map(|key| (key.clone(), stored(key))).collect())
+    }
+}
+
+/// A node below `bridges` counts only in the registration's session: a killed bridge may have had the same id.
+async fn registered(nodes: &Nodes, id: &str) -> Result<Registered, ZkError> {
+    let Some((data, bridge)) = nodes.data(&bridge::bridge_path(&nodes.paths, id)).await? else {
+        return Ok(Registered::Other);
+    };
+    Ok(match nodes.data(&nodes.paths.id(id)).await? {
+        Some((_, stat)) if stat.ephemeral_owner != bridge.ephemeral_owner => Registered::Other,
+        _ => Registered::Bridge(bridge::acknowledged(&data)),
+    })
+}
+
+fn is_transient(error: &AdminError) -> bool {
+    match error {
+        AdminError::ZooKeeper(error) => error.is_in_doubt(),
+        error => matches!(error, AdminError::TimedOut { .. }),
+    }
+}
