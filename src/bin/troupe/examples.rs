@@ -30,6 +30,12 @@ troupe groups reset --zookeeper zk:2181/kafka --group billing --topic orders:3 -
 troupe groups reset --zookeeper zk:2181/kafka --group billing --all-topics --to-current --export > offsets.csv
 # Assign a group to a new cluster
 troupe groups set-cluster --zookeeper zk:2181 --bootstrap-server new:9092 --group billing --execute
+# See what a group needs before it can move to the brokers
+troupe groups move --zookeeper zk:2181/kafka --bootstrap-server kafka:9092 --group billing --to kafka
+# Move a group of bridges to the brokers
+troupe groups move --zookeeper zk:2181/kafka --bootstrap-server kafka:9092 --group billing --to kafka --execute
+# Move it back
+troupe groups move --zookeeper zk:2181/kafka --bootstrap-server kafka:9092 --group billing --to zookeeper --execute
 # Watch a group's members and lag
 troupe groups watch --zookeeper zk:2181/kafka --group billing
 # Back up the offsets of all groups

@@ -83,6 +83,8 @@ pub fn is_answer(error: &AdminError) -> bool {
             | AdminError::OtherCluster { .. }
             | AdminError::NoSuchGroup { .. }
             | AdminError::NothingOfTopic { .. }
+            | AdminError::Moved { .. }
+            | AdminError::MoveReversed { .. }
     )
 }
 

@@ -66,7 +66,7 @@ enum Command {
     /// Replaces kafka-console-consumer.sh (kafka.tools.ConsoleConsumer) and kafka-simple-consumer-shell.sh
     /// (kafka.tools.SimpleConsumerShell), and accepts their flags.
     Consume(Box<consume::Args>),
-    /// Manage consumer groups: list, describe, delete, reset, set-cluster, watch
+    /// Manage consumer groups: list, describe, delete, reset, set-cluster, move, watch
     ///
     /// Replaces kafka-consumer-groups.sh (kafka.admin.ConsumerGroupCommand) and kafka-consumer-offset-checker.sh
     /// (kafka.tools.ConsumerOffsetChecker). Also accepts --list, --describe, --delete and --reset-offsets.

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_troupe::GroupView;
-use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroup, ZooKeeperAdmin};
+use kafka_troupe::admin::{
+    AdminError, GroupMove, KafkaAdmin, KafkaGroup, MoveStage, MoveTarget, ZooKeeperAdmin,
+};
 use kafka_troupe::proto::group::verify::{Looking, Reason, Verdict};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -99,8 +101,17 @@ async fn answer(args: &Args, output: Output, zookeeper: &ZooKeeperAdmin) -> Outc
         return absent(args, zookeeper, error).await;
     }
     let kafka = args.servers.kafka_beside(zookeeper).await?;
-    let (view, verdict) = settled(args, zookeeper, &kafka).await?;
+    let (view, mut verdict) = settled(args, zookeeper, &kafka).await?;
+    let stage = zookeeper.move_stage(&args.group).await?;
+    if stage != MoveStage::ZooKeeper {
+        say!("stage of the move: {stage}");
+    }
+    if matches!(stage, MoveStage::Bridging | MoveStage::Returning) {
+        let plan = zookeeper.plan_move(&args.group, &kafka, GroupMove::to(MoveTarget::ZooKeeper)).await?;
+        verdict.add_outsiders(&args.group, &plan.blockers);
+    }
     if view.members.is_empty()
+        && !stage.is_moved()
         && let Some(what) = in_kafka(&kafka, &args.group).await
     {
         say!("{what}");

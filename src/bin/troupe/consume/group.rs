@@ -97,6 +97,9 @@ async fn has_offsets(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<
 /// against members, so the deletion in Kafka checks for them beforehand.
 async fn delete_stored(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<(), Failure> {
     let group = &config.group_id;
+    if admin.is_moved(group).await? {
+        return Err(AdminError::Moved { group: group.clone() }.into());
+    }
     if let Some(kafka) = KafkaOffsets::of(config, admin).await? {
         let members = admin.members(group).await?;
         if !members.is_empty() {

@@ -1,7 +1,7 @@
 //! `troupe groups list`.
 
 use futures_util::stream::{self, StreamExt};
-use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroupListing, ZooKeeperAdmin};
+use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroupListing, MoveStage, ZooKeeperAdmin};
 use serde::Serialize;
 
 use super::places::{Places, of_kafka};
@@ -41,7 +41,7 @@ struct Listed {
     coordination: Coordination,
     /// The type of a Kafka group: classic, consumer (KIP-848), share or streams. Brokers list it since 3.8.
     r#type: Option<String>,
-    /// The state that the group coordinator reports. A group in ZooKeeper is Active or Empty.
+    /// The state that the group coordinator reports. A group in ZooKeeper is Active, Empty, Moving or Moved.
     state: Option<String>,
     members: Option<usize>,
 }
@@ -119,9 +119,18 @@ fn old_lines(args: &Args, rows: &[Listed]) -> Vec<String> {
 async fn in_zookeeper(admin: &ZooKeeperAdmin) -> Result<(Vec<Listed>, Option<AdminError>), AdminError> {
     let groups = admin.groups().await?;
     let rows = groups.into_iter().map(|group| async move {
-        let members = admin.members(&group).await.map(|members| members.len());
-        let (members, why) = members.map_or_else(|why| (None, Some(why)), |members| (Some(members), None));
-        let state = members.map(|members| Coordination::state(members).to_owned());
+        let read = tokio::try_join!(admin.members(&group), admin.move_stage(&group));
+        let (read, why) = read.map_or_else(|why| (None, Some(why)), |read| (Some(read), None));
+        let (state, members) = match read {
+            Some((members, MoveStage::ZooKeeper | MoveStage::Bridging)) => {
+                (Some(Coordination::state(members.len())), Some(members.len()))
+            }
+            // only the brokers know all members
+            Some((_, MoveStage::Kafka)) => (Some("Moved"), None),
+            Some(_) => (Some("Moving"), None),
+            None => (None, None),
+        };
+        let state = state.map(str::to_owned);
         (Listed { group, coordination: Coordination::ZooKeeper, r#type: None, state, members }, why)
     });
     let (mut listed, mut rows, mut first) = (pipeline::run(rows), Vec::new(), None);

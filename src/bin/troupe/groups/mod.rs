@@ -3,6 +3,7 @@
 mod delete;
 mod describe;
 mod list;
+mod moving;
 mod places;
 mod reset;
 mod set_cluster;
@@ -25,7 +26,7 @@ pub enum Command {
     /// Show the owner, offset and lag of each partition of a group
     ///
     /// --zookeeper looks in ZooKeeper, and --bootstrap-server in Kafka. With both, a group that exists in both is shown
-    /// twice. Exits with 1 if a group does not exist.
+    /// twice, unless it is moving or has moved. Exits with 1 if a group does not exist.
     Describe(describe::Args),
     /// Delete groups that have no members
     ///
@@ -36,6 +37,8 @@ pub enum Command {
     Reset(reset::Args),
     /// Assign a stopped group to another Kafka cluster; a dry run unless --execute is given
     SetCluster(set_cluster::Args),
+    /// Move a running group from ZooKeeper to the brokers or back; a dry run unless --execute is given
+    Move(moving::Args),
     /// Show a live view of a group
     ///
     /// --zookeeper looks in ZooKeeper, and --bootstrap-server in Kafka. With both, the group in ZooKeeper takes
@@ -51,6 +54,7 @@ impl Command {
             Self::Delete(args) => delete::run(args, output).await,
             Self::Reset(args) => reset::run(args, output).await,
             Self::SetCluster(args) => set_cluster::run(args, output).await,
+            Self::Move(args) => moving::run(args, output).await,
             Self::Watch(args) => watch::run(args, output).await,
         }
     }
@@ -60,7 +64,8 @@ impl Command {
 const AT_A_TIME: usize = 8;
 
 /// What coordinates a group. The same name can exist in both systems.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum)]
+#[value(rename_all = "lower")]
 #[serde(rename_all = "lowercase")]
 enum Coordination {
     ZooKeeper,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroup, KafkaMember};
+use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroup, KafkaMember, MoveStage, ZooKeeperAdmin};
 use kafka_troupe::proto::kafka::list_offsets::LATEST;
 use kafka_troupe::proto::schemas::group::total_lag;
 use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition};
@@ -19,18 +19,40 @@ pub struct Snapshot {
     pub exists: bool,
     /// The group coordinator's description, if the group is in Kafka.
     pub kafka: Option<KafkaGroup>,
+    /// The stage, if the group has bridges or has moved to the brokers.
+    pub stage: Option<MoveStage>,
 }
 
 impl Snapshot {
     /// A group in ZooKeeper.
     pub fn of_view(view: GroupView) -> Self {
-        Self { view, coordination: Coordination::ZooKeeper, exists: true, kafka: None }
+        Self { view, coordination: Coordination::ZooKeeper, exists: true, kafka: None, stage: None }
+    }
+
+    /// Reads a group that exists in ZooKeeper. If it has moved, the snapshot covers the broker group too.
+    pub async fn read_zookeeper(
+        admin: &ZooKeeperAdmin,
+        brokers: Option<&KafkaAdmin>,
+        name: &str,
+    ) -> Result<Self, AdminError> {
+        let (view, stage) = tokio::join!(admin.view(name, brokers), admin.move_stage(name));
+        let mut snapshot = Self::of_view(view?);
+        let stage = stage.map_err(|why| snapshot.view.errors.push(why.to_string()));
+        snapshot.stage = stage.ok().filter(|stage| *stage != MoveStage::ZooKeeper);
+        if stage.is_ok_and(MoveStage::is_moved) {
+            snapshot.coordination = Coordination::Kafka;
+            if let Some(brokers) = brokers {
+                // the view makes the same request, and reports its failure
+                snapshot.kafka = brokers.describe(name).await.ok();
+            }
+        }
+        Ok(snapshot)
     }
 
     /// A group that does not exist.
     pub fn absent(group: &str, coordination: Coordination) -> Self {
         let view = GroupView { group: group.to_owned(), taken_ms: now_ms(), ..GroupView::default() };
-        Self { view, coordination, exists: false, kafka: None }
+        Self { view, coordination, exists: false, kafka: None, stage: None }
     }
 
     /// Reads a group that Kafka coordinates, or that only stores its offsets there.
@@ -50,7 +72,7 @@ impl Snapshot {
             errors: hidden_members(&group).into_iter().chain(errors).collect(),
             ..GroupView::default()
         };
-        Ok(Self { view, coordination: Coordination::Kafka, exists: true, kafka: Some(group) })
+        Ok(Self { view, coordination: Coordination::Kafka, exists: true, kafka: Some(group), stage: None })
     }
 
     /// The type of a group in Kafka, such as `classic`.

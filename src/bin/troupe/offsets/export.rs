@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use futures_util::TryStreamExt;
-use futures_util::future::try_join;
+use futures_util::future::try_join3;
 use kafka_troupe::admin::{AdminError, ZooKeeperAdmin};
 use kafka_troupe::proto::zk::offsets_file::OffsetLine;
 use kafka_troupe::proto::zk::paths::GroupPaths;
@@ -80,14 +80,17 @@ async fn read(zookeeper: &ZooKeeperAdmin, named: &[String]) -> Result<Exported, 
     let progress = Progress::of("groups read", Some(groups.len() as u64));
     let mut reads = pipeline::run(groups.into_iter().map(async |group| {
         let read = match zookeeper.group_exists(&group).await? {
-            true => Some(try_join(zookeeper.offsets(&group), left_out(zookeeper, &group)).await),
+            true => Some(
+                try_join3(zookeeper.offsets(&group), left_out(zookeeper, &group), zookeeper.is_moved(&group))
+                    .await,
+            ),
             false => None,
         };
         Ok::<_, AdminError>((group, read))
     }));
     while let Some((group, read)) = reads.try_next().await? {
         progress.add(1);
-        let (nodes, others) = match read {
+        let (nodes, others, is_moved) = match read {
             Some(Ok(read)) => read,
             Some(Err(why)) => {
                 exported.problems.push(format!("group {group:?} is left out: {why}"));
@@ -102,7 +105,10 @@ async fn read(zookeeper: &ZooKeeperAdmin, named: &[String]) -> Result<Exported, 
             }
         };
         exported.problems.extend(others);
-        if nodes.is_empty() {
+        if is_moved {
+            let why = "has moved to the brokers, so its offsets in ZooKeeper may be out of date";
+            progress.beside(|| say!("warning: group {group:?} {why}"));
+        } else if nodes.is_empty() {
             progress.beside(|| {
                 say!("group {group:?} has no offsets in ZooKeeper; offsets in Kafka are not exported");
             });

@@ -24,7 +24,7 @@ If a group also has offsets in Kafka, it resumes from the larger; `troupe groups
 
 Nothing is set if a line is invalid (exit code 2) or a group has members (exit code 1). If the import fails midway,
 the table shows which offsets were set. kafka.tools.ImportZkOffsets behaved like --force and stopped at the first
-empty line; this command ignores empty lines.";
+empty line; this command ignores empty lines. A group that has moved to the brokers is refused, even with --force.";
 
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
@@ -138,6 +138,7 @@ async fn import(
         let why = |it| format!("nothing was set: {it} first, or use --force");
         imported.problems = members.into_iter().map(why).collect();
     }
+    imported.problems.extend(moved(zookeeper, &groups).await?);
     if imported.problems.is_empty() && !args.dry_run {
         imported.failure = write(zookeeper, args.force, &nodes, &mut imported.rows).await;
         if !args.force && imported.failure.is_none() {
@@ -161,6 +162,16 @@ async fn members(zookeeper: &ZooKeeperAdmin, groups: &BTreeSet<&String>) -> Resu
         }
     }
     Ok(active)
+}
+
+/// A refusal for each group that has moved to the brokers.
+async fn moved(zookeeper: &ZooKeeperAdmin, groups: &BTreeSet<&String>) -> Result<Vec<String>, Failure> {
+    let moved: Vec<_> =
+        pipeline::run(groups.iter().map(|group| zookeeper.is_moved(group))).try_collect().await?;
+    let why = "has moved to the brokers and would ignore offsets in ZooKeeper: remove its lines, and use \
+               `troupe groups reset` for it";
+    let moved = groups.iter().zip(moved).filter(|(_, is_moved)| *is_moved);
+    Ok(moved.map(|(group, _)| format!("nothing was set: group {group:?} {why}")).collect())
 }
 
 fn row(line: &OffsetLine, nodes: &Nodes) -> OffsetRow {

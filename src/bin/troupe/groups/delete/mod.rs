@@ -4,9 +4,9 @@ mod old;
 
 use std::collections::BTreeSet;
 
-use futures_util::future::try_join3;
+use futures_util::future::try_join4;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use kafka_troupe::admin::{AdminError, ZooKeeperAdmin};
+use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe::proto::zk::paths::GroupPaths;
 use serde::Serialize;
 
@@ -117,10 +117,16 @@ async fn idle_with(zookeeper: &ZooKeeperAdmin, topic: &str) -> Result<Vec<String
     let mut idle = Vec::new();
     let mut reads = pipeline::run(zookeeper.groups().await?.into_iter().map(async |group| {
         let others = zookeeper.unrecognized_offset_nodes(&group);
-        let read = try_join3(zookeeper.offsets(&group), others, zookeeper.members(&group)).await;
+        let read = try_join4(
+            zookeeper.offsets(&group),
+            others,
+            zookeeper.members(&group),
+            zookeeper.is_moved(&group),
+        )
+        .await;
         read.map(|read| (group, read))
     }));
-    while let Some((group, (offsets, others, members))) = reads.try_next().await? {
+    while let Some((group, (offsets, others, members, is_moved))) = reads.try_next().await? {
         let below = GroupPaths::new(&group).offsets_topic(topic) + "/";
         if !offsets.iter().any(|node| &*node.key.topic == topic)
             && !others.iter().any(|it| it.starts_with(&below))
@@ -128,6 +134,9 @@ async fn idle_with(zookeeper: &ZooKeeperAdmin, topic: &str) -> Result<Vec<String
             continue;
         }
         match members.is_empty() {
+            _ if is_moved => {
+                say!("skipped group {group:?}: it has moved to the brokers; name it with --group")
+            }
             true => idle.push(group),
             false => say!("skipped group {group:?}: it has members"),
         }
@@ -142,9 +151,15 @@ type Results = Vec<(Coordination, Result<(), AdminError>)>;
 async fn delete(places: &Places, group: &str, topic: Option<&str>) -> Results {
     let mut results = Vec::new();
     if let Some(zookeeper) = &places.zookeeper {
-        let deleted = match topic {
-            None => zookeeper.delete_group(group).await,
-            Some(topic) => zookeeper.delete_group_topic(group, topic).await,
+        let deleted = match (zookeeper.is_moved(group).await, &places.kafka, topic) {
+            (Ok(true), Some(kafka), _) => {
+                let deleted = delete_moved(zookeeper, kafka, group, topic).await;
+                return deleted.unwrap_or_else(|why| vec![(Coordination::ZooKeeper, Err(why))]);
+            }
+            (Ok(true), None, _) => Err(AdminError::Moved { group: group.to_owned() }),
+            (Ok(false), _, None) => zookeeper.delete_group(group).await,
+            (Ok(false), _, Some(topic)) => zookeeper.delete_group_topic(group, topic).await,
+            (Err(why), ..) => Err(why),
         };
         let go_on = is_missing(&deleted) || deleted.is_ok();
         results.push((Coordination::ZooKeeper, deleted));
@@ -153,13 +168,37 @@ async fn delete(places: &Places, group: &str, topic: Option<&str>) -> Results {
         }
     }
     if let Some(kafka) = &places.kafka {
-        let deleted = match topic {
-            None => kafka.delete_group(group).await,
-            Some(topic) => kafka.delete_group_topic(group, topic).await,
-        };
-        results.push((Coordination::Kafka, deleted));
+        results.push((Coordination::Kafka, delete_in_kafka(kafka, group, topic).await));
     }
     results
+}
+
+async fn delete_in_kafka(kafka: &KafkaAdmin, group: &str, topic: Option<&str>) -> Result<(), AdminError> {
+    match topic {
+        None => kafka.delete_group(group).await,
+        Some(topic) => kafka.delete_group_topic(group, topic).await,
+    }
+}
+
+/// Deletes a moved group from Kafka first, where the deletion is fenced against its members.
+async fn delete_moved(
+    zookeeper: &ZooKeeperAdmin,
+    kafka: &KafkaAdmin,
+    group: &str,
+    topic: Option<&str>,
+) -> Result<Results, AdminError> {
+    zookeeper.check_cluster(group, kafka).await?;
+    let members = zookeeper.members(group).await?;
+    if !members.is_empty() {
+        return Err(AdminError::Active { group: group.to_owned(), members });
+    }
+    let in_kafka = delete_in_kafka(kafka, group, topic).await;
+    let in_zookeeper = match topic {
+        _ if in_kafka.is_err() && !is_missing(&in_kafka) => return Ok(vec![(Coordination::Kafka, in_kafka)]),
+        None => zookeeper.delete_moved_group(group, kafka).await,
+        Some(topic) => zookeeper.delete_group_topic(group, topic).await,
+    };
+    Ok(vec![(Coordination::ZooKeeper, in_zookeeper), (Coordination::Kafka, in_kafka)])
 }
 
 /// Whether the deletion succeeded, or was refused because of the group's state.

@@ -44,13 +44,17 @@ fn state(group: &Snapshot) -> StateRow {
         members: group.member_count(),
         partitions: group.view.partitions.len(),
         lag: group.lag(),
-        note: group.kafka.as_ref().and_then(hidden_members),
+        note: group
+            .kafka
+            .as_ref()
+            .and_then(hidden_members)
+            .or(group.stage.map(|it| format!("stage of the move: {it}"))),
     }
 }
 
 fn member(group: &Snapshot, member: &GroupMember) -> MemberRow {
     let (client, owned) = (group.kafka_member(&member.id), group.owned_by(&member.id));
-    let in_zookeeper = client.is_none();
+    let in_zookeeper = client.is_none() && member.is_registered();
     let persistent = (in_zookeeper && member.session_id == 0)
         .then(|| "the registration is a persistent node, which never expires".to_owned());
     MemberRow {
@@ -61,7 +65,7 @@ fn member(group: &Snapshot, member: &GroupMember) -> MemberRow {
         client_host: host(group, &member.id),
         instance: client.and_then(|it| it.instance.clone()),
         subscription: match member.pattern.as_str() {
-            "" => None,
+            "" | GroupMember::IN_KAFKA => None,
             "static" => Some(member.subscription.clone()),
             pattern => Some(format!("{} {}", pattern.replace('_', " "), member.subscription)),
         },

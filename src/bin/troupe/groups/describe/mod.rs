@@ -7,8 +7,7 @@ mod rows;
 mod tests;
 
 use futures_util::stream::{self, StreamExt};
-use kafka_troupe::GroupView;
-use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
+use kafka_troupe::admin::{AdminError, KafkaAdmin, MoveStage, ZooKeeperAdmin};
 
 use super::places::Places;
 use super::snapshot::Snapshot;
@@ -127,19 +126,23 @@ async fn brokers_beside(servers: &Servers, places: &Places) -> Option<KafkaAdmin
 
 /// Looks for the group in ZooKeeper and in Kafka. A failure in one does not hide the other's result.
 async fn describe(places: &Places, brokers: Option<&KafkaAdmin>, group: &str) -> Found {
-    let mut found = Found::default();
+    let (mut found, mut stage) = (Found::default(), None);
     if let Some(zookeeper) = &places.zookeeper {
         match in_zookeeper(zookeeper, places.kafka.as_ref().or(brokers), group).await {
-            Ok(Some(view)) => {
-                found.notes.extend_from_slice(&view.errors);
-                found.groups.push(Described::new(&Snapshot::of_view(view)));
+            Ok(Some(snapshot)) => {
+                let described = Described::new(&snapshot);
+                found.notes.extend(snapshot.view.errors.into_iter().chain(described.state.note.clone()));
+                found.groups.push(described);
+                stage = snapshot.stage;
             }
             Ok(None) => {}
             Err(error) => found.failures.push(error),
         }
     }
-    if let Some(kafka) = &places.kafka {
+    if let Some(kafka) = places.kafka.as_ref().filter(|_| !stage.is_some_and(MoveStage::is_moved)) {
         match Snapshot::read_kafka(kafka, group).await {
+            // the bridges' offsets in Kafka are already shown
+            Ok(snapshot) if stage.is_some() && snapshot.view.members.is_empty() => {}
             Ok(snapshot) => {
                 let described = snapshot.exists.then(|| Described::new(&snapshot));
                 found.notes.extend(described.iter().filter_map(|it| it.state.note.clone()));
@@ -160,15 +163,16 @@ async fn in_zookeeper(
     zookeeper: &ZooKeeperAdmin,
     brokers: Option<&KafkaAdmin>,
     group: &str,
-) -> Result<Option<GroupView>, AdminError> {
+) -> Result<Option<Snapshot>, AdminError> {
     if !is_there(zookeeper, group).await? {
         return Ok(None);
     }
-    let (view, others) = tokio::join!(zookeeper.view(group, brokers), left_out(zookeeper, group));
-    let mut view = view?;
+    let (snapshot, others) =
+        tokio::join!(Snapshot::read_zookeeper(zookeeper, brokers, group), left_out(zookeeper, group));
+    let mut snapshot = snapshot?;
     // the view lists the same nodes, and reports a listing that fails
-    view.errors.extend(others.unwrap_or_default());
-    Ok(Some(view))
+    snapshot.view.errors.extend(others.unwrap_or_default());
+    Ok(Some(snapshot))
 }
 
 /// A name that is invalid in ZooKeeper may still be a group in Kafka, so it is not an error.

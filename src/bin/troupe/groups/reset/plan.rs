@@ -14,6 +14,8 @@ use crate::offset_row::OffsetRow;
 #[derive(Debug, Default)]
 pub struct Found {
     pub exists: bool,
+    /// Whether the group has moved from ZooKeeper to the brokers.
+    pub is_moved: bool,
     /// The group's state, if Kafka coordinates it.
     pub state: Option<String>,
     /// Reasons why the group must not be reset, such as its members.

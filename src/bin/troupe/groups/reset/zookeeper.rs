@@ -3,9 +3,12 @@
 //! If the group has offsets in both ZooKeeper and Kafka, both are set, because members resume from the larger. Writes
 //! to ZooKeeper check the znode version, so they never overwrite a concurrent commit. Writes to Kafka cannot be fenced,
 //! so the group is checked for members again afterwards.
+//!
+//! A group that has moved to the brokers is reset in Kafka only. Bridges too prefer an offset that was set there.
 
 use kafka_troupe::actors::zk_session::ZkError;
 use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
+use kafka_troupe::proto::group::bridge::TAG;
 use kafka_troupe::proto::group::reset::Stores;
 
 use super::plan::{Found, Plan, Written};
@@ -18,6 +21,7 @@ const CONCURRENT_WRITER: &str = "another client is writing its offsets: stop tha
 /// Reads the offsets before the members, so that a commit by a member that joins later causes a version conflict.
 pub async fn find(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
     let mut found = Found { exists: zookeeper.group_exists(group).await?, ..Found::default() };
+    found.is_moved = zookeeper.is_moved(group).await?;
     left_out(zookeeper, group).await?.iter().for_each(|note| say!("{note}"));
     for node in zookeeper.offsets(group).await? {
         found.versions.insert(node.key.clone(), node.version);
@@ -35,7 +39,11 @@ pub async fn find(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -
     }
     zookeeper.check_cluster(group, kafka).await?;
     for (key, committed) in kafka.committed(group, None).await? {
-        found.stored.entry(key).or_default().kafka = Some(committed.offset);
+        let stored = found.stored.entry(key).or_default();
+        stored.kafka = Some(committed.offset);
+        if found.is_moved && committed.metadata != TAG {
+            stored.zookeeper = None;
+        }
     }
     for (key, stored) in &found.stored {
         if let (Some(zookeeper), Some(kafka)) = (stored.zookeeper, stored.kafka)
@@ -69,7 +77,10 @@ async fn users(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> R
 
 /// Sets the offsets in the stores that the group has offsets in.
 pub async fn write(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, plan: &Plan) -> Written {
-    let stores = Stores::of(plan.found.stored.values());
+    let stores = match plan.found.is_moved {
+        true => Stores { zookeeper: false, kafka: true },
+        false => Stores::of(plan.found.stored.values()),
+    };
     let mut written = Written::default();
     match users(zookeeper, kafka, &plan.group).await {
         Ok(users) if users.is_empty() => {}

@@ -63,7 +63,8 @@ pub fn title(latest: &Snapshot, now_ms: i64) -> String {
         return format!("{group}  there is no such group in {coordination}  {read}");
     }
     let about = latest.kafka_type().into_iter().chain(latest.kafka_state());
-    let about: String = about.map(|it| format!(" {it}")).collect();
+    let stage = latest.stage.map(|it| format!(", stage {}", it.name()));
+    let about: String = about.map(|it| format!(" {it}")).chain(stage).collect();
     let members = or_dash(latest.member_count());
     let partitions = latest.view.partitions.len();
     format!("{group}  ({coordination}{about})  {members} members  {partitions} partitions  {read}")

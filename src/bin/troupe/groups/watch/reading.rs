@@ -84,8 +84,7 @@ impl Reader {
             Some(servers) => bootstrapped(servers, &self.settings).await,
             None => registered(zookeeper, &self.settings).await,
         };
-        let view = zookeeper.view(&self.group, brokers.as_ref()).await?;
-        let mut snapshot = Snapshot::of_view(view);
+        let mut snapshot = Snapshot::read_zookeeper(zookeeper, brokers.as_ref(), &self.group).await?;
         snapshot.view.errors.splice(0..0, warnings);
         Ok(snapshot)
     }

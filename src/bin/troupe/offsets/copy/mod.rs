@@ -152,6 +152,10 @@ async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Copied, Failure
         say!("group {:?} has no offsets for topic {topic} in {from}", args.group);
     }
     let mut problems = kafka_members(&kafka, &args.group).await?;
+    if args.from == Store::Zookeeper && zookeeper.is_moved(&args.group).await? {
+        let why = "has moved to the brokers, so its offsets in ZooKeeper may be out of date";
+        problems.push(format!("nothing was set: group {:?} {why}; use `troupe groups reset`", args.group));
+    }
     problems.extend(found.used.rebalance(&args.group));
     let steps = match found.copying.plan() {
         Ok(steps) => steps,

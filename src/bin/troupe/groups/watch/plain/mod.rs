@@ -18,6 +18,8 @@ struct Read<'a> {
     taken_ms: i64,
     group: &'a str,
     coordination: Coordination,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stage: Option<&'static str>,
     exists: bool,
     r#type: Option<String>,
     state: Option<String>,
@@ -62,6 +64,7 @@ fn read<'a>(view: &'a View, latest: &'a Snapshot) -> Read<'a> {
         taken_ms: latest.view.taken_ms,
         group: &latest.view.group,
         coordination: latest.coordination,
+        stage: latest.stage.map(|it| it.name()),
         exists: latest.exists,
         r#type: latest.kafka_type(),
         state: latest.kafka_state(),
