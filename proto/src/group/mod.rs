@@ -14,6 +14,8 @@
 pub mod assignor;
 #[doc(hidden)]
 pub mod bridge;
+#[doc(hidden)]
+pub mod broker_assignor;
 pub mod commit;
 mod failure;
 #[cfg(test)]
