@@ -151,10 +151,13 @@ async fn an_unreachable_broker_is_retried() {
 #[actix::test]
 async fn a_member_does_not_start_if_no_broker_has_a_listener_of_its_protocol() {
     let cluster = TestCluster::with_brokers(1).topic("orders", 1);
-    cluster.zookeeper().put("/brokers/ids/0", br#"{"endpoints":["SSL://broker-0:9093"],"version":4}"#);
-    let started = cluster.builder(cluster.config("billing").build().unwrap()).pull("orders", 1).start().await;
+    let config = cluster.config("billing").property("security.protocol", "SSL");
+    let config = config.property("ssl.ca.location", Keys::shared().path("ca.pem").as_str()).build().unwrap();
+    let member = kafka_troupe::ConsumerSystem::builder(config).in_memory(cluster.brokers().clone());
+    let member = member.connector(std::sync::Arc::new(cluster.zookeeper().connector("a")));
+    let started = member.pull("orders", 1).start().await;
     let Err(StartError::Security(why)) = started else { panic!("{:?}", started.map(drop)) };
-    assert!(why.contains("security.protocol") && why.contains("it offers SSL://broker-0:9093"), "{why}");
+    assert!(why.contains("security.protocol") && why.contains("no SSL listener"), "{why}");
 }
 
 #[actix::test]
