@@ -4,6 +4,7 @@ use super::*;
 use crate::support::conformance::{Brokers, conform, offsets, zookeeper};
 
 on_versions!(offset_storage_conforms: V0_8_2_2; V0_9_0_1 V1_1_1 V4_1_1);
+also_secured!(zookeeper_conforms;);
 
 #[actix::test]
 async fn zookeeper_conforms() {

@@ -8,8 +8,20 @@ macro_rules! on_versions {
             mod version {
                 pub use troupe_cluster::{KafkaVersion::*, ZooKeeperVersion::*};
             }
-            $(#[actix::test] async fn $version() { super::$test(version::$version).await })*
+            $(#[actix::test] pub async fn $version() { super::$test(version::$version).await })*
             $(#[actix::test] #[ignore = "long run"] async fn $long() { super::$test(version::$long).await })*
+        }
+    };
+}
+
+/// Repeats tests on the ZooKeeper client for TLS and SASL. The tests after the semicolon belong to the long run.
+macro_rules! also_secured {
+    ($($test:ident $(::$version:ident)?)*; $($long:ident $(::$long_version:ident)?)*) => {
+        #[cfg(feature = "zookeeper-secure")]
+        mod secured {
+            use crate::support::secured;
+            $(#[test] fn $test() { secured(super::$test $(::$version)?) })*
+            $(#[test] #[ignore = "long run"] fn $long() { secured(super::$long $(::$long_version)?) })*
         }
     };
 }
@@ -44,9 +56,9 @@ fn two_brokers(version: KafkaVersion) -> troupe_cluster::ClusterBuilder {
 
 /// Returns the connect string of a new, empty chroot in a shared ZooKeeper.
 async fn chroot() -> String {
-    static SERVER: OnceLock<Cluster> = OnceLock::new();
+    static SERVERS: [OnceLock<Cluster>; 2] = [const { OnceLock::new() }; 2];
     static COUNT: AtomicUsize = AtomicUsize::new(0);
-    let connect = SERVER.get_or_init(own_zookeeper).zookeeper_connect();
+    let connect = SERVERS[usize::from(is_secured())].get_or_init(own_zookeeper).zookeeper_connect();
     let path = format!("/test-{}", COUNT.fetch_add(1, Ordering::Relaxed));
     let client = Client::open(&ZooKeeperAsync, &connect).await.client;
     client.create(&path, Vec::new(), NodeMode::Persistent).await.unwrap();

@@ -1,6 +1,7 @@
 //! A session actor or a bare ZooKeeper client, with its events.
 #![allow(dead_code, reason = "each test binary uses a part")]
 
+use std::cell::Cell;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use kafka_troupe_actors::zk_session::{
     ClientHolder, CreatePersistent, Describe, ReadChildren, ReadData, Register, SessionConfig, SessionEvent,
     SessionState, SessionStatus, Subscribe, WaitConnected, ZkError, ZkSession, ZooKeeperAsync,
 };
+use kafka_troupe_proto::config::SecurityConfig;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 use troupe_cluster::secure::{Keys, PASSWORD};
@@ -24,8 +26,37 @@ pub const OWNER: &str = "/consumers/g/owners/t/0";
 /// The session timeout of the tests: a heartbeat each half second.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
 
+thread_local! {
+    static USES_SASL: Cell<bool> = const { Cell::new(false) };
+    /// Turned off by a test whose proxy reads frames, or whose server has no TLS.
+    pub static USES_TLS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs a test with TLS and SASL in [`config`] and [`zookeepers`], and so on the second client.
+pub fn secured(test: fn()) {
+    let switch = |on| (USES_SASL.set(on), USES_TLS.set(on));
+    switch(true);
+    let outcome = std::panic::catch_unwind(test);
+    // with `--test-threads=1`, the next test runs on this thread
+    switch(false);
+    outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+}
+
+/// Whether the test runs in [`secured`].
+pub fn is_secured() -> bool {
+    USES_SASL.get()
+}
+
+/// Servers that accept [`config`].
+pub fn zookeepers(version: ZooKeeperVersion) -> ClusterBuilder {
+    if version == ZooKeeperVersion::V3_4_10 {
+        USES_TLS.set(false);
+    }
+    if is_secured() { secured_zookeepers(version) } else { Cluster::builder().zookeeper(version).brokers(0) }
+}
+
 pub fn own_zookeeper() -> Cluster {
-    Cluster::builder().brokers(0).start().expect("a ZooKeeper server")
+    zookeepers(ZooKeeperVersion::V3_8_4).start().expect("a ZooKeeper server")
 }
 
 /// Servers that offer SASL and, from 3.5, TLS with client certificates on their plain port.
@@ -46,15 +77,39 @@ pub fn secured_zookeepers(version: ZooKeeperVersion) -> ClusterBuilder {
     builder
         .zookeeper_property("serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory")
         .zookeeper_property("client.portUnification", "true")
+        .zookeeper_property(
+            "authProvider.x509",
+            "org.apache.zookeeper.server.auth.X509AuthenticationProvider",
+        )
         .zookeeper_property("ssl.keyStore.location", Keys::shared().path("server.p12"))
         .zookeeper_property("ssl.keyStore.password", PASSWORD)
         .zookeeper_property("ssl.trustStore.location", Keys::shared().path("ca.pem"))
 }
 
+/// The properties for TLS with this key store.
+pub fn tls(keystore: &str) -> String {
+    let (ca, keystore) = (Keys::shared().path("ca.pem"), Keys::shared().path(keystore));
+    format!(
+        "zookeeper.ssl.client.enable=true\nzookeeper.ssl.truststore.location={ca}\n\
+         zookeeper.ssl.keystore.location={keystore}\nzookeeper.ssl.keystore.password={PASSWORD}\n"
+    )
+}
+
+/// The property for a SASL login.
+pub fn sasl(password: &str) -> String {
+    let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
+    format!("zookeeper.sasl.jaas.config={module} required username=alice password=\"{password}\";\n")
+}
+
+/// The settings of a test's session, with TLS and SASL inside [`secured`].
 pub fn config(connect: &str) -> SessionConfig {
     let mut config = SessionConfig::new(connect.parse().expect("a connect string"));
     config.session_timeout = SESSION_TIMEOUT;
     config.connection_timeout = PATIENCE;
+    if is_secured() {
+        let tls = if USES_TLS.get() { tls("client.p12") } else { String::new() };
+        config.security = SecurityConfig::from_properties(&(tls + &sasl(PASSWORD))).unwrap().zookeeper;
+    }
     config
 }
 

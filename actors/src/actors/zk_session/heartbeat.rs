@@ -77,7 +77,7 @@ pub(super) async fn beat(live: Arc<Live>, opened: BootInstant, holder: Weak<Clie
         let patience = session_timeout.saturating_sub(sent.since(since));
         let verdict = ask(&live, patience).await;
         let Some(holder) = holder.upgrade() else { return };
-        // the relay runs on this thread, so no handshake begins between here and the extension of the lease
+        // connections are opened on this thread, so no handshake begins between here and the extension of the lease
         let (granted, negotiated) = (live.client.session_timeout(), holder.lease.shortened_at(live.session));
         if granted < session_timeout {
             if let Err(why) = check_granted(granted) {

@@ -87,10 +87,18 @@ impl TlsClient {
                     .to_owned()
             }
             NotValidYet | NotValidYetContext { .. } => "is not valid yet; check this host's clock".to_owned(),
-            NotValidForName | NotValidForNameContext { .. } => format!(
-                "does not match the host name: {error}; connect by one of its subject alternative names, or set \
-                 {prefix}endpoint.identification.algorithm to an empty value to skip this check"
-            ),
+            NotValidForName | NotValidForNameContext { .. } => {
+                let remedy = match prefix {
+                    // the check cannot be turned off for ZooKeeper
+                    "zookeeper.ssl." => " in zookeeper.connect".to_owned(),
+                    _ => format!(
+                        ", or set {prefix}endpoint.identification.algorithm to an empty value to skip this check"
+                    ),
+                };
+                format!(
+                    "does not match the host name: {error}; connect by one of its subject alternative names{remedy}"
+                )
+            }
             UnsupportedSignatureAlgorithmContext { .. } => {
                 format!("has an unsupported signature, such as SHA-1; reissue it, or add it to {store}")
             }

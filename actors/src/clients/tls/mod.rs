@@ -5,6 +5,8 @@
 //! usable configuration stays in use, because a renewal does not replace a key and its certificate at the same instant.
 
 mod explain;
+#[cfg(feature = "zookeeper-secure")]
+mod export;
 mod handshake;
 mod identity;
 mod jks;
@@ -27,6 +29,8 @@ use tokio_rustls::client::TlsStream;
 
 use crate::base::sync::lock;
 use identity::Identities;
+#[cfg(feature = "zookeeper-secure")]
+pub(crate) use provider::ensure_default_provider;
 use provider::{no_cipher_suite, provider};
 use store::Content;
 use verifier::Verifier;

@@ -19,6 +19,13 @@ pub(super) fn provider(settings: &TlsConfig) -> Result<CryptoProvider, String> {
     Ok(provider)
 }
 
+/// Makes aws-lc the process's default provider unless it has one. `zookeeper-client` uses the default, and rustls would
+/// make the same choice for it, but panics instead if the program also contains ring.
+#[cfg(feature = "zookeeper-secure")]
+pub(crate) fn ensure_default_provider() {
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+}
+
 pub(super) fn no_cipher_suite(prefix: &str) -> String {
     let suites = available().map(|provider| provider.cipher_suites).unwrap_or_default();
     let supported = suites.iter().map(iana_name).collect::<Vec<_>>().join(", ");
@@ -32,18 +39,15 @@ fn iana_name(suite: &SupportedCipherSuite) -> String {
 }
 
 fn available() -> Option<CryptoProvider> {
-    CryptoProvider::get_default().map(|installed| (**installed).clone()).or_else(built_in)
-}
-
-#[cfg(feature = "tls-ring")]
-#[allow(deprecated, reason = "ring lacks post-quantum key exchange, but runs on any processor")]
-fn built_in() -> Option<CryptoProvider> {
-    Some(rustls::crypto::ring::default_provider())
+    let chosen = CryptoProvider::get_default().map(|installed| (**installed).clone());
+    #[cfg(feature = "tls-ring")]
+    #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but runs on any processor")]
+    let chosen = chosen.or_else(|| Some(rustls::crypto::ring::default_provider()));
+    chosen.or_else(graviola)
 }
 
 /// Graviola, if the processor has the instructions without which it panics.
-#[cfg(not(feature = "tls-ring"))]
-fn built_in() -> Option<CryptoProvider> {
+fn graviola() -> Option<CryptoProvider> {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::is_x86_feature_detected as has;

@@ -172,7 +172,7 @@ impl ServerCertVerifier for Verifier {
 }
 
 /// Whether a trusted certificate may issue others. Version 1 cannot state that, so only self-issued ones count.
-fn is_authority(it: &X509Certificate<'_>) -> bool {
+pub(super) fn is_authority(it: &X509Certificate<'_>) -> bool {
     it.is_ca() || it.version() == X509Version::V1 && it.subject().as_raw() == it.issuer().as_raw()
 }
 

@@ -25,7 +25,8 @@ const MAX_BEATS: usize = 8;
 /// A data version that no node ever has.
 pub(super) const IMPOSSIBLE_VERSION: i32 = i32::MIN;
 
-/// Opens sessions with `zookeeper-async`.
+/// Opens sessions with `zookeeper-async`. Sessions with TLS or SASL use `zookeeper-client` instead, which needs the
+/// `zookeeper-secure` feature.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ZooKeeperAsync;
 

@@ -28,14 +28,31 @@ pub(super) async fn establish(
     if spec.security.tls.is_none() && spec.security.sasl.is_none() {
         return establish_with(spec, servers, events, Relayed::start).await;
     }
+    establish_secure(spec, servers, events).await
+}
+
+#[cfg(feature = "zookeeper-secure")]
+async fn establish_secure(
+    spec: ConnectSpec,
+    mut servers: Servers,
+    events: EventSink,
+) -> Result<Arc<dyn ZkClient>, ZkError> {
+    use super::direct::{Direct, Login};
+
+    let login = Login::new(&spec.security).await.map_err(ZkError::Config)?;
+    servers.transport = login.transport();
+    let start = |shared, servers, first| async move { Ok(Direct::start(shared, servers, first, login)) };
+    establish_with(spec, servers, events, start).await
+}
+
+#[cfg(not(feature = "zookeeper-secure"))]
+async fn establish_secure(spec: ConnectSpec, _: Servers, _: EventSink) -> Result<Arc<dyn ZkClient>, ZkError> {
     let setting = if spec.security.tls.is_some() {
         "zookeeper.ssl.client.enable"
     } else {
         "zookeeper.sasl.jaas.config"
     };
-    Err(ZkError::Config(format!(
-        "{setting} is not supported; use a plain ZooKeeper port and zookeeper.digest.*"
-    )))
+    Err(ZkError::Config(format!("{setting} needs the Cargo feature `zookeeper-secure`")))
 }
 
 async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(

@@ -1,8 +1,11 @@
-//! The ZooKeeper client: the traits in [`port`], and their implementation on `zookeeper-async`.
+//! The ZooKeeper client: the traits in [`port`], and their implementation on `zookeeper-async` (`relayed`) or, if the
+//! settings ask for TLS or SASL, on `zookeeper-client` (`direct`).
 
 mod client;
 mod client_thread;
 mod config;
+#[cfg(feature = "zookeeper-secure")]
+mod direct;
 mod error;
 mod establish;
 pub(crate) mod negotiation;

@@ -3,11 +3,11 @@
 //! A server applies its own bounds when it receives the connect request, and the session expires by the result whether
 //! or not the reply arrives. Three steps keep the lease shorter than the session:
 //!
-//! 1. The relay first opens a throw-away session, and lowers the timeout to the value that the server grants. This also
+//! 1. The client first opens a throw-away session, and lowers the timeout to the value that the server grants. This also
 //!    covers a request that a stalled server processes much later.
 //! 2. One address may stand for several servers. So before the request is sent, the lease is cut back to what the
 //!    shortest supported timeout allows. Only a heartbeat sent after that extends it again.
-//! 3. The timeout in the reply is applied before the library sees the reply.
+//! 3. The timeout in the reply is applied before any heartbeat on that connection is answered.
 //!
 //! The timeout of a session never rises: a new leader restores the value with which the session was created.
 use std::sync::{Arc, Mutex};

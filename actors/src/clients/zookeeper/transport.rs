@@ -4,23 +4,39 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::probe::{self, speaks};
+#[cfg(feature = "zookeeper-secure")]
+use crate::clients::tls::TlsClient;
 
 /// How probes reach the servers.
 pub(super) enum Transport {
     Plain,
+    #[cfg(feature = "zookeeper-secure")]
+    Tls(TlsClient),
 }
 
 impl Transport {
     /// Returns the session timeout that a server grants. `InvalidData` means that a retry will not help.
+    #[cfg_attr(
+        not(feature = "zookeeper-secure"),
+        expect(unused_variables, reason = "only TLS needs the host")
+    )]
     pub(super) async fn probe(
         &self,
-        _host: &str,
+        host: &str,
         address: SocketAddr,
         wanted: Duration,
     ) -> io::Result<Duration> {
         let socket = probe::dial(address).await?;
         match self {
             Self::Plain => probe::granted_timeout(socket, wanted).await,
+            #[cfg(feature = "zookeeper-secure")]
+            Self::Tls(tls) => {
+                let probe = async { probe::granted_timeout(tls.connect(host, socket).await?, wanted).await };
+                Box::pin(probe).await.map_err(|error| match tls.explain(&error) {
+                    Some(why) => io::Error::new(io::ErrorKind::InvalidData, why),
+                    None => error,
+                })
+            }
         }
     }
 

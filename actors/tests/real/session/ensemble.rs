@@ -12,7 +12,7 @@ on_versions!(the_lease_ends_behind_a_cut_off_follower: V3_8_4; V3_4_10);
 on_versions!(a_heartbeat_after_a_pause_does_not_grant_a_full_lease: V3_8_4; V3_4_10);
 
 fn three(version: ZooKeeperVersion) -> Cluster {
-    Cluster::builder().zookeeper(version).zookeepers(3).brokers(0).start().expect("three servers")
+    zookeepers(version).zookeepers(3).start().expect("three servers")
 }
 
 async fn the_lease_ends_behind_a_cut_off_follower(version: ZooKeeperVersion) {
@@ -38,7 +38,8 @@ async fn the_lease_ends_behind_a_cut_off_follower(version: ZooKeeperVersion) {
     until_async("the lease lives", async || session.lease.is_live()).await;
     assert_eq!(session.status().await.session, Some(epoch));
     assert_eq!(session.ask(register(IDS)).await, Ok(registered));
-    assert!(session.events.try_recv().is_err(), "no event");
+    // the client for TLS and SASL replaces a silent connection before the lease ends
+    assert!(is_secured() || session.events.try_recv().is_err(), "no event");
 }
 
 /// A leader learns of a follower's live sessions only from ping replies, not from their writes.
@@ -92,6 +93,10 @@ async fn connected_to(ensemble: &Ensemble, leader: bool, timeout: Duration) -> (
 async fn fails_over(on_leader: bool, timeout: Duration, fault: fn(&Ensemble, usize)) {
     let cluster = three(ZooKeeperVersion::V3_8_4);
     let ensemble = cluster.ensemble();
+    // a JVM's first TLS and SASL handshakes can use up the second that the lease has left for a failover
+    for server in ensemble.servers() {
+        reader(&server.connect()).await.close().await.unwrap();
+    }
     let (session, registered) = connected_to(ensemble, on_leader, timeout).await;
     let server = (0..3).find(|index| has(&ensemble.servers()[*index], registered.id)).unwrap();
     fault(ensemble, server);
@@ -141,4 +146,13 @@ async fn sessions_and_watches_survive_the_death_of_the_leader() {
     watcher.until(&children_changed("/watched")).await;
     assert_eq!(watcher.status().await.session, Some(epoch));
     assert_eq!(watcher.ask(register(IDS)).await, Ok(registered), "our node outlived it");
+}
+
+also_secured! {
+    the_lease_ends_behind_a_cut_off_follower::V3_8_4;
+    a_heartbeat_after_a_pause_does_not_grant_a_full_lease::V3_8_4
+    a_session_fails_over_from_a_cut_off_follower
+    a_session_fails_over_from_a_frozen_follower
+    a_session_fails_over_from_a_frozen_leader
+    sessions_and_watches_survive_the_death_of_the_leader
 }

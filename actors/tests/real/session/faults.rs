@@ -1,7 +1,7 @@
 //! The session actor against a real ZooKeeper that stops, restarts, expires and refuses.
 
 use kafka_troupe_actors::zk_session::port::ZkEvent;
-use kafka_troupe_actors::zk_session::{Claim, ReadChildren, SessionConfig, SessionState};
+use kafka_troupe_actors::zk_session::{Claim, ReadChildren, SessionState};
 
 use super::*;
 
@@ -246,8 +246,8 @@ async fn a_session_timeout_below_the_minimum_is_rejected() {
 #[actix::test]
 async fn a_shorter_timeout_granted_by_the_server_applies() {
     let bounds = (Duration::from_secs(2), Duration::from_secs(5));
-    let server = Cluster::builder().brokers(0).session_timeouts(bounds.0, bounds.1).start().unwrap();
-    let mut config = SessionConfig::new(server.zookeeper_connect().parse().unwrap());
+    let server = zookeepers(ZooKeeperVersion::V3_8_4).session_timeouts(bounds.0, bounds.1).start().unwrap();
+    let mut config = config(&server.zookeeper_connect());
     config.session_timeout = PATIENCE;
     let session = Session::start(config).await;
     session.ask(WaitConnected).await.unwrap();
@@ -263,4 +263,18 @@ async fn a_dropped_session_ends() {
     until_async("the lease closes", async || !lease.is_live()).await;
     let answer = timeout(PATIENCE, stash.last().exists("/", false)).await.unwrap();
     assert!(matches!(answer, Err(ZkError::SessionExpired(_))), "{answer:?}");
+}
+
+also_secured! {
+    the_lease_lapses_during_a_short_outage_but_the_session_survives
+    the_session_expires_when_the_server_is_silent_for_its_timeout
+    a_process_frozen_beyond_its_timeout_gets_a_new_session
+    an_expired_client_reports_it_and_never_switches_sessions
+    shutdown_removes_our_nodes_at_once;
+    a_change_during_a_zookeeper_restart_is_reported
+    a_new_session_starts_after_the_server_loses_its_data
+    a_missing_chroot_is_reported_and_not_created
+    an_unreachable_ensemble_is_reported_within_the_connection_timeout
+    a_shorter_timeout_granted_by_the_server_applies
+    a_dropped_session_ends
 }

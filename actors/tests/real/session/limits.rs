@@ -14,7 +14,7 @@ const SHORT: Duration = Duration::from_millis(SHORT_MS as u64);
 const THROTTLED: i32 = -127;
 
 fn server() -> Cluster {
-    let builder = Cluster::builder().zookeeper(ZooKeeperVersion::V3_8_4).brokers(0);
+    let builder = zookeepers(ZooKeeperVersion::V3_8_4);
     builder.session_timeouts(Duration::from_secs(1), LONG).start().expect("a ZooKeeper server")
 }
 
@@ -36,6 +36,7 @@ struct Balancer {
 
 impl Balancer {
     async fn start(server: &Cluster) -> (Arc<Self>, String) {
+        USES_TLS.set(false);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let started = (Arc::new(Self::default()), listener.local_addr().unwrap().to_string());
         let (this, target) = (started.0.clone(), server.zookeeper_connect());
@@ -167,4 +168,12 @@ async fn a_hard_quota_fails_one_operation_and_the_connection_limit_is_named() {
     config.connection_timeout = Duration::from_secs(2);
     let refused = Session::start(config).await.ask(WaitConnected).await.unwrap_err().to_string();
     assert!(refused.contains("maxClientCnxns"), "{refused}");
+}
+
+also_secured! {
+    the_lease_follows_the_timeout_in_a_connect_reply
+    the_lease_ends_in_time_when_the_reply_with_a_shorter_timeout_is_lost;
+    the_lease_follows_a_server_that_restarts_with_a_lower_maximum_timeout
+    a_throttled_heartbeat_neither_extends_the_lease_nor_ends_the_session
+    a_hard_quota_fails_one_operation_and_the_connection_limit_is_named
 }

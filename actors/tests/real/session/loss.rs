@@ -11,6 +11,7 @@ use super::*;
 
 /// Returns a proxy, and a connect string that reaches the same chroot through it.
 fn proxy_to(connect: &str) -> (Proxy, String) {
+    USES_TLS.set(false);
     let (server, chroot) = connect.split_once('/').unwrap();
     let proxy = Proxy::start(server).unwrap();
     let proxied = format!("{}/{chroot}", proxy.address());
@@ -180,4 +181,13 @@ async fn a_connection_closed_during_the_handshake_is_retried() {
     proxy.lose_reply(1);
     let (session, _) = Session::connected(&proxied).await;
     session.ask(register(IDS)).await.unwrap();
+}
+
+also_secured! {
+    register_claim_and_delete_survive_a_lost_reply;
+    the_session_survives_a_connection_reset
+    a_silent_connection_to_the_only_address_is_replaced
+    many_operations_at_once_delay_no_heartbeat
+    one_server_that_works_is_enough
+    a_connection_closed_during_the_handshake_is_retried
 }

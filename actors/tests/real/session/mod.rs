@@ -4,6 +4,8 @@ mod faults;
 mod limits;
 mod loss;
 mod security;
+#[cfg(feature = "zookeeper-secure")]
+mod tls;
 
 use kafka_troupe_actors::zk_session::{Claim, SetData, Unwatch};
 
@@ -125,7 +127,7 @@ async fn the_heartbeat_changes_no_version_and_fires_no_watch() {
 #[actix::test]
 async fn sessions_claims_and_watches_work_on_zookeeper_3_4() {
     let version = ZooKeeperVersion::V3_4_10;
-    let server = Cluster::builder().brokers(0).zookeeper(version).start().unwrap();
+    let server = zookeepers(version).start().unwrap();
     let (mut session, epoch) = Session::connected(&server.zookeeper_connect()).await;
     let registered = session.ask(register(IDS)).await.unwrap();
     let claim = CreateEphemeral { session: epoch, path: OWNER.to_owned(), data: vec![] };
@@ -142,4 +144,10 @@ async fn sessions_claims_and_watches_work_on_zookeeper_3_4() {
         session.ask(children("/consumers/g/ids")).await == Ok(vec!["a".to_owned()])
     })
     .await;
+}
+
+also_secured! {
+    watches_report_every_change_until_removed;
+    the_heartbeat_changes_no_version_and_fires_no_watch
+    sessions_claims_and_watches_work_on_zookeeper_3_4
 }

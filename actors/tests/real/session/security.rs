@@ -11,7 +11,7 @@ pub fn digest(password: &str) -> String {
     format!("zookeeper.digest.username=alice\nzookeeper.digest.password={password}\nzookeeper.set.acl=true\n")
 }
 
-fn settings(file: &str) -> ZooKeeperSecurity {
+pub fn settings(file: &str) -> ZooKeeperSecurity {
     SecurityConfig::from_properties(file).unwrap().zookeeper
 }
 
@@ -186,5 +186,6 @@ async fn a_server_that_demands_tls_or_sasl_fails_the_start() {
     assert_refused(&plain, "", "requires authentication; set zookeeper.sasl.jaas.config").await;
     assert_refused(&plain, &digest(PASSWORD), "rejected digest authentication").await;
     assert_refused(&format!("localhost:{port}"), "", "requires TLS; set zookeeper.ssl.client.enable").await;
-    assert_refused(&plain, "zookeeper.ssl.client.enable=true", "is not supported").await;
+    #[cfg(not(feature = "zookeeper-secure"))]
+    assert_refused(&plain, "zookeeper.ssl.client.enable=true", "feature `zookeeper-secure`").await;
 }

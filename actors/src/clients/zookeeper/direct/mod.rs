@@ -1,0 +1,210 @@
+//! Implements [`Library`] with `zookeeper-client` 0.11, for TLS and SASL. This library connects to the servers directly,
+//! so certificates and SASL never involve a local port.
+//!
+//! | the library | workaround |
+//! |---|---|
+//! | reconnects without reporting the new session timeout | each instance serves one [`Connection`]; we choose the next server and resume the session there |
+//! | resumes a session without its last transaction, so a lagging server accepts it | a request through the leader precedes all others |
+//! | presumes expiry after a long pause, although a restarted server may still have the session | only a server's refusal to resume the session counts as expiry |
+//! | continues anonymously if the server has no SASL configuration | that request fails without an identity |
+//! | reports every TLS failure as "no available hosts" | the probe uses our own TLS client, which names the cause |
+//! | keeps one watcher per read, and panics in a watcher that outlives it | the [`Connection`] owns and deduplicates them |
+//! | creates nodes with a request that ZooKeeper 3.4 lacks | we declare the server to be 3.4 |
+
+mod connection;
+mod login;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until, timeout};
+use zookeeper_async::{ZkError as Code, ZkResult};
+use zookeeper_client::{Acls, CreateMode, Error, SessionState};
+
+use super::client::{Library, Writers};
+use super::client_thread::Shared;
+use super::negotiation::check_granted;
+use super::port::{NodeMode, Stat};
+use super::servers::{LONGEST_PROBE, Probed, Servers};
+use crate::base::sync::lock;
+use connection::{Connection, Handle, Watched};
+use login::Failure;
+pub(super) use login::Login;
+
+/// The minimum interval between connections.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How often the first login may fail without a stated reason, each time after a successful probe.
+const FIRST_ATTEMPTS: usize = 5;
+
+/// A session of `zookeeper-client`.
+pub(super) struct Direct {
+    shared: Arc<Shared>,
+    /// The current connection, once it has logged in.
+    current: Mutex<Option<Handle>>,
+    /// Whether there was more than one server at the last search.
+    has_several: AtomicBool,
+    leave: Notify,
+    /// The state in which the last connection ended.
+    ended: watch::Sender<SessionState>,
+}
+
+impl Direct {
+    /// Starts to connect on the current runtime. The first connection goes to `first`.
+    pub(super) fn start(shared: Arc<Shared>, servers: Servers, first: Probed, login: Login) -> Arc<Self> {
+        let this = Arc::new(Self {
+            shared,
+            current: Mutex::default(),
+            has_several: AtomicBool::default(),
+            leave: Notify::new(),
+            ended: watch::Sender::new(SessionState::Disconnected),
+        });
+        tokio::spawn(this.clone().stay_connected(servers, first, login));
+        this
+    }
+
+    async fn stay_connected(self: Arc<Self>, mut servers: Servers, mut server: Probed, mut login: Login) {
+        let (shared, mut failures) = (&self.shared, 0);
+        loop {
+            let (mut begun, address) = (Instant::now(), server.address);
+            self.has_several.store(servers.are_several(), Ordering::Relaxed);
+            let (host, limit) = (servers.host(address), LONGEST_PROBE.max(shared.negotiation.timeout() / 3));
+            match timeout(limit, login.connect(shared, &host, server)).await {
+                Ok(Ok((handle, connection))) => match self.serve(handle, connection).await {
+                    SessionState::Closed => return,
+                    _ => shared.set_connected(false),
+                },
+                Ok(Err(Failure::Expired)) => return shared.expired(),
+                Ok(Err(Failure::Rejected(why))) => return shared.fail(format!("{address}: {why}")),
+                Ok(Err(Failure::Disconnected)) if !login.has_session() => failures += 1,
+                Ok(Err(Failure::Disconnected)) | Err(_) => {}
+            }
+            if failures == FIRST_ATTEMPTS {
+                return shared.fail(format!("{address}: {}", login.likely_causes()));
+            }
+            server = loop {
+                sleep_until(begun + PAUSE).await;
+                begun = Instant::now();
+                match servers.find(shared.negotiation.timeout(), LONGEST_PROBE).await {
+                    Ok(found) if check_granted(found.granted).is_ok() => break found,
+                    _ => {}
+                }
+            };
+        }
+    }
+
+    /// Offers a connection to requests until it ends or the session leaves its server.
+    async fn serve(&self, handle: Handle, mut connection: Connection) -> SessionState {
+        let leave = self.leave.notified();
+        *lock(&self.current) = Some(handle);
+        self.shared.set_connected(true);
+        let state = tokio::select! {
+            state = connection.run(&self.shared) => state,
+            () = leave => SessionState::Disconnected,
+        };
+        *lock(&self.current) = None;
+        self.ended.send_replace(state);
+        state
+    }
+
+    fn current(&self) -> ZkResult<Handle> {
+        lock(&self.current).clone().ok_or(Code::ConnectionLoss)
+    }
+}
+
+impl Library for Direct {
+    async fn children(&self, path: &str, watch: bool) -> ZkResult<Vec<String>> {
+        let handle = self.current()?;
+        if !watch {
+            return handle.client.list_children(path).await.map_err(code);
+        }
+        let (names, watcher) = handle.client.list_and_watch_children(path).await.map_err(code)?;
+        handle.watch(Watched::Children(path.to_owned()), watcher);
+        Ok(names)
+    }
+
+    async fn data(&self, path: &str, watch: bool) -> ZkResult<(Vec<u8>, Stat)> {
+        let handle = self.current()?;
+        if !watch {
+            return handle.client.get_data(path).await.map(|(data, found)| (data, stat(found))).map_err(code);
+        }
+        let (data, found, watcher) = handle.client.get_and_watch_data(path).await.map_err(code)?;
+        handle.watch(Watched::Node(path.to_owned()), watcher);
+        Ok((data, stat(found)))
+    }
+
+    async fn exists(&self, path: &str, watch: bool) -> ZkResult<Option<Stat>> {
+        let handle = self.current()?;
+        if !watch {
+            return Ok(handle.client.check_stat(path).await.map_err(code)?.map(stat));
+        }
+        let (found, watcher) = handle.client.check_and_watch_stat(path).await.map_err(code)?;
+        handle.watch(Watched::Node(path.to_owned()), watcher);
+        Ok(found.map(stat))
+    }
+
+    async fn create(&self, path: &str, data: Vec<u8>, mode: NodeMode, writers: Writers) -> ZkResult<()> {
+        let mode = match mode {
+            NodeMode::Persistent => CreateMode::Persistent,
+            NodeMode::Ephemeral => CreateMode::Ephemeral,
+        };
+        let acl = match writers {
+            Writers::Anyone => Acls::anyone_all().to_vec(),
+            Writers::Creator => [&*Acls::creator_all(), &*Acls::anyone_read()].concat(),
+        };
+        self.current()?
+            .client
+            .create(path, &data, &mode.with_acls(Acls::new(&acl)))
+            .await
+            .map(drop)
+            .map_err(code)
+    }
+
+    async fn set_data(&self, path: &str, data: Vec<u8>, version: Option<i32>) -> ZkResult<Stat> {
+        self.current()?.client.set_data(path, &data, version).await.map(stat).map_err(code)
+    }
+
+    async fn delete(&self, path: &str, version: Option<i32>) -> ZkResult<()> {
+        self.current()?.client.delete(path, version).await.map_err(code)
+    }
+
+    async fn close(&self) -> ZkResult<()> {
+        self.shared.authenticated().await;
+        let mut ended = self.ended.subscribe();
+        // the library closes the session when its last handle is dropped
+        lock(&self.current).take().ok_or(Code::ConnectionLoss)?;
+        let _ = ended.changed().await;
+        if *ended.borrow() == SessionState::Closed { Ok(()) } else { Err(Code::ConnectionLoss) }
+    }
+
+    fn leave_server(&self, or_connect_again: bool) {
+        if or_connect_again || self.has_several.load(Ordering::Relaxed) {
+            self.leave.notify_waiters();
+        }
+    }
+}
+
+fn code(error: Error) -> Code {
+    match error {
+        Error::NoNode => Code::NoNode,
+        Error::NodeExists => Code::NodeExists,
+        Error::BadVersion => Code::BadVersion,
+        Error::NoAuth => Code::NoAuth,
+        Error::NotEmpty => Code::NotEmpty,
+        Error::InvalidAcl => Code::InvalidACL,
+        Error::BadArguments(_) => Code::BadArguments,
+        Error::NoChildrenForEphemerals => Code::NoChildrenForEphemerals,
+        Error::MarshallingError | Error::UnmarshalError { .. } => Code::MarshallingError,
+        Error::Throttled | Error::QuotaExceeded | Error::Unimplemented => Code::Unimplemented,
+        Error::UnexpectedErrorCode(code) => Code::from(code),
+        // pending requests fail with whatever error ended their connection, including a presumed expiry
+        _ => Code::ConnectionLoss,
+    }
+}
+
+fn stat(stat: zookeeper_client::Stat) -> Stat {
+    let zookeeper_client::Stat { czxid, mzxid, version, ephemeral_owner, ctime, mtime, num_children, .. } =
+        stat;
+    Stat { czxid, mzxid, version, ephemeral_owner, ctime, mtime, num_children }
+}
