@@ -7,9 +7,10 @@ step() {
   "$@"
 }
 
-# need PROGRAM PACKAGE...: installs Debian packages if the program is missing.
+# need PROGRAM PACKAGE...: installs Debian packages if the program is missing. PROGRAM may be a path pattern.
 need() {
   command -v "$1" >/dev/null && return
+  [[ $1 == /* ]] && compgen -G "$1" >/dev/null && return
   if [ "$(id -u)" != 0 ]; then
     echo "$1 is missing: install ${*:2}" >&2
     exit 1
