@@ -23,6 +23,8 @@ mod golden;
 mod in_flight;
 mod machine;
 #[doc(hidden)]
+pub mod membership;
+#[doc(hidden)]
 pub mod moving;
 pub mod offsets_copy;
 pub mod peers;

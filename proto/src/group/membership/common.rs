@@ -1,0 +1,194 @@
+//! The state that both protocols share: the session with its grant and lease, and the timing of requests.
+
+use std::sync::Arc;
+
+use super::lease::{Proof, Proofs, Timeouts};
+use super::{Capabilities, Effect, Lane, Partitions, Request, Settings, Topics};
+use crate::group::Grant;
+
+/// The default `session.timeout.ms`.
+const SESSION_TIMEOUT: u64 = 45_000;
+/// The default with JoinGroup 0, because Kafka 0.9 accepts no more unless it is configured to.
+const OLD_SESSION_TIMEOUT: u64 = 30_000;
+/// The bounds of the backoff after a failed request.
+const BACKOFF: (u64, u64) = (20, 1000);
+/// The first interval between the extra heartbeats that follow a change.
+const QUICK_HEARTBEAT: u64 = 100;
+/// The longest time for which transient failures go unreported.
+const REPORT_AFTER: u64 = 10_000;
+
+/// A delay that grows with the time already waited, so that polling adds at most a quarter to any wait.
+pub(super) fn delay(waited: u64, (least, most): (u64, u64)) -> u64 {
+    (waited / 4).max(least).min(most)
+}
+
+/// One unbroken membership.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Session {
+    pub proofs: Proofs,
+    pub lease: u64,
+    pub grant: Option<Grant>,
+    /// Whether the member holds nothing outside the grant.
+    pub is_revoked: bool,
+}
+
+/// Consecutive failures on one lane.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Trouble {
+    since: u64,
+    retry_at: u64,
+    pub reported: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct LaneState {
+    pub in_flight: bool,
+    /// When the last request was sent.
+    pub sent: u64,
+    pub trouble: Option<Trouble>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Common {
+    pub settings: Arc<Settings>,
+    /// Empty while a classic member has none.
+    pub member_id: Arc<str>,
+    pub topics: Topics,
+    /// Read before each session, because brokers get upgraded.
+    pub broker: Option<Capabilities>,
+    pub session: Option<Session>,
+    pub lanes: [LaneState; 2],
+    pub waived: Vec<Proof>,
+    /// The number of the last grant. It keeps growing across sessions.
+    grants: u64,
+    /// The time of the current step.
+    pub now: u64,
+    /// The effects of the current step.
+    pub out: Vec<Effect>,
+    /// The earliest time that the current step has found not to be due yet.
+    pub wake_at: Option<u64>,
+}
+
+impl Common {
+    pub fn new(settings: Settings, member_id: Arc<str>) -> Self {
+        Self {
+            waived: if settings.needs_commits { Vec::new() } else { vec![Proof::Write] },
+            settings: Arc::new(settings),
+            member_id,
+            topics: Topics::new(),
+            broker: None,
+            session: None,
+            lanes: Default::default(),
+            grants: 0,
+            now: 0,
+            out: Vec::new(),
+            wake_at: None,
+        }
+    }
+
+    pub fn timeouts(&self) -> Timeouts {
+        let broker = self.broker.unwrap_or_default();
+        let session = broker.session_timeout.or(self.settings.session_timeout);
+        if broker.join_version == Some(0) {
+            // this version has no rebalance timeout, and the broker uses the session timeout for it
+            let session = session.unwrap_or(OLD_SESSION_TIMEOUT);
+            return Timeouts { session, rebalance: session };
+        }
+        let session = session.unwrap_or(SESSION_TIMEOUT);
+        Timeouts { session, rebalance: session.max(self.settings.max_poll_interval) }
+    }
+
+    pub fn lane(&mut self, lane: Lane) -> &mut LaneState {
+        &mut self.lanes[lane as usize]
+    }
+
+    /// Whether `time` has come. If it has not, the machine asks for a tick at that time.
+    pub fn is_due(&mut self, time: u64) -> bool {
+        if time > self.now {
+            self.wake_at = Some(self.wake_at.map_or(time, |at| at.min(time)));
+        }
+        time <= self.now
+    }
+
+    /// Whether a request that is planned for `time` can be sent now. After a failure the backoff replaces `time`.
+    pub fn may_send(&mut self, lane: Lane, time: u64) -> bool {
+        let lane = self.lane(lane);
+        let time = lane.trouble.as_ref().map_or(time, |it| it.retry_at);
+        !lane.in_flight && self.is_due(time)
+    }
+
+    /// Sends a request that the coordinator answers without waiting for other members.
+    pub fn send(&mut self, lane: Lane, request: Request) {
+        self.send_within(self.timeouts().session / 3, lane, request);
+    }
+
+    pub fn send_within(&mut self, timeout: u64, lane: Lane, request: Request) {
+        let state = &mut self.lanes[lane as usize];
+        (state.in_flight, state.sent) = (true, self.now);
+        self.out.push(Effect::Send { lane, request, timeout });
+    }
+
+    pub fn cancel(&mut self) {
+        self.lanes.iter_mut().for_each(|lane| lane.in_flight = false);
+        self.out.push(Effect::Cancel);
+    }
+
+    pub fn succeeded(&mut self, lane: Lane) {
+        self.lane(lane).trouble = None;
+    }
+
+    pub fn back_off(&mut self, lane: Lane, why: String, is_urgent: bool) {
+        let (now, session) = (self.now, self.timeouts().session);
+        let trouble =
+            self.lane(lane).trouble.get_or_insert(Trouble { since: now, retry_at: now, reported: None });
+        let waited = now - trouble.since;
+        trouble.retry_at = now + delay(waited, BACKOFF).min(session / 6);
+        if is_urgent || waited >= REPORT_AFTER.min(session / 3) {
+            trouble.reported = Some(why);
+        }
+    }
+
+    /// The time of the heartbeat after one sent at `last`. A change at `changed` is usually followed by another, of
+    /// which only a heartbeat can notify the member, so the intervals after it start short.
+    pub fn next_heartbeat(&self, last: u64, interval: u64, changed: Option<u64>) -> u64 {
+        let interval = interval.min(self.timeouts().session / 3).max(1);
+        last + changed.map_or(interval, |at| delay(last.saturating_sub(at), (QUICK_HEARTBEAT, interval)))
+    }
+
+    /// Records that `coordinator` accepted the last request of `lane` from this member. The first begins a session.
+    pub fn prove(&mut self, lane: Lane, coordinator: &Arc<str>, is_quiet: bool) {
+        let sent = self.lane(lane).sent;
+        self.succeeded(lane);
+        let session = self.session.get_or_insert_with(|| {
+            self.out.push(Effect::Joined);
+            let proofs = Proofs::new(Arc::clone(coordinator), sent, self.waived.clone());
+            Session { proofs, lease: 0, grant: None, is_revoked: true }
+        });
+        session.proofs.heartbeat(coordinator, sent, is_quiet);
+    }
+
+    pub fn identify(&mut self, generation: i32) {
+        let (member_id, session_timeout) = (Arc::clone(&self.member_id), self.timeouts().session);
+        self.out.push(Effect::Identified { member_id, generation, session_timeout });
+    }
+
+    pub fn grant(&mut self, partitions: Partitions) {
+        let Some(session) = &mut self.session else { return };
+        self.grants += 1;
+        let grant = Grant { number: self.grants, partitions };
+        (session.grant, session.is_revoked) = (Some(grant.clone()), false);
+        self.out.push(Effect::Granted(grant));
+    }
+
+    pub fn granted(&self) -> Option<&Partitions> {
+        Some(&self.session.as_ref()?.grant.as_ref()?.partitions)
+    }
+
+    pub fn is_revoked(&self) -> bool {
+        self.session.as_ref().is_none_or(|it| it.is_revoked)
+    }
+
+    pub fn may_hold_partitions(&self) -> bool {
+        !self.is_revoked() || self.granted().is_some_and(|it| !it.is_empty())
+    }
+}

@@ -1,0 +1,367 @@
+//! Membership of a group that brokers coordinate: [`MembershipMachine::step`] takes an [`Input`] and returns
+//! [`Effect`]s.
+//!
+//! The machine decides which partitions the member may hold (a grant) and until when (the lease). The rebalance
+//! [`Machine`](super::Machine) stops and starts them. `classic` and `consumer` implement the two protocols; this file
+//! begins and ends sessions, and applies the table in `errors`.
+//!
+//! Each step first checks whether the session has expired, so a response that waited while the process was stopped
+//! cannot revive it. It then applies the input and sends whatever is due.
+#![allow(missing_docs, reason = "internal to Troupe's crates; most fields are those of Kafka's messages")]
+
+mod classic;
+mod common;
+mod consumer;
+mod errors;
+mod lease;
+mod messages;
+
+use std::mem;
+use std::sync::Arc;
+
+use classic::Classic;
+use common::Common;
+use consumer::Consumer;
+use errors::{Reaction, reaction};
+pub use lease::Proof;
+pub use messages::*;
+
+use super::Grant;
+use crate::config::GroupProtocol;
+use crate::kafka::error_code::ErrorCode;
+
+/// How long a member tries to leave. If it fails, the coordinator evicts it after the session timeout.
+const LEAVE_TIMEOUT: u64 = 2000;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Protocol {
+    Classic(Classic),
+    Consumer(Consumer),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Mode {
+    Idle,
+    Active,
+    Leaving { request: Request, deadline: u64, then_join: bool },
+    Refused(String),
+}
+
+/// One member's side of the classic or the KIP-848 group protocol.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct MembershipMachine {
+    common: Common,
+    protocol: Protocol,
+    mode: Mode,
+    /// The last reported failure.
+    failing: Option<String>,
+}
+
+impl MembershipMachine {
+    /// Creates an idle machine. Under KIP-848, `member_id` must be unique; a classic member passes an empty one. After
+    /// a restart, both pass their previous id, so that the group does not wait for it to expire.
+    pub fn new(settings: Settings, member_id: Arc<str>) -> Self {
+        let protocol = match settings.protocol {
+            GroupProtocol::Classic => Protocol::Classic(Classic::default()),
+            GroupProtocol::Consumer => Protocol::Consumer(Consumer::default()),
+        };
+        Self { common: Common::new(settings, member_id), protocol, mode: Mode::Idle, failing: None }
+    }
+
+    /// When the machine needs its next [`Input::Tick`].
+    pub fn wake_at(&self) -> Option<u64> {
+        self.common.wake_at
+    }
+
+    pub fn member_id(&self) -> &Arc<str> {
+        &self.common.member_id
+    }
+
+    /// The latest grant of the current session.
+    pub fn grant(&self) -> Option<&Grant> {
+        self.common.session.as_ref()?.grant.as_ref()
+    }
+
+    /// Whether the member is in the group or trying to join it.
+    pub fn is_active(&self) -> bool {
+        self.mode == Mode::Active
+    }
+
+    /// Whether the member has its whole assignment, holds nothing else, and knows of no rebalance.
+    pub fn is_stable(&self) -> bool {
+        let is_stable = match &self.protocol {
+            Protocol::Classic(classic) => classic.is_stable(),
+            Protocol::Consumer(consumer) => consumer.is_stable(),
+        };
+        is_stable && self.common.session.as_ref().is_some_and(|it| it.is_revoked)
+    }
+
+    pub fn is_leader(&self) -> bool {
+        matches!(&self.protocol, Protocol::Classic(classic) if classic.is_leader)
+    }
+
+    /// The assignor that a classic group selected, or `group.remote.assignor`.
+    pub fn assignor(&self) -> Option<&str> {
+        match &self.protocol {
+            Protocol::Classic(classic) => Some(classic.assignor?.protocol_name()),
+            Protocol::Consumer(_) => self.common.settings.remote_assignor.as_deref(),
+        }
+    }
+
+    pub fn failing(&self) -> Option<&str> {
+        self.failing.as_deref()
+    }
+
+    pub fn refusal(&self) -> Option<&str> {
+        if let Mode::Refused(why) = &self.mode { Some(why) } else { None }
+    }
+
+    /// Applies an input and returns the effects to perform. `now` must count the time of a suspended process too.
+    pub fn step(&mut self, now: u64, input: Input) -> Vec<Effect> {
+        self.common.now = self.common.now.max(now);
+        self.expire();
+        self.apply(input);
+        self.common.wake_at = None;
+        self.expire();
+        self.advance();
+        self.report();
+        mem::take(&mut self.common.out)
+    }
+
+    fn apply(&mut self, input: Input) {
+        // the expiry in this step may have cancelled the request
+        if let Input::Answered { lane, .. } | Input::Failed { lane, .. } = input
+            && !mem::take(&mut self.common.lane(lane).in_flight)
+        {
+            return;
+        }
+        match input {
+            Input::Subscribe(topics) => {
+                self.common.topics = topics;
+                match &mut self.mode {
+                    Mode::Idle => self.mode = Mode::Active,
+                    Mode::Leaving { then_join, .. } => *then_join = true,
+                    Mode::Active | Mode::Refused(_) => {}
+                }
+            }
+            Input::Revoked(number) => {
+                if let Some(session) = &mut self.common.session {
+                    session.is_revoked |= session.grant.as_ref().is_some_and(|it| it.number == number);
+                }
+            }
+            Input::Holding(partitions) => {
+                if let Protocol::Classic(classic) = &mut self.protocol {
+                    classic.holding = Some(partitions);
+                }
+            }
+            Input::Answered { lane, coordinator, response } => self.answered(lane, &coordinator, response),
+            Input::Failed { lane, why, is_urgent } => {
+                self.common.out.push(Effect::FindCoordinator);
+                self.retry(lane, why, is_urgent);
+            }
+            Input::Committed { coordinator, generation, sent, error } => {
+                self.committed(coordinator, generation, sent, error);
+            }
+            Input::Tick => {}
+            Input::Leave => self.leave(),
+        }
+    }
+
+    fn answered(&mut self, lane: Lane, coordinator: &Arc<str>, response: Response) {
+        match (response, &mut self.protocol) {
+            (Response::Error { code, message }, protocol) => {
+                if let (Protocol::Classic(classic), Mode::Active) = (protocol, &self.mode)
+                    && classic.absorbs(&mut self.common, lane, coordinator, code)
+                {
+                    return;
+                }
+                self.react(lane, code, message.as_deref());
+            }
+            _ if self.mode != Mode::Active => self.left(),
+            (Response::Capabilities(broker), _) => self.capabilities_read(coordinator, broker),
+            (response, Protocol::Classic(classic)) => {
+                classic.answered(&mut self.common, coordinator, response)
+            }
+            (response, Protocol::Consumer(consumer)) => {
+                consumer.answered(&mut self.common, coordinator, response)
+            }
+        }
+    }
+
+    fn capabilities_read(&mut self, coordinator: &str, mut broker: Capabilities) {
+        if let Some(why) = self.common.settings.unsupported(broker) {
+            return self.refuse(format!("the group coordinator {coordinator} is too old: {why}"));
+        }
+        let known = self.common.broker.and_then(|it| it.session_timeout);
+        // earlier heartbeats have started the old timeout, so a session never adopts a longer one
+        broker.session_timeout = known.into_iter().chain(broker.session_timeout).min();
+        self.common.broker = Some(broker);
+        self.common.succeeded(Lane::Main);
+        if let (Protocol::Consumer(consumer), Some(_)) = (&self.protocol, &self.common.session)
+            && broker.session_timeout != known
+        {
+            self.common.identify(consumer.epoch);
+        }
+    }
+
+    fn react(&mut self, lane: Lane, code: ErrorCode, message: Option<&str>) {
+        let why = self.common.settings.explain(code, message, self.common.timeouts());
+        let in_session = self.common.session.is_some();
+        match reaction(code, in_session) {
+            Reaction::Retry => self.retry(lane, why, false),
+            Reaction::FindCoordinator => {
+                self.common.out.push(Effect::FindCoordinator);
+                self.retry(lane, why, false);
+            }
+            _ if self.mode != Mode::Active => self.left(),
+            Reaction::Report => self.retry(lane, why, true),
+            Reaction::Refuse => self.refuse(why),
+            Reaction::Lose => {
+                if code != ErrorCode::IllegalGeneration {
+                    self.forget_classic_id();
+                }
+                if in_session { self.lose(why) } else { self.retry(lane, why, false) }
+            }
+        }
+    }
+
+    fn retry(&mut self, lane: Lane, why: String, is_urgent: bool) {
+        self.common.back_off(lane, why, is_urgent);
+        match &mut self.protocol {
+            Protocol::Classic(classic) => classic.failed(&mut self.common, lane),
+            Protocol::Consumer(consumer) => consumer.failed(lane),
+        }
+    }
+
+    fn committed(&mut self, coordinator: Arc<str>, generation: i32, sent: u64, code: ErrorCode) {
+        use ErrorCode as E;
+        let Some(session) = &mut self.common.session else { return };
+        // heartbeats cannot detect a former coordinator that keeps answering them
+        if coordinator != session.proofs.coordinator || reaction(code, true) == Reaction::FindCoordinator {
+            self.common.out.push(Effect::FindCoordinator);
+        }
+        let ends_session = match (code, &mut self.protocol) {
+            (E::None, _) => return session.proofs.write(coordinator, sent),
+            (E::StaleMemberEpoch, Protocol::Consumer(consumer)) => {
+                return consumer.commit_was_stale(generation);
+            }
+            (E::UnknownMemberId | E::FencedMemberEpoch | E::FencedInstanceId | E::GroupIdNotFound, _) => true,
+            (_, Protocol::Classic(classic)) => classic.commit_refused(generation, sent, code),
+            (_, Protocol::Consumer(_)) => false,
+        };
+        if ends_session {
+            self.react(Lane::Heartbeat, code, None);
+        }
+    }
+
+    /// Ends the session once the coordinator may have evicted the member.
+    fn expire(&mut self) {
+        let common = &mut self.common;
+        let (Some(session), timeouts) = (&common.session, common.timeouts()) else { return };
+        let [silent, slow] = [Proof::Heartbeat, Proof::Quiet].map(|it| session.proofs.expiry(it, timeouts));
+        let is_excused = !common.may_hold_partitions()
+            || matches!(&self.protocol, Protocol::Classic(classic) if classic.awaits_next_generation(common));
+        if common.is_due(silent) {
+            common.out.push(Effect::FindCoordinator);
+            self.lose(format!(
+                "no heartbeat succeeded within the session timeout of {} ms",
+                timeouts.session
+            ));
+        } else if !is_excused && common.is_due(slow) {
+            self.lose(format!("a rebalance took over {} ms (max.poll.interval.ms)", timeouts.rebalance));
+        }
+    }
+
+    fn lose(&mut self, why: String) {
+        if self.common.session.is_some() {
+            self.common.out.push(Effect::Lost(why));
+        }
+        self.end_session();
+    }
+
+    fn end_session(&mut self) {
+        let had_session = self.common.session.take().is_some();
+        self.common.broker = None;
+        self.common.cancel();
+        // the main lane sends the next request, and so inherits an outage
+        let [main, heartbeat] = &mut self.common.lanes;
+        main.trouble = heartbeat.trouble.take().or(main.trouble.take());
+        match &mut self.protocol {
+            Protocol::Classic(classic) => classic.reset(had_session),
+            Protocol::Consumer(consumer) => consumer.reset(),
+        }
+    }
+
+    fn forget_classic_id(&mut self) {
+        if matches!(self.protocol, Protocol::Classic(_)) {
+            self.common.member_id = Arc::default();
+        }
+    }
+
+    fn refuse(&mut self, why: String) {
+        self.lose(why.clone());
+        self.common.out.push(Effect::Refused(why.clone()));
+        self.mode = Mode::Refused(why);
+    }
+
+    fn leave(&mut self) {
+        if let Mode::Leaving { then_join, .. } = &mut self.mode {
+            *then_join = false;
+            return;
+        }
+        self.end_session();
+        let request = match &mut self.protocol {
+            Protocol::Classic(_) => Classic::leave(&self.common),
+            Protocol::Consumer(consumer) => consumer.leave(&self.common),
+        };
+        let deadline = self.common.now + LEAVE_TIMEOUT;
+        match request {
+            Some(request) => self.mode = Mode::Leaving { request, deadline, then_join: false },
+            None => self.left(),
+        }
+    }
+
+    fn left(&mut self) {
+        let joins = matches!(self.mode, Mode::Leaving { then_join: true, .. });
+        self.mode = if joins { Mode::Active } else { Mode::Idle };
+        self.forget_classic_id();
+        self.common.lanes = Default::default();
+        self.common.out.extend([Effect::Cancel, Effect::Left]);
+    }
+
+    fn advance(&mut self) {
+        if matches!(self.mode, Mode::Leaving { deadline, .. } if self.common.is_due(deadline)) {
+            self.left();
+        }
+        let common = &mut self.common;
+        match (&self.mode, &mut self.protocol) {
+            (Mode::Idle | Mode::Refused(_), _) => {}
+            (Mode::Leaving { request, .. }, _) => {
+                if common.may_send(Lane::Heartbeat, 0) {
+                    common.send(Lane::Heartbeat, request.clone());
+                }
+            }
+            (Mode::Active, _) if common.broker.is_none() => {
+                if common.may_send(Lane::Main, 0) {
+                    common.send(Lane::Main, Request::Capabilities);
+                }
+            }
+            (Mode::Active, Protocol::Classic(classic)) => classic.advance(common),
+            (Mode::Active, Protocol::Consumer(consumer)) => consumer.advance(common),
+        }
+    }
+
+    /// Emits the changes of the lease and of the reported failure.
+    fn report(&mut self) {
+        let (timeouts, common) = (self.common.timeouts(), &mut self.common);
+        if let Some(session) = common.session.as_mut().filter(|it| it.proofs.lease(timeouts) > it.lease) {
+            session.lease = session.proofs.lease(timeouts);
+            common.out.push(Effect::Renewed { until: session.lease });
+        }
+        let failing = common.lanes.iter().find_map(|lane| lane.trouble.as_ref()?.reported.as_ref());
+        if failing != self.failing.as_ref() {
+            self.failing = failing.cloned();
+            common.out.push(Effect::Failing(self.failing.clone()));
+        }
+    }
+}
