@@ -6,10 +6,10 @@ use std::path::Path;
 /// All modules, from the bottom. A module may import only those before it.
 const ORDER: &str = "
     base::sync base::clock base::deadline base::supervise
-    data::lease data::registry data::record
+    data::lease data::membership data::registry data::record
     clients::tls clients::sasl clients::broker_connection clients::brokers clients::zookeeper
     services::topic_metadata services::dead_letters services::rebalance_listener services::admin
-    actors::zk_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
+    actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator
     system::subscription system::group_view system::consumer_system
     compat chaos testkit";

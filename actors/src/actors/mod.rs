@@ -1,8 +1,9 @@
-//! The five actors of a member. `fetcher_manager` starts the broker fetchers and assigns partitions to them.
+//! The actors of a member. `fetcher_manager` starts the broker fetchers and assigns partitions to them.
 
 pub mod broker_fetcher;
 pub mod coordinator;
 pub mod fetcher_manager;
+pub(crate) mod group_session;
 pub(crate) mod offset_committer;
 pub mod stream_queue;
 pub mod zk_session;

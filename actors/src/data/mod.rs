@@ -1,5 +1,7 @@
-//! What actors share or pass to each other: the lease, owned partitions and records. This layer does no I/O.
+//! What actors share or pass to each other: the lease, the membership, owned partitions and records.
+//! This layer does no I/O.
 
 pub mod lease;
+pub(crate) mod membership;
 pub(crate) mod record;
 pub mod registry;

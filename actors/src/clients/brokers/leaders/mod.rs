@@ -160,7 +160,7 @@ pub(crate) async fn in_turn<'a, T, E, F: Future<Output = Result<T, E>>>(
 }
 
 /// Below this version, a broker with `auto.create.topics.enable` creates the topics that a request names.
-const CREATES_NOTHING: i16 = 4;
+pub(crate) const CREATES_NOTHING: i16 = 4;
 
 /// Below this version (2.4) brokers report stale leader epochs during a reassignment (KAFKA-9212).
 const RELIABLE_EPOCHS: i16 = 9;

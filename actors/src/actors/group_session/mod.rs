@@ -1,0 +1,300 @@
+//! # GroupSession: the membership of a group that brokers coordinate, and the heartbeats that extend its lease
+//!
+//! The actor drives a [`MembershipMachine`], which makes every decision for the classic protocol and for KIP-848. It
+//! is idle until it receives [`Join`].
+//!
+//! - *Mailbox*: [`Join`], [`Revoked`], [`Holding`], [`CommitAnswered`], [`Leave`], [`DescribeMembership`], [`Stop`].
+//! - *State*: the machine, its timer, and up to two connections to the group coordinator, because JoinGroup blocks one.
+//! - *Supervision*: a panic closes the lease, so all partitions are lost. The restarted actor joins under the previous
+//!   member id, so the group does not wait for the session timeout.
+//! - *Talks to*: the group coordinator, also for metadata; the rebalance coordinator ([`MembershipEvent`]); the
+//!   [`Lease`]; the offset committer, through [`Membership`].
+
+mod link;
+mod messages;
+mod requests;
+mod setup;
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use futures_util::future::{AbortHandle, abortable};
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::group::membership::{Effect, Input, MembershipMachine};
+use tokio::sync::oneshot;
+
+use self::link::Link;
+pub(crate) use self::messages::*;
+use crate::base::supervise::{ExitGuard, Inbox};
+use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::KnownBrokers;
+use crate::data::lease::{BootInstant, Lease, SessionEpoch};
+use crate::data::membership::{Identity, Membership};
+
+/// The arguments of [`GroupSession::new`].
+pub(crate) struct GroupSessionParts {
+    pub config: Arc<ConsumerConfig>,
+    pub connect: ConnectOptions,
+    /// The brokers to ask for the group coordinator, before those of `bootstrap.servers`.
+    pub brokers: Arc<KnownBrokers>,
+    pub lease: Arc<Lease>,
+    pub membership: Arc<Membership>,
+    /// Whether the lease needs accepted commits as well as heartbeats.
+    pub needs_commits: bool,
+    pub events: Inbox<MembershipEvent>,
+    pub guard: ExitGuard,
+}
+
+/// The actor that keeps this process a member of its group. See the [module documentation](self).
+pub(crate) struct GroupSession {
+    parts: GroupSessionParts,
+    machine: MembershipMachine,
+    link: Rc<Link>,
+    session: Option<SessionEpoch>,
+    /// The latest request of each lane.
+    requests: [Option<AbortHandle>; 2],
+    /// The next tick and its time.
+    timer: Option<(u64, SpawnHandle)>,
+    /// The senders of [`Leave`] that wait for its end.
+    leaving: Vec<oneshot::Sender<()>>,
+    messages: u64,
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The machine's time: milliseconds on the lease's clock.
+fn now() -> u64 {
+    millis(BootInstant::now().since(BootInstant::default()))
+}
+
+impl GroupSession {
+    /// Creates the actor on the thread that will run it.
+    pub fn new(parts: GroupSessionParts) -> Self {
+        Self {
+            machine: setup::machine(&parts),
+            link: Rc::new(Link::new(
+                Arc::clone(&parts.config),
+                parts.connect.clone(),
+                Arc::clone(&parts.brokers),
+            )),
+            parts,
+            session: None,
+            requests: [None, None],
+            timer: None,
+            leaving: Vec::new(),
+            messages: 0,
+        }
+    }
+
+    fn step(&mut self, input: Input, ctx: &mut Context<Self>) {
+        self.messages += 1;
+        for effect in self.machine.step(now(), input) {
+            self.perform(effect, ctx);
+        }
+        let wake_at = self.machine.wake_at();
+        if let Some((_, timer)) = self.timer.take_if(|(at, _)| Some(*at) != wake_at) {
+            ctx.cancel_future(timer);
+        }
+        if let (None, Some(at)) = (self.timer, wake_at) {
+            let timer = ctx.run_later(Duration::from_millis(at.saturating_sub(now())), |this, ctx| {
+                this.timer = None;
+                this.step(Input::Tick, ctx);
+            });
+            self.timer = Some((at, timer));
+        }
+    }
+
+    fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
+        let group = self.parts.config.group_id.as_str();
+        // the machine emits the effects that need a session only after `Joined`
+        let session = self.session.unwrap_or_default();
+        match effect {
+            Effect::Send { lane, request, timeout } => {
+                let (link, timeout) = (Rc::clone(&self.link), Duration::from_millis(timeout));
+                let (call, handle) = abortable(async move { link.call(lane, request, timeout).await });
+                self.requests[lane as usize] = Some(handle);
+                ctx.spawn(call.into_actor(self).map(|outcome, this, ctx| {
+                    if let Ok(input) = outcome {
+                        tracing::trace!(?input, "a request to the group coordinator has ended");
+                        this.step(input, ctx);
+                    }
+                }));
+            }
+            Effect::Cancel => self.requests.iter().flatten().for_each(AbortHandle::abort),
+            Effect::FindCoordinator => self.link.forget(),
+            Effect::Joined => {
+                let session = *self.session.insert(self.parts.membership.next_session());
+                let (member_id, coordinator) = (&**self.machine.member_id(), self.link.coordinator());
+                tracing::info!(group, session = session.0, member_id, coordinator, "joined the group");
+                self.emit(MembershipEvent::Joined { session });
+            }
+            Effect::Identified { member_id, generation, session_timeout } => {
+                self.parts.membership.publish(Identity {
+                    session,
+                    member_id,
+                    instance_id: self.parts.config.group_instance_id.as_deref().map(Arc::from),
+                    generation,
+                    session_timeout: Duration::from_millis(session_timeout),
+                })
+            }
+            Effect::Granted(grant) => self.emit(MembershipEvent::Granted { session, grant }),
+            Effect::Renewed { until } => {
+                self.parts.lease.extend_to(session, BootInstant::default() + Duration::from_millis(until));
+            }
+            Effect::Lost(why) => {
+                self.close();
+                let group = &self.parts.config.group_id;
+                tracing::warn!(group, session = session.0, why, "lost the membership of the group");
+                self.parts.membership.count_loss();
+                self.emit(MembershipEvent::Lost { session, why });
+            }
+            Effect::Failing(why) => {
+                if let Some(why) = &why {
+                    tracing::warn!(group, why, "requests to the group coordinator are failing; retrying");
+                }
+                self.emit(MembershipEvent::Failing(why));
+            }
+            Effect::Unassignable(topics) => tracing::warn!(
+                group,
+                ?topics,
+                "this member leads the group but cannot assign these topics; grant Describe on them to its principal"
+            ),
+            Effect::Refused(why) => self.emit(MembershipEvent::Refused(why)),
+            Effect::Left => {
+                self.link.forget();
+                self.leaving.clear();
+            }
+        }
+    }
+
+    fn emit(&self, event: MembershipEvent) {
+        (self.parts.events)(event);
+    }
+
+    /// Stops delivery and commits under the current session.
+    fn close(&mut self) {
+        if let Some(session) = self.session.take() {
+            self.parts.lease.close(session);
+            self.parts.membership.clear(session);
+        }
+    }
+
+    /// Repeats the events that describe the current state.
+    fn repeat(&self) {
+        if let Some((session, grant)) = self.session.zip(self.machine.grant().cloned()) {
+            self.emit(MembershipEvent::Joined { session });
+            self.emit(MembershipEvent::Granted { session, grant });
+        }
+        if let Some(why) = self.machine.refusal() {
+            self.emit(MembershipEvent::Refused(why.to_owned()));
+        } else if let Some(why) = self.machine.failing() {
+            self.emit(MembershipEvent::Failing(Some(why.to_owned())));
+        }
+    }
+}
+
+impl Drop for GroupSession {
+    fn drop(&mut self) {
+        if self.session.is_some() {
+            self.parts.membership.count_loss();
+        }
+        self.close();
+        self.parts.membership.keep_member_id(self.machine.member_id());
+    }
+}
+
+impl Actor for GroupSession {
+    type Context = Context<Self>;
+}
+
+impl Handler<Join> for GroupSession {
+    type Result = ();
+
+    fn handle(&mut self, Join { topics }: Join, ctx: &mut Self::Context) {
+        self.repeat();
+        self.step(Input::Subscribe(topics), ctx);
+    }
+}
+
+impl Handler<Revoked> for GroupSession {
+    type Result = ();
+
+    fn handle(&mut self, Revoked { session, grant }: Revoked, ctx: &mut Self::Context) {
+        if self.session == Some(session) {
+            self.step(Input::Revoked(grant), ctx);
+        }
+    }
+}
+
+impl Handler<Holding> for GroupSession {
+    type Result = ();
+
+    fn handle(&mut self, Holding(partitions): Holding, ctx: &mut Self::Context) {
+        self.step(Input::Holding(partitions), ctx);
+    }
+}
+
+impl Handler<CommitAnswered> for GroupSession {
+    type Result = ();
+
+    fn handle(&mut self, answer: CommitAnswered, ctx: &mut Self::Context) {
+        let CommitAnswered { identity, coordinator, sent, error } = answer;
+        if self.session == Some(identity.session) {
+            let sent = millis(sent.since(BootInstant::default()));
+            self.step(Input::Committed { coordinator, generation: identity.generation, sent, error }, ctx);
+        }
+    }
+}
+
+impl Handler<Leave> for GroupSession {
+    type Result = ResponseFuture<()>;
+
+    fn handle(&mut self, _: Leave, ctx: &mut Self::Context) -> Self::Result {
+        let (sender, left) = oneshot::channel();
+        self.leaving.push(sender);
+        self.step(Input::Leave, ctx);
+        self.close();
+        // the sender is dropped when the member has left
+        Box::pin(async move { left.await.unwrap_or_default() })
+    }
+}
+
+impl Handler<DescribeMembership> for GroupSession {
+    type Result = MembershipStatus;
+
+    fn handle(&mut self, _: DescribeMembership, _: &mut Self::Context) -> MembershipStatus {
+        self.messages += 1;
+        let (machine, membership) = (&self.machine, &self.parts.membership);
+        MembershipStatus {
+            state: match self.session {
+                Some(_) if machine.is_stable() => MembershipState::Stable,
+                Some(_) => MembershipState::Rebalancing,
+                None if machine.refusal().is_some() => MembershipState::Refused,
+                None if machine.is_active() => MembershipState::Joining,
+                None => MembershipState::Idle,
+            },
+            identity: membership.identity(),
+            coordinator: self.link.coordinator(),
+            assignor: machine.assignor().map(str::to_owned),
+            is_leader: machine.is_leader(),
+            sessions: membership.sessions(),
+            losses: membership.losses(),
+            failing: machine.refusal().or(machine.failing()).map(str::to_owned),
+            messages: self.messages,
+        }
+    }
+}
+
+impl Handler<Stop> for GroupSession {
+    type Result = ();
+
+    fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
+        self.close();
+        self.parts.guard.dismiss();
+        ctx.stop();
+    }
+}

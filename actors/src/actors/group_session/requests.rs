@@ -1,0 +1,251 @@
+//! Translates the membership machine's requests to Kafka's, and Kafka's responses back.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::config::{ConsumerConfig, GroupProtocol};
+use kafka_troupe_proto::group::broker_assignor::Subscriber;
+use kafka_troupe_proto::group::membership::{
+    Capabilities, PartitionIds, Partitions, Request, Response, Round, TopicInfo, Topics,
+};
+use kafka_troupe_proto::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use kafka_troupe_proto::kafka::consumer_protocol::{ConsumerSubscription, NO_GENERATION, encode_assignment};
+use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
+use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
+use kafka_troupe_proto::kafka::frame;
+use kafka_troupe_proto::kafka::heartbeat::HeartbeatRequest;
+use kafka_troupe_proto::kafka::join_group::{JoinGroupRequest, JoinedMember};
+use kafka_troupe_proto::kafka::leave_group::LeaveGroupRequest;
+use kafka_troupe_proto::kafka::metadata::{MetadataRequest, TopicId};
+use kafka_troupe_proto::kafka::offsets_topic::ConsumerAssignment;
+use kafka_troupe_proto::kafka::sync_group::SyncGroupRequest;
+use kafka_troupe_proto::kafka::wire::WireError;
+
+use crate::clients::broker_connection::{BrokerConnection, ConnectionError};
+use crate::clients::brokers::leaders::CREATES_NOTHING;
+
+/// The group's setting for the session timeout of KIP-848 members.
+const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
+
+type Outcome = Result<Response, ConnectionError>;
+
+/// One request on a connection to the group coordinator.
+pub(super) struct Exchange<'a> {
+    pub connection: &'a mut BrokerConnection,
+    pub config: &'a ConsumerConfig,
+    pub timeout: Duration,
+}
+
+impl Exchange<'_> {
+    pub async fn perform(mut self, request: Request) -> Outcome {
+        let (group, instance) = (self.group(), self.instance());
+        match request {
+            Request::Capabilities => self.capabilities().await,
+            Request::Metadata(topics) => self.metadata(&topics).await,
+            Request::Describe => self.describe().await,
+            Request::Join { member, session_timeout, rebalance_timeout } => {
+                self.join(member, session_timeout, rebalance_timeout).await
+            }
+            Request::Sync { member_id, generation, assignments } => {
+                self.sync(member_id, generation, assignments).await
+            }
+            Request::Heartbeat { member_id: member, generation } => {
+                Ok(self.call(&HeartbeatRequest { group, generation, member, instance }).await?.error.into())
+            }
+            Request::Leave { member_id: member } => {
+                Ok(self.call(&LeaveGroupRequest { group, member }).await?.error.into())
+            }
+            Request::ConsumerHeartbeat { member_id: member, epoch, rebalance_timeout, topics, owned } => {
+                let if_full = |value: &Option<String>| rebalance_timeout.and(value.as_deref()).map(Arc::from);
+                let request = ConsumerGroupHeartbeatRequest {
+                    group,
+                    member,
+                    epoch,
+                    instance,
+                    rack: if_full(&self.config.client_rack),
+                    rebalance_timeout_ms: rebalance_timeout.map(wire_millis),
+                    topics: topics.map(Vec::from_iter),
+                    assignor: if_full(&self.config.group_remote_assignor),
+                    owned: owned.map(by_topic),
+                };
+                self.consumer_heartbeat(&request).await
+            }
+        }
+    }
+
+    fn group(&self) -> Arc<str> {
+        self.config.group_id.as_str().into()
+    }
+
+    fn instance(&self) -> Option<Arc<str>> {
+        self.config.group_instance_id.as_deref().map(Arc::from)
+    }
+
+    async fn call<R: frame::Request>(&mut self, request: &R) -> Result<R::Response, ConnectionError> {
+        self.connection.call_with_timeout(request, self.timeout).await
+    }
+
+    fn checked<T>(&self, coded: Result<T, WireError>) -> Result<T, ConnectionError> {
+        coded.map_err(|error| ConnectionError::new(self.connection.address(), error.into()))
+    }
+
+    async fn capabilities(&mut self) -> Outcome {
+        let join_version = self.connection.version_of::<JoinGroupRequest>().ok();
+        let has_consumer_protocol = self.connection.version_of::<ConsumerGroupHeartbeatRequest>().is_ok();
+        let is_dictated = has_consumer_protocol && self.config.group_protocol == GroupProtocol::Consumer;
+        let session_timeout = if is_dictated { self.session_timeout().await? } else { None };
+        Ok(Response::Capabilities(Capabilities { join_version, has_consumer_protocol, session_timeout }))
+    }
+
+    async fn session_timeout(&mut self) -> Result<Option<u64>, ConnectionError> {
+        let mut error = ErrorCode::UnsupportedVersion;
+        if self.connection.version_of::<DescribeConfigsRequest>().is_ok() {
+            let (name, keys) = (self.group(), Some(vec![SESSION_TIMEOUT.into()]));
+            let request = DescribeConfigsRequest { resource_type: DescribeConfigsRequest::GROUP, name, keys };
+            let response = self.call(&request).await?;
+            if let Some(Ok(timeout @ 1..)) = response.value(SESSION_TIMEOUT).map(str::parse::<u32>) {
+                return Ok(Some(timeout.into()));
+            }
+            error = response.results.first().map_or(ErrorCode::None, |it| it.error);
+        }
+        tracing::warn!(
+            group = self.config.group_id,
+            %error,
+            "cannot read the group's {SESSION_TIMEOUT}, so the lease assumes session.timeout.ms; grant \
+             DescribeConfigs on the group, or set session.timeout.ms no higher than the group's timeout"
+        );
+        Ok(None)
+    }
+
+    async fn metadata(&mut self, topics: &Topics) -> Outcome {
+        let by_name = self.connection.version_of::<MetadataRequest>()? >= CREATES_NOTHING;
+        let response =
+            self.call(&MetadataRequest { topics: by_name.then(|| topics.iter().cloned().collect()) }).await?;
+        self.connection.check_cluster(&response)?;
+        if response.brokers.is_empty() {
+            // the broker has not heard from its controller, and would report every topic as missing
+            return Ok(ErrorCode::CoordinatorNotAvailable.into());
+        }
+        let (mut existing, mut denied) = (BTreeMap::new(), Topics::new());
+        for topic in response.topics.into_iter().filter(|it| topics.contains(&it.name)) {
+            if topic.error == ErrorCode::TopicAuthorizationFailed {
+                denied.insert(topic.name);
+            } else if let Ok(partitions @ 1..) = i32::try_from(topic.partitions.len()) {
+                existing.insert(topic.name, TopicInfo { id: topic.id, partitions });
+            }
+        }
+        Ok(Response::Metadata { existing, denied })
+    }
+
+    async fn describe(&mut self) -> Outcome {
+        let response = self.call(&DescribeGroupsRequest { groups: vec![self.group()] }).await?;
+        Ok(match response.groups.into_iter().next() {
+            Some(group) if !group.error.is_ok() => group.error.into(),
+            Some(group) if &*group.state == "Stable" => {
+                let shares =
+                    group.members.into_iter().flat_map(|it| ConsumerAssignment::decode(it.assignment));
+                Response::Described(Some(shares.flat_map(|it| it.partitions).collect()))
+            }
+            _ => Response::Described(None),
+        })
+    }
+
+    async fn join(&mut self, member: Subscriber, session_timeout: u64, rebalance_timeout: u64) -> Outcome {
+        let subscription = ConsumerSubscription {
+            topics: member.topics.into_iter().collect(),
+            owned: member.owned.into_iter().collect(),
+            generation: member.generation,
+            rack: self.config.client_rack.as_deref().map(Arc::from),
+        };
+        let assignors = self.config.assignors.iter();
+        let protocols =
+            assignors.map(|it| Ok((it.protocol_name().into(), subscription.encode(!it.is_eager())?)));
+        let request = JoinGroupRequest {
+            group: self.group(),
+            session_timeout_ms: wire_millis(session_timeout),
+            rebalance_timeout_ms: wire_millis(rebalance_timeout),
+            member: member.id,
+            instance: member.instance_id,
+            protocols: self.checked(protocols.collect())?,
+            reason: None,
+        };
+        let response = self.call(&request).await?;
+        Ok(match response.error {
+            ErrorCode::None => Response::Joined(Round {
+                is_leader: response.leader == response.member,
+                member_id: response.member,
+                generation: response.generation,
+                assignor: response.protocol,
+                skip_assignment: response.skip_assignment,
+                members: response.members.into_iter().map(subscriber).collect(),
+            }),
+            ErrorCode::MemberIdRequired if request.member.is_empty() && !response.member.is_empty() => {
+                Response::MemberIdRequired(response.member)
+            }
+            error => error.into(),
+        })
+    }
+
+    async fn sync(
+        &mut self,
+        member: Arc<str>,
+        generation: i32,
+        assignments: BTreeMap<Arc<str>, Partitions>,
+    ) -> Outcome {
+        let encoded = assignments.into_iter().map(|(member, share)| Ok((member, encode_assignment(&share)?)));
+        let (group, instance, assignments) =
+            (self.group(), self.instance(), self.checked(encoded.collect())?);
+        let response =
+            self.call(&SyncGroupRequest { group, generation, member, instance, assignments }).await?;
+        Ok(match response.error {
+            ErrorCode::None => {
+                let assignment = self.checked(ConsumerAssignment::decode(response.assignment))?;
+                Response::Synced(assignment.partitions.into_iter().collect())
+            }
+            error => error.into(),
+        })
+    }
+
+    async fn consumer_heartbeat(&mut self, request: &ConsumerGroupHeartbeatRequest) -> Outcome {
+        let response = self.call(request).await?;
+        let ids =
+            |(topic, partitions): (TopicId, Vec<i32>)| partitions.into_iter().map(move |it| (topic, it));
+        Ok(match response.error {
+            ErrorCode::None => Response::ConsumerHeartbeat {
+                epoch: response.epoch,
+                interval: u64::try_from(response.heartbeat_interval_ms).unwrap_or(0),
+                assignment: response.assignment.map(|topics| topics.into_iter().flat_map(ids).collect()),
+            },
+            code => Response::Error { code, message: response.message },
+        })
+    }
+}
+
+fn wire_millis(millis: u64) -> i32 {
+    i32::try_from(millis).unwrap_or(i32::MAX)
+}
+
+fn by_topic(partitions: PartitionIds) -> Vec<(TopicId, Vec<i32>)> {
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    for (topic, partition) in partitions {
+        topics.entry(topic).or_default().push(partition);
+    }
+    topics.into_iter().collect()
+}
+
+/// A member with an invalid subscription receives nothing, so that it cannot block the group.
+fn subscriber(JoinedMember { member: id, instance, metadata }: JoinedMember) -> Subscriber {
+    let subscription = ConsumerSubscription::decode(metadata).unwrap_or_else(|error| {
+        tracing::warn!(member = ?id, %error, "a member's subscription is invalid; assigning it no partitions");
+        ConsumerSubscription { topics: Vec::new(), owned: Vec::new(), generation: NO_GENERATION, rack: None }
+    });
+    Subscriber {
+        id,
+        instance_id: instance,
+        topics: subscription.topics.into_iter().collect(),
+        owned: subscription.owned.into_iter().collect(),
+        generation: subscription.generation,
+    }
+}

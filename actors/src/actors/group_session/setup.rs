@@ -1,0 +1,45 @@
+//! Creates the membership machine from the configuration.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+use kafka_troupe_proto::config::GroupProtocol;
+use kafka_troupe_proto::group::membership::{MembershipMachine, Settings};
+
+use super::{GroupSessionParts, millis};
+use crate::clients::broker_connection::Transport;
+
+pub(super) fn machine(parts: &GroupSessionParts) -> MembershipMachine {
+    let config = &parts.config;
+    let settings = Settings {
+        group: config.group_id.as_str().into(),
+        protocol: config.group_protocol,
+        assignors: config.assignors.clone(),
+        remote_assignor: config.group_remote_assignor.as_deref().map(Arc::from),
+        instance_id: config.group_instance_id.as_deref().map(Arc::from),
+        session_timeout: config.session_timeout.map(millis),
+        heartbeat_interval: millis(config.heartbeat_interval),
+        max_poll_interval: millis(config.max_poll_interval),
+        metadata_max_age: millis(config.metadata_max_age),
+        needs_commits: parts.needs_commits,
+    };
+    let mut member_id = parts.membership.last_member_id();
+    if member_id.is_empty() && config.group_protocol == GroupProtocol::Consumer {
+        member_id = new_member_id(&parts.connect.transport).into();
+    }
+    MembershipMachine::new(settings, member_id)
+}
+
+/// A KIP-848 member id. It ignores `consumer.id`, because two processes with one id would read the same partitions.
+fn new_member_id(transport: &Transport) -> String {
+    match transport {
+        Transport::Tcp => {
+            // `RandomState` is seeded by the operating system
+            let random = RandomState::new();
+            format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1))
+        }
+        // a simulation must be reproducible
+        #[cfg(feature = "testkit")]
+        Transport::Memory { client, .. } => format!("{client}-{}", super::now()),
+    }
+}

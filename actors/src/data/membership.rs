@@ -1,0 +1,99 @@
+//! The identity under which this process is a member of a group that brokers coordinate.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::base::sync::lock;
+use crate::data::lease::SessionEpoch;
+
+/// What a request must carry for the group coordinator to accept it from this member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Identity {
+    /// The unbroken membership to which the other fields belong.
+    pub session: SessionEpoch,
+    pub member_id: Arc<str>,
+    /// `group.instance.id`, for a static member.
+    pub instance_id: Option<Arc<str>>,
+    /// The generation of a classic group, or the member epoch under KIP-848.
+    pub generation: i32,
+    /// The session timeout that the group coordinator applies to this member.
+    pub session_timeout: Duration,
+}
+
+/// The member's current [`Identity`], which the group session writes and the offset committer reads.
+///
+/// It outlives both actors, so session epochs keep growing when the group session restarts.
+#[derive(Debug)]
+pub(crate) struct Membership {
+    identity: watch::Sender<Option<Identity>>,
+    member_id: Mutex<Arc<str>>,
+    sessions: AtomicU64,
+    losses: AtomicU64,
+}
+
+impl Default for Membership {
+    fn default() -> Self {
+        Self {
+            identity: watch::Sender::new(None),
+            member_id: Mutex::default(),
+            sessions: AtomicU64::new(0),
+            losses: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Membership {
+    /// Returns the current identity, or `None` while this process is not a member.
+    pub fn identity(&self) -> Option<Identity> {
+        self.identity.borrow().clone()
+    }
+
+    /// Returns a receiver that is notified of each change of the identity.
+    pub fn watch(&self) -> watch::Receiver<Option<Identity>> {
+        self.identity.subscribe()
+    }
+
+    /// Returns the epoch of a new session.
+    pub fn next_session(&self) -> SessionEpoch {
+        SessionEpoch(self.sessions.fetch_add(1, Ordering::Relaxed) + 1)
+    }
+
+    /// Replaces the identity. Watchers are notified even if it is equal, because a completed rebalance is a reason to
+    /// retry a commit.
+    pub fn publish(&self, identity: Identity) {
+        self.identity.send_replace(Some(identity));
+    }
+
+    /// Removes the identity, unless it belongs to a session after `session`.
+    pub fn clear(&self, session: SessionEpoch) {
+        self.identity.send_if_modified(|current| current.take_if(|it| it.session <= session).is_some());
+    }
+
+    /// Stores the member id of a group session that is ending, for its successor.
+    pub fn keep_member_id(&self, member_id: &Arc<str>) {
+        lock(&self.member_id).clone_from(member_id);
+    }
+
+    /// The member id of the previous group session, or an empty one.
+    pub fn last_member_id(&self) -> Arc<str> {
+        lock(&self.member_id).clone()
+    }
+
+    /// Counts a session that ended without the member leaving.
+    pub fn count_loss(&self) {
+        self.losses.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The number of sessions that have begun.
+    pub fn sessions(&self) -> u64 {
+        self.sessions.load(Ordering::Relaxed)
+    }
+
+    /// The number of sessions that were lost.
+    pub fn losses(&self) -> u64 {
+        self.losses.load(Ordering::Relaxed)
+    }
+}
