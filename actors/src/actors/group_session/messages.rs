@@ -77,7 +77,7 @@ pub(crate) enum MembershipState {
 pub(crate) struct MembershipStatus {
     pub state: MembershipState,
     pub identity: Option<Identity>,
-    /// The group coordinator's `host:port`, while it is known.
+    /// The group coordinator's `host:port`, while it is known. In a session, the broker that last accepted a heartbeat.
     pub coordinator: Option<String>,
     /// The assignor that a classic group selected, or `group.remote.assignor` under KIP-848.
     pub assignor: Option<String>,

@@ -128,8 +128,8 @@ impl GroupSession {
             Effect::FindCoordinator => self.link.forget(),
             Effect::Joined => {
                 let session = *self.session.insert(self.parts.membership.next_session());
-                let (member_id, coordinator) = (&**self.machine.member_id(), self.link.coordinator());
-                tracing::info!(group, session = session.0, member_id, coordinator, "joined the group");
+                let coordinator = self.machine.coordinator();
+                tracing::info!(group, session = session.0, coordinator, "joined the group");
                 self.emit(MembershipEvent::Joined { session });
             }
             Effect::Identified { member_id, generation, session_timeout } => {
@@ -278,7 +278,7 @@ impl Handler<DescribeMembership> for GroupSession {
                 None => MembershipState::Idle,
             },
             identity: membership.identity(),
-            coordinator: self.link.coordinator(),
+            coordinator: machine.coordinator().map(str::to_owned).or_else(|| self.link.coordinator()),
             assignor: machine.assignor().map(str::to_owned),
             is_leader: machine.is_leader(),
             sessions: membership.sessions(),

@@ -7,7 +7,6 @@ use kafka_troupe_proto::config::GroupProtocol;
 use kafka_troupe_proto::group::membership::{MembershipMachine, Settings};
 
 use super::{GroupSessionParts, millis};
-use crate::clients::broker_connection::Transport;
 
 pub(super) fn machine(parts: &GroupSessionParts) -> MembershipMachine {
     let config = &parts.config;
@@ -25,21 +24,14 @@ pub(super) fn machine(parts: &GroupSessionParts) -> MembershipMachine {
     };
     let mut member_id = parts.membership.last_member_id();
     if member_id.is_empty() && config.group_protocol == GroupProtocol::Consumer {
-        member_id = new_member_id(&parts.connect.transport).into();
+        member_id = new_member_id().into();
     }
     MembershipMachine::new(settings, member_id)
 }
 
 /// A KIP-848 member id. It ignores `consumer.id`, because two processes with one id would read the same partitions.
-fn new_member_id(transport: &Transport) -> String {
-    match transport {
-        Transport::Tcp => {
-            // `RandomState` is seeded by the operating system
-            let random = RandomState::new();
-            format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1))
-        }
-        // a simulation must be reproducible
-        #[cfg(feature = "testkit")]
-        Transport::Memory { client, .. } => format!("{client}-{}", super::now()),
-    }
+fn new_member_id() -> String {
+    // `RandomState` is seeded by the operating system
+    let random = RandomState::new();
+    format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1))
 }

@@ -3,7 +3,7 @@
 //!
 //! The machine decides which partitions the member may hold (a grant) and until when (the lease). The rebalance
 //! [`Machine`](super::Machine) stops and starts them. `classic` and `consumer` implement the two protocols; this file
-//! begins and ends sessions, and applies the table in `errors`.
+//! dispatches to them, and applies the table in `errors`.
 //!
 //! Each step first checks whether the session has expired, so a response that waited while the process was stopped
 //! cannot revive it. It then applies the input and sends whatever is due.
@@ -12,6 +12,7 @@
 mod classic;
 mod common;
 mod consumer;
+mod ending;
 mod errors;
 mod lease;
 mod messages;
@@ -29,9 +30,6 @@ pub use messages::*;
 use super::Grant;
 use crate::config::GroupProtocol;
 use crate::kafka::error_code::ErrorCode;
-
-/// How long a member tries to leave. If it fails, the coordinator evicts it after the session timeout.
-const LEAVE_TIMEOUT: u64 = 2000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Protocol {
@@ -75,6 +73,11 @@ impl MembershipMachine {
 
     pub fn member_id(&self) -> &Arc<str> {
         &self.common.member_id
+    }
+
+    /// The address of the broker that last accepted a heartbeat of the current session.
+    pub fn coordinator(&self) -> Option<&str> {
+        Some(&self.common.session.as_ref()?.proofs.coordinator)
     }
 
     /// The latest grant of the current session.
@@ -254,81 +257,6 @@ impl MembershipMachine {
         }
     }
 
-    /// Ends the session once the coordinator may have evicted the member.
-    fn expire(&mut self) {
-        let common = &mut self.common;
-        let (Some(session), timeouts) = (&common.session, common.timeouts()) else { return };
-        let [silent, slow] = [Proof::Heartbeat, Proof::Quiet].map(|it| session.proofs.expiry(it, timeouts));
-        let is_excused = !common.may_hold_partitions()
-            || matches!(&self.protocol, Protocol::Classic(classic) if classic.awaits_next_generation(common));
-        if common.is_due(silent) {
-            common.out.push(Effect::FindCoordinator);
-            self.lose(format!(
-                "no heartbeat succeeded within the session timeout of {} ms",
-                timeouts.session
-            ));
-        } else if !is_excused && common.is_due(slow) {
-            self.lose(format!("a rebalance took over {} ms (max.poll.interval.ms)", timeouts.rebalance));
-        }
-    }
-
-    fn lose(&mut self, why: String) {
-        if self.common.session.is_some() {
-            self.common.out.push(Effect::Lost(why));
-        }
-        self.end_session();
-    }
-
-    fn end_session(&mut self) {
-        let had_session = self.common.session.take().is_some();
-        self.common.broker = None;
-        self.common.cancel();
-        // the main lane sends the next request, and so inherits an outage
-        let [main, heartbeat] = &mut self.common.lanes;
-        main.trouble = heartbeat.trouble.take().or(main.trouble.take());
-        match &mut self.protocol {
-            Protocol::Classic(classic) => classic.reset(had_session),
-            Protocol::Consumer(consumer) => consumer.reset(),
-        }
-    }
-
-    fn forget_classic_id(&mut self) {
-        if matches!(self.protocol, Protocol::Classic(_)) {
-            self.common.member_id = Arc::default();
-        }
-    }
-
-    fn refuse(&mut self, why: String) {
-        self.lose(why.clone());
-        self.common.out.push(Effect::Refused(why.clone()));
-        self.mode = Mode::Refused(why);
-    }
-
-    fn leave(&mut self) {
-        if let Mode::Leaving { then_join, .. } = &mut self.mode {
-            *then_join = false;
-            return;
-        }
-        self.end_session();
-        let request = match &mut self.protocol {
-            Protocol::Classic(_) => Classic::leave(&self.common),
-            Protocol::Consumer(consumer) => consumer.leave(&self.common),
-        };
-        let deadline = self.common.now + LEAVE_TIMEOUT;
-        match request {
-            Some(request) => self.mode = Mode::Leaving { request, deadline, then_join: false },
-            None => self.left(),
-        }
-    }
-
-    fn left(&mut self) {
-        let joins = matches!(self.mode, Mode::Leaving { then_join: true, .. });
-        self.mode = if joins { Mode::Active } else { Mode::Idle };
-        self.forget_classic_id();
-        self.common.lanes = Default::default();
-        self.common.out.extend([Effect::Cancel, Effect::Left]);
-    }
-
     fn advance(&mut self) {
         if matches!(self.mode, Mode::Leaving { deadline, .. } if self.common.is_due(deadline)) {
             self.left();
@@ -365,3 +293,6 @@ impl MembershipMachine {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

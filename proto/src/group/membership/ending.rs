@@ -1,0 +1,85 @@
+//! The ways in which a session ends: it expires or is lost, a setting is refused, or the member leaves.
+
+use std::sync::Arc;
+
+use super::{Classic, Effect, MembershipMachine, Mode, Proof, Protocol};
+
+/// How long a member tries to leave. If it fails, the coordinator evicts it after the session timeout.
+const LEAVE_TIMEOUT: u64 = 2000;
+
+impl MembershipMachine {
+    /// Ends the session once the coordinator may have evicted the member.
+    pub(super) fn expire(&mut self) {
+        let common = &mut self.common;
+        let (Some(session), timeouts) = (&common.session, common.timeouts()) else { return };
+        let [silent, slow] = [Proof::Heartbeat, Proof::Quiet].map(|it| session.proofs.expiry(it, timeouts));
+        let is_excused = !common.may_hold_partitions()
+            || matches!(&self.protocol, Protocol::Classic(classic) if classic.awaits_next_generation(common));
+        if common.is_due(silent) {
+            common.out.push(Effect::FindCoordinator);
+            self.lose(format!(
+                "no heartbeat succeeded within the session timeout of {} ms",
+                timeouts.session
+            ));
+        } else if !is_excused && common.is_due(slow) {
+            self.lose(format!("a rebalance took over {} ms (max.poll.interval.ms)", timeouts.rebalance));
+        }
+    }
+
+    pub(super) fn lose(&mut self, why: String) {
+        if self.common.session.is_some() {
+            self.common.out.push(Effect::Lost(why));
+        }
+        self.end_session();
+    }
+
+    fn end_session(&mut self) {
+        let had_session = self.common.session.take().is_some();
+        self.common.broker = None;
+        self.common.cancel();
+        // the main lane sends the next request, and so inherits an outage
+        let [main, heartbeat] = &mut self.common.lanes;
+        main.trouble = heartbeat.trouble.take().or(main.trouble.take());
+        match &mut self.protocol {
+            Protocol::Classic(classic) => classic.reset(had_session),
+            Protocol::Consumer(consumer) => consumer.reset(),
+        }
+    }
+
+    pub(super) fn forget_classic_id(&mut self) {
+        if matches!(self.protocol, Protocol::Classic(_)) {
+            self.common.member_id = Arc::default();
+        }
+    }
+
+    pub(super) fn refuse(&mut self, why: String) {
+        self.lose(why.clone());
+        self.common.out.push(Effect::Refused(why.clone()));
+        self.mode = Mode::Refused(why);
+    }
+
+    pub(super) fn leave(&mut self) {
+        if let Mode::Leaving { then_join, .. } = &mut self.mode {
+            *then_join = false;
+            return;
+        }
+        self.end_session();
+        let request = match &mut self.protocol {
+            Protocol::Classic(_) => Classic::leave(&self.common),
+            Protocol::Consumer(consumer) => consumer.leave(&self.common),
+        };
+        let deadline = self.common.now + LEAVE_TIMEOUT;
+        match request {
+            Some(request) => self.mode = Mode::Leaving { request, deadline, then_join: false },
+            None => self.left(),
+        }
+    }
+
+    pub(super) fn left(&mut self) {
+        let joins = matches!(self.mode, Mode::Leaving { then_join: true, .. });
+        self.mode = if joins { Mode::Active } else { Mode::Idle };
+        self.forget_classic_id();
+        self.common.lanes = Default::default();
+        self.common.out.extend([Effect::Cancel, Effect::Left]);
+    }
+}
