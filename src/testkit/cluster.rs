@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
 
+use kafka_troupe_actors::chaos::Vanish;
 use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper, StoredRecord};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::{ConsumerConfig, ConsumerConfigBuilder};
@@ -14,18 +15,22 @@ use super::TestGroup;
 use super::record::{TestRecord, partition_of};
 use crate::{Builder, ConsumerHandle, ConsumerSystem};
 
+const ZOOKEEPER: &str = "zookeeper:2181";
 const BOOTSTRAP_SERVER: &str = "broker-0:9092";
 
 /// In-memory ZooKeeper and Kafka brokers, for members that start inside [`run`](super::run). Clones share the same
 /// cluster.
 #[derive(Clone, Debug)]
-pub struct TestCluster(Arc<Servers>);
+pub struct TestCluster {
+    servers: Arc<Servers>,
+    /// The properties that `config` sets.
+    properties: Vec<(String, String)>,
+}
 
 #[derive(Debug)]
 struct Servers {
     zookeeper: MemoryZooKeeper,
     brokers: MemoryBrokers,
-    is_kraft: bool,
     /// The round-robin counter for records without a key or partition.
     turn: AtomicUsize,
     /// Counts builders, to name members that have no `consumer.id`.
@@ -46,21 +51,34 @@ impl TestCluster {
 
     /// Creates a cluster with brokers `0..count` and no topics.
     pub fn with_brokers(count: i32) -> Self {
-        Self::create(count, false)
+        let cluster = Self::create(count).property("zookeeper.connect", ZOOKEEPER);
+        cluster.brokers().register(cluster.zookeeper());
+        cluster
     }
 
     /// Creates brokers `0..count` that do not register in ZooKeeper, like those of a KRaft cluster. Members need
     /// `bootstrap.servers` to find them, which [`config`](Self::config) sets.
     pub fn kraft(count: i32) -> Self {
-        Self::create(count, true)
+        Self::without_zookeeper(count).property("zookeeper.connect", ZOOKEEPER)
     }
 
-    fn create(count: i32, is_kraft: bool) -> Self {
+    /// Creates brokers `0..count` that also coordinate the groups: [`config`](Self::config) sets `bootstrap.servers`
+    /// and no `zookeeper.connect`.
+    pub fn without_zookeeper(count: i32) -> Self {
+        Self::create(count).property("bootstrap.servers", BOOTSTRAP_SERVER)
+    }
+
+    fn create(count: i32) -> Self {
         let (zookeeper, brokers) = (MemoryZooKeeper::default(), MemoryBrokers::new(count));
-        if !is_kraft {
-            brokers.register(&zookeeper);
-        }
-        Self(Arc::new(Servers { zookeeper, brokers, is_kraft, turn: 0.into(), members: 0.into() }))
+        let servers = Arc::new(Servers { zookeeper, brokers, turn: 0.into(), members: 0.into() });
+        Self { servers, properties: Vec::new() }
+    }
+
+    /// Adds a property, such as `group.protocol=consumer`, to each [`config`](Self::config) of the returned value.
+    /// Earlier clones share the servers but keep their own properties.
+    pub fn property(mut self, key: &str, value: &str) -> Self {
+        self.properties.push((key.to_owned(), value.to_owned()));
+        self
     }
 
     /// Creates a topic and returns the cluster, for chaining.
@@ -71,41 +89,41 @@ impl TestCluster {
 
     /// Creates a topic, or grows an existing one to this number of partitions.
     pub fn create_topic(&self, name: &str, partitions: usize) {
-        self.0.brokers.create_topic(name, partitions);
+        self.servers.brokers.create_topic(name, partitions);
     }
 
     /// Deletes a topic with its records.
     pub fn delete_topic(&self, name: &str) {
-        self.0.brokers.delete_topic(name);
+        self.servers.brokers.delete_topic(name);
     }
 
     /// Returns a minimal configuration for a member of `group`. It sets `auto.offset.reset=smallest`, so the member
     /// also receives records that were produced before it started.
     pub fn config(&self, group: &str) -> ConsumerConfigBuilder {
-        let config = ConsumerConfig::builder()
-            .zookeeper_connect("zookeeper:2181")
-            .group_id(group)
-            .property("auto.offset.reset", "smallest");
-        if self.0.is_kraft { config.bootstrap_servers(BOOTSTRAP_SERVER) } else { config }
+        let config = ConsumerConfig::builder().group_id(group).property("auto.offset.reset", "smallest");
+        self.properties.iter().fold(config, |config, (key, value)| config.property(key, value))
     }
 
     /// Returns a builder for a member that connects to this cluster instead of the servers in `config`. Members without
-    /// a `consumer.id` are named `member-1`, `member-2` and so on. Partitions are assigned in the lexicographic order
-    /// of the names.
+    /// a `consumer.id` are named `member-1`, `member-2` and so on. In a ZooKeeper group, partitions are assigned in the
+    /// lexicographic order of the names.
     pub fn builder(&self, mut config: ConsumerConfig) -> Builder {
-        let here = self.config("here").property("bootstrap.servers", BOOTSTRAP_SERVER).build();
-        let here = here.expect("this fixed configuration is valid");
-        config.zookeeper_connect = here.zookeeper_connect;
+        let here = ConsumerConfig::builder().zookeeper_connect(ZOOKEEPER).bootstrap_servers(BOOTSTRAP_SERVER);
+        let here = here.group_id("here").build().expect("this fixed configuration is valid");
+        if config.zookeeper().is_some() {
+            config.zookeeper_connect = here.zookeeper_connect;
+        }
         // the servers in memory need neither certificates nor credentials
         config.security = here.security;
         if !config.bootstrap_servers.is_empty() {
             config.bootstrap_servers = here.bootstrap_servers;
         }
-        let number = self.0.members.fetch_add(1, Relaxed) + 1;
+        let number = self.servers.members.fetch_add(1, Relaxed) + 1;
         let id = config.consumer_id.get_or_insert_with(|| format!("member-{number}")).clone();
+        let brokers = self.brokers().for_process(&format!("{}_{id}", config.group_id));
         ConsumerSystem::builder(config)
-            .connector(Arc::new(self.0.zookeeper.connector(&id)))
-            .in_memory(self.0.brokers.clone())
+            .connector(Arc::new(self.servers.zookeeper.connector(&id)))
+            .in_memory(brokers)
     }
 
     /// Appends a record to a topic and returns its partition and offset.
@@ -125,7 +143,7 @@ impl TestCluster {
             value: record.value.as_deref(),
             headers: &headers,
         };
-        match self.0.brokers.append_record(&TopicPartition::new(topic, partition), &new) {
+        match self.servers.brokers.append_record(&TopicPartition::new(topic, partition), &new) {
             Some(offset) => (partition, offset),
             None => panic!("topic {topic} has no partition {partition}: use one in 0..{count}"),
         }
@@ -134,7 +152,7 @@ impl TestCluster {
     fn choose(&self, record: &TestRecord, partitions: usize) -> usize {
         match &record.key {
             Some(key) => partition_of(key, partitions),
-            None => self.0.turn.fetch_add(1, Relaxed) % partitions,
+            None => self.servers.turn.fetch_add(1, Relaxed) % partitions,
         }
     }
 
@@ -144,7 +162,7 @@ impl TestCluster {
     /// Panics if the topic does not exist or contains a damaged record.
     #[track_caller]
     pub fn records(&self, topic: &str) -> Vec<StoredRecord> {
-        let read = |partition: &TopicPartition| match self.0.brokers.records(partition) {
+        let read = |partition: &TopicPartition| match self.servers.brokers.records(partition) {
             Ok(records) => records,
             Err(error) => panic!("{partition}: {error}"),
         };
@@ -158,22 +176,23 @@ impl TestCluster {
 
     /// Stops a broker. Its partitions move to running brokers, or have no leader if none is left.
     pub fn stop_broker(&self, id: i32) {
-        self.0.brokers.stop(id);
-        self.0.brokers.elect();
+        self.servers.brokers.stop(id);
+        self.servers.brokers.elect();
     }
 
     /// Starts a broker and elects leaders for the partitions that have none.
     pub fn start_broker(&self, id: i32) {
-        self.0.brokers.start(id);
-        self.0.brokers.elect();
+        self.servers.brokers.start(id);
+        self.servers.brokers.elect();
     }
 
     /// Fails the next `times` fetches of a partition with `error`.
     pub fn fail_fetches(&self, topic: &str, partition: i32, error: ErrorCode, times: u32) {
-        self.0.brokers.refuse_fetches(&TopicPartition::new(topic, partition), error, times);
+        self.servers.brokers.refuse_fetches(&TopicPartition::new(topic, partition), error, times);
     }
 
-    /// Expires a member's ZooKeeper session. The member loses its partitions and then rejoins the group.
+    /// Expires a member's sessions with ZooKeeper and the group coordinator. The member loses its partitions and then
+    /// rejoins the group. A group coordinator notifies the member only in the response to its next request.
     ///
     /// # Panics
     /// Panics if the member has shut down or is not registered in this cluster.
@@ -183,26 +202,51 @@ impl TestCluster {
         async move {
             let Ok(status) = member.metrics().await else { panic!("{asked_at}: the member has shut down") };
             let node = GroupPaths::new(&status.group).id(&status.consumer_id);
-            match self.0.zookeeper.node(&node) {
-                Some(node) => self.0.zookeeper.expire(node.stat.ephemeral_owner),
-                None => panic!("{asked_at}: no member is registered as {node}"),
+            let is_evicted = self.brokers().evict(&status.group, &status.consumer_id);
+            match self.servers.zookeeper.node(&node) {
+                Some(node) => self.servers.zookeeper.expire(node.stat.ephemeral_owner),
+                None => assert!(is_evicted, "{asked_at}: no member is registered as {}", status.consumer_id),
             }
+        }
+    }
+
+    /// Stops a member as `kill -9` does: it neither commits nor leaves. Other members take over its partitions once its
+    /// session has timed out.
+    ///
+    /// # Panics
+    /// Panics if the member has shut down.
+    #[track_caller]
+    pub fn kill(&self, member: &ConsumerHandle) -> impl Future<Output = ()> {
+        let asked_at = std::panic::Location::caller();
+        async move {
+            let Ok(status) = member.metrics().await else { panic!("{asked_at}: the member has shut down") };
+            if let Some(node) = self.zookeeper().node(&GroupPaths::new(&status.group).id(&status.consumer_id))
+            {
+                self.zookeeper().abandon(node.stat.ephemeral_owner);
+            }
+            // the member may terminate before it responds
+            let _ = member.address().send(Vanish).await;
+            self.brokers().vanish(&status.consumer_id);
         }
     }
 
     /// Returns the underlying ZooKeeper, for direct control of sessions and nodes.
     pub fn zookeeper(&self) -> &MemoryZooKeeper {
-        &self.0.zookeeper
+        &self.servers.zookeeper
     }
 
     /// Returns the underlying brokers, for direct control of connections, logs and stored offsets.
     pub fn brokers(&self) -> &MemoryBrokers {
-        &self.0.brokers
+        &self.servers.brokers
+    }
+
+    pub(super) fn has_zookeeper(&self) -> bool {
+        self.properties.iter().any(|(key, _)| key == "zookeeper.connect")
     }
 
     #[track_caller]
     pub(super) fn partitions(&self, topic: &str) -> Vec<TopicPartition> {
-        match self.0.brokers.topics().get(topic) {
+        match self.servers.brokers.topics().get(topic) {
             Some(count) => (0..*count as i32).map(|number| TopicPartition::new(topic, number)).collect(),
             None => panic!("there is no topic {topic}: create it first"),
         }

@@ -1,13 +1,19 @@
 //! Inspecting and waiting for a consumer group.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use kafka_troupe_actors::registry::{Halt, HaltReason};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
+use tokio::time::Instant;
 
 use super::TestCluster;
 use super::waiting::{PATIENCE, wait};
+
+/// ZooKeeper has no state that marks the end of a rebalance, so its owners must stay unchanged for this long.
+const QUIET: Duration = Duration::from_secs(5);
 
 /// A live view of a consumer group's members, owners and offsets, returned by [`TestCluster::group`].
 #[derive(Clone, Debug)]
@@ -22,14 +28,28 @@ impl TestGroup {
         Self { cluster, name: name.to_owned(), paths: GroupPaths::new(name) }
     }
 
-    /// Returns the sorted ids of the registered members, such as `billing_member-1`.
+    /// Returns the sorted consumer ids of the members in ZooKeeper or at the group coordinator, such as
+    /// `billing_member-1`.
     pub fn members(&self) -> Vec<String> {
-        self.cluster.zookeeper().children(&self.paths.ids())
+        let mut ids = BTreeSet::from_iter(self.cluster.zookeeper().children(&self.paths.ids()));
+        ids.extend(self.cluster.brokers().group(&self.name).members.iter().map(|it| it.process.to_string()));
+        ids.into_iter().collect()
     }
 
     /// Returns the consumer thread that owns a partition, as `<member id>-<stream number>`.
     pub fn owner(&self, topic: &str, partition: i32) -> Option<String> {
-        self.text(&self.paths.owner(&TopicPartition::new(topic, partition)))
+        let partition = TopicPartition::new(topic, partition);
+        self.text(&self.paths.owner(&partition)).or_else(|| self.assignee(&partition))
+    }
+
+    /// The thread that has claimed a partition, in the member to which the group coordinator assigns it.
+    fn assignee(&self, partition: &TopicPartition) -> Option<String> {
+        let brokers = self.cluster.brokers();
+        let member =
+            brokers.group(&self.name).members.into_iter().find(|it| it.assigned.contains(partition))?;
+        let claims = brokers.owned(&self.name).into_iter().filter(|it| it.topic_partition == *partition);
+        let mut threads = claims.map(|it| it.thread.to_string());
+        threads.find(|thread| thread.rsplit_once('-').is_some_and(|(id, _)| id == &*member.process))
     }
 
     /// Returns a partition's committed offset (the next one to consume): the larger of ZooKeeper's and Kafka's.
@@ -39,10 +59,15 @@ impl TestGroup {
         in_zookeeper.max(self.cluster.brokers().stored_offset(&self.name, &partition))
     }
 
-    /// Stores an offset in ZooKeeper, as if an earlier member had committed it. Call this before the group starts.
+    /// Stores an offset, as if an earlier member had committed it: in ZooKeeper, or in Kafka for a cluster
+    /// [without ZooKeeper](TestCluster::without_zookeeper). Call this before the group starts.
     pub fn commit(&self, topic: &str, partition: i32, offset: i64) {
-        let node = self.paths.offset(&TopicPartition::new(topic, partition));
-        self.cluster.zookeeper().put(&node, offset.to_string().as_bytes());
+        let partition = TopicPartition::new(topic, partition);
+        if self.cluster.has_zookeeper() {
+            self.cluster.zookeeper().put(&self.paths.offset(&partition), offset.to_string().as_bytes());
+        } else {
+            self.cluster.brokers().store_offset(&self.name, &partition, offset);
+        }
     }
 
     /// Returns how many records of a topic are not yet acknowledged.
@@ -64,6 +89,46 @@ impl TestGroup {
         self.until(topic, |it| it.handled.is_some() && it.thread.is_some())
     }
 
+    /// Waits until the group has this number of members, its rebalance has ended, and every partition of a topic has an
+    /// owner and a start offset. In a ZooKeeper group, the owners must also stay unchanged for five seconds.
+    ///
+    /// # Panics
+    /// Panics if the topic does not exist, or after five minutes of the paused clock, naming what is pending.
+    #[track_caller]
+    pub fn until_settled(&self, topic: &str, members: usize) -> impl Future<Output = ()> + use<> {
+        let (group, topic) = (self.clone(), topic.to_owned());
+        group.cluster.partitions(&topic);
+        let (mut last, mut since) = (None, Instant::now());
+        wait(PATIENCE, move || {
+            let owners = group.settled_owners(&topic, members);
+            if last.as_ref() != Some(&owners) {
+                (last, since) = (Some(owners.clone()), Instant::now());
+            }
+            owners.map_err(|pending| format!("group {}: {pending}", group.name))?;
+            match since.elapsed() >= QUIET || !group.cluster.brokers().group(&group.name).members.is_empty() {
+                true => Ok(()),
+                false => Err(format!("group {}: the owners keep changing", group.name)),
+            }
+        })
+    }
+
+    /// The owner of each partition, or the reason why the group has not settled.
+    fn settled_owners(&self, topic: &str, count: usize) -> Result<Vec<String>, String> {
+        let (members, coordinated) = (self.members(), self.cluster.brokers().group(&self.name));
+        let is_coordinated = !coordinated.members.is_empty();
+        if members.len() != count {
+            return Err(format!("expected {count} members, found {members:?}"));
+        }
+        if is_coordinated && !(coordinated.is_stable && coordinated.members.len() == count) {
+            return Err(format!("a rebalance is in progress: {coordinated:?}"));
+        }
+        let owner = |it: &Position| {
+            let owner = if is_coordinated { self.assignee(&it.partition) } else { it.thread.clone() };
+            owner.filter(|_| it.handled.is_some()).ok_or_else(|| it.describe())
+        };
+        self.positions(topic).iter().map(owner).collect()
+    }
+
     /// Waits until every record of a topic is handled, skipped or dead-lettered.
     ///
     /// # Panics
@@ -73,7 +138,7 @@ impl TestGroup {
         self.until(topic, |it| it.lag() == 0)
     }
 
-    /// Waits until every partition of a topic is committed up to its end. By default, members commit once a minute.
+    /// Waits until every partition of a topic is committed up to its end.
     ///
     /// # Panics
     /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.

@@ -66,6 +66,21 @@
 //! # an_order_is_booked_once_although_the_session_expires();
 //! ```
 //!
+//! # Choosing the coordination
+//!
+//! The member's configuration decides what coordinates its group, as in production. These clusters supply a matching
+//! [`config`](TestCluster::config):
+//!
+//! | Coordination | Cluster |
+//! |---|---|
+//! | ZooKeeper | `TestCluster::new()` |
+//! | brokers, classic protocol | `TestCluster::without_zookeeper(1)` |
+//! | brokers, KIP-848 | `TestCluster::without_zookeeper(1).property("group.protocol", "consumer")` |
+//! | bridge | `TestCluster::kraft(1).property("troupe.coordination", "bridge")` |
+//!
+//! The in-memory group coordinator has no initial rebalance delay, and does not mix classic and KIP-848 members in one
+//! group. Its KIP-848 assignors balance like Kafka's, but may choose other partitions.
+//!
 //! # Causing events
 //!
 //! | Event | How |
@@ -73,6 +88,8 @@
 //! | records | [`TestCluster::produce`]: text, bytes, or a [`TestRecord`] with key, headers, partition, time |
 //! | a rebalance | start another member with [`TestCluster::builder`]; [`shutdown`](crate::ConsumerHandle::shutdown) it |
 //! | a session expires | [`TestCluster::expire_session`] |
+//! | a member is killed | [`TestCluster::kill`] |
+//! | the group coordinator moves | [`MemoryBrokers::set_coordinator`] |
 //! | a handler fails | make a fake dependency fail; the subscription's failure policy applies |
 //! | a broker is lost and returns | [`TestCluster::stop_broker`], [`TestCluster::start_broker`] |
 //! | fetches fail | [`TestCluster::fail_fetches`] |
@@ -87,6 +104,7 @@
 //! | every record is handled, skipped or dead-lettered | [`TestGroup::until_handled`] |
 //! | every record is committed | [`TestGroup::until_committed`] |
 //! | the partitions have owners and positions | [`TestGroup::until_owned`] |
+//! | a rebalance has ended | [`TestGroup::until_settled`] |
 //! | any other condition | [`until`], [`until_async`] |
 //! | owners, committed offsets, lag | [`TestGroup::owner`], [`TestGroup::committed`], [`TestGroup::lag`] |
 //! | a topic's records and dead letters | [`TestCluster::records`], [`StoredRecord::dead_letter`] |
@@ -107,7 +125,7 @@
 //!
 //! Only the servers are fakes, and they pass the same conformance tests as real ones. Use
 //! [`MemoryBrokers::set_generation`] to imitate a particular Kafka version, and [`TestCluster::kraft`] for brokers
-//! without ZooKeeper. `tests/in_memory/testkit.rs` in the repository tests a sample application with retries, dead
+//! that do not register in ZooKeeper. `tests/in_memory/testkit.rs` in the repository tests a sample application with retries, dead
 //! letters and a rebalance listener.
 
 mod cluster;
@@ -118,7 +136,9 @@ mod waiting;
 pub use cluster::TestCluster;
 pub use group::TestGroup;
 pub use kafka_troupe_actors::testkit::clock::on_paused_clock as run;
-pub use kafka_troupe_actors::testkit::{Generation, MemoryBrokers, MemoryZooKeeper, StoredRecord};
+pub use kafka_troupe_actors::testkit::{
+    BrokerGroup, BrokerGroupMember, Generation, MemoryBrokers, MemoryZooKeeper, StoredRecord,
+};
 pub use kafka_troupe_proto::kafka::error_code::ErrorCode;
 pub use record::TestRecord;
 pub use waiting::{until, until_async};

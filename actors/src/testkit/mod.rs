@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use brokers::{
-    Fate, Generation, MemoryBrokers, OffsetStored, OffsetsFault, RequestSeen, RequestWatch, ScriptedRequest,
-    Spoilt, StoredRecord,
+    BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, OffsetStored, OffsetsFault, RequestSeen,
+    RequestWatch, ScriptedRequest, Spoilt, StoredRecord,
 };
 use kafka_troupe_proto::config::ConsumerConfig;
 pub use zookeeper::{MemoryConnector, MemoryZooKeeper, Znode};

@@ -3,7 +3,7 @@
 use kafka_troupe_actors::testkit::Generation::{Kafka0_8_2, Kafka0_9, Kafka1_1, Kafka2_4, Kafka4, Latest};
 
 use super::*;
-use crate::support::conformance::{Brokers, conform, offsets, zookeeper};
+use crate::support::conformance::{Brokers, conform, groups, offsets, zookeeper};
 
 #[actix_macros::test(system = "Paused")]
 async fn zookeeper_conforms() {
@@ -13,6 +13,11 @@ async fn zookeeper_conforms() {
 #[actix_macros::test(system = "Paused")]
 async fn brokers_conform() {
     conform(&Brokers::Memory(MemoryBrokers::new(2))).await;
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn group_coordinators_conform() {
+    groups::conform(&Brokers::Memory(MemoryBrokers::new(2))).await;
 }
 
 #[actix_macros::test(system = "Paused")]

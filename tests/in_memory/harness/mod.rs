@@ -12,7 +12,7 @@ pub use std::time::Duration;
 pub use actix::prelude::*;
 pub use futures_util::StreamExt as _;
 use kafka_troupe::actors::chaos::CrashChild;
-pub use kafka_troupe::actors::testkit::RequestSeen;
+pub use kafka_troupe::actors::testkit::{Fate, RequestSeen};
 pub use kafka_troupe::proto::kafka::frame::ApiKey;
 use kafka_troupe::proto::schemas::status::v1::{ActorStatus, HaltedPartition};
 pub use kafka_troupe::testkit::{ErrorCode, Generation, TestCluster, TestGroup, until, until_async};

@@ -1,6 +1,8 @@
 //! Dispatches requests, and responds to Fetch, ListOffsets, Metadata and ApiVersions.
 
 use std::io;
+use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -13,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::connection::HungUp;
 use super::generation::{Generation, Reaction};
+use super::groups::Sender;
 use super::{Fate, MemoryBrokers, PORT, Partition, RequestSeen, State, host_of};
 
 /// An invalid or unsupported request, which closes the connection.
@@ -27,6 +30,7 @@ const OFFSET_OUT_OF_RANGE: i16 = 1;
 pub(super) const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const LEADER_NOT_AVAILABLE: i16 = 5;
 const NOT_LEADER_FOR_PARTITION: i16 = 6;
+const UNKNOWN_TOPIC_ID: i16 = 100;
 
 impl MemoryBrokers {
     /// Returns the correlation id and body of the response, or `None` if the request gets no response.
@@ -34,6 +38,7 @@ impl MemoryBrokers {
         &self,
         broker: i32,
         mut request: Bytes,
+        process: &Arc<str>,
         client: &HungUp,
         fate: Fate,
     ) -> io::Result<Option<Bytes>> {
@@ -47,6 +52,9 @@ impl MemoryBrokers {
             Reaction::Ignore => return Ok(None),
             Reaction::Close => return Err(failed(format!("API {api} version {version} is not supported"))),
         };
+        if let Fate::ApplyLate(delay) = fate {
+            tokio::time::sleep(delay).await;
+        }
         let mut out = BytesMut::new();
         bytes::BufMut::put_i32(&mut out, header.correlation_id);
         if is_flexible(api.code(), version) {
@@ -77,20 +85,28 @@ impl MemoryBrokers {
                 Err(error) => Err(error),
             },
             ApiKey::FindCoordinator => wire::FindCoordinatorRequest::decode(&mut request, version)
-                .and_then(|_| view.state().find_coordinator(fate).encode(&mut out, version)),
+                .and_then(|_| view.state().find_coordinator(broker, fate).encode(&mut out, version)),
             ApiKey::OffsetFetch => {
                 wire::OffsetFetchRequest::decode(&mut request, version).and_then(|request| {
                     self.state().fetch_offsets(broker, request, version, fate).encode(&mut out, version)
                 })
             }
             ApiKey::OffsetCommit => match wire::OffsetCommitRequest::decode(&mut request, version) {
-                Ok(request) => match self.commit_offsets(broker, request, client, fate).await? {
+                Ok(request) => match self.commit_offsets(broker, request, version, client, fate).await? {
                     Some(answer) => answer.encode(&mut out, version),
                     None => return Ok(None),
                 },
                 Err(error) => Err(error),
             },
-            _ => versions(generation).encode(&mut out, version),
+            ApiKey::ApiVersions => versions(generation).encode(&mut out, version),
+            _ => {
+                let sender =
+                    Sender { client_id: header.client_id.unwrap_or_default(), process: Arc::clone(process) };
+                let answered =
+                    self.answer_group(broker, (api, version, request), sender, fate, &mut out).await;
+                answered.map_err(|error| failed(error.to_string()))?;
+                Ok(())
+            }
         };
         encoded.map_err(|error| failed(error.to_string()))?;
         Ok(Some(out.freeze()))
@@ -126,9 +142,14 @@ impl MemoryBrokers {
     }
 }
 
-/// Whether a request has tagged fields. Correct only for the supported versions.
+/// Whether a request has tagged fields.
 fn is_flexible(api: i16, version: i16) -> bool {
-    api == ApiKey::Metadata.code() && version >= 9
+    wire::ApiKey::try_from(api).is_ok_and(|api| api.request_header_version(version) == 2)
+}
+
+/// Converts a topic id. Parsing it avoids a direct dependency on `uuid`.
+pub(super) fn uuid<T: FromStr + Default>(id: u128) -> T {
+    format!("{id:032x}").parse().unwrap_or_default()
 }
 
 pub(super) fn header(request: &mut Bytes) -> Result<wire::RequestHeader, impl std::fmt::Display + use<>> {
@@ -300,12 +321,16 @@ impl State {
         let hidden_topic =
             self.hidden_topic.as_ref().filter(|(its, _)| *its == broker).map(|(_, topic)| topic);
         let heard = self.topics.keys().filter(|name| Some(*name) != hidden_topic);
-        let all = || heard.map(|name| StrBytes::from_string(name.to_string()));
-        let names: Vec<StrBytes> = match request.topics {
+        let all = || heard.map(|name| self.topic_metadata(name.to_string().into()));
+        let one = |asked: wire::metadata_request::MetadataRequestTopic| match asked.topic_id.as_u128() {
+            0 => self.topic_metadata(asked.name.unwrap_or_default().0),
+            id => self.topic_metadata_by_id(id),
+        };
+        let topics = match request.topics {
             // a null list means all topics, as does an empty list in version 0
             None => all().collect(),
             Some(asked) if asked.is_empty() && version == 0 => all().collect(),
-            Some(asked) => asked.into_iter().filter_map(|topic| topic.name.map(|name| name.0)).collect(),
+            Some(asked) => asked.into_iter().map(one).collect(),
         };
         let brokers = self.up().filter(|_| self.without_peers != Some(broker)).map(|id| {
             wire::metadata_response::MetadataResponseBroker::default()
@@ -320,7 +345,17 @@ impl State {
                 self.cluster_ids.get(&broker).filter(|_| version >= 2).cloned().map(StrBytes::from_string),
             )
             .with_controller_id(BrokerId(self.up().next().unwrap_or(-1)))
-            .with_topics(names.into_iter().map(|name| self.topic_metadata(name)).collect())
+            .with_topics(topics)
+    }
+
+    fn topic_metadata_by_id(&self, id: u128) -> wire::metadata_response::MetadataResponseTopic {
+        match self.topic_ids.iter().find(|(_, its)| u128::from(**its) == id) {
+            Some((name, _)) => self.topic_metadata(name.to_string().into()),
+            None => wire::metadata_response::MetadataResponseTopic::default()
+                .with_name(None)
+                .with_topic_id(uuid(id))
+                .with_error_code(UNKNOWN_TOPIC_ID),
+        }
     }
 
     fn topic_metadata(&self, name: StrBytes) -> wire::metadata_response::MetadataResponseTopic {
@@ -339,11 +374,10 @@ impl State {
                 .with_replica_nodes(replicas.clone())
                 .with_isr_nodes(self.up().map(BrokerId).collect())
         });
-        // parsing the id avoids a direct dependency on `uuid`
-        let id = self.topic_ids.get(name.as_str()).map(|id| format!("{id:032x}")).unwrap_or_default();
+        let id = self.topic_ids.get(name.as_str()).copied().unwrap_or_default();
         topic
             .with_partitions(partitions.collect())
-            .with_topic_id(id.parse().unwrap_or_default())
+            .with_topic_id(uuid(id.into()))
             .with_is_internal(name.starts_with("__"))
             .with_name(Some(TopicName(name)))
     }

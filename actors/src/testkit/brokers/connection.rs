@@ -35,6 +35,7 @@ pub(super) async fn serve(
     brokers: MemoryBrokers,
     broker: i32,
     id: u64,
+    process: Arc<str>,
     stream: DuplexStream,
 ) -> io::Result<()> {
     let (mut stream, connection) = (BufReader::new(stream), HangUpOnDrop(HungUp::default()));
@@ -43,13 +44,13 @@ pub(super) async fn serve(
         let mut request = BytesMut::zeroed(size as usize);
         stream.read_exact(&mut request).await?;
         let request = request.freeze();
-        let fate = match brokers.fate(broker, id, request.clone()) {
+        let fate = match brokers.fate(broker, id, &process, request.clone()) {
             Fate::Close => return Ok(()),
             Fate::Ignore => continue,
             Fate::Raw(bytes) => return stream.write_all(bytes).await,
             fate => fate,
         };
-        let mut answer = pin!(brokers.answer(broker, request, &connection.0, fate));
+        let mut answer = pin!(brokers.answer(broker, request, &process, &connection.0, fate));
         let body = tokio::select! {
             biased;
             body = &mut answer => body,
@@ -64,6 +65,9 @@ pub(super) async fn serve(
             return Ok(());
         }
         let Some(body) = body? else { continue };
+        if let Fate::RespondLate(delay) = fate {
+            tokio::time::sleep(delay).await;
+        }
         let arrival = brokers.state().arrival();
         pause_until(arrival).await;
         let mut answer = BytesMut::new();

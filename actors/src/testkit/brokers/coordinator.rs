@@ -1,229 +1,134 @@
-//! The group coordinator: offsets stored in Kafka, and injected faults.
+//! Which broker coordinates the groups, and what happens when that changes.
 //!
-//! One broker coordinates all groups, as if `__consumer_offsets` had one partition. Offsets survive the loss of that
-//! broker. Version 0 of OffsetCommit and OffsetFetch, which uses ZooKeeper, is not supported.
+//! One broker coordinates all groups, as if `__consumer_offsets` had one partition.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages as wire;
-use kafka_protocol::messages::{BrokerId, TopicName};
+use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
-use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::error_code::ErrorCode as Error;
 use tokio::time::Instant;
 
-use super::super::pause_until;
-use super::answers::UNKNOWN_TOPIC_OR_PARTITION;
-use super::connection::HungUp;
-use super::generation::Generation;
+use super::groups::Groups;
+use super::offsets::Stored;
 use super::{Fate, MemoryBrokers, PORT, State, host_of};
-
-const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
-const COORDINATOR_NOT_AVAILABLE: i16 = 15;
-const NOT_COORDINATOR: i16 = 16;
-const NO_OFFSET: i64 = -1;
-
-/// An offset that was stored in Kafka.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct OffsetStored {
-    /// The group id.
-    pub group: Arc<str>,
-    /// The partition that the offset belongs to.
-    pub partition: TopicPartition,
-    /// The offset as sent, which may be negative.
-    pub offset: i64,
-    /// Whether the client had already disconnected when the offset was stored.
-    pub late: bool,
-}
-
-type Observer = Arc<dyn Fn(&OffsetStored) + Send + Sync>;
-
-/// A fault that affects one OffsetCommit or OffsetFetch request. See [`MemoryBrokers::spoil_offsets`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum OffsetsFault {
-    /// The next commit is applied, but its connection closes before the response.
-    CommitAnswerLost,
-    /// The next commit is applied, but gets no response.
-    CommitUnanswered,
-    /// The next commit is applied after this delay, even if its connection has closed.
-    CommitLate(Duration),
-    /// The next commit of this partition fails with this error code. Other partitions in the request are stored.
-    CommitRefused(TopicPartition, i16),
-    /// The next read of this partition's offset fails with this error code.
-    FetchRefused(TopicPartition, i16),
-}
 
 #[derive(Default)]
 pub(super) struct Coordinator {
     /// `None` while there is no group coordinator.
     broker: Option<i32>,
-    /// An error code to respond with, and until when.
-    refuses: Option<(i16, Instant)>,
-    stored: BTreeMap<(Arc<str>, TopicPartition), i64>,
-    /// Groups with members of Kafka's own group protocol, and the error code for commits by non-members.
-    active: BTreeMap<Arc<str>, i16>,
-    faults: Vec<OffsetsFault>,
-    observer: Option<Observer>,
+    loading_until: Option<Instant>,
+    groups: Groups,
+    isolated: BTreeMap<i32, Isolated>,
+}
+
+/// What an isolated former coordinator remembers.
+pub(super) struct Isolated {
+    /// The generation or epoch of each member.
+    pub(super) epochs: BTreeMap<String, i32>,
+    pub(super) offsets: Stored,
 }
 
 impl MemoryBrokers {
     /// Moves the group coordinator. The new one responds with `COORDINATOR_LOAD_IN_PROGRESS` for `loading`, and other
-    /// brokers with `NOT_COORDINATOR`. With `None`, lookups fail with `COORDINATOR_NOT_AVAILABLE`.
+    /// brokers with `NOT_COORDINATOR`. With `None`, lookups fail with `COORDINATOR_NOT_AVAILABLE`. Groups keep their
+    /// members, but a classic group forgets an unfinished rebalance.
     pub fn set_coordinator(&self, broker: Option<i32>, loading: Duration) {
         let mut state = self.state();
-        state.coordinator.broker = broker;
-        state.coordinator.refuses = Some((COORDINATOR_LOAD_IN_PROGRESS, Instant::now() + loading));
+        state.coordinator.move_to(broker, loading);
+        state.offsets.refuses = None;
+    }
+
+    /// Moves the group coordinator to `successor` without notifying the current one. Until [`thaw`](Self::thaw), the
+    /// former coordinator names itself in lookups, accepts its members' heartbeats and serves its old offsets, while its
+    /// writes time out.
+    pub fn isolate_coordinator(&self, successor: i32) {
+        let State { coordinator, offsets, .. } = &mut *self.state();
+        if let Some(broker) = coordinator.broker {
+            let isolated =
+                Isolated { epochs: coordinator.groups().epochs(), offsets: offsets.stored.clone() };
+            coordinator.isolated.insert(broker, isolated);
+        }
+        coordinator.move_to(Some(successor), Duration::ZERO);
     }
 
     /// Returns the id of the group coordinator.
     pub fn coordinator(&self) -> Option<i32> {
         self.state().coordinator.broker
     }
-
-    /// Fails OffsetCommit and OffsetFetch requests with `code` for `time`. Lookups still return the group coordinator,
-    /// even if the code is `NOT_COORDINATOR`.
-    pub fn refuse_offsets(&self, code: i16, time: Duration) {
-        self.state().coordinator.refuses = Some((code, Instant::now() + time));
-    }
-
-    /// Queues a fault. Each fault occurs once, in the order queued.
-    pub fn spoil_offsets(&self, fault: OffsetsFault) {
-        self.state().coordinator.faults.push(fault);
-    }
-
-    /// Simulates members of Kafka's own group protocol in `group`: commits fail with `code`, which is 25
-    /// (`UNKNOWN_MEMBER_ID`) or 22 (`ILLEGAL_GENERATION`) on a real broker. `None` removes those members.
-    pub fn set_active_group(&self, group: &str, code: Option<i16>) {
-        let active = &mut self.state().coordinator.active;
-        match code {
-            Some(code) => active.insert(group.into(), code),
-            None => active.remove(group),
-        };
-    }
-
-    /// Discards queued offset faults, and ends loading and [`refuse_offsets`](Self::refuse_offsets).
-    pub fn heal_offsets(&self) {
-        let coordinator = &mut self.state().coordinator;
-        (coordinator.refuses, coordinator.faults) = (None, Vec::new());
-    }
-
-    /// Calls `observer` for each offset that is stored in Kafka, in order. Replaces the previous observer.
-    pub fn observe_offsets(&self, observer: impl Fn(&OffsetStored) + Send + Sync + 'static) {
-        self.state().coordinator.observer = Some(Arc::new(observer));
-    }
-
-    /// Returns a group's offset in Kafka, which may be negative.
-    pub fn stored_offset(&self, group: &str, partition: &TopicPartition) -> Option<i64> {
-        let key = (group.into(), partition.clone());
-        self.state().coordinator.stored.get(&key).copied()
-    }
-
-    /// Stores an offset, as another member or a tool does.
-    pub fn store_offset(&self, group: &str, partition: &TopicPartition, offset: i64) {
-        let (group, partition) = (group.into(), partition.clone());
-        self.store_offsets(vec![OffsetStored { group, partition, offset, late: false }]);
-    }
-
-    /// Stores offsets, then calls the observer without the lock, so that it can use the brokers.
-    fn store_offsets(&self, stored: Vec<OffsetStored>) {
-        let mut state = self.state();
-        stored.iter().for_each(|stored| state.coordinator.store(stored));
-        let observer = state.coordinator.observer.clone();
-        drop(state);
-        if let Some(observer) = observer {
-            stored.iter().for_each(|stored| observer(stored));
-        }
-    }
-
-    /// Applies a commit and its fault, if any. `None` means that no response is sent.
-    pub(super) async fn commit_offsets(
-        &self,
-        broker: i32,
-        request: wire::OffsetCommitRequest,
-        client: &HungUp,
-        fate: Fate,
-    ) -> io::Result<Option<wire::OffsetCommitResponse>> {
-        let fault = self.state().coordinator.next_fault(|fault| match fault {
-            OffsetsFault::CommitRefused(partition, _) => names(&request, partition),
-            OffsetsFault::FetchRefused(..) => false,
-            _ => true,
-        });
-        let arrival = self.state().arrival();
-        let delay = if let Some(OffsetsFault::CommitLate(time)) = fault { time } else { Duration::ZERO };
-        let (brokers, client, refused) = (self.clone(), client.clone(), fault.clone());
-        let executed = async move {
-            pause_until(arrival + delay).await;
-            let (answer, stored) =
-                brokers.state().commit_offsets(broker, &request, refused.as_ref(), fate, client.is());
-            brokers.store_offsets(stored);
-            answer
-        };
-        // a separate task, because disconnecting does not cancel a request
-        let answer = tokio::spawn(executed).await.map_err(io::Error::other)?;
-        match fault {
-            Some(OffsetsFault::CommitAnswerLost) => Err(io::ErrorKind::ConnectionReset.into()),
-            Some(OffsetsFault::CommitUnanswered) => Ok(None),
-            _ => Ok(Some(answer)),
-        }
-    }
-}
-
-fn names(request: &wire::OffsetCommitRequest, partition: &TopicPartition) -> bool {
-    request.topics.iter().any(|topic| {
-        topic.name.as_str() == &*partition.topic
-            && topic.partitions.iter().any(|it| it.partition_index == partition.partition)
-    })
 }
 
 impl Coordinator {
-    /// The error code with which `broker` currently rejects offset requests.
-    fn refusal(&self, broker: i32) -> Option<i16> {
-        if self.broker != Some(broker) {
-            return Some(NOT_COORDINATOR);
+    pub(super) fn broker(&self) -> Option<i32> {
+        self.broker
+    }
+
+    /// The groups, after the timeouts that have passed. Nothing expires without a coordinator.
+    pub(super) fn groups(&mut self) -> &mut Groups {
+        if self.broker.is_some() {
+            self.groups.expire();
         }
-        self.refuses.filter(|(_, until)| Instant::now() < *until).map(|(code, _)| code)
+        &mut self.groups
     }
 
-    fn next_fault(&mut self, concerns: impl Fn(&OffsetsFault) -> bool) -> Option<OffsetsFault> {
-        let index = self.faults.iter().position(concerns)?;
-        Some(self.faults.remove(index))
+    /// Checks that `broker` is the coordinator and has loaded its groups.
+    pub(super) fn check_active(&self, broker: i32) -> Result<(), Error> {
+        match self.loading_until {
+            _ if self.broker != Some(broker) => Err(Error::NotCoordinator),
+            Some(until) if Instant::now() < until => Err(Error::CoordinatorLoadInProgress),
+            _ => Ok(()),
+        }
     }
 
-    fn store(&mut self, OffsetStored { group, partition, offset, .. }: &OffsetStored) {
-        self.stored.insert((Arc::clone(group), partition.clone()), *offset);
+    pub(super) fn isolated(&self, broker: i32) -> Option<&Isolated> {
+        self.isolated.get(&broker)
+    }
+
+    pub(super) fn end_isolation(&mut self, broker: i32) {
+        self.isolated.remove(&broker);
+    }
+
+    pub(super) fn end_loading(&mut self) {
+        self.loading_until = None;
+    }
+
+    fn move_to(&mut self, broker: Option<i32>, loading: Duration) {
+        self.loading_until = Some(Instant::now() + loading);
+        self.hand_over(broker);
+    }
+
+    fn hand_over(&mut self, broker: Option<i32>) {
+        let loaded = self.loading_until.into_iter().fold(Instant::now(), Instant::max);
+        self.groups().reload(loaded);
+        self.isolated.retain(|it, _| Some(*it) != broker);
+        self.broker = broker;
     }
 
     /// Handles the shutdown of a broker.
     pub(super) fn lose(&mut self, broker: i32) {
+        self.end_isolation(broker);
         if self.broker == Some(broker) {
-            self.broker = None;
+            self.hand_over(None);
         }
     }
 
     /// Makes `up` the group coordinator if there is none.
     pub(super) fn elect(&mut self, up: Option<i32>) {
-        self.broker = self.broker.or(up);
-    }
-
-    /// Deletes the offsets of a deleted topic. Old brokers keep them (KAFKA-2000).
-    pub(super) fn forget_topic(&mut self, topic: &str, generations: &BTreeMap<i32, Generation>) {
-        let generation = self.broker.and_then(|broker| generations.get(&broker));
-        if !matches!(generation, Some(Generation::Kafka0_8_2 | Generation::Kafka0_9)) {
-            self.stored.retain(|(_, partition), _| &*partition.topic != topic);
+        if self.broker.is_none() {
+            self.hand_over(up);
         }
     }
 }
 
 impl State {
-    pub(super) fn find_coordinator(&self, fate: Fate) -> wire::FindCoordinatorResponse {
+    pub(super) fn find_coordinator(&self, asked: i32, fate: Fate) -> wire::FindCoordinatorResponse {
         let found = wire::FindCoordinatorResponse::default();
         let broker = match fate {
             Fate::Refuse(code) => Err(code),
-            _ => self.coordinator.broker.ok_or(COORDINATOR_NOT_AVAILABLE),
+            _ if self.coordinator.isolated(asked).is_some() => Ok(asked),
+            _ => self.coordinator.broker.ok_or(Error::CoordinatorNotAvailable.code()),
         };
         match broker {
             Ok(broker) => found
@@ -232,120 +137,5 @@ impl State {
                 .with_port(PORT.into()),
             Err(code) => found.with_error_code(code).with_node_id(BrokerId(-1)).with_port(-1),
         }
-    }
-
-    fn exists(&self, topic: &TopicName, partition: i32) -> bool {
-        let count = self.topics.get(topic.as_str()).map_or(0, Vec::len);
-        usize::try_from(partition).is_ok_and(|partition| partition < count)
-    }
-
-    /// Returns the response and the offsets to store.
-    fn commit_offsets(
-        &self,
-        broker: i32,
-        request: &wire::OffsetCommitRequest,
-        fault: Option<&OffsetsFault>,
-        fate: Fate,
-        late: bool,
-    ) -> (wire::OffsetCommitResponse, Vec<OffsetStored>) {
-        use wire::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
-        let group = request.group_id.as_str();
-        // assumes a commit from outside Kafka's group protocol (generation -1, no member id)
-        let refusal = self.coordinator.refusal(broker).or(self.coordinator.active.get(group).copied());
-        // 0.8.2 accepts unknown topics, and reports NOT_COORDINATOR as COORDINATOR_NOT_AVAILABLE
-        let takes_all = self.generations.get(&broker) == Some(&Generation::Kafka0_8_2);
-        let is_not_it = takes_all && refusal == Some(NOT_COORDINATOR);
-        let refusal = if is_not_it { Some(COORDINATOR_NOT_AVAILABLE) } else { refusal };
-        let (mut topics, mut stored) = (Vec::new(), Vec::new());
-        for topic in &request.topics {
-            let mut partitions = Vec::new();
-            for asked in &topic.partitions {
-                let partition = TopicPartition::new(topic.name.as_str(), asked.partition_index);
-                let code = match (fault, refusal.or(fate.error_of(asked.partition_index))) {
-                    _ if !takes_all && !self.exists(&topic.name, asked.partition_index) => {
-                        UNKNOWN_TOPIC_OR_PARTITION
-                    }
-                    (_, Some(code)) => code,
-                    (Some(OffsetsFault::CommitRefused(refused, code)), _) if *refused == partition => *code,
-                    _ => {
-                        let (group, offset) = (group.into(), asked.committed_offset);
-                        stored.push(OffsetStored { group, partition, offset, late });
-                        0
-                    }
-                };
-                let answer = OffsetCommitResponsePartition::default();
-                partitions.push(answer.with_partition_index(asked.partition_index).with_error_code(code));
-            }
-            let answer = OffsetCommitResponseTopic::default();
-            topics.push(answer.with_name(topic.name.clone()).with_partitions(partitions));
-        }
-        (wire::OffsetCommitResponse::default().with_topics(topics), stored)
-    }
-
-    /// From version 2, a group-level error is reported at the top level, with an empty topic list.
-    pub(super) fn fetch_offsets(
-        &mut self,
-        broker: i32,
-        request: wire::OffsetFetchRequest,
-        version: i16,
-        fate: Fate,
-    ) -> wire::OffsetFetchResponse {
-        use wire::offset_fetch_response::OffsetFetchResponseTopic;
-        let refusal = match fate {
-            Fate::RefuseGroup(code) => Some(code),
-            _ => self.coordinator.refusal(broker),
-        };
-        if let Some(code) = refusal.filter(|_| version >= 2) {
-            return wire::OffsetFetchResponse::default().with_error_code(code);
-        }
-        let group = request.group_id.as_str();
-        let topics = request.topics.unwrap_or_else(|| self.coordinator.all_of(group));
-        let topics = topics.into_iter().map(|topic| {
-            let name = topic.name;
-            let indexes = topic.partition_indexes.into_iter().filter(|it| fate != Fate::OmitPartition(*it));
-            let partitions = indexes.map(|index| {
-                self.coordinator.fetch_one(group, &name, index, refusal.or(fate.error_of(index)))
-            });
-            let partitions = partitions.collect();
-            OffsetFetchResponseTopic::default().with_partitions(partitions).with_name(name)
-        });
-        wire::OffsetFetchResponse::default().with_topics(topics.collect())
-    }
-}
-
-impl Coordinator {
-    /// Expands a null topic list to all partitions for which the group has offsets.
-    fn all_of(&self, group: &str) -> Vec<wire::offset_fetch_request::OffsetFetchRequestTopic> {
-        use wire::offset_fetch_request::OffsetFetchRequestTopic;
-        let stored = self.stored.keys().filter(|(of, _)| &**of == group);
-        let one = |(_, key): &(Arc<str>, TopicPartition)| {
-            OffsetFetchRequestTopic::default()
-                .with_name(TopicName(StrBytes::from_string(key.topic.to_string())))
-                .with_partition_indexes(vec![key.partition])
-        };
-        stored.map(one).collect()
-    }
-
-    fn fetch_one(
-        &mut self,
-        group: &str,
-        topic: &TopicName,
-        index: i32,
-        refusal: Option<i16>,
-    ) -> wire::offset_fetch_response::OffsetFetchResponsePartition {
-        let partition = TopicPartition::new(topic.as_str(), index);
-        let fault = self.next_fault(
-            |fault| matches!(fault, OffsetsFault::FetchRefused(refused, _) if *refused == partition),
-        );
-        let code = match (refusal, fault) {
-            (Some(code), _) | (None, Some(OffsetsFault::FetchRefused(_, code))) => code,
-            _ => 0,
-        };
-        let stored = self.stored.get(&(group.into(), partition)).filter(|_| code == 0);
-        wire::offset_fetch_response::OffsetFetchResponsePartition::default()
-            .with_partition_index(index)
-            .with_committed_offset(stored.copied().unwrap_or(NO_OFFSET))
-            .with_metadata(Some(StrBytes::from_static_str("")))
-            .with_error_code(code)
     }
 }

@@ -1,5 +1,7 @@
 //! The API versions that each Kafka release supports.
 
+use std::ops::RangeInclusive;
+
 use kafka_troupe_proto::kafka::frame::ApiKey;
 
 /// The Kafka release that a broker imitates. See [`set_generation`](super::MemoryBrokers::set_generation).
@@ -37,8 +39,7 @@ pub(super) enum Reaction {
 impl Generation {
     /// The supported APIs, each with its lowest and highest version.
     pub(super) fn supported(self) -> &'static [(ApiKey, i16, i16)] {
-        use ApiKey::{ApiVersions, Fetch, ListOffsets, Metadata, OffsetForLeaderEpoch};
-        use ApiKey::{FindCoordinator, OffsetCommit, OffsetFetch, Produce};
+        use ApiKey::*;
         match self {
             Self::Silent | Self::HangsUp => &[],
             Self::Kafka0_8_2 => &[
@@ -58,59 +59,104 @@ impl Generation {
                 (OffsetCommit, 1, 2),
                 (OffsetFetch, 1, 1),
                 (FindCoordinator, 0, 0),
+                (JoinGroup, 0, 0),
+                (SyncGroup, 0, 0),
+                (Heartbeat, 0, 0),
+                (LeaveGroup, 0, 0),
+                (DescribeGroups, 0, 0),
             ],
             Self::Kafka1_1 => &[
                 (Produce, 0, 3),
                 (Fetch, 0, 7),
                 (ListOffsets, 0, 2),
                 (Metadata, 0, 5),
-                (OffsetCommit, 1, 2),
-                (OffsetFetch, 1, 2),
+                (OffsetCommit, 1, 3),
+                (OffsetFetch, 1, 3),
                 (FindCoordinator, 0, 0),
                 (ApiVersions, 0, 1),
+                (JoinGroup, 0, 2),
+                (SyncGroup, 0, 1),
+                (Heartbeat, 0, 1),
+                (LeaveGroup, 0, 1),
+                (DescribeGroups, 0, 1),
             ],
             Self::Kafka2_3 => &[
                 (Produce, 0, 3),
                 (Fetch, 0, 11),
                 (ListOffsets, 0, 2),
                 (Metadata, 0, 8),
-                (OffsetCommit, 1, 2),
-                (OffsetFetch, 1, 2),
+                (OffsetCommit, 1, 7),
+                (OffsetFetch, 1, 5),
                 (FindCoordinator, 0, 0),
                 (OffsetForLeaderEpoch, 3, 3),
                 (ApiVersions, 0, 0),
+                (JoinGroup, 0, 5),
+                (SyncGroup, 0, 3),
+                (Heartbeat, 0, 3),
+                (LeaveGroup, 0, 2),
+                (DescribeGroups, 0, 3),
             ],
             Self::Kafka2_4 => &[
                 (Produce, 0, 3),
                 (Fetch, 0, 11),
                 (ListOffsets, 0, 2),
                 (Metadata, 0, 9),
-                (OffsetCommit, 1, 2),
-                (OffsetFetch, 1, 2),
+                (OffsetCommit, 1, 8),
+                (OffsetFetch, 1, 6),
                 (FindCoordinator, 0, 0),
                 (OffsetForLeaderEpoch, 3, 3),
                 (ApiVersions, 0, 0),
+                (JoinGroup, 0, 6),
+                (SyncGroup, 0, 3),
+                (Heartbeat, 0, 3),
+                (LeaveGroup, 0, 2),
+                (DescribeGroups, 0, 5),
             ],
             Self::Latest => &[
                 (Produce, 0, 3),
                 (Fetch, 0, 11),
                 (ListOffsets, 0, 2),
                 (Metadata, 0, 12),
-                (OffsetCommit, 1, 2),
-                (OffsetFetch, 1, 2),
+                (OffsetCommit, 1, 9),
+                (OffsetFetch, 1, 7),
                 (FindCoordinator, 0, 0),
                 (ApiVersions, 0, 0),
+                (JoinGroup, 0, 9),
+                (SyncGroup, 0, 3),
+                (Heartbeat, 0, 3),
+                (LeaveGroup, 0, 2),
+                (DescribeGroups, 0, 5),
+                (ConsumerGroupHeartbeat, 1, 1),
+                (ConsumerGroupDescribe, 0, 0),
+                (DescribeConfigs, 1, 4),
             ],
             Self::Kafka4 => &[
                 (Produce, 3, 3),
                 (Fetch, 4, 11),
                 (ListOffsets, 1, 2),
                 (Metadata, 0, 12),
-                (OffsetCommit, 2, 2),
-                (OffsetFetch, 1, 2),
+                (OffsetCommit, 2, 9),
+                (OffsetFetch, 1, 7),
                 (FindCoordinator, 0, 0),
                 (ApiVersions, 0, 0),
+                (JoinGroup, 2, 9),
+                (SyncGroup, 0, 3),
+                (Heartbeat, 0, 3),
+                (LeaveGroup, 0, 2),
+                (DescribeGroups, 0, 5),
+                (ConsumerGroupHeartbeat, 1, 1),
+                (ConsumerGroupDescribe, 0, 0),
+                (DescribeConfigs, 1, 4),
             ],
+        }
+    }
+
+    /// The session timeouts that a classic member may request by default, in milliseconds.
+    pub(super) fn session_timeouts(self) -> RangeInclusive<i32> {
+        match self {
+            Self::Kafka0_9 => 6_000..=30_000,
+            Self::Kafka1_1 => 6_000..=300_000,
+            _ => 6_000..=1_800_000,
         }
     }
 

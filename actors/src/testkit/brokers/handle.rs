@@ -11,29 +11,44 @@ use super::Shared;
 use crate::clients::broker_connection::memory::{MemoryBrokers, MemoryCluster};
 use crate::data::registry::TopicRegistry;
 
+/// The cluster, and the name of the process that connects through this handle.
+#[derive(Default)]
+struct Handle {
+    shared: Arc<Shared>,
+    process: Option<Arc<str>>,
+}
+
 impl Default for MemoryBrokers {
     fn default() -> Self {
-        Self(Arc::new(Shared::default()))
+        Self(Arc::new(Handle::default()))
     }
 }
 
 impl MemoryBrokers {
-    pub(super) fn shared(&self) -> &Shared {
-        (&*self.0 as &dyn Any).downcast_ref().expect("`Shared` is the only `MemoryCluster`")
+    /// Returns a handle to the same cluster whose connections and group members belong to `process`. This
+    /// distinguishes members that share a client id.
+    pub fn for_process(&self, process: &str) -> Self {
+        Self(Arc::new(Handle { shared: Arc::clone(self.shared()), process: Some(process.into()) }))
+    }
+
+    pub(super) fn shared(&self) -> &Arc<Shared> {
+        &(&*self.0 as &dyn Any).downcast_ref::<Handle>().expect("`Handle` is the only `MemoryCluster`").shared
     }
 }
 
-impl MemoryCluster for Shared {
+impl MemoryCluster for Handle {
     fn dial<'a>(
         self: Arc<Self>,
         host: &'a str,
         port: u16,
         client: &'a str,
     ) -> BoxFuture<'a, io::Result<DuplexStream>> {
-        Box::pin(async move { MemoryBrokers(self).dial(host, port, client).await })
+        let process = self.process.clone().unwrap_or_else(|| client.into());
+        Box::pin(async move { MemoryBrokers(self).dial(host, port, client, process).await })
     }
 
     fn introduce(self: Arc<Self>, group: &str, registry: &Arc<TopicRegistry>) {
-        MemoryBrokers(self).introduce(group, registry);
+        let process = self.process.clone();
+        MemoryBrokers(self).introduce(group, process, registry);
     }
 }

@@ -1,7 +1,7 @@
 //! An in-memory Kafka cluster.
 //!
 //! The brokers serve ApiVersions, Metadata, ListOffsets, Fetch, OffsetForLeaderEpoch, FindCoordinator, OffsetCommit,
-//! OffsetFetch and Produce over in-process byte streams, encoded by the `kafka-protocol` crate. After
+//! OffsetFetch, Produce and both group protocols over in-process byte streams, encoded by `kafka-protocol`. After
 //! [`register`](MemoryBrokers::register), they publish themselves and their topics in an in-memory ZooKeeper.
 
 mod answers;
@@ -9,8 +9,10 @@ mod connection;
 mod coordinator;
 mod epochs;
 mod generation;
+mod groups;
 mod handle;
 mod log;
+mod offsets;
 mod produce;
 mod script;
 mod sessions;
@@ -34,10 +36,11 @@ use tokio::time::Instant;
 use super::{MemoryZooKeeper, Pace, pause_until};
 pub use crate::clients::broker_connection::memory::MemoryBrokers;
 use coordinator::Coordinator;
-pub use coordinator::{OffsetStored, OffsetsFault};
 pub use generation::Generation;
+pub use groups::{BrokerGroup, BrokerGroupMember};
 use log::Log;
 pub use log::Spoilt;
+pub use offsets::{OffsetStored, OffsetsFault};
 pub use script::{Fate, ScriptedRequest};
 use sessions::Sessions;
 pub use stored::StoredRecord;
@@ -81,6 +84,7 @@ struct State {
     script: Option<script::Script>,
     sessions: Sessions,
     coordinator: Coordinator,
+    offsets: offsets::Offsets,
     refused: Refused,
     members: Members,
     not_written: produce::NotWritten,
@@ -122,6 +126,7 @@ struct Partition {
 struct Connection {
     broker: i32,
     client: String,
+    process: Arc<str>,
     task: AbortHandle,
 }
 
@@ -226,8 +231,8 @@ impl MemoryBrokers {
         let mut state = self.state();
         state.topics.remove(name);
         state.topic_ids.remove(name);
-        let State { coordinator, generations, .. } = &mut *state;
-        coordinator.forget_topic(name, generations);
+        let State { coordinator, offsets, generations, .. } = &mut *state;
+        offsets.forget_topic(name, coordinator.broker().and_then(|it| generations.get(&it)));
         let zookeeper = state.zookeeper.clone();
         drop(state);
         if let Some(zookeeper) = zookeeper {
@@ -342,7 +347,7 @@ impl MemoryBrokers {
         topic.get_mut(usize::try_from(partition.partition).ok()?).map(what)
     }
 
-    async fn dial(&self, host: &str, port: u16, client: &str) -> io::Result<DuplexStream> {
+    async fn dial(&self, host: &str, port: u16, client: &str, process: Arc<str>) -> io::Result<DuplexStream> {
         let arrival = self.state().arrival();
         pause_until(arrival).await;
         let mut state = self.state();
@@ -350,9 +355,10 @@ impl MemoryBrokers {
         let broker = state.up().find(|id| host == host_of(*id) && port == PORT);
         let broker = broker.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused))?;
         let (ours, theirs) = tokio::io::duplex(WINDOW);
-        let task = tokio::spawn(connection::serve(self.clone(), broker, state.dials, theirs)).abort_handle();
+        let serve = connection::serve(self.clone(), broker, state.dials, Arc::clone(&process), theirs);
+        let task = tokio::spawn(serve).abort_handle();
         state.connections.retain(|connection| !connection.task.is_finished());
-        state.connections.push(Connection { broker, client: client.to_owned(), task });
+        state.connections.push(Connection { broker, client: client.to_owned(), process, task });
         Ok(ours)
     }
 }

@@ -1,6 +1,7 @@
 //! Per-request fault injection for Troupe's own tests. Not part of the stable API.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -23,6 +24,8 @@ pub struct ScriptedRequest {
     pub version: i16,
     /// The request without its header.
     pub body: Bytes,
+    /// The name passed to [`MemoryBrokers::for_process`], or else the client id.
+    pub process: Arc<str>,
 }
 
 /// What a broker does with a request.
@@ -42,7 +45,7 @@ pub enum Fate {
     Ignore,
     /// Sends these bytes without framing, then closes the connection.
     Raw(&'static [u8]),
-    /// Fails a FindCoordinator request, or each partition of an OffsetCommit or OffsetFetch, with this error code.
+    /// Fails a FindCoordinator or group request, or each partition of an OffsetCommit or OffsetFetch, with this code.
     Refuse(i16),
     /// Fails one partition of an OffsetCommit or OffsetFetch with this error code.
     RefusePartition(i32, i16),
@@ -50,6 +53,10 @@ pub enum Fate {
     RefuseGroup(i16),
     /// Omits this partition from an OffsetFetch response.
     OmitPartition(i32),
+    /// Applies the request after this delay, even if the client has disconnected by then.
+    ApplyLate(Duration),
+    /// Applies the request, and delays the response.
+    RespondLate(Duration),
 }
 
 impl Fate {
@@ -75,10 +82,10 @@ impl MemoryBrokers {
         self.state().connections.iter().filter(|it| !it.task.is_finished()).count()
     }
 
-    pub(super) fn fate(&self, broker: i32, connection: u64, mut body: Bytes) -> Fate {
+    pub(super) fn fate(&self, broker: i32, connection: u64, process: &Arc<str>, mut body: Bytes) -> Fate {
         let Some(script) = self.state().script.clone() else { return Fate::Respond };
         let Ok(header) = super::answers::header(&mut body) else { return Fate::Close };
         let (api, version) = (header.request_api_key, header.request_api_version);
-        script(&ScriptedRequest { broker, connection, api, version, body })
+        script(&ScriptedRequest { broker, connection, api, version, body, process: Arc::clone(process) })
     }
 }

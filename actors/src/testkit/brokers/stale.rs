@@ -23,9 +23,12 @@ impl MemoryBrokers {
         self.freeze(broker, true);
     }
 
-    /// Ends [`freeze_metadata`](Self::freeze_metadata) or [`isolate`](Self::isolate).
+    /// Ends [`freeze_metadata`](Self::freeze_metadata), [`isolate`](Self::isolate) or
+    /// [`isolate_coordinator`](Self::isolate_coordinator).
     pub fn thaw(&self, broker: i32) {
-        self.state().frozen.remove(&broker);
+        let mut state = self.state();
+        state.frozen.remove(&broker);
+        state.coordinator.end_isolation(broker);
     }
 
     fn freeze(&self, broker: i32, is_isolated: bool) {

@@ -65,9 +65,9 @@ impl StoredRecord {
     }
 }
 
-/// The group id and registry of each member that uses these brokers.
+/// The group id, process and registry of each member that uses these brokers.
 #[derive(Default)]
-pub(super) struct Members(Vec<(String, Weak<TopicRegistry>)>);
+pub(super) struct Members(Vec<(String, Option<Arc<str>>, Weak<TopicRegistry>)>);
 
 /// Injected fetch errors: partition, error code and remaining count.
 #[derive(Default)]
@@ -120,15 +120,22 @@ impl MemoryBrokers {
     /// Returns the partitions that the members of `group` believe they own, in the order in which the members started.
     pub fn owned(&self, group: &str) -> Vec<Arc<OwnedPartition>> {
         let state = self.state();
-        let members = state.members.0.iter().filter(|(its, _)| its == group);
-        members.filter_map(|(_, registry)| registry.upgrade()).flat_map(|registry| registry.all()).collect()
+        let members = state.members.0.iter().filter(|(its, ..)| its == group);
+        members.filter_map(|(.., registry)| registry.upgrade()).flat_map(|registry| registry.all()).collect()
+    }
+
+    /// Closes the connections of a killed process, and removes its partitions from [`owned`](Self::owned).
+    pub fn vanish(&self, process: &str) {
+        let mut state = self.state();
+        state.cut(|connection| &*connection.process == process);
+        state.members.0.retain(|(_, its, _)| its.as_deref() != Some(process));
     }
 
     /// Records that a member uses these brokers.
-    pub(super) fn introduce(&self, group: &str, registry: &Arc<TopicRegistry>) {
+    pub(super) fn introduce(&self, group: &str, process: Option<Arc<str>>, registry: &Arc<TopicRegistry>) {
         let State { members: Members(members), .. } = &mut *self.state();
-        members.retain(|(_, registry)| registry.strong_count() > 0);
-        members.push((group.to_owned(), Arc::downgrade(registry)));
+        members.retain(|(.., registry)| registry.strong_count() > 0);
+        members.push((group.to_owned(), process, Arc::downgrade(registry)));
     }
 }
 

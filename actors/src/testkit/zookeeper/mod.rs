@@ -206,8 +206,8 @@ impl MemoryZooKeeper {
         }
     }
 
-    /// Removes the client without closing its session.
-    fn abandon(&self, id: i64) {
+    /// Simulates a crash of one session's client. The session expires after its timeout.
+    pub fn abandon(&self, id: i64) {
         let was_heard = self.with(id, |session| {
             let was_heard = session.link == Link::Up && !session.cut_off;
             session.link = Link::Gone;

@@ -1,5 +1,6 @@
 //! The behaviour that real and in-memory brokers must share.
 
+pub mod groups;
 pub mod offsets;
 mod produce;
 pub mod zookeeper;

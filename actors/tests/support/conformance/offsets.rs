@@ -62,7 +62,7 @@ impl Brokers<'_> {
         until_async("a group coordinator", find).await
     }
 
-    async fn coordinator(&self, group: &str) -> BrokerConnection {
+    pub(super) async fn coordinator(&self, group: &str) -> BrokerConnection {
         let found = self.find(group).await;
         self.dial(&found.host, u16::try_from(found.port).expect("a port")).await
     }
@@ -120,7 +120,7 @@ async fn fetch_once(
 }
 
 /// Like [`fetch_once`], but waits until a new group coordinator has loaded its offsets.
-async fn fetched(
+pub(super) async fn fetched(
     connection: &mut BrokerConnection,
     group: &str,
     partitions: &[i32],
