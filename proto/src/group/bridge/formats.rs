@@ -29,7 +29,7 @@ pub fn bridges_path(paths: &GroupPaths) -> String {
     format!("{}/bridges", paths.root())
 }
 
-/// `…/bridges/<consumer>`: ephemeral, and created before the registration in the same session. Its data is an
+/// `…/bridges/<consumer>`: ephemeral, and created right after the registration in the same session. Its data is an
 /// [`acknowledgement`].
 pub fn bridge_path(paths: &GroupPaths, consumer_id: &str) -> String {
     format!("{}/{consumer_id}", bridges_path(paths))

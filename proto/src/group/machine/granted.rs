@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Effect, GroupSnapshot, Machine, Phase, Plan, Reason};
+use super::{Effect, GroupSnapshot, Holding, Machine, Phase, Plan, Progress, Reason};
 use crate::TopicPartition;
 use crate::zk::ConsumerThreadId;
 
@@ -45,6 +45,24 @@ impl Machine {
             self.owes_revoked = false;
             self.trigger(now, Reason::ConsumersChanged, out);
         }
+    }
+
+    pub(super) fn grant_lost(&mut self, now: u64, why: String, out: &mut Vec<Effect>) {
+        let mut partitions = BTreeSet::new();
+        for (tp, holding) in &mut self.held {
+            if let Holding::Running { thread, .. } | Holding::Stopping { thread, .. } = holding {
+                *holding = Holding::Stopped { thread: thread.clone() };
+                partitions.insert(tp.clone());
+            }
+        }
+        if !partitions.is_empty() {
+            out.push(Effect::Drop { partitions: partitions.clone(), why: why.clone() });
+            out.push(Effect::Report(Progress::Lost { partitions, why }));
+        }
+        (self.grant, self.owes_revoked) = (Some(Grant::default()), false);
+        self.plan.clear();
+        self.trigger(now, Reason::PartitionsLost, out);
+        self.release_stopped(out);
     }
 
     /// Emits [`Effect::Revoked`] once it is true. A leaving member does not, so that it does not rejoin first.

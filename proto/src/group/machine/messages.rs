@@ -1,11 +1,26 @@
-//! The inputs and effects of the machine.
+//! The settings, inputs and effects of the machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::TopicPartition;
-use crate::group::{Grant, GroupSnapshot};
+use crate::group::{Grant, GroupSnapshot, Strategy};
 use crate::zk::ConsumerThreadId;
+
+/// The configuration of a [`Machine`](super::Machine).
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Settings {
+    /// This member's consumer id, which names its node under `ids`.
+    pub consumer_id: String,
+    /// `partition.assignment.strategy`.
+    pub strategy: Strategy,
+    /// `rebalance.backoff.ms`.
+    pub backoff: u64,
+    /// `rebalance.max.retries`: the number of backoffs after which an unfinished rebalance is reported as failing.
+    pub max_retries: u64,
+    /// How long handlers may take to finish when a partition is revoked, in milliseconds (rule 6).
+    pub drain: u64,
+}
 
 /// A ZooKeeper session id, as in a znode's `ephemeralOwner`. Without ZooKeeper, the number of an unbroken membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -182,6 +197,11 @@ pub enum Input {
     Granted(Grant),
     /// The plan is computed from znodes again.
     GrantWithdrawn,
+    /// A bridge has lost its broker session. Its partitions are lost, and their owner nodes are released.
+    GrantLost {
+        /// The cause of the loss.
+        why: String,
+    },
 }
 
 /// An action for the driver, which starts effects in order without waiting for their results.

@@ -22,27 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 pub use granted::Grant;
-pub use messages::{ClaimAnswer, Effect, Generation, Input, Owner, Progress, Reason, SessionNumber};
+pub use messages::{
+    ClaimAnswer, Effect, Generation, Input, Owner, Progress, Reason, SessionNumber, Settings,
+};
 
+use super::GroupSnapshot;
 use super::assignor::Plan;
-use super::{GroupSnapshot, Strategy};
 use crate::TopicPartition;
 use crate::zk::ConsumerThreadId;
-
-/// The configuration of a [`Machine`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Settings {
-    /// This member's consumer id, which names its node under `ids`.
-    pub consumer_id: String,
-    /// `partition.assignment.strategy`.
-    pub strategy: Strategy,
-    /// `rebalance.backoff.ms`.
-    pub backoff: u64,
-    /// `rebalance.max.retries`: the number of backoffs after which an unfinished rebalance is reported as failing.
-    pub max_retries: u64,
-    /// How long handlers may take to finish when a partition is revoked, in milliseconds (rule 6).
-    pub drain: u64,
-}
 
 /// The stage of a member's rebalance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -247,6 +234,7 @@ impl Machine {
             Input::Shutdown => self.leave(now, &mut out),
             Input::Granted(grant) => self.granted(now, grant, &mut out),
             Input::GrantWithdrawn => self.grant_withdrawn(now, &mut out),
+            Input::GrantLost { why } => self.grant_lost(now, why, &mut out),
             // results of an earlier generation or session start nothing (INV-10)
             Input::Registered { .. }
             | Input::RegistrationMissing

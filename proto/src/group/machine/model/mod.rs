@@ -8,6 +8,7 @@
 //! `scenarios` searches small groups systematically, and `walks` samples long runs of larger ones. `properties` defines
 //! what must hold, and `mutations` breaks each rule to show that the checker notices.
 
+mod bridge;
 mod driver;
 mod faults;
 mod follower;
