@@ -1,11 +1,29 @@
 //! A stream's hold on a partition while it delivers records sequentially.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustix::time::Timespec;
 
 use crate::data::lease::LeaseCheck;
 use crate::data::registry::{Gate, OwnedPartition, Round};
+
+/// How often a fenced stream checks its gate while the lease is not renewed.
+pub(super) const FENCED_RETRY: Duration = Duration::from_millis(20);
+
+/// A wait before a stream continues.
+pub(super) type Delay = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
+
+/// Waits until a fenced gate is worth checking again. A renewal ends the wait at once, because the first records of a
+/// broker-coordinated member often arrive just before its lease begins.
+#[cold]
+pub(super) fn while_fenced(partition: &Arc<OwnedPartition>) -> Delay {
+    let partition = Arc::clone(partition);
+    Box::pin(async move {
+        let _ = tokio::time::timeout(FENCED_RETRY, partition.gate.lease_renewed()).await;
+    })
+}
 
 /// Permission to deliver a partition's records, from the first successful [`open`](Self::open) until
 /// [`release`](Self::release) or drop.

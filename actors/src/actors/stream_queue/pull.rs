@@ -10,10 +10,11 @@ use std::time::Duration;
 use actix::MailboxError;
 use actix::dev::Request;
 use futures_util::Stream;
-use tokio::time::{Sleep, sleep};
+use tokio::time::sleep;
 
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
+use super::hold::{Delay, while_fenced};
 use super::reader::{ChunkReader, Step};
 use super::scheduling::TurnEnded;
 use super::{ChunkFailed, FetchedChunk, NextChunk, ReadOptions, StreamQueue, Tally};
@@ -47,7 +48,7 @@ pub struct KafkaStream {
     /// Reuses its buffers for every batch.
     decompressor: Decompressor,
     /// The backoff while the lease is expired or the queue is restarting.
-    pub(super) paused: Option<Pin<Box<Sleep>>>,
+    pub(super) paused: Option<Delay>,
     /// `consumer.timeout.ms`, which applies only to a [blocking](Self::blocking) iterator.
     pub(super) timeout: Option<Duration>,
     /// The last turn ended with records left, so the next one needs no fetch.
@@ -195,7 +196,7 @@ impl KafkaStream {
                 match step(reader, &mut self.decompressor) {
                     Step::Delivered(item) => return item,
                     Step::Fenced => {
-                        self.paused = Some(Box::pin(sleep(PAUSE)));
+                        self.paused = Some(while_fenced(reader.partition()));
                         continue;
                     }
                     Step::Failed(error) => return Poll::Ready(Some(Err(self.failed(error)))),

@@ -12,7 +12,6 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
-use std::time::Duration;
 
 use actix::dev::Request;
 use actix::fut::ActorFuture;
@@ -20,10 +19,10 @@ use actix::prelude::*;
 use futures_util::stream::FuturesUnordered;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::compression::Decompressor;
-use tokio::time::{Sleep, sleep};
 
 use super::answer::{Answer, Later};
 use super::failing::FailedWith;
+use super::hold::{Delay, FENCED_RETRY, while_fenced};
 use super::policy::Handling;
 use super::reader::{ChunkReader, Step};
 use super::scheduling::TurnEnded;
@@ -41,8 +40,6 @@ use waiting::{Unfinished, Waiting};
 
 /// How many records or batches are delivered before the handler's mailbox is served.
 const RECORDS_PER_POLL: u32 = 256;
-/// How often a fenced stream checks whether the lease has been renewed.
-const FENCED_RETRY: Duration = Duration::from_millis(20);
 
 enum State<H: Actor> {
     /// Waiting for the next chunk.
@@ -52,7 +49,7 @@ enum State<H: Actor> {
     /// Waiting for the handler's result.
     Handling(Later<H>),
     /// The lease has expired and may be renewed.
-    Fenced(Pin<Box<Sleep>>),
+    Fenced(Delay),
 }
 
 struct Driver<H: Actor, F: Feed> {
@@ -177,7 +174,10 @@ where
             Step::Delivered(Ok(Answer::Later(later))) => self.state = State::Handling(later),
             Step::Delivered(Err(error)) => self.failed(&error.into()),
             Step::FailedBefore => self.failed_before(),
-            Step::Fenced => self.state = State::Fenced(Box::pin(sleep(FENCED_RETRY))),
+            Step::Fenced => match &self.reader {
+                Some(reader) => self.state = State::Fenced(while_fenced(reader.partition())),
+                None => self.ask(),
+            },
             Step::TurnOver => self.end_turn(),
             Step::Failed(error) => {
                 if let Some(reader) = &self.reader {

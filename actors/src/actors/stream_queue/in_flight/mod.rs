@@ -20,16 +20,16 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, Waker, ready};
-use std::time::Duration;
 
 use actix::dev::Request;
 use actix::fut::ActorFuture;
 use actix::prelude::*;
 use kafka_troupe_proto::kafka::compression::Decompressor;
-use tokio::time::{Sleep, sleep};
+use tokio::time::sleep;
 
 use super::answer::Answer;
 use super::driver::DriverParts;
+use super::hold::{Delay, FENCED_RETRY, while_fenced};
 use super::policy::Handling;
 use super::scheduling::TurnEnded;
 use super::turn::{TURN, Wait};
@@ -50,8 +50,6 @@ use windows::Windows;
 
 /// How many steps run before the handler's mailbox is served.
 const STEPS_PER_POLL: u32 = 256;
-/// How often a fenced stream checks whether the lease has been renewed.
-const FENCED_RETRY: Duration = Duration::from_millis(20);
 
 /// Where the next record comes from.
 enum Source {
@@ -84,7 +82,7 @@ pub(super) struct InFlightDriver<H: Actor, D: Decoder> {
     decompressor: Decompressor,
     source: Source,
     /// Delays the next record while the lease is expired.
-    fenced: Option<Pin<Box<Sleep>>>,
+    fenced: Option<Delay>,
     windows: Windows,
     pending: Slots<Pending<H>>,
     claims: Claims,
@@ -329,7 +327,7 @@ where
                     }
                 }
                 Gate::Closed | Gate::Halted => self.ask(),
-                Gate::Fenced => self.fenced = Some(Box::pin(sleep(FENCED_RETRY))),
+                Gate::Fenced => self.fenced = Some(while_fenced(&walk.chunk.partition)),
             },
         }
         Poll::Ready(Flow::GoOn)
