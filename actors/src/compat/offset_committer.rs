@@ -36,6 +36,7 @@ impl OffsetCommitter {
             registry,
             session,
             kafka,
+            member: None,
             lost,
             interval,
             automatic,

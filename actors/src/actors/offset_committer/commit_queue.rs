@@ -85,13 +85,31 @@ impl CommitQueue {
         partitions: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
         why: &str,
     ) -> CommitOutcome {
+        self.run_at(partitions, |claim| claim.positions.acked(), why).await
+    }
+
+    /// Like [`run`](Self::run), but commits no progress: it writes each partition's stored position to every store.
+    pub(super) async fn rewrite(
+        &self,
+        partitions: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
+        why: &str,
+    ) -> CommitOutcome {
+        self.run_at(partitions, |claim| claim.commits.committed(), why).await
+    }
+
+    async fn run_at(
+        &self,
+        partitions: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
+        offset: fn(&OwnedPartition) -> i64,
+        why: &str,
+    ) -> CommitOutcome {
         let guard = self.commit_lock().exclusive().await;
         let partitions = partitions();
         if guard.is_none() {
             let refused = |it: Arc<OwnedPartition>| (it.topic_partition.clone(), Err(too_late(&it)));
             return partitions.into_iter().map(refused).collect();
         }
-        self.commit_acknowledged(partitions, why).await
+        self.commit(partitions.into_iter().map(|claim| (offset(&claim), claim)).collect(), why).await
     }
 
     /// Rewrites the offsets that Kafka holds for the owned partitions. It commits no progress.
@@ -111,13 +129,9 @@ impl CommitQueue {
         let _for_those_before_us = self.commit_lock().flush_until(until);
         let _for_retries = self.stores.flush_until(until);
         let _guard = self.commit_lock().for_flush().await;
+        let offsets = partitions.into_iter().map(|claim| (claim.positions.acked(), claim)).collect();
         // a failure is logged, and the uncommitted records are redelivered
-        let _ = self.commit_acknowledged(partitions, "the partitions are revoked").await;
-    }
-
-    async fn commit_acknowledged(&self, partitions: Vec<Arc<OwnedPartition>>, why: &str) -> CommitOutcome {
-        let acknowledged = |partition: Arc<OwnedPartition>| (partition.positions.acked(), partition);
-        self.commit(partitions.into_iter().map(acknowledged).collect(), why).await
+        let _ = self.commit(offsets, "the partitions are revoked").await;
     }
 
     async fn commit(&self, offsets: Vec<(i64, Arc<OwnedPartition>)>, why: &str) -> CommitOutcome {

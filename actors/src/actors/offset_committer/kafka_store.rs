@@ -1,19 +1,21 @@
 //! Stores offsets in Kafka, through the group coordinator.
 //!
-//! Kafka has no conditional write, so only the lease fences commits ([`offsets_channel`](super::offsets_channel)). A
+//! Kafka has no conditional write, so only the lease or the generation fences commits ([`member`](super::member)). A
 //! commit never writes less than what may be stored, such as an explicit commit whose response was lost. Unchanged
 //! offsets are written too, because brokers expire them after `offsets.retention.minutes` (KAFKA-1510).
 
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::bridge::KafkaOffset;
 use tokio::time::Instant;
 
 use super::offsets_channel::{Commit, FlushDeadline, OffsetsChannel};
 use super::stores::Purpose;
 use super::{CommitError, CommitReset};
 use crate::clients::brokers::BrokerAddress;
-use crate::data::registry::OwnedPartition;
+use crate::data::lease::SessionEpoch;
+use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
 /// Reads and writes the group's offsets through the channel.
 pub(super) struct KafkaStore {
@@ -41,7 +43,7 @@ impl KafkaStore {
     }
 
     /// The stored offset.
-    pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Option<i64>, CommitError> {
+    pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Option<KafkaOffset>, CommitError> {
         self.channel.read(partition).await
     }
 
@@ -53,19 +55,32 @@ impl KafkaStore {
         if offset < 0 || may_stand || !claim.commits.may_commit() {
             return Ok(false);
         }
-        self.write(claim, claim.commits.incarnation.number(), offset, Purpose::Commit).await?;
-        claim.commits.set_in_kafka(offset);
-        Ok(true)
+        let written = self.write(claim, claim.commits.incarnation.number(), offset, Purpose::Commit).await?;
+        if written {
+            claim.commits.set_in_kafka(offset);
+        }
+        Ok(written)
+    }
+
+    /// Rewrites the claim's stored offset to prove the membership. The channel chooses the offset when it sends.
+    pub(super) async fn prove(&self, claim: &Arc<OwnedPartition>) -> Result<(), CommitError> {
+        self.write(claim, claim.commits.incarnation.number(), NO_OFFSET, Purpose::Proof).await.map(drop)
+    }
+
+    /// When the last accepted commit of `session` was sent.
+    pub(super) fn last_accepted(&self, session: SessionEpoch) -> Option<Instant> {
+        self.channel.last_accepted(session)
     }
 
     /// Rewrites the stored offset, so that it does not expire. It is read first, because a claim forgets it after an
     /// uncommitted seek, and the application may commit through another client.
     pub(super) async fn refresh(&self, claim: &Arc<OwnedPartition>) -> Result<(), CommitError> {
         let topic = claim.commits.incarnation.number();
-        if !claim.commits.may_commit() {
+        if !claim.commits.may_commit() || claim.commits.is_zookeeper_overruled() {
             return Ok(());
         }
-        let stored = self.read(&claim.topic_partition).await?.unwrap_or(claim.commits.in_kafka());
+        let stored =
+            self.read(&claim.topic_partition).await?.map_or(claim.commits.in_kafka(), |it| it.offset);
         if stored < 0 {
             return Ok(());
         }
@@ -75,7 +90,7 @@ impl KafkaStore {
         } else {
             claim.commits.raised_for_kafka(stored)
         };
-        self.write(claim, topic, offset, Purpose::Refresh).await
+        self.write(claim, topic, offset, Purpose::Refresh).await.map(drop)
     }
 
     /// Stores the result of a reset unconditionally.
@@ -105,7 +120,7 @@ impl KafkaStore {
         topic: u64,
         offset: i64,
         purpose: Purpose,
-    ) -> Result<(), CommitError> {
+    ) -> Result<bool, CommitError> {
         self.channel.commit(Commit::new(claim, topic, offset, purpose)).await
     }
 }

@@ -4,17 +4,19 @@
 //! (INV-3). Positions arrive through the shared [`OwnedPartition`], not by message.
 //!
 //! In ZooKeeper, every write is fenced by the node version that was read after the claim (rule 10). If the version and
-//! the owner have both changed, the partition is lost. In Kafka, only the lease fences a write. Kafka expires each
-//! offset separately, so stored offsets are rewritten every 30 s unless automatic commits run at least once a minute.
+//! the owner have both changed, the partition is lost. In Kafka, the generation fences a write if brokers coordinate
+//! the group, and otherwise only the lease does. Kafka expires each offset separately, so stored offsets are rewritten
+//! every 30 s unless automatic commits run at least once a minute. They are also rewritten to renew the lease of a
+//! broker-coordinated member, and to tag the offsets of a bridge.
 //!
-//! - *Mailbox*: requests [`ReadPosition`], [`CommitNow`], [`FlushGeneration`], [`CommitReset`], [`CommitSeek`],
-//!   [`SetBrokers`], [`Describe`], [`Stop`].
+//! - *Mailbox*: requests [`ReadPosition`], `ReadGrantedPosition`, [`CommitNow`], [`FlushGeneration`], [`CommitReset`],
+//!   [`CommitSeek`], `ProveMembership`, `TagOffsets`, [`SetBrokers`], [`Describe`], [`Stop`].
 //! - *State*: the commit lock and the broker list survive a panic ([`Inherited`]). The offsets channel does not, and
 //!   its pending requests fail with [`CommitError::NotRunning`]. Offsets and versions are kept with the claims in the
 //!   [`TopicRegistry`], so a restarted committer continues from them. A request for an obsolete claim has no effect.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic.
-//! - *Talks to*: the `ZkSession`; brokers, through the offsets channel that runs in its context; the rebalance
-//!   coordinator ([`PartitionsLost`]).
+//! - *Talks to*: the `ZkSession` and the `GroupSession`, where the member has them; brokers, through the offsets channel
+//!   that runs in its context; the rebalance coordinator ([`PartitionsLost`]).
 //!
 //! Commits run one at a time, and reply once the stores have responded. A commit that is queued behind a seek or a
 //! reset writes the resulting position.
@@ -24,9 +26,11 @@ mod commit_queue;
 mod commit_span;
 mod error;
 mod kafka_store;
+mod member;
 mod offsets_channel;
 mod outcome;
 mod resetting;
+mod rewriting;
 mod seeking;
 mod stores;
 mod zookeeper_store;
@@ -42,9 +46,11 @@ use tokio::time::Instant;
 
 pub use commit_lock::Inherited;
 pub use error::CommitError;
+pub(crate) use member::GroupMember;
 pub use offsets_channel::ChannelSettings;
 pub use outcome::{CommitOutcome, CommittedOffset, ToCommit};
 pub use resetting::CommitReset;
+pub(crate) use rewriting::{ProveMembership, TagOffsets};
 pub use seeking::CommitSeek;
 
 use crate::actors::zk_session::ZkSession;
@@ -54,6 +60,7 @@ use crate::data::registry::{OwnedPartition, Position, TopicRegistry};
 use commit_queue::CommitQueue;
 use kafka_store::KafkaStore;
 use offsets_channel::OffsetsChannel;
+use rewriting::Rewriter;
 use stores::Stores;
 use zookeeper_store::ZookeeperStore;
 
@@ -69,6 +76,11 @@ pub struct ReadPosition {
     /// The nodes that reveal whether the offset predates the recreation of its topic. `None` skips that check.
     pub topics: Option<TopicNodes>,
 }
+
+/// Like [`ReadPosition`], for a bridge's claim under a grant: an untagged offset in Kafka overrules ZooKeeper's.
+#[derive(Message)]
+#[rtype(result = "Result<Stored, CommitError>")]
+pub(crate) struct ReadGrantedPosition(pub(crate) ReadPosition);
 
 /// The znodes that distinguish a recreated topic from its predecessor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,6 +188,8 @@ pub(crate) struct CommitterSetup {
     pub(crate) session: Slot<ZkSession>,
     /// The settings for storing offsets in Kafka; `None` with `offsets.storage=zookeeper`.
     pub(crate) kafka: Option<ChannelSettings>,
+    /// The membership in a broker-coordinated group; `None` with ZooKeeper coordination.
+    pub(crate) member: Option<GroupMember>,
     /// The recipient of [`PartitionsLost`].
     pub(crate) lost: Inbox<PartitionsLost>,
     /// `auto.commit.interval.ms`; `None` disables periodic commits.
@@ -193,6 +207,7 @@ pub(crate) struct CommitterSetup {
 pub struct OffsetCommitter {
     parts: CommitterSetup,
     queue: Arc<CommitQueue>,
+    rewriter: Arc<Rewriter>,
     /// The offsets channel's task, until it is spawned.
     channel: Option<LocalBoxFuture<'static, ()>>,
     /// Whether a periodic commit is queued or running.
@@ -203,19 +218,28 @@ pub struct OffsetCommitter {
 impl OffsetCommitter {
     /// Creates the actor without starting it.
     pub(crate) fn with(parts: CommitterSetup) -> Self {
-        let zookeeper = ZookeeperStore::new(parts.paths.clone(), parts.session.clone());
+        let has_zookeeper = parts.member.as_ref().is_none_or(|member| member.bridge);
+        let zookeeper =
+            has_zookeeper.then(|| ZookeeperStore::new(parts.paths.clone(), parts.session.clone()));
         let (stores, channel) = match parts.kafka.clone() {
-            None => (Stores::zookeeper(zookeeper), None),
+            None => (Stores::new(zookeeper, None, false), None),
             Some(settings) => {
                 let dual = settings.dual;
-                let (channel, task) = OffsetsChannel::new(settings);
-                let stores = Stores::kafka(zookeeper, KafkaStore::new(channel), dual);
+                let (channel, task) = OffsetsChannel::new(settings, parts.member.clone());
+                let stores = Stores::new(zookeeper, Some(KafkaStore::new(channel)), dual);
                 (stores, Some(Box::pin(task) as LocalBoxFuture<'static, ()>))
             }
         };
         stores.set_brokers(parts.inherited.brokers());
         let queue = Arc::new(CommitQueue::new(stores, Arc::clone(&parts.lost), Arc::clone(&parts.inherited)));
-        Self { parts, queue, channel, is_committing: false, messages: 0 }
+        let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&parts.registry)));
+        Self { parts, queue, rewriter, channel, is_committing: false, messages: 0 }
+    }
+
+    fn read(&mut self, asked: ReadPosition, is_granted: bool) -> ResponseFuture<Result<Stored, CommitError>> {
+        self.messages += 1;
+        let queue = Arc::clone(&self.queue);
+        Box::pin(async move { queue.stores.read(&asked.partition, asked.topics, is_granted).await })
     }
 
     fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
@@ -246,6 +270,17 @@ impl Actor for OffsetCommitter {
                 }
             }));
         }
+        if let (Some(member), Some(kafka)) = (&self.parts.member, &self.parts.kafka) {
+            if self.parts.automatic {
+                let membership = Arc::clone(&member.membership);
+                ctx.spawn(fut::wrap_future(
+                    Arc::clone(&self.rewriter).keep_proving(membership, kafka.backoff),
+                ));
+            }
+            if member.bridge {
+                ctx.spawn(fut::wrap_future(Arc::clone(&self.rewriter).keep_tagging(kafka.backoff)));
+            }
+        }
         if let Some(interval) = self.parts.interval {
             ctx.run_interval(interval, |this, ctx| {
                 // queue for the lock: skipping when it is busy would let per-record commits starve this one
@@ -262,9 +297,15 @@ impl Handler<ReadPosition> for OffsetCommitter {
     type Result = ResponseFuture<Result<Stored, CommitError>>;
 
     fn handle(&mut self, asked: ReadPosition, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
-        let queue = Arc::clone(&self.queue);
-        Box::pin(async move { queue.stores.read(&asked.partition, asked.topics).await })
+        self.read(asked, false)
+    }
+}
+
+impl Handler<ReadGrantedPosition> for OffsetCommitter {
+    type Result = ResponseFuture<Result<Stored, CommitError>>;
+
+    fn handle(&mut self, asked: ReadGrantedPosition, _: &mut Self::Context) -> Self::Result {
+        self.read(asked.0, true)
     }
 }
 

@@ -6,12 +6,16 @@
 //! so a commit updates a store that is behind even if nothing was consumed.
 //!
 //! A reset or seek to a lower offset takes effect only once both stores hold it.
+//!
+//! Brokers refuse a bridge's commit while it is outside a broker group that has members. An ordinary commit succeeds
+//! nevertheless, because ZooKeeper has the offset.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::bridge::{self, KafkaOffset};
 use tokio::time::Instant;
 
 use super::kafka_store::KafkaStore;
@@ -36,11 +40,14 @@ pub(super) enum Purpose {
     Seek,
     /// Renews the retention of the offset that Kafka already holds.
     Refresh,
+    /// Repeats the stored offset to renew the lease.
+    Proof,
 }
 
 /// The stores in use.
 pub(super) struct Stores {
-    zookeeper: ZookeeperStore,
+    /// None in a group without ZooKeeper.
+    zookeeper: Option<ZookeeperStore>,
     /// None with `offsets.storage=zookeeper`.
     pub(super) kafka: Option<KafkaStore>,
     /// Whether offsets are stored in ZooKeeper. Topic nodes are read from it in either case.
@@ -59,13 +66,14 @@ pub(super) struct Written {
 type Outcome = (Arc<OwnedPartition>, Result<bool, CommitError>);
 
 impl Stores {
-    pub(super) fn zookeeper(zookeeper: ZookeeperStore) -> Self {
-        Self { zookeeper, kafka: None, in_zookeeper: true, written: Written::default() }
+    /// Stores offsets in ZooKeeper if there is no `kafka`, and with `dual` in both.
+    pub(super) fn new(zookeeper: Option<ZookeeperStore>, kafka: Option<KafkaStore>, dual: bool) -> Self {
+        Self { zookeeper, in_zookeeper: dual || kafka.is_none(), kafka, written: Written::default() }
     }
 
-    /// Stores offsets in Kafka, and with `dual` also in ZooKeeper.
-    pub(super) fn kafka(zookeeper: ZookeeperStore, kafka: KafkaStore, dual: bool) -> Self {
-        Self { zookeeper, kafka: Some(kafka), in_zookeeper: dual, written: Written::default() }
+    /// ZooKeeper, if offsets are stored there.
+    fn offset_nodes(&self) -> Option<&ZookeeperStore> {
+        self.zookeeper.as_ref().filter(|_| self.in_zookeeper)
     }
 
     /// Sets the brokers through which the group coordinator is looked up.
@@ -85,11 +93,12 @@ impl Stores {
         Some(self.kafka.as_ref()?.flush_until(until))
     }
 
-    /// Reads the group's position, using the larger offset if there are two stores.
+    /// Reads the group's position. [`bridge::start`] chooses between two stores.
     pub(super) async fn read(
         &self,
         partition: &TopicPartition,
         topics: Option<TopicNodes>,
+        is_granted: bool,
     ) -> Result<Stored, CommitError> {
         let stored = self.read_zookeeper(partition, topics).await?;
         // read Kafka second, so that a topic recreated between the reads is detected as newer
@@ -97,7 +106,7 @@ impl Stores {
             Some(kafka) => kafka.read(partition).await?,
             None => None,
         };
-        Ok(Stored { position: merged(stored.position, in_kafka), ..stored })
+        Ok(Stored { position: merged(stored.position, in_kafka, is_granted), ..stored })
     }
 
     async fn read_zookeeper(
@@ -105,23 +114,25 @@ impl Stores {
         partition: &TopicPartition,
         topics: Option<TopicNodes>,
     ) -> Result<Stored, CommitError> {
+        let nothing = Stored { position: Position::NONE, since: None };
+        let Some(zookeeper) = &self.zookeeper else { return Ok(nothing) };
         match (self.in_zookeeper, topics) {
-            (true, Some(nodes)) => self.zookeeper.read_with_topic(partition, nodes).await,
-            (true, None) => Ok(Stored { position: self.zookeeper.read(partition).await?, since: None }),
+            (true, Some(nodes)) => zookeeper.read_with_topic(partition, nodes).await,
+            (true, None) => Ok(Stored { position: zookeeper.read(partition).await?, since: None }),
             (false, Some(nodes)) => {
-                let since = self.zookeeper.since(partition, nodes).await?;
+                let since = zookeeper.since(partition, nodes).await?;
                 Ok(Stored { position: Position::NONE, since: Some(since) })
             }
-            (false, None) => Ok(Stored { position: Position::NONE, since: None }),
+            (false, None) => Ok(nothing),
         }
     }
 
     /// Commits `offsets`. ZooKeeper is written only where the offset advanced; Kafka also where it is unchanged.
     pub(super) async fn commit(&self, offsets: Vec<(i64, Arc<OwnedPartition>)>) -> Vec<Outcome> {
         let to_zookeeper = offsets.into_iter().map(async |(offset, claim)| {
-            let written = match self.in_zookeeper {
-                true => self.zookeeper.commit(&claim, offset).await,
-                false => Ok(false),
+            let written = match self.offset_nodes() {
+                Some(zookeeper) => zookeeper.commit(&claim, offset).await,
+                None => Ok(false),
             };
             self.written.to_zookeeper.fetch_add(u64::from(written == Ok(true)), Relaxed);
             (offset, claim, written)
@@ -139,7 +150,9 @@ impl Stores {
     /// For a claim without a position, reads any late commit that the previous owner made in Kafka.
     pub(super) async fn late_commit(&self, claim: &OwnedPartition) -> Result<Option<i64>, CommitError> {
         match &self.kafka {
-            Some(kafka) if has_no_position(claim) => kafka.read(&claim.topic_partition).await,
+            Some(kafka) if has_no_position(claim) => {
+                Ok(kafka.read(&claim.topic_partition).await?.map(|it| it.offset))
+            }
             _ => Ok(None),
         }
     }
@@ -156,21 +169,19 @@ impl Stores {
     ) -> Result<i64, CommitError> {
         let CommitReset { partition: claim, instead_of, topic, offset } = asked;
         let before = claim.commits.unanswered_reset(*instead_of).filter(|before| before < offset);
-        let Some(kafka) = &self.kafka else {
-            return match before {
-                // an intervening commit found that the earlier reset was stored
-                Some(before) if before == claim.commits.in_zookeeper() => Ok(before),
-                _ => self.zookeeper.reset(asked, before.unwrap_or(*offset)).await,
-            };
-        };
         let mut position = late_commit.unwrap_or(before.unwrap_or(*offset));
-        if self.in_zookeeper {
-            let in_zookeeper = self.zookeeper.reset(asked, position).await?;
-            position = in_zookeeper.max(late_commit.unwrap_or(NO_OFFSET));
+        // an intervening commit found that the earlier reset was stored
+        if self.kafka.is_none() && before == Some(claim.commits.in_zookeeper()) {
+            return Ok(position);
         }
-        let made = Unanswered::Reset { instead_of: *instead_of, made: position };
-        claim.commits.set_unanswered(*topic, Some(made));
-        kafka.reset(asked, position).await?;
+        if let Some(zookeeper) = self.offset_nodes() {
+            position = zookeeper.reset(asked, position).await?.max(late_commit.unwrap_or(NO_OFFSET));
+        }
+        if let Some(kafka) = &self.kafka {
+            let made = Unanswered::Reset { instead_of: *instead_of, made: position };
+            claim.commits.set_unanswered(*topic, Some(made));
+            kafka.reset(asked, position).await?;
+        }
         Ok(position)
     }
 
@@ -181,8 +192,8 @@ impl Stores {
         sought: &OwnedPartition,
         offset: i64,
     ) -> Result<(), CommitError> {
-        if self.in_zookeeper {
-            self.zookeeper.seek(claim, sought, offset).await?;
+        if let Some(zookeeper) = self.offset_nodes() {
+            zookeeper.seek(claim, sought, offset).await?;
         }
         match &self.kafka {
             Some(kafka) => kafka.seek(claim, sought, offset).await,
@@ -193,12 +204,16 @@ impl Stores {
 
 /// Combines both stores. If ZooKeeper's offset belongs to a deleted topic, so does an equal offset in Kafka. A
 /// different one is attributed to the current topic, because brokers from 0.10.2 drop a deleted topic's offsets.
-fn merged(in_zookeeper: Position, in_kafka: Option<i64>) -> Position {
+fn merged(in_zookeeper: Position, stored: Option<KafkaOffset>, is_granted: bool) -> Position {
+    let in_kafka = stored.map(|it| it.offset);
     match in_zookeeper {
         Position { earlier_topic: true, offset, .. } if in_kafka.is_none() || in_kafka == offset => {
             Position { in_kafka, ..in_zookeeper }
         }
         Position { earlier_topic: true, version, .. } => Position::of(None, in_kafka, version),
-        Position { offset, version, .. } => Position::of(offset, in_kafka, version),
+        Position { offset, version, .. } => Position {
+            offset: bridge::start(offset, stored, is_granted).offset,
+            ..Position::of(offset, in_kafka, version)
+        },
     }
 }

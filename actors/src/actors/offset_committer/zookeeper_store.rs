@@ -133,7 +133,7 @@ impl ZookeeperStore {
         let (mut value, mut version) = (offset, partition.commits.offset_version());
         let unanswered = partition.commits.unanswered();
         for _ in 0..ATTEMPTS {
-            if !partition.gate.is_leased() {
+            if partition.gate.lease_left().is_zero() {
                 return Err(CommitError::Fenced(tp.clone()));
             }
             if partition.commits.incarnation.number() != topic {
@@ -161,7 +161,9 @@ impl ZookeeperStore {
                             return Ok(stored);
                         }
                         // after failed seeks the stored value may come from any of them, so it is overwritten
-                        (Purpose::Commit, Some(_)) if !matches!(unanswered, Some(Unanswered::Seek(_))) => {}
+                        (Purpose::Commit, Some(_))
+                            if !matches!(unanswered, Some(Unanswered::Seek(_)))
+                                && !partition.commits.is_zookeeper_overruled() => {}
                         _ => value = offset,
                     }
                 }

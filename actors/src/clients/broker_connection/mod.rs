@@ -201,6 +201,13 @@ impl BrokerConnection {
         &self.address
     }
 
+    /// Resets the connection. After an ordinary close, the kernel keeps retransmitting an abandoned request, which the
+    /// broker could execute minutes later.
+    pub(crate) fn abort(self) {
+        // on failure the connection is closed in the ordinary way
+        let _ = self.stream.abort();
+    }
+
     /// Returns the highest version of request `R` that both the broker and this client support.
     ///
     /// # Errors

@@ -206,3 +206,12 @@ async fn a_broker_that_has_only_reported_its_versions_and_closes_may_want_sasl()
     let error = connection.call(&MetadataRequest::default()).await.expect_err("it hangs up").to_string();
     assert!(error.contains("TLS or SASL"), "{error}");
 }
+
+#[tokio::test]
+async fn an_aborted_socket_is_reset_instead_of_closed() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let socket = Transport::Tcp.dial("127.0.0.1", listener.local_addr().unwrap().port()).await.unwrap();
+    let (mut server, _) = listener.accept().await.unwrap();
+    socket.abort().unwrap();
+    assert_eq!(server.read_u8().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+}

@@ -68,6 +68,17 @@ pub(super) enum Socket {
 }
 
 impl Socket {
+    /// Closes the socket with a reset, which discards unsent data.
+    pub(super) fn abort(self) -> io::Result<()> {
+        match self {
+            Self::Tcp(stream) => stream.set_zero_linger(),
+            #[cfg(feature = "tls")]
+            Self::Tls(stream) => stream.get_ref().0.get_ref().set_zero_linger(),
+            #[cfg(feature = "testkit")]
+            Self::Memory(_) => Ok(()),
+        }
+    }
+
     #[cfg(feature = "tls")]
     pub(super) async fn encrypt(tls: &TlsClient, host: &str, stream: TcpStream) -> io::Result<Self> {
         let stream = tls.connect(host, BufReader::with_capacity(TLS_READ_BUFFER, stream)).await?;

@@ -67,6 +67,11 @@ impl GroupCoordinator {
         self.backoff_until
     }
 
+    /// The `host:port` of the current connection.
+    pub(super) fn address(&self) -> Option<&str> {
+        self.connection.as_ref().map(BrokerConnection::address)
+    }
+
     pub(super) fn describe(&self) -> String {
         match (&self.connection, &self.named, &self.last) {
             (Some(connection), ..) => format!("coordinator {}", connection.address()),
@@ -76,8 +81,15 @@ impl GroupCoordinator {
         }
     }
 
-    /// Finds the group coordinator and connects to it, unless already connected.
-    pub(super) async fn open(&mut self, limit: Duration) -> Result<(), Failure> {
+    /// Connects to the broker `required`, or else to the group coordinator that a lookup finds, unless already connected.
+    pub(super) async fn open(
+        &mut self,
+        required: Option<ServerAddress>,
+        limit: Duration,
+    ) -> Result<(), Failure> {
+        if required.as_ref().is_some_and(|required| self.address() != Some(&required.to_string())) {
+            self.lost(true);
+        }
         let deadline = Instant::now() + limit;
         // renew the session now, so that no login comes between the check of the lease and the commit
         #[cfg(feature = "sasl")]
@@ -90,7 +102,10 @@ impl GroupCoordinator {
         if self.connection.is_some() {
             return Ok(());
         }
-        let found = timeout_at(deadline, self.find(LOOKUP_TIMEOUT.min(limit / 2))).await;
+        let found = match required {
+            Some(address) => timeout_at(deadline, self.dial(None, address)).await,
+            None => timeout_at(deadline, self.find(LOOKUP_TIMEOUT.min(limit / 2))).await,
+        };
         match found.unwrap_or_else(|_| Err(unreached())) {
             Ok(connection) => {
                 self.found(connection);
@@ -121,6 +136,9 @@ impl GroupCoordinator {
     async fn find(&mut self, patience: Duration) -> Result<BrokerConnection, Failure> {
         self.named = None;
         let (count, mut refusals) = (self.brokers.len(), Vec::new());
+        // an isolated former coordinator keeps naming itself, so another broker is asked first
+        let first = self.brokers.get(self.next).map(|it| ServerAddress::new(&it.host, it.port).to_string());
+        self.next += usize::from(first.is_some() && first == self.last);
         for _ in 0..count {
             let index = self.next % count;
             let broker = self.brokers[index].clone();
@@ -129,8 +147,7 @@ impl GroupCoordinator {
             let asking = find_coordinator(&broker, &self.settings.group, self.settings.connect.clone());
             match timeout(patience, asking).await {
                 Ok(Ok((connection, found))) => {
-                    self.named = Some(ServerAddress::new(&found.host, found.port).to_string());
-                    return self.dial(connection, found).await;
+                    return self.dial(Some(connection), ServerAddress::new(found.host, found.port)).await;
                 }
                 Ok(Err(ConnectionError {
                     address,
@@ -157,25 +174,27 @@ impl GroupCoordinator {
 
     /// Connects to the coordinator, reusing the lookup connection if it leads there.
     async fn dial(
-        &self,
-        asked: BrokerConnection,
-        BrokerAddress { host, port, .. }: BrokerAddress,
+        &mut self,
+        asked: Option<BrokerConnection>,
+        address: ServerAddress,
     ) -> Result<BrokerConnection, Failure> {
-        if asked.address() == ServerAddress::new(&host, port).to_string() {
+        let named = self.named.insert(address.to_string());
+        if let Some(asked) = asked.filter(|asked| asked.address() == named) {
             return Ok(asked);
         }
-        let dialled = BrokerConnection::connect(&host, port, self.settings.connect.clone()).await;
+        let dialled =
+            BrokerConnection::connect(&address.host, address.port, self.settings.connect.clone()).await;
         dialled.map_err(|error| Failure::later(error.to_string()))
     }
 
-    /// Sends a request. The connection is dropped if the call fails or is cancelled.
+    /// Sends a request. A caller that cancels it must call [`timed_out`](Self::timed_out).
     pub(super) async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
-        let Some(mut connection) = self.connection.take() else {
+        let Some(connection) = &mut self.connection else {
             return Err(Failure::later("not connected".to_owned()));
         };
         match connection.call(request).await {
             Ok(answer) => {
-                (self.connection, self.has_served) = (Some(connection), true);
+                self.has_served = true;
                 Ok(answer)
             }
             Err(error) => {
@@ -187,8 +206,11 @@ impl GroupCoordinator {
         }
     }
 
-    /// Disconnects after a timeout. The broker may still execute the request.
+    /// Disconnects after a timeout. The broker may still execute a request that has reached it.
     pub(super) fn timed_out(&mut self, why: String) -> Failure {
+        if let Some(connection) = self.connection.take() {
+            connection.abort();
+        }
         self.lost(false);
         Failure::later(why)
     }

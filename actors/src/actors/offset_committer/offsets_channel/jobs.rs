@@ -5,15 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::bridge::KafkaOffset;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::actors::offset_committer::CommitError;
+use crate::actors::offset_committer::member::Role;
 use crate::actors::offset_committer::stores::Purpose;
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
 
 /// A commit is not sent with less lease left than this, because its response would probably come too late.
 const MIN_LEASE: Duration = Duration::from_millis(100);
+
+/// How long a commit waits for a new identity, even past a drain deadline.
+const MIN_REBALANCE_WAIT: Duration = Duration::from_secs(1);
 
 /// An offset to store.
 pub(in crate::actors::offset_committer) struct Commit {
@@ -41,23 +46,49 @@ impl Commit {
         }
     }
 
-    /// Returns an error if the commit must not be sent. Checked before every attempt, because the partition can be lost
-    /// or its topic recreated between retries.
-    pub(super) fn refused(&self) -> Option<CommitError> {
+    /// Whether a bridge can do without this write. Readers take the larger offset, so lowering one needs both stores.
+    pub(super) fn zookeeper_suffices(&self) -> bool {
+        !matches!(self.purpose, Purpose::Reset { .. } | Purpose::Seek)
+    }
+
+    /// Returns an error if the commit must not be sent, and chooses the offset of a proof. Called before every attempt,
+    /// because the partition can be lost or its topic recreated between retries.
+    pub(super) fn prepare(&mut self, role: &Role) -> Result<(), CommitError> {
         let claim = &self.claim;
-        if claim.gate.lease_left() < MIN_LEASE {
-            return Some(CommitError::Fenced(claim.topic_partition.clone()));
+        if role.time_left(claim) < MIN_LEASE {
+            return Err(CommitError::Fenced(claim.topic_partition.clone()));
         }
-        let may_be_stored = match self.purpose {
-            Purpose::Commit | Purpose::Refresh => claim.commits.may_commit(),
-            Purpose::Reset { .. } => !claim.gate.is_closed(),
-            Purpose::Seek => !claim.commits.is_superseded(),
+        let offset = match self.purpose {
+            Purpose::Commit | Purpose::Refresh => claim.commits.may_commit().then_some(self.offset),
+            Purpose::Reset { .. } => (!claim.gate.is_closed()).then_some(self.offset),
+            Purpose::Seek => (!claim.commits.is_superseded()).then_some(self.offset),
+            Purpose::Proof => proof_offset(claim),
         };
-        (claim.commits.incarnation.number() != self.topic || !may_be_stored).then(|| CommitError::Store {
+        let offset = offset.filter(|_| claim.commits.incarnation.number() == self.topic);
+        self.offset = offset.ok_or_else(|| CommitError::Store {
             partition: claim.topic_partition.clone(),
             why: "not committed, the partition was revoked, lost or repositioned, or its topic was recreated"
                 .to_owned(),
-        })
+        })?;
+        Ok(())
+    }
+}
+
+/// The offset that can be sent for `claim` right now without the commit lock, because it moves nothing.
+pub(in crate::actors::offset_committer) fn proof_offset(claim: &OwnedPartition) -> Option<i64> {
+    let commits = &claim.commits;
+    // a seek closes the gate before it writes
+    if claim.gate.is_closed() || commits.is_zookeeper_overruled() {
+        return None;
+    }
+    // A reset proves the membership itself, but first waits for the queued records, whose delivery needs the lease.
+    let is_outdated = commits.incarnation.is_outdated();
+    let is_resetting = is_outdated || matches!(commits.unanswered(), Some(Unanswered::Reset { .. }));
+    match () {
+        () if is_resetting && !claim.positions.has_unhandled() => None,
+        // the recreated topic has no offset yet, and all clients read -1 as that
+        () if is_outdated => Some(NO_OFFSET),
+        () => Some(commits.raised_for_kafka(NO_OFFSET)).filter(|offset| *offset >= 0),
     }
 }
 
@@ -68,6 +99,8 @@ pub(super) struct Job<D, T> {
     answer: oneshot::Sender<Result<T, CommitError>>,
     failed: u32,
     due: Instant,
+    /// When the group coordinator first refused the job because of the group's state.
+    refused: Option<Instant>,
     /// The last error.
     why: String,
 }
@@ -89,6 +122,12 @@ pub(super) enum Retry {
     /// The broker closed a working connection, as it does with idle ones. This attempt is not counted, or it could use
     /// up a final commit's only attempt.
     AtOnce,
+    /// A rebalance overtook a member's commit. It is retried as soon as the identity changes, and otherwise after each
+    /// backoff. These attempts are not counted; they end after the given time or at a drain deadline, because the
+    /// rejoin may itself be waiting for this commit.
+    Rebalanced(Duration),
+    /// A bridge is outside the broker group, which has members. Like `Later`, but joining ends the backoff.
+    GroupIsActive,
 }
 
 impl Failure {
@@ -110,9 +149,10 @@ pub(super) struct RetryPolicy {
 }
 
 /// Reads an offset. Yields `None` if the stored offset is missing or negative.
-pub(super) type ReadJob = Job<(), Option<i64>>;
+pub(super) type ReadJob = Job<(), Option<KafkaOffset>>;
 
-pub(super) type CommitJob = Job<Commit, ()>;
+/// Stores an offset. Yields `false` if a bridge leaves the offset to ZooKeeper.
+pub(super) type CommitJob = Job<Commit, bool>;
 
 impl<D, T> Job<D, T> {
     pub(super) fn new(
@@ -120,7 +160,7 @@ impl<D, T> Job<D, T> {
         detail: D,
         answer: oneshot::Sender<Result<T, CommitError>>,
     ) -> Self {
-        Self { partition, detail, answer, failed: 0, due: Instant::now(), why: String::new() }
+        Self { partition, detail, answer, failed: 0, due: Instant::now(), refused: None, why: String::new() }
     }
 
     pub(super) fn answer(self, outcome: Result<T, CommitError>) {
@@ -164,8 +204,18 @@ impl<D, T> Queue<D, T> {
         self.0.extract_if(.., |job| job.due <= now && taken.insert(job.partition.clone())).collect()
     }
 
-    /// Fails the jobs whose next retry is due after `until`.
+    /// Ends the backoff of the jobs that wait for a new identity.
+    pub(super) fn resume(&mut self) {
+        self.resume_by(Instant::now());
+    }
+
+    fn resume_by(&mut self, time: Instant) {
+        self.0.iter_mut().filter(|job| job.refused.is_some()).for_each(|job| job.due = job.due.min(time));
+    }
+
+    /// Fails the jobs whose next retry is due after `until`, unless a new identity may come before that.
     pub(super) fn abandon_after(&mut self, until: Instant) {
+        self.resume_by(until);
         for mut job in self.0.extract_if(.., |job| job.failed > 0 && job.due > until) {
             let why = std::mem::take(&mut job.why);
             job.fail(why);
@@ -177,18 +227,31 @@ impl<D, T> Queue<D, T> {
         &mut self,
         jobs: Vec<Job<D, T>>,
         policy: RetryPolicy,
-        mut outcome: impl FnMut(&TopicPartition) -> Result<T, Failure>,
+        mut outcome: impl FnMut(&Job<D, T>) -> Result<T, Failure>,
     ) {
         let now = Instant::now();
         for mut job in jobs {
-            match outcome(&job.partition) {
+            match outcome(&job) {
                 Ok(answer) => job.answer(Ok(answer)),
                 Err(Failure { why, retry: Retry::Never }) => job.fail(why),
                 Err(Failure { retry: Retry::AtOnce, .. }) => {
                     job.due = now;
                     self.0.push(job);
                 }
-                Err(Failure { why, retry: Retry::Later }) => {
+                Err(Failure { why, retry: Retry::Rebalanced(limit) }) => {
+                    let since = *job.refused.get_or_insert(now);
+                    // a slow handler may have used up the drain time before the first attempt
+                    let until = policy.until.map(|until| until.max(since + MIN_REBALANCE_WAIT));
+                    let end = until.map_or(since + limit, |until| until.min(since + limit));
+                    if now < end {
+                        (job.due, job.why) = (end.min(now + policy.backoff), why);
+                        self.0.push(job);
+                    } else {
+                        job.fail(why);
+                    }
+                }
+                Err(Failure { why, retry: retry @ (Retry::Later | Retry::GroupIsActive) }) => {
+                    job.refused = (retry == Retry::GroupIsActive).then_some(now);
                     job.failed += 1;
                     job.due = now + policy.backoff;
                     if job.failed > policy.max_retries || policy.until.is_some_and(|until| job.due > until) {

@@ -4,11 +4,15 @@
 //! in flight at a time.
 //!
 //! - The group coordinator is looked up through any known broker, and kept until the connection fails or it reports
-//!   that it is no longer the coordinator.
-//! - Failures are retried, except permanent ones: a missing ACL, or active consumers of Kafka's own group protocol with
-//!   the same `group.id`. An error is never treated as "no offset".
+//!   that it is no longer the coordinator. A member of a broker-coordinated group reads only from its session's broker.
+//! - Failures are retried, except permanent ones: a missing ACL, an eviction or, in a ZooKeeper group, active consumers
+//!   of Kafka's own group protocol with the same `group.id`. An error is never treated as "no offset".
+//! - Each attempt carries the member id and generation of that moment. A commit that a rebalance overtook is retried as
+//!   soon as they change, for up to the session timeout, without using up attempts.
 //! - A broker may execute an abandoned commit late. Our next commit corrects that, but after a release it would rewind
-//!   the next owner. So commits are sent and awaited only while the lease is live, and a release waits for them.
+//!   the next owner, unless its generation fences it. So commits are sent and awaited only while their claims
+//!   [allow it](super::member), and a release waits for them. A timeout resets the connection, so that the kernel
+//!   does not deliver the request when the network recovers.
 //! - While partitions are being revoked ([`OffsetsChannel::flush_until`]), all commit retries end at the drain
 //!   deadline. A commit in flight is awaited, but a read is cancelled.
 //!
@@ -29,6 +33,7 @@
 //!
 //! The task ends when the last handle is dropped or its actor stops.
 
+mod committing;
 mod group_coordinator;
 mod jobs;
 mod requests;
@@ -39,15 +44,17 @@ use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::{ConsumerConfig, OffsetsStorage};
+use kafka_troupe_proto::group::bridge::KafkaOffset;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::CommitError;
+use super::{CommitError, GroupMember};
 use crate::base::sync::lock;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::BrokerAddress;
-pub(super) use jobs::Commit;
+use crate::data::lease::SessionEpoch;
+pub(super) use jobs::{Commit, proof_offset};
 use jobs::{CommitJob, Job, ReadJob};
 use task::Task;
 
@@ -95,20 +102,32 @@ enum Command {
     Flushed(Instant),
 }
 
+/// The session and send time of the last commit that was accepted with an identity.
+type Accepted = Arc<Mutex<Option<(SessionEpoch, Instant)>>>;
+
 /// A handle to the channel's task.
 #[derive(Clone)]
 pub(super) struct OffsetsChannel {
     commands: UnboundedSender<Command>,
     coordinator: Arc<Mutex<Option<String>>>,
+    accepted: Accepted,
 }
 
 impl OffsetsChannel {
     /// Returns a handle and the task, which the caller must spawn.
-    pub(super) fn new(settings: ChannelSettings) -> (Self, impl Future<Output = ()>) {
+    pub(super) fn new(
+        settings: ChannelSettings,
+        member: Option<GroupMember>,
+    ) -> (Self, impl Future<Output = ()>) {
         let (commands, inbox) = mpsc::unbounded_channel();
-        let address = Arc::<Mutex<Option<String>>>::default();
-        let task = Task::new(settings, inbox, Arc::clone(&address));
-        (Self { commands, coordinator: address }, task.run())
+        let handle = Self { commands, coordinator: Arc::default(), accepted: Arc::default() };
+        let task = Task::new(settings, inbox, member, &handle);
+        (handle, task.run())
+    }
+
+    /// When the last accepted commit of `session` was sent.
+    pub(super) fn last_accepted(&self, session: SessionEpoch) -> Option<Instant> {
+        lock(&self.accepted).filter(|(of, _)| *of == session).map(|(_, sent)| sent)
     }
 
     /// Sets the brokers through which the group coordinator is looked up.
@@ -122,14 +141,14 @@ impl OffsetsChannel {
     }
 
     /// Reads the stored offset. Returns `None` if it is missing or negative, as the old consumer may store it.
-    pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Option<i64>, CommitError> {
+    pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Option<KafkaOffset>, CommitError> {
         let (answer, answered) = oneshot::channel();
         self.send(Command::Read(Job::new(partition.clone(), (), answer)));
         answered.await.unwrap_or(Err(CommitError::NotRunning))
     }
 
-    /// Stores an offset.
-    pub(super) async fn commit(&self, commit: Commit) -> Result<(), CommitError> {
+    /// Stores an offset. Returns `false` if the group refuses a bridge's commit that ZooKeeper can carry alone.
+    pub(super) async fn commit(&self, commit: Commit) -> Result<bool, CommitError> {
         let (answer, answered) = oneshot::channel();
         self.send(Command::Commit(Job::new(commit.claim.topic_partition.clone(), commit, answer)));
         answered.await.unwrap_or(Err(CommitError::NotRunning))

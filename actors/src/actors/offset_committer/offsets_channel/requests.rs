@@ -1,9 +1,10 @@
-//! Builds one request from many jobs, and splits the response by partition.
+//! Builds requests from many jobs, and splits each response by partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::bridge::{KafkaOffset, TAG};
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::offset_commit::{
     CommitPartition, CommitTopic, OffsetCommitRequest, OffsetCommitResponse,
@@ -11,7 +12,14 @@ use kafka_troupe_proto::kafka::offset_commit::{
 use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 
 use super::jobs::{CommitJob, Failure, Job, ReadJob, Retry};
+use crate::actors::offset_committer::member::Role;
 use crate::clients::brokers::{Acl, hint};
+
+/// The most that one commit adds to the offsets topic. The broker writes a request as one batch, which must fit
+/// `message.max.bytes` (1 MB by default).
+const MAX_COMMIT_BYTES: usize = 256 << 10;
+/// An upper bound for an offset's record in any format, without the names of its group and topic.
+const RECORD_BYTES: usize = 100;
 
 /// The per-partition results of a response.
 pub(super) struct Outcomes<T> {
@@ -19,17 +27,38 @@ pub(super) struct Outcomes<T> {
     /// The top-level error code.
     error: ErrorCode,
     acl: Acl,
+    /// How to retry errors that are caused by the state of the broker group.
+    on_rebalance: Retry,
 }
 
 impl<T> Outcomes<T> {
     /// Whether the group coordinator must be looked up again.
     pub(super) fn coordinator_is_lost(&self) -> bool {
         let errors = self.by_partition.values().filter_map(|outcome| outcome.as_ref().err());
-        errors.chain([&self.error]).any(|error| error.disposition() == Disposition::Reconnect)
+        // a former coordinator that is cut off from its cluster times out waiting for replicas
+        errors.chain([&self.error]).any(|error| {
+            error.disposition() == Disposition::Reconnect || *error == ErrorCode::RequestTimedOut
+        })
     }
 
-    /// Whether the whole request failed with errors that are not retriable.
+    /// What a commit's response says about the membership: no error if any offset was accepted, or else an error about
+    /// the member in preference to one about a topic.
+    pub(super) fn verdict(&self) -> Option<ErrorCode> {
+        let errors =
+            self.by_partition.values().map(|it| it.as_ref().err().copied().unwrap_or(ErrorCode::None));
+        errors.min_by_key(|error| match error {
+            ErrorCode::None => 0,
+            ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed => 2,
+            _ => 1,
+        })
+    }
+
+    /// Whether the whole request failed with errors that the next request would meet too.
     pub(super) fn is_refused(&self) -> bool {
+        let is_final = |error: ErrorCode| match error.disposition() {
+            Disposition::Rebalance => self.on_rebalance == Retry::Never,
+            other => other == Disposition::Fatal,
+        };
         let mut outcomes = self.by_partition.values().peekable();
         let is_refused = |outcome: &Result<T, ErrorCode>| outcome.as_ref().is_err_and(|it| is_final(*it));
         is_final(self.error) || outcomes.peek().is_some() && outcomes.all(is_refused)
@@ -40,31 +69,62 @@ impl<T> Outcomes<T> {
         match self.error.ok().and_then(|()| self.by_partition.remove(partition).transpose()) {
             Ok(Some(done)) => Ok(done),
             Ok(None) => Err(Failure::later("the response omits the partition".to_owned())),
-            Err(error) => Err(Failure {
-                why: self.acl.explain_offset(error, group, &partition.topic) + hint(error),
-                retry: if is_final(error) { Retry::Never } else { Retry::Later },
-            }),
+            Err(error) => {
+                let hint = if self.on_rebalance == Retry::Never { hint(error) } else { "" };
+                let why = self.acl.explain_offset(error, group, &partition.topic) + hint;
+                Err(Failure { why, retry: self.retry(error) })
+            }
+        }
+    }
+
+    fn retry(&self, error: ErrorCode) -> Retry {
+        let is_evicted = matches!(error, ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch);
+        match (error.disposition(), self.on_rebalance) {
+            (Disposition::Fatal, _) => Retry::Never,
+            (Disposition::Rebalance, Retry::Rebalanced(_)) if is_evicted => Retry::Never,
+            (Disposition::Rebalance, retry) => retry,
+            _ => Retry::Later,
         }
     }
 }
 
-/// Whether `error` is not retriable.
-fn is_final(error: ErrorCode) -> bool {
-    matches!(error.disposition(), Disposition::Fatal | Disposition::Rebalance)
+/// Divides commits among requests of at most [`MAX_COMMIT_BYTES`].
+pub(super) fn split(group: &str, jobs: Vec<CommitJob>) -> Vec<Vec<CommitJob>> {
+    let (mut requests, mut bytes) = (Vec::<Vec<_>>::new(), 0);
+    for job in jobs {
+        let size = RECORD_BYTES + group.len() + job.partition.topic.len();
+        bytes += size;
+        match requests.last_mut().filter(|_| bytes <= MAX_COMMIT_BYTES) {
+            Some(request) => request.push(job),
+            None => {
+                requests.push(vec![job]);
+                bytes = size;
+            }
+        }
+    }
+    requests
 }
 
-pub(super) fn commit(group: Arc<str>, jobs: &[CommitJob]) -> OffsetCommitRequest {
+pub(super) fn commit(group: Arc<str>, jobs: &[CommitJob], role: &Role) -> OffsetCommitRequest {
+    let metadata = Arc::from(if matches!(role, Role::Bridge(_)) { TAG } else { "" });
     let mut topics: BTreeMap<Arc<str>, Vec<CommitPartition>> = BTreeMap::new();
     for Job { partition: TopicPartition { topic, partition }, detail, .. } in jobs {
-        let metadata = Arc::from("");
+        let metadata = Arc::clone(&metadata);
         let at = CommitPartition { partition: *partition, offset: detail.offset, metadata };
         topics.entry(Arc::clone(topic)).or_default().push(at);
     }
     let topics = topics.into_iter().map(|(topic, partitions)| CommitTopic { topic, partitions });
-    OffsetCommitRequest { group, generation: -1, member: "".into(), topics: topics.collect() }
+    let (generation, member) =
+        role.identity().map_or((-1, "".into()), |it| (it.generation, Arc::clone(&it.member_id)));
+    OffsetCommitRequest { group, generation, member, topics: topics.collect() }
 }
 
-pub(super) fn committed(response: OffsetCommitResponse) -> Outcomes<()> {
+pub(super) fn committed(response: OffsetCommitResponse, role: &Role) -> Outcomes<()> {
+    let on_rebalance = match (role.identity(), role) {
+        (Some(identity), _) => Retry::Rebalanced(identity.session_timeout),
+        (None, Role::Bridge(_)) => Retry::GroupIsActive,
+        (None, _) => Retry::Never,
+    };
     let outcomes = response.topics.into_iter().flat_map(|topic| {
         let name = topic.topic;
         let of = move |(partition, error): (i32, ErrorCode)| {
@@ -72,7 +132,7 @@ pub(super) fn committed(response: OffsetCommitResponse) -> Outcomes<()> {
         };
         topic.partitions.into_iter().map(of)
     });
-    Outcomes { by_partition: outcomes.collect(), error: ErrorCode::None, acl: Acl::Read }
+    Outcomes { by_partition: outcomes.collect(), error: ErrorCode::None, acl: Acl::Read, on_rebalance }
 }
 
 pub(super) fn fetch(group: Arc<str>, jobs: &[ReadJob]) -> OffsetFetchRequest {
@@ -83,13 +143,19 @@ pub(super) fn fetch(group: Arc<str>, jobs: &[ReadJob]) -> OffsetFetchRequest {
     OffsetFetchRequest { group, topics: Some(topics.into_iter().collect()) }
 }
 
-pub(super) fn fetched(response: OffsetFetchResponse) -> Outcomes<Option<i64>> {
+pub(super) fn fetched(response: OffsetFetchResponse) -> Outcomes<Option<KafkaOffset>> {
     let outcomes = response.topics.into_iter().flat_map(|topic| {
         let name = topic.topic;
         topic.partitions.into_iter().map(move |fetched| {
             let key = TopicPartition::new(Arc::clone(&name), fetched.partition);
-            (key, fetched.error.ok().map(|()| fetched.offset))
+            let is_tagged = fetched.metadata.as_deref() == Some(TAG);
+            (key, fetched.error.ok().map(|()| fetched.offset.map(|offset| KafkaOffset { offset, is_tagged })))
         })
     });
-    Outcomes { by_partition: outcomes.collect(), error: response.error, acl: Acl::Describe }
+    Outcomes {
+        by_partition: outcomes.collect(),
+        error: response.error,
+        acl: Acl::Describe,
+        on_rebalance: Retry::Later,
+    }
 }

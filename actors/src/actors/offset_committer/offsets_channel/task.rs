@@ -2,28 +2,39 @@
 
 use std::future::pending;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::bridge::KafkaOffset;
 use kafka_troupe_proto::kafka::frame::Request;
+use kafka_troupe_proto::kafka::offset_fetch::StableOffsetFetchRequest;
 use tokio::select;
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::group_coordinator::GroupCoordinator;
-use super::jobs::{Commit, CommitJob, Failure, Queue, RetryPolicy};
-use super::{ChannelSettings, Command, requests};
+use super::jobs::{Commit, Failure, Queue, RetryPolicy};
+use super::{Accepted, ChannelSettings, Command, OffsetsChannel, requests};
+use crate::actors::offset_committer::GroupMember;
+use crate::data::membership::Identity;
 
 /// The minimum time to connect, even past a drain deadline.
-const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The changes of the member's identity; `None` in a ZooKeeper group.
+type Identities = Option<watch::Receiver<Option<Identity>>>;
 
 pub(super) struct Task {
     inbox: UnboundedReceiver<Command>,
-    settings: ChannelSettings,
-    coordinator: GroupCoordinator,
-    reads: Queue<(), Option<i64>>,
-    commits: Queue<Commit, ()>,
+    pub(super) settings: ChannelSettings,
+    pub(super) member: Option<GroupMember>,
+    pub(super) identities: Identities,
+    pub(super) accepted: Accepted,
+    pub(super) coordinator: GroupCoordinator,
+    reads: Queue<(), Option<KafkaOffset>>,
+    pub(super) commits: Queue<Commit, bool>,
     /// The retry deadlines of the revocations in progress.
     flush_deadlines: Vec<Instant>,
 }
@@ -32,11 +43,15 @@ impl Task {
     pub(super) fn new(
         settings: ChannelSettings,
         inbox: UnboundedReceiver<Command>,
-        address: Arc<Mutex<Option<String>>>,
+        member: Option<GroupMember>,
+        handle: &OffsetsChannel,
     ) -> Self {
         Self {
             inbox,
-            coordinator: GroupCoordinator::new(settings.clone(), address),
+            coordinator: GroupCoordinator::new(settings.clone(), Arc::clone(&handle.coordinator)),
+            accepted: Arc::clone(&handle.accepted),
+            identities: member.as_ref().map(|member| member.membership.watch()),
+            member,
             settings,
             reads: Queue::default(),
             commits: Queue::default(),
@@ -47,22 +62,24 @@ impl Task {
     /// Runs until all handles are dropped.
     pub(super) async fn run(mut self) {
         while self.receive().await.is_some() {
-            self.commit_due().await;
+            if !self.is_backing_off() {
+                self.commit_due().await;
+            }
             self.read_due().await;
         }
     }
 
-    /// Waits for a command or a due job, then applies all pending commands. Returns `None` if no handle is left.
+    /// Waits for a new identity, a command or a due job, then applies all pending commands. Returns `None` if no handle
+    /// is left.
     async fn receive(&mut self) -> Option<()> {
         let due = self.commits.next_due().into_iter().chain(self.reads.next_due()).min();
-        let command = match due.map(|due| due.max(self.backoff_until())) {
-            None => Some(self.inbox.recv().await?),
-            Some(due) => match timeout_at(due, self.inbox.recv()).await {
-                Ok(command) => Some(command?),
-                Err(_) => None,
-            },
-        };
-        command.into_iter().for_each(|command| self.take(command));
+        let due = due.map(|due| due.max(self.backoff_until()));
+        select! {
+            biased;
+            () = identity_changed(&mut self.identities) => self.commits.resume(),
+            command = self.inbox.recv() => self.take(command?),
+            () = reached(due) => {}
+        }
         while let Ok(command) = self.inbox.try_recv() {
             self.take(command);
         }
@@ -93,37 +110,12 @@ impl Task {
     }
 
     /// The earliest drain deadline, if partitions are being revoked.
-    fn flush_until(&self) -> Option<Instant> {
+    pub(super) fn flush_until(&self) -> Option<Instant> {
         self.flush_deadlines.iter().min().copied()
     }
 
     fn is_backing_off(&self) -> bool {
         self.backoff_until() > Instant::now()
-    }
-
-    async fn commit_due(&mut self) {
-        if self.is_backing_off() {
-            return;
-        }
-        let due = fit_to_commit(self.commits.take_due());
-        if due.is_empty() {
-            return;
-        }
-        let opened = self.coordinator.open(self.time_to_connect(&due)).await;
-        // the lease may have ended meanwhile
-        let due = fit_to_commit(due);
-        let group = Arc::clone(&self.settings.group);
-        let answered = match (opened, due.is_empty()) {
-            (Ok(()), true) => return,
-            (Ok(()), false) => {
-                due.iter().for_each(|job| job.detail.sending());
-                self.ask_within_lease(&requests::commit(group, &due), &due).await
-            }
-            (Err(failure), _) => Err(failure),
-        };
-        let mut outcome = self.outcome(answered.map(requests::committed), "commit to");
-        let retries = self.retries(self.flush_until());
-        self.commits.settle(due, retries, &mut outcome);
     }
 
     async fn read_due(&mut self) {
@@ -134,47 +126,14 @@ impl Task {
         if due.is_empty() {
             return;
         }
-        let answered =
-            self.ask_unless_flushing(&requests::fetch(Arc::clone(&self.settings.group), &due)).await;
-        let mut outcome = self.outcome(answered.map(requests::fetched), "read from");
-        self.reads.settle(due, self.retries(None), &mut outcome);
-    }
-
-    /// The connect timeout for a commit, capped by the lease and the drain deadline.
-    fn time_to_connect(&self, due: &[CommitJob]) -> Duration {
-        let limit = shortest_lease(due).min(self.settings.timeout());
-        match self.flush_until() {
-            Some(until) => {
-                limit.min(until.saturating_duration_since(Instant::now()).max(MIN_CONNECT_TIMEOUT))
-            }
-            None => limit,
-        }
-    }
-
-    /// Waits for the response while the lease is live, including its extensions. Stopping earlier would let a release
-    /// proceed while the broker may still execute the request.
-    async fn ask_within_lease<R: Request>(
-        &mut self,
-        request: &R,
-        due: &[CommitJob],
-    ) -> Result<R::Response, Failure> {
-        let end = Instant::now() + self.settings.timeout();
-        let why = {
-            let mut call = pin!(self.coordinator.call(request));
-            loop {
-                let until = end.min(Instant::now() + shortest_lease(due));
-                if let Ok(answer) = timeout_at(until, &mut call).await {
-                    return answer;
-                }
-                if Instant::now() >= end {
-                    break no_answer_in(self.settings.timeout());
-                }
-                if shortest_lease(due).is_zero() {
-                    break "no answer before the lease ended (zookeeper.session.timeout.ms)".to_owned();
-                }
-            }
+        let request = requests::fetch(Arc::clone(&self.settings.group), &due);
+        let answered = match self.member {
+            // the previous owner may have committed in a transaction that is still open
+            Some(_) => self.ask_unless_flushing(&StableOffsetFetchRequest(request)).await,
+            None => self.ask_unless_flushing(&request).await,
         };
-        Err(self.coordinator.timed_out(why))
+        let mut outcome = self.outcome(answered.map(requests::fetched), "read from");
+        self.reads.settle(due, self.retries(None), |job| outcome(&job.partition));
     }
 
     /// Connects and sends a read. A drain deadline cancels it, because a read can be repeated and must not delay a
@@ -184,20 +143,25 @@ impl Task {
         let mut deadlines = self.flush_deadlines.clone();
         let cut = {
             let (coordinator, inbox) = (&mut self.coordinator, &mut self.inbox);
+            let member = self.member.as_ref().filter(|member| member.membership.identity().is_some());
             let mut asked = pin!(async {
-                match coordinator.open(limit).await {
+                // An isolated former coordinator serves stale offsets, so a member asks the one that assigns it.
+                let assigner = match member {
+                    Some(member) => member.coordinator().await,
+                    None => None,
+                };
+                if member.is_some() && assigner.is_none() {
+                    return Some(Err(Failure::later(
+                        "the member is looking for its group coordinator".to_owned(),
+                    )));
+                }
+                match coordinator.open(assigner, limit).await {
                     Ok(()) => timeout(limit, coordinator.call(request)).await.ok(),
                     Err(failure) => Some(Err(failure)),
                 }
             });
             loop {
                 let until = deadlines.iter().min().map(|until| (began + MIN_CONNECT_TIMEOUT).max(*until));
-                let flush = async {
-                    match until {
-                        Some(until) => sleep_until(until).await,
-                        None => pending().await,
-                    }
-                };
                 select! {
                     answer = &mut asked => break answer.ok_or_else(|| no_answer_in(limit)),
                     Some(it) = inbox.recv() => {
@@ -208,7 +172,7 @@ impl Task {
                         }
                         deferred.push(it);
                     }
-                    () = flush => break Err("cancelled because partitions are being revoked".to_owned()),
+                    () = reached(until) => break Err("cancelled because partitions are being revoked".to_owned()),
                 }
             }
         };
@@ -217,7 +181,7 @@ impl Task {
     }
 
     /// Applies a response to the connection state, and returns a function that yields each partition's result.
-    fn outcome<T>(
+    pub(super) fn outcome<T>(
         &mut self,
         answered: Result<requests::Outcomes<T>, Failure>,
         what: &'static str,
@@ -240,27 +204,27 @@ impl Task {
         }
     }
 
-    fn retries(&self, until: Option<Instant>) -> RetryPolicy {
+    pub(super) fn retries(&self, until: Option<Instant>) -> RetryPolicy {
         RetryPolicy { max_retries: self.settings.max_retries, backoff: self.settings.backoff, until }
     }
 }
 
-fn no_answer_in(limit: Duration) -> String {
+pub(super) fn no_answer_in(limit: Duration) -> String {
     format!("no answer in {limit:?} (offsets.channel.socket.timeout.ms)")
 }
 
-/// Returns the jobs that may still be committed, and fails the others.
-fn fit_to_commit(jobs: Vec<CommitJob>) -> Vec<CommitJob> {
-    let fit = |job: CommitJob| match job.detail.refused() {
-        Some(error) => {
-            job.answer(Err(error));
-            None
-        }
-        None => Some(job),
-    };
-    jobs.into_iter().filter_map(fit).collect()
+/// Waits until the identity changes, which never happens in a ZooKeeper group.
+pub(super) async fn identity_changed(identities: &mut Identities) {
+    let Some(identities) = identities else { return pending().await };
+    if identities.changed().await.is_err() {
+        pending().await
+    }
 }
 
-fn shortest_lease(jobs: &[CommitJob]) -> Duration {
-    jobs.iter().map(|job| job.detail.claim.gate.lease_left()).min().unwrap_or_default()
+/// Waits until `time`, or forever if there is none.
+async fn reached(time: Option<Instant>) {
+    match time {
+        Some(time) => sleep_until(time).await,
+        None => pending().await,
+    }
 }

@@ -23,7 +23,11 @@ pub(crate) struct Commits {
 struct Stored {
     zookeeper: i64,
     version: i32,
+    /// The offset node is ahead of the position at which the claim started, and has not been overwritten yet.
+    is_zookeeper_overruled: bool,
     kafka: i64,
+    /// Kafka has accepted a write under this claim.
+    is_kafka_written: bool,
     /// The last commit sent to Kafka without a response. Later commits must not be lower.
     sent_to_kafka: i64,
     committed_ms: Option<i64>,
@@ -65,8 +69,11 @@ impl Incarnation {
 
 impl Commits {
     pub(super) fn new(position: &Position) -> Self {
+        let is_zookeeper_overruled = position.in_kafka.is_some() && position.in_zookeeper > position.offset;
         let stored = Stored {
-            zookeeper: position.in_zookeeper.unwrap_or(NO_OFFSET),
+            zookeeper: position.in_zookeeper.filter(|_| !is_zookeeper_overruled).unwrap_or(NO_OFFSET),
+            is_zookeeper_overruled,
+            is_kafka_written: false,
             version: position.version,
             kafka: position.in_kafka.unwrap_or(NO_OFFSET),
             sent_to_kafka: NO_OFFSET,
@@ -141,7 +148,21 @@ impl Commits {
     }
 
     pub(crate) fn set_in_zookeeper(&self, offset: i64, version: i32) {
-        self.written(|stored| (stored.zookeeper, stored.version) = (offset, version));
+        self.written(|stored| {
+            (stored.zookeeper, stored.version, stored.is_zookeeper_overruled) = (offset, version, false)
+        });
+    }
+
+    /// Whether ZooKeeper still holds a stale, larger offset. It would win again once a bridge tags Kafka's offset.
+    pub(crate) fn is_zookeeper_overruled(&self) -> bool {
+        self.stored().is_zookeeper_overruled
+    }
+
+    /// Whether there is a stored position that this claim could write to Kafka and has not.
+    pub(crate) fn is_kafka_behind(&self) -> bool {
+        let Stored { zookeeper, kafka, is_kafka_written, .. } = self.stored();
+        let is_resetting = matches!(self.unanswered(), Some(Unanswered::Reset { .. }));
+        (kafka < zookeeper || (kafka >= 0 && !is_kafka_written)) && self.may_commit() && !is_resetting
     }
 
     pub(crate) fn in_kafka(&self) -> i64 {
@@ -149,7 +170,9 @@ impl Commits {
     }
 
     pub(crate) fn set_in_kafka(&self, offset: i64) {
-        self.written(|stored| (stored.kafka, stored.sent_to_kafka) = (offset, NO_OFFSET));
+        self.written(|stored| {
+            (stored.kafka, stored.sent_to_kafka, stored.is_kafka_written) = (offset, NO_OFFSET, true)
+        });
     }
 
     /// Records a write, which has overwritten any unanswered seek.

@@ -1,0 +1,70 @@
+//! Who commits to Kafka, and for how long a claim allows it.
+//!
+//! | Committer | A commit carries | It is sent while |
+//! |---|---|---|
+//! | member of a ZooKeeper group | generation -1 | the lease is live |
+//! | member of a broker-coordinated group | its identity | the claim's session lasts, because the broker fences it |
+//! | bridge in the broker group | its identity and the tag | the ZooKeeper lease is live |
+//! | bridge outside the broker group | generation -1 and the tag | the claim may deliver |
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::config::ServerAddress;
+
+use crate::actors::group_session::{DescribeMembership, GroupSession};
+use crate::base::supervise::Slot;
+use crate::data::membership::{Identity, Membership};
+use crate::data::registry::OwnedPartition;
+
+/// The committer's link to a group that brokers coordinate.
+#[derive(Clone)]
+pub(crate) struct GroupMember {
+    pub(crate) membership: Arc<Membership>,
+    /// Receives the response to each commit that carried an identity.
+    pub(crate) session: Slot<GroupSession>,
+    /// Whether the member also holds owner nodes in ZooKeeper and commits there.
+    pub(crate) bridge: bool,
+}
+
+impl GroupMember {
+    /// The group coordinator that the session uses, while it knows one.
+    pub(super) async fn coordinator(&self) -> Option<ServerAddress> {
+        self.session.send(DescribeMembership).await.ok()?.coordinator?.parse().ok()
+    }
+}
+
+/// The committer's role at one moment. An identity is `None` outside the broker group.
+pub(super) enum Role {
+    Zookeeper,
+    Member(Option<Identity>),
+    Bridge(Option<Identity>),
+}
+
+impl Role {
+    pub(super) fn of(member: Option<&GroupMember>) -> Self {
+        match member {
+            None => Self::Zookeeper,
+            Some(member) if member.bridge => Self::Bridge(member.membership.identity()),
+            Some(member) => Self::Member(member.membership.identity()),
+        }
+    }
+
+    pub(super) fn identity(&self) -> Option<&Identity> {
+        match self {
+            Self::Zookeeper => None,
+            Self::Member(identity) | Self::Bridge(identity) => identity.as_ref(),
+        }
+    }
+
+    /// How long a commit under `claim` may be sent or awaited before this must be checked again. Brokers check the
+    /// generation of a commit but not its partitions, so a new session must never commit an older session's claim.
+    pub(super) fn time_left(&self, claim: &OwnedPartition) -> Duration {
+        match self {
+            Self::Member(Some(identity)) if identity.session == claim.epoch => identity.session_timeout,
+            Self::Member(_) => Duration::ZERO,
+            Self::Bridge(None) if !claim.gate.is_leased() => Duration::ZERO,
+            Self::Zookeeper | Self::Bridge(_) => claim.gate.lease_left(),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Commits that repeat stored offsets: to renew the lease of a broker-coordinated member, and to tag a bridge's offsets.
+//!
+//! A broker answers heartbeats from memory, even after it has ceased to be the group coordinator. Only an accepted
+//! commit proves the membership, so the lease needs one before the first delivery and regularly afterwards. These
+//! *proofs* bypass the commit lock, because the retries of one failing partition must not stop all the others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use futures_util::future::select_ok;
+use tokio::select;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::commit_queue::CommitQueue;
+use super::offsets_channel::proof_offset;
+use super::{CommitError, OffsetCommitter};
+use crate::data::membership::Membership;
+use crate::data::registry::TopicRegistry;
+
+/// Reports a new claim. The committer proves the membership if the lease needs that, and a bridge tags the offset.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct ProveMembership;
+
+/// Makes a bridge rewrite the stored positions that Kafka lacks, or holds without the tag. Succeeds if none is left.
+#[derive(Message)]
+#[rtype(result = "Result<(), CommitError>")]
+pub(crate) struct TagOffsets;
+
+/// The state of the two background tasks.
+pub(super) struct Rewriter {
+    queue: Arc<CommitQueue>,
+    registry: Arc<TopicRegistry>,
+    to_prove: Notify,
+    to_tag: Notify,
+}
+
+impl Rewriter {
+    pub(super) fn new(queue: Arc<CommitQueue>, registry: Arc<TopicRegistry>) -> Self {
+        Self { queue, registry, to_prove: Notify::new(), to_tag: Notify::new() }
+    }
+
+    /// Sends a proof whenever a sixth of the session timeout has passed without an accepted commit.
+    pub(super) async fn keep_proving(self: Arc<Self>, membership: Arc<Membership>, backoff: Duration) {
+        let Some(kafka) = &self.queue.stores.kafka else { return };
+        let (mut identities, mut is_failing) = (membership.watch(), false);
+        loop {
+            let Ok(Some(identity)) = identities.wait_for(Option::is_some).await.map(|it| it.clone()) else {
+                return;
+            };
+            let (now, period) = (Instant::now(), identity.session_timeout / 6);
+            let mut next = kafka.last_accepted(identity.session).map_or(now, |sent| sent + period);
+            if next <= now {
+                let mut claims = self.registry.all();
+                claims.retain(|claim| proof_offset(claim).is_some());
+                // a topic may be deleted or denied, so after a failure every topic is tried
+                claims.dedup_by(|a, b| !is_failing || a.topic_partition.topic == b.topic_partition.topic);
+                next = now + period;
+                if !claims.is_empty() {
+                    let proofs = select_ok(claims.iter().map(|claim| Box::pin(kafka.prove(claim))));
+                    let outcome = timeout(period, proofs).await.map(|outcome| outcome.map(drop));
+                    let has_failed = !matches!(outcome, Ok(Ok(())));
+                    if std::mem::replace(&mut is_failing, has_failed) && has_failed {
+                        next = now + backoff.min(period);
+                    } else if has_failed {
+                        next = now;
+                        if !claims[0].gate.is_closed() {
+                            let why = outcome.ok().and_then(Result::err).map(tracing::field::display);
+                            tracing::warn!(
+                                why,
+                                "the group coordinator has not accepted a commit; delivery pauses if this lasts"
+                            );
+                        }
+                    }
+                }
+            }
+            select! {
+                biased;
+                () = self.to_prove.notified() => {}
+                _ = identities.changed() => {}
+                () = sleep_until(next) => {}
+            }
+        }
+    }
+
+    /// Tags the offsets of new claims, and updates Kafka after commits that only ZooKeeper has accepted.
+    pub(super) async fn keep_tagging(self: Arc<Self>, backoff: Duration) {
+        loop {
+            // a failure is already in the log and the status
+            let _ = self.tag().await;
+            select! {
+                biased;
+                () = self.to_tag.notified() => {}
+                () = sleep(backoff) => {}
+            }
+        }
+    }
+
+    async fn tag(&self) -> Result<(), CommitError> {
+        let untagged = || {
+            let mut claims = self.registry.all();
+            claims.retain(|claim| claim.commits.is_kafka_behind());
+            claims
+        };
+        if untagged().is_empty() {
+            return Ok(());
+        }
+        let outcome = self.queue.rewrite(untagged, "a bridge tags its offsets").await;
+        outcome.all()?;
+        let mut claims = outcome.iter().filter_map(|(partition, _)| self.registry.get(partition));
+        match claims.find(|claim| claim.commits.is_kafka_behind()) {
+            None => Ok(()),
+            Some(claim) => Err(CommitError::Store {
+                partition: claim.topic_partition.clone(),
+                why: "stored in ZooKeeper, but not yet in Kafka".to_owned(),
+            }),
+        }
+    }
+}
+
+impl Handler<ProveMembership> for OffsetCommitter {
+    type Result = ();
+
+    fn handle(&mut self, _: ProveMembership, _: &mut Self::Context) {
+        self.messages += 1;
+        self.rewriter.to_prove.notify_one();
+        self.rewriter.to_tag.notify_one();
+    }
+}
+
+impl Handler<TagOffsets> for OffsetCommitter {
+    type Result = ResponseFuture<Result<(), CommitError>>;
+
+    fn handle(&mut self, _: TagOffsets, _: &mut Self::Context) -> Self::Result {
+        self.messages += 1;
+        let rewriter = Arc::clone(&self.rewriter);
+        Box::pin(async move { rewriter.tag().await })
+    }
+}
