@@ -5,6 +5,7 @@ use actix::prelude::*;
 use crate::actors::broker_fetcher::BrokerFetcher;
 use crate::actors::coordinator::RebalanceCoordinator;
 use crate::actors::fetcher_manager::FetcherManager;
+use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::OffsetCommitter;
 use crate::actors::stream_queue::{StreamHandle, StreamQueue};
 use crate::actors::zk_session::ZkSession;
@@ -12,7 +13,7 @@ use crate::services::dead_letters::DeadLetterWriter;
 use crate::services::topic_metadata::TopicMetadata;
 use crate::system::consumer_system::ConsumerSystem;
 use crate::system::consumer_system::children::{
-    COMMITTER, COORDINATOR, FETCHERS, GROUP_READER, LETTERS, METADATA, SESSION, STREAM,
+    COMMITTER, COORDINATOR, FETCHERS, GROUP_READER, GROUP_SESSION, LETTERS, METADATA, SESSION, STREAM,
 };
 use crate::system::group_view::GroupReader;
 
@@ -54,6 +55,7 @@ macro_rules! crashes {
 
 crashes!(
     ZkSession,
+    GroupSession,
     TopicMetadata,
     RebalanceCoordinator,
     FetcherManager,
@@ -98,6 +100,7 @@ impl ConsumerSystem {
     fn crash(&self, child: &str) {
         match child {
             SESSION => self.parts.session.do_send(Crash),
+            GROUP_SESSION => self.parts.group_session.do_send(Crash),
             METADATA => self.parts.metadata.do_send(Crash),
             COORDINATOR => self.parts.coordinator.do_send(Crash),
             FETCHERS => self.parts.fetchers.do_send(Crash),
@@ -118,6 +121,7 @@ impl ConsumerSystem {
         let parts = &self.parts;
         parts.registry.all().iter().for_each(|partition| partition.gate.close());
         parts.session.do_send(Vanish);
+        parts.group_session.do_send(Vanish);
         parts.metadata.do_send(Vanish);
         parts.coordinator.do_send(Vanish);
         parts.fetchers.do_send(Vanish);

@@ -20,7 +20,7 @@ use crate::actors::fetcher_manager::StopFetching;
 use crate::actors::offset_committer::FlushGeneration;
 use crate::actors::stream_queue::Clear;
 use crate::base::clock;
-use crate::clients::brokers::SetBrokers;
+use crate::clients::brokers::{BrokerAddress, SetBrokers};
 use crate::data::registry::OwnedPartition;
 use crate::services::rebalance_listener::{CallContext, ReleaseCall, ReleaseReason};
 
@@ -101,9 +101,7 @@ impl RebalanceCoordinator {
         );
         ctx.spawn(read.into_actor(self).map(move |read, this, ctx| {
             let outcome = read.map(|read| {
-                this.parts.brokers.set(&read.brokers);
-                this.parts.committer.do_send(SetBrokers(read.brokers.clone()));
-                this.parts.fetchers.do_send(SetBrokers(read.brokers));
+                this.set_brokers(read.brokers);
                 if generation == this.machine.generation() {
                     this.expect_of_peers(&read.snapshot, ctx);
                     this.apply_topics(read.topics, read.filtered);
@@ -112,6 +110,12 @@ impl RebalanceCoordinator {
             });
             this.step(Input::GroupRead { generation, outcome }, ctx);
         }));
+    }
+
+    pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
+        self.parts.brokers.set(&brokers);
+        self.parts.committer.do_send(SetBrokers(brokers.clone()));
+        self.parts.fetchers.do_send(SetBrokers(brokers));
     }
 
     /// Stops delivery immediately and cancels pending starts. The claims leave the registry, but remain committable

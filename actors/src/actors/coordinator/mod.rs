@@ -3,18 +3,22 @@
 //! Translates group events into inputs of [`group::Machine`](Machine), and the machine's effects into messages. The
 //! machine makes all decisions. This actor never blocks, and no record passes through it.
 //!
-//! - *Mailbox*: requests [`DescribeGroup`], [`WaitRegistered`], [`Shutdown`]; events [`SessionEvent`] (session state
-//!   and watches), [`Changes`](crate::topic_metadata::Changes) of topics and brokers, [`PartitionsLost`],
-//!   [`ActorRestarted`]. Internal: `AskListener`, `OperationDone`.
+//! - *Mailbox*: requests [`DescribeGroup`], [`WaitRegistered`], [`Shutdown`]; events
+//!   [`SessionEvent`](zk_session::SessionEvent) (session state and watches), `MembershipEvent` (grants and losses),
+//!   [`Changes`](crate::topic_metadata::Changes) of topics and brokers,
+//!   [`PartitionsLost`](crate::offset_committer::PartitionsLost), [`ActorRestarted`]. Internal: `AskListener`,
+//!   `OperationDone`.
 //! - *State*: the machine; partitions that are starting or waiting for the listener; a lock per owner node; traces of
 //!   past rebalances; other members that do not follow the assignment.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new instance stops all delivery, reads which
-//!   owner nodes belong to the session, and continues from there ([`Machine::adopt`]).
-//! - *Talks to*: `ZkSession` (all znodes), `TopicMetadata` (topics and brokers, with `bootstrap.servers`),
+//!   owner nodes or which grant the session has, and continues from there ([`Machine::adopt`]).
+//! - *Talks to*: `ZkSession` (all znodes), `GroupSession` (subscription, completed revocations),
+//!   `TopicMetadata` (topics and brokers, with `bootstrap.servers`),
 //!   `OffsetCommitter` (positions, final commit, brokers), `FetcherManager` (start, stop, brokers, recreated topics),
 //!   `StreamQueue` (discard chunks), the application's [listener](crate::rebalance_listener); brokers (log ends, to
 //!   verify the cluster of a group that has recorded none).
 
+mod broker_group;
 mod cluster;
 mod effects;
 mod leaving;
@@ -25,12 +29,13 @@ mod recovery;
 mod recreated;
 mod report;
 mod security;
+mod session_events;
 mod snapshot;
 mod starting;
 mod topics;
 mod znodes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -39,28 +44,32 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::peers::PeerFault;
 use kafka_troupe_proto::group::{
-    Effect, Generation, Input, Machine, Phase, Reason, SessionNumber, Settings, Strategy,
+    Generation, Input, Machine, Phase, Reason, SessionNumber, Settings, Strategy,
 };
 use kafka_troupe_proto::schemas::rebalance::v1::RebalanceTrace;
 use kafka_troupe_proto::zk::registration::Subscription;
-use kafka_troupe_proto::zk::{ConsumerId, paths, paths::GroupPaths};
+use kafka_troupe_proto::zk::{ConsumerId, paths::GroupPaths};
 use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::actors::fetcher_manager::FetcherManager;
-use crate::actors::offset_committer::{OffsetCommitter, PartitionsLost};
+use crate::actors::group_session::GroupSession;
+use crate::actors::offset_committer::OffsetCommitter;
 use crate::actors::stream_queue::Streams;
-use crate::actors::zk_session::{self, SessionEvent, ZkSession};
+use crate::actors::zk_session::{self, ZkSession};
 use crate::base::deadline::Deadline;
-use crate::base::supervise::{ExitGuard, Slot};
+use crate::base::supervise::{ExitGuard, Inbox, Slot};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::KnownBrokers;
 use crate::data::lease::{Lease, SessionEpoch};
+use crate::data::membership::Membership;
 use crate::data::registry::TopicRegistry;
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 
+use broker_group::BrokerGroup;
+pub(crate) use broker_group::MemberRefused;
 use peers::Peers;
 use report::Traces;
 use starting::Ready;
@@ -121,7 +130,12 @@ pub(crate) struct CoordinatorParts {
     pub(crate) registry: Arc<TopicRegistry>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) streams: Arc<Streams>,
+    /// Empty without ZooKeeper.
     pub(crate) session: Slot<ZkSession>,
+    /// Empty if only ZooKeeper coordinates the group.
+    pub(crate) group_session: Slot<GroupSession>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) refused: Inbox<MemberRefused>,
     /// The source of topics and brokers; empty without `bootstrap.servers`.
     pub(crate) metadata: Slot<TopicMetadata>,
     pub(crate) fetchers: Slot<FetcherManager>,
@@ -144,6 +158,7 @@ pub struct RebalanceCoordinator {
     /// Set while the previous instance's owner nodes are being recovered. No rebalance starts until then.
     recovering: bool,
     znodes: Znodes,
+    group: BrokerGroup,
     /// Where topics and brokers are read from.
     source: Source,
     /// The machine's clock counts milliseconds from here.
@@ -189,6 +204,7 @@ impl RebalanceCoordinator {
             recovering: true,
             source: Source::new(&parts.config, &znodes, &parts.metadata),
             znodes,
+            group: BrokerGroup::default(),
             began: Instant::now(),
             session: SessionEpoch::default(),
             seen: None,
@@ -217,66 +233,20 @@ impl RebalanceCoordinator {
 
     /// Feeds one input to the machine and runs its effects in order. All inputs go through here.
     fn step(&mut self, input: Input, ctx: &mut Context<Self>) {
-        let effects = self.machine.step(self.now(), input);
-        for effect in effects {
-            self.run(effect, ctx);
+        let mut inputs = VecDeque::from([input]);
+        while let Some(input) = inputs.pop_front() {
+            for effect in self.machine.step(self.now(), input) {
+                match self.has_zookeeper() {
+                    true => self.run(effect, ctx),
+                    false => inputs.extend(self.run_without_zookeeper(effect, ctx)),
+                }
+            }
         }
     }
 
     /// Runs `io` without blocking the mailbox and feeds its result to the machine.
     fn spawn_input(&self, io: impl Future<Output = Input> + 'static, ctx: &mut Context<Self>) {
         ctx.spawn(io.into_actor(self).map(|input, this, ctx| this.step(input, ctx)));
-    }
-
-    fn session_event(&mut self, event: SessionEvent, ctx: &mut Context<Self>) {
-        match event {
-            SessionEvent::Connected { session } if self.seen == Some(session) => {
-                self.step(Input::Reconnected, ctx);
-            }
-            SessionEvent::Connected { session } => {
-                self.seen = Some(session);
-                self.step(Input::SessionStarted, ctx);
-            }
-            SessionEvent::Expired { .. } => self.step(Input::SessionExpired, ctx),
-            SessionEvent::ChildrenChanged { path } | SessionEvent::DataChanged { path } => {
-                self.changed(&path, ctx);
-            }
-            SessionEvent::Deleted { path } => self.deleted(&path, ctx),
-            SessionEvent::RegistrationMissing => self.step(Input::RegistrationMissing, ctx),
-            SessionEvent::Failed { why } => self.answer_registered(&Err(why.to_string())),
-            // the lease stops delivery by itself
-            SessionEvent::Suspended => {
-                tracing::warn!("zookeeper connection lost; delivery continues until the lease expires");
-            }
-        }
-    }
-
-    /// Rereads a changed owner node. A change of any other watched node triggers a rebalance.
-    fn changed(&mut self, path: &str, ctx: &mut Context<Self>) {
-        if let Some(partition) = self.znodes.owner_partition(path) {
-            if let Some(session) = self.machine.session() {
-                self.run(Effect::ReadOwner { session, partition }, ctx);
-            }
-            return;
-        }
-        let reason = match path {
-            path if path == self.znodes.paths.ids() => Reason::ConsumersChanged,
-            paths::BROKER_IDS => Reason::BrokersChanged,
-            paths::BROKER_TOPICS => Reason::TopicsChanged,
-            _ => Reason::PartitionsChanged,
-        };
-        self.step(Input::Trigger(reason), ctx);
-    }
-
-    /// Handles a deleted node. An owner node that we wait for is not reread: the claim that follows reveals its state.
-    fn deleted(&mut self, path: &str, ctx: &mut Context<Self>) {
-        let partition = self.znodes.owner_partition(path).filter(|tp| self.machine.waits_for(tp));
-        match partition.zip(self.machine.session()) {
-            Some((partition, session)) => {
-                self.step(Input::OwnerRead { session, partition, outcome: Ok(None) }, ctx);
-            }
-            None => self.changed(path, ctx),
-        }
     }
 
     fn answer_registered(&mut self, outcome: &Result<SessionNumber, String>) {
@@ -312,29 +282,12 @@ impl Actor for RebalanceCoordinator {
                 this.machine =
                     Machine::adopt(settings(&this.parts), found.session, found.generation, found.nodes);
             }
-            this.parts.session.do_send(zk_session::Subscribe(ctx.address().recipient()));
+            if this.has_zookeeper() {
+                this.parts.session.do_send(zk_session::Subscribe(ctx.address().recipient()));
+            } else {
+                this.start_without_zookeeper(ctx);
+            }
         }));
-    }
-}
-
-impl Handler<SessionEvent> for RebalanceCoordinator {
-    type Result = ();
-
-    fn handle(&mut self, event: SessionEvent, ctx: &mut Self::Context) {
-        self.messages += 1;
-        self.session_event(event, ctx);
-    }
-}
-
-impl Handler<PartitionsLost> for RebalanceCoordinator {
-    type Result = ();
-
-    fn handle(&mut self, lost: PartitionsLost, ctx: &mut Self::Context) {
-        self.messages += 1;
-        tracing::warn!(partition = %lost.partition, why = lost.why, "partition lost");
-        if let Some(session) = self.machine.session() {
-            self.run(Effect::ReadOwner { session, partition: lost.partition }, ctx);
-        }
     }
 }
 
@@ -346,7 +299,10 @@ impl Handler<ActorRestarted> for RebalanceCoordinator {
         if self.recovering {
             return;
         }
-        self.parts.session.do_send(zk_session::Subscribe(ctx.address().recipient()));
+        match self.has_zookeeper() {
+            true => self.parts.session.do_send(zk_session::Subscribe(ctx.address().recipient())),
+            false => self.rejoin(ctx),
+        }
         self.step(Input::Trigger(Reason::Restarted), ctx);
     }
 }
@@ -373,13 +329,14 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
 
     fn handle(&mut self, _: DescribeGroup, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
+        let failing = self.group.failing.as_deref().or(self.traces.failing());
         MessageResult(GroupStatus {
             phase: self.machine.phase(),
             generation: self.machine.generation(),
             rebalances: self.traces.settled(),
             took: self.traces.took(),
             traces: self.traces.last(),
-            failing: self.traces.failing().map(str::to_owned).or_else(|| self.denials()),
+            failing: failing.map(str::to_owned).or_else(|| self.denials()),
             peers: self.peers.faults().to_vec(),
             messages: self.messages,
         })

@@ -2,6 +2,7 @@
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::{Generation, Owner, SessionNumber};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -14,6 +15,7 @@ use crate::actors::zk_session::{self, ZkSession};
 use crate::base::supervise::Slot;
 use crate::clients::zookeeper::ZkError;
 use crate::data::lease::SessionEpoch;
+use crate::data::registry::OwnedPartition;
 use crate::services::rebalance_listener::{CallContext, ReleaseCall, ReleaseReason};
 
 /// The owner nodes that our session holds. Delivery from their partitions has stopped.
@@ -38,7 +40,7 @@ pub(super) fn recover(
         (parts.session.clone(), parts.committer.clone(), parts.fetchers.clone());
     let (registry, consumer) = (parts.registry.clone(), parts.consumer_id.as_str().to_owned());
     let limit: Duration = parts.config.drain_timeout;
-    let listener = parts.listener.clone();
+    let (listener, has_zookeeper) = (parts.listener.clone(), parts.config.zookeeper().is_some());
     async move {
         let left = registry.committable();
         let generation = left.iter().map(|partition| partition.generation).max().unwrap_or_default();
@@ -57,12 +59,20 @@ pub(super) fn recover(
             join_all(left.iter().map(|partition| super::effects::drain(partition, share))).await;
         }
         call.ask(&left, ReleaseReason::Restarted, end.saturating_duration_since(Instant::now())).await;
+        let claimed = claimed(&left);
         // Flush even with no partitions: the previous instance's final commit may still be queued, and must finish
         // before any position is read or any partition released. Uncommitted records are redelivered.
         let _ = committer.send(FlushGeneration { partitions: registry.settle(left), until: end }).await;
-        let found = find_all(&session, &znodes).await;
+        let found = if has_zookeeper { find_all(&session, &znodes).await } else { claimed };
         found.map(|(session, epoch, nodes)| Recovered { session, epoch, generation, nodes })
     }
+}
+
+/// What a member without owner nodes holds: the claims in its registry.
+fn claimed(claims: &[Arc<OwnedPartition>]) -> Option<(SessionNumber, SessionEpoch, Nodes)> {
+    let owner = |claim: &OwnedPartition| Owner { session: claim.session, thread: claim.thread.to_string() };
+    let nodes = claims.iter().map(|claim| (claim.topic_partition.clone(), owner(claim)));
+    claims.first().map(|claim| (claim.session, claim.epoch, nodes.collect()))
 }
 
 /// Retries until all nodes are read. A missed node would block its next owner until our session ends.

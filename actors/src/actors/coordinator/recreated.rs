@@ -15,9 +15,11 @@
 //!   again after creating the topics.
 //! * With `bootstrap.servers`, a node of the group replaces the topic's node ([`topic_ids`]). If brokers report an id
 //!   that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
+//! * Without ZooKeeper, the member compares the ids of successive reads. Brokers delete the offsets of a deleted topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::metadata::TopicId;
@@ -29,7 +31,7 @@ use super::{RebalanceCoordinator, Znodes};
 use crate::actors::fetcher_manager::TopicsRemade;
 use crate::clients::zookeeper::ZkError;
 use crate::data::lease::SessionEpoch;
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{OwnedPartition, TopicIdentity};
 
 /// The number of attempts when other members write the same node concurrently.
 const ATTEMPTS: usize = 4;
@@ -43,10 +45,39 @@ pub(super) enum TopicIdError {
     Failed(String),
 }
 
+/// Where a member records the topic ids that brokers report.
+#[derive(Clone)]
+pub(super) enum TopicIdStore {
+    Znodes(Znodes),
+    /// Counts the ids that the member has seen.
+    Memory(Arc<AtomicI64>),
+}
+
+impl TopicIdStore {
+    /// Returns the incarnation that has this id. `before` is the topic at the previous read.
+    pub(super) async fn record(
+        &self,
+        session: SessionEpoch,
+        name: &str,
+        id: TopicId,
+        before: Option<&Topic>,
+    ) -> Result<Incarnation, TopicIdError> {
+        match self {
+            Self::Znodes(znodes) => znodes.record_topic_id(session, name, id).await.map(Incarnation),
+            Self::Memory(seen) => {
+                let same = before.filter(|topic| topic.identity == Some(TopicIdentity::Id(id)));
+                Ok(same
+                    .and_then(|topic| topic.incarnation)
+                    .unwrap_or_else(|| Incarnation(seen.fetch_add(1, Relaxed))))
+            }
+        }
+    }
+}
+
 impl Znodes {
     /// Records the topic's id in the group's node and returns the transaction since which that id is current. The node
     /// is watched, so all members learn of a recreation from the first that notices it.
-    pub(super) async fn record_topic_id(
+    async fn record_topic_id(
         &self,
         session: SessionEpoch,
         name: &str,

@@ -10,9 +10,9 @@ use kafka_troupe_proto::group::{GroupSnapshot, Member};
 use kafka_troupe_proto::zk::registration::{Registration, Subscription};
 use kafka_troupe_proto::zk::topic_filter::TopicFilterError;
 
-use super::Znodes;
 use super::cluster::ClusterCheck;
-use super::topics::{Source, Topic};
+use super::topics::{Reading, Source, Topic};
+use super::{CoordinatorParts, Znodes};
 use crate::clients::brokers::BrokerAddress;
 use crate::clients::zookeeper::ZkError;
 use crate::data::lease::SessionEpoch;
@@ -25,6 +25,20 @@ pub(super) struct Read {
     pub(super) topics: BTreeMap<Arc<str>, Topic>,
     /// Whether any member subscribes with a filter, so that the list of topics matters.
     pub(super) filtered: bool,
+}
+
+impl Read {
+    fn new(
+        members: Vec<Member>,
+        brokers: Vec<BrokerAddress>,
+        topics: BTreeMap<Arc<str>, Topic>,
+        filtered: bool,
+    ) -> Self {
+        let partitions =
+            topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions.clone())).collect();
+        let snapshot = GroupSnapshot { members, partitions, brokers: brokers.len() };
+        Self { snapshot, brokers, topics, filtered }
+    }
 }
 
 /// Reads the group. `before` holds the topics of the previous read. Errors are retriable and name the node or the
@@ -50,23 +64,54 @@ pub(super) async fn read(
     };
     let members = registrations.into_iter().map(|(id, subscription)| expand(id, &subscription));
     let members = members.collect::<Result<Vec<_>, _>>()?;
-    let filter = own.topic_filter();
-    let own = expand("our own".to_owned(), &own)?;
-    if let Some(Ok(filter)) = filter
-        && own.topics.is_empty()
+    let own = expand_own("", &own, &topics, &config)?;
+    let wanted = wanted_topics(&members, own, &config);
+    cluster.bind(&reading, &Vec::from_iter(wanted.iter().cloned()), &znodes, session).await?;
+    let topics = reading.topics(wanted, &before).await?;
+    Ok(Read::new(members, brokers, topics, filtered))
+}
+
+/// Reads the brokers and this member's topics, which is all that a member without ZooKeeper needs.
+pub(super) fn read_own(
+    parts: &CoordinatorParts,
+    source: Source,
+    before: BTreeMap<Arc<str>, Topic>,
+) -> impl Future<Output = Result<Read, String>> + use<> {
+    let (config, own) = (Arc::clone(&parts.config), parts.subscription.clone());
+    let (id, cluster) = (parts.consumer_id.clone(), parts.connect.cluster.clone());
+    async move {
+        let reading = source.open(SessionEpoch::default()).await?;
+        // positions are valid only in the cluster where the member first joined
+        if let Reading::Metadata(_, _, picture, _) = &reading
+            && let Some(id) = &picture.cluster_id
+        {
+            cluster.set(Arc::clone(id));
+        }
+        let filtered = own.topic_filter().is_some();
+        let names = if filtered { reading.names(&config).await? } else { Vec::new() };
+        let own = expand_own(id.as_str(), &own, &names, &config)?;
+        let topics = reading.topics(own.topics.keys().cloned().collect(), &before).await?;
+        Ok(Read::new(vec![own], reading.brokers().await?, topics, filtered))
+    }
+}
+
+fn expand_own(
+    id: &str,
+    own: &Subscription,
+    topics: &[String],
+    config: &ConsumerConfig,
+) -> Result<Member, String> {
+    let member =
+        Member::expand(id, own, topics, config.kept_out_topics()).map_err(|error| error.to_string())?;
+    if let Some(Ok(filter)) = own.topic_filter()
+        && member.topics.is_empty()
     {
         tracing::warn!(
             filter = filter.pattern(),
             "no topic matches the filter (a regular expression for whole names); waiting for one"
         );
     }
-    let wanted = wanted_topics(&members, own, &config);
-    cluster.bind(&reading, &Vec::from_iter(wanted.iter().cloned()), &znodes, session).await?;
-    let topics = reading.topics(wanted, &before).await?;
-    let partitions =
-        topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions.clone())).collect();
-    let snapshot = GroupSnapshot { members, partitions, brokers: brokers.len() };
-    Ok(Read { snapshot, brokers, topics, filtered })
+    Ok(member)
 }
 
 /// Checks before joining that this member can compute the group's assignment. Otherwise the other members would leave

@@ -13,7 +13,7 @@ use super::RebalanceCoordinator;
 use super::topics::Incarnation;
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::StartFetching;
-use crate::actors::offset_committer::{ReadPosition, Stored};
+use crate::actors::offset_committer::{ProveMembership, ReadPosition, Stored};
 use crate::data::registry::{Claim, OwnedPartition, Position};
 use crate::services::rebalance_listener::{RebalanceListener, ReleaseReason};
 
@@ -43,7 +43,7 @@ impl RebalanceCoordinator {
     /// Starts a partition. Its position must be read after the claim (rule 7).
     pub(super) fn start(&mut self, start: Start, partition: TopicPartition, ctx: &mut Context<Self>) {
         self.starting.insert(partition.clone(), start.generation);
-        let topics = Some(self.source.topic_nodes());
+        let (topics, known) = (self.source.topic_nodes(), self.incarnation(&partition.topic));
         let read = self.parts.committer.send(ReadPosition { partition: partition.clone(), topics });
         ctx.spawn(read.into_actor(self).map(move |answer, this, ctx| {
             if !this.is_starting(&start, &partition) {
@@ -51,7 +51,7 @@ impl RebalanceCoordinator {
             }
             match answer {
                 Ok(Ok(Stored { position, since })) => {
-                    let incarnation = since.map(Incarnation);
+                    let incarnation = if this.has_zookeeper() { since.map(Incarnation) } else { known };
                     this.ready(Ready { start, partition, position, incarnation }, ctx);
                 }
                 Ok(Err(error)) => this.start_failed(&start, partition, error.to_string(), ctx),
@@ -82,7 +82,10 @@ impl RebalanceCoordinator {
     fn ask(&self, listener: &Arc<RebalanceListener>, ready: Vec<Ready>, ctx: &mut Context<Self>) {
         let Some(generation) = ready.first().map(|ready| ready.start.generation) else { return };
         let positions = ready.iter().map(|it| (it.partition.clone(), it.position.offset)).collect();
-        let assignment = Arc::clone(self.peers.plan());
+        let assignment = match self.machine.grant() {
+            Some(_) => Arc::new(self.machine.plan().clone()),
+            None => Arc::clone(self.peers.plan()),
+        };
         let answer = listener.before_starting(self.call_context(generation), positions, assignment);
         ctx.spawn(answer.into_actor(self).map(|(), this, ctx| {
             for ready in ready {
@@ -153,6 +156,9 @@ impl RebalanceCoordinator {
         let partition = OwnedPartition::new(claim, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
         let partition = Arc::new(partition);
         self.parts.registry.insert(Arc::clone(&partition));
+        if !self.has_zookeeper() && !self.parts.lease.is_live_in(self.session) {
+            self.parts.committer.do_send(ProveMembership);
+        }
         let assigned = Assigned { partition, stream: queue.recipient() };
         self.parts.fetchers.do_send(StartFetching(vec![assigned]));
         Ok(())

@@ -14,7 +14,7 @@ use kafka_troupe_proto::zk::registration::Subscription;
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 use kafka_troupe_proto::zk::{paths, topic};
 
-use super::recreated::TopicIdError;
+use super::recreated::{TopicIdError, TopicIdStore};
 use super::{RebalanceCoordinator, Znodes};
 use crate::actors::offset_committer::TopicNodes;
 use crate::base::supervise::Slot;
@@ -24,8 +24,8 @@ use crate::data::lease::SessionEpoch;
 use crate::data::registry::TopicIdentity;
 use crate::services::topic_metadata::{Changes, Outdated, Picture, ReadTopics, TopicMetadata, Watch};
 
-/// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them. A recreated topic has a
-/// higher value.
+/// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them, or by a counter without
+/// ZooKeeper. A recreated topic has a higher value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Incarnation(pub(super) i64);
 
@@ -57,28 +57,32 @@ pub(super) fn metadata_delay(config: &ConsumerConfig) -> Duration {
 pub(super) enum Source {
     ZooKeeper(Znodes, SecurityProtocol),
     /// `bootstrap.servers` is set.
-    Metadata(Znodes, Slot<TopicMetadata>),
+    Metadata(TopicIdStore, Slot<TopicMetadata>),
 }
 
 /// One read of a [`Source`]. Reads from ZooKeeper set watches.
 pub(super) enum Reading {
     ZooKeeper(Znodes, SecurityProtocol),
-    Metadata(Znodes, SessionEpoch, Arc<Picture>, Slot<TopicMetadata>),
+    Metadata(TopicIdStore, SessionEpoch, Arc<Picture>, Slot<TopicMetadata>),
 }
 
 impl Source {
     pub(super) fn new(config: &ConsumerConfig, znodes: &Znodes, metadata: &Slot<TopicMetadata>) -> Self {
         match config.bootstrap_servers.is_empty() {
             true => Self::ZooKeeper(znodes.clone(), config.security.protocol()),
-            false => Self::Metadata(znodes.clone(), metadata.clone()),
+            false if config.zookeeper().is_none() => {
+                Self::Metadata(TopicIdStore::Memory(Arc::default()), metadata.clone())
+            }
+            false => Self::Metadata(TopicIdStore::Znodes(znodes.clone()), metadata.clone()),
         }
     }
 
     /// The nodes that reveal whether an offset predates the recreation of its topic.
-    pub(super) fn topic_nodes(&self) -> TopicNodes {
+    pub(super) fn topic_nodes(&self) -> Option<TopicNodes> {
         match self {
-            Self::ZooKeeper(..) => TopicNodes::Kafka,
-            Self::Metadata(..) => TopicNodes::Group,
+            Self::ZooKeeper(..) => Some(TopicNodes::Kafka),
+            Self::Metadata(TopicIdStore::Znodes(_), _) => Some(TopicNodes::Group),
+            Self::Metadata(TopicIdStore::Memory(_), _) => None,
         }
     }
 
@@ -86,10 +90,10 @@ impl Source {
     pub(super) async fn open(&self, session: SessionEpoch) -> Result<Reading, String> {
         match self {
             Self::ZooKeeper(znodes, protocol) => Ok(Reading::ZooKeeper(znodes.clone(), *protocol)),
-            Self::Metadata(znodes, metadata) => {
+            Self::Metadata(ids, metadata) => {
                 let picture = metadata.send(ReadTopics).await;
                 let picture = picture.map_err(|_| "the topic metadata actor is not running".to_owned())?;
-                Ok(Reading::Metadata(znodes.clone(), session, picture?, metadata.clone()))
+                Ok(Reading::Metadata(ids.clone(), session, picture?, metadata.clone()))
             }
         }
     }
@@ -140,10 +144,10 @@ impl Reading {
                 });
                 Ok(try_join_all(reads).await?.into_iter().collect())
             }
-            Self::Metadata(znodes, session, picture, metadata) => {
+            Self::Metadata(ids, session, picture, metadata) => {
                 metadata.do_send(Watch(wanted.clone()));
                 let reads = wanted.into_iter().map(async |name| {
-                    let topic = match known_topic(znodes, *session, picture, &name, before.get(&name)).await {
+                    let topic = match known_topic(ids, *session, picture, &name, before.get(&name)).await {
                         Ok(topic) => topic,
                         Err((_, TopicIdError::Failed(why))) => return Err(why),
                         Err((id, TopicIdError::Outdated(why))) => {
@@ -183,7 +187,7 @@ async fn read_topic(znodes: &Znodes, name: &Arc<str>) -> Result<Topic, String> {
 }
 
 async fn known_topic(
-    znodes: &Znodes,
+    ids: &TopicIdStore,
     session: SessionEpoch,
     picture: &Picture,
     name: &Arc<str>,
@@ -205,10 +209,7 @@ async fn known_topic(
         }
     };
     let incarnation = match id {
-        Some(id) => {
-            let since = znodes.record_topic_id(session, name, id).await;
-            Some(Incarnation(since.map_err(|why| (id, why))?))
-        }
+        Some(id) => Some(ids.record(session, name, id, before).await.map_err(|why| (id, why))?),
         None => None,
     };
     let identity = id.map(TopicIdentity::Id);

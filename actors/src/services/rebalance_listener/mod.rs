@@ -143,7 +143,8 @@ pub struct BeforeStartingPartitions {
     /// stored: `auto.offset.reset` (or `troupe.new.partitions.reset`) chooses the position afterwards.
     pub partitions: BTreeMap<TopicPartition, Option<i64>>,
     /// The planned assignment of partitions to consumer threads, for all members. With
-    /// `partition.assignment.strategy=range` it covers only this member's topics.
+    /// `partition.assignment.strategy=range` it covers only this member's topics. If brokers coordinate the group, it
+    /// holds only this member's share.
     pub assignment: Arc<Plan>,
     /// How long the member waits for the listener's reply.
     pub answer_within: Duration,

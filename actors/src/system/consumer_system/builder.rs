@@ -223,6 +223,9 @@ impl Builder {
     /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the consumer id
     /// is in use, a subscription is invalid, or a security setting is wrong. A missing topic or an unreachable broker
     /// only logs a warning, since it may appear later.
+    ///
+    /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at most 30 s),
+    /// or if the broker or the group refuses a setting.
     pub async fn start(self) -> Result<ConsumerHandle, StartError> {
         self.check()?;
         if !self.ports.threads.are_own() && !System::is_registered() {
@@ -264,6 +267,8 @@ impl Builder {
             fetching: places.fetching,
             ports: self.ports.clone(),
             session: Slot::default(),
+            group_session: Slot::default(),
+            membership: Arc::default(),
             metadata: Slot::default(),
             coordinator: Slot::default(),
             fetchers: Slot::default(),

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use actix::prelude::*;
-use kafka_troupe_proto::config::OffsetsStorage;
+use kafka_troupe_proto::config::{Coordination, OffsetsStorage};
 
 use super::{ConsumerSystem, Shutdown};
 use crate::actors::broker_fetcher::{Assigned, FetchSettings};
 use crate::actors::coordinator::{ActorRestarted, CoordinatorParts, RebalanceCoordinator};
 use crate::actors::fetcher_manager::{FetcherManager, ResetStore, StartFetching};
-use crate::actors::offset_committer::{ChannelSettings, CommitterSetup, OffsetCommitter};
+use crate::actors::group_session::{GroupSession, GroupSessionParts};
+use crate::actors::offset_committer::{ChannelSettings, CommitterSetup, GroupMember, OffsetCommitter};
 use crate::actors::stream_queue::{StreamHandle, StreamParts, StreamQueue};
 use crate::actors::zk_session::ZkSession;
 use crate::base::supervise::ExitGuard;
@@ -23,6 +24,7 @@ use kafka_troupe_proto::zk::paths::GroupPaths;
 
 // the children's names as the status shows them; `proto::health` lists the essential ones
 pub(crate) const SESSION: &str = "zk-session";
+pub(crate) const GROUP_SESSION: &str = "group-session";
 pub(crate) const METADATA: &str = "topic-metadata";
 pub(crate) const COORDINATOR: &str = "rebalance-coordinator";
 pub(crate) const FETCHERS: &str = "fetcher-manager";
@@ -34,6 +36,7 @@ pub(crate) const STREAM: &str = "stream-queue/";
 impl ConsumerSystem {
     pub(super) fn start_all(&mut self, ctx: &mut Context<Self>) {
         self.start_session(ctx);
+        self.start_group_session(ctx);
         self.start_committer(ctx);
         self.start_fetchers(ctx);
         self.start_letters(ctx);
@@ -50,6 +53,10 @@ impl ConsumerSystem {
         match child {
             SESSION => {
                 self.start_session(ctx);
+                self.parts.coordinator.do_send(ActorRestarted);
+            }
+            GROUP_SESSION => {
+                self.start_group_session(ctx);
                 self.parts.coordinator.do_send(ActorRestarted);
             }
             METADATA => self.start_metadata(ctx),
@@ -79,11 +86,12 @@ impl ConsumerSystem {
     }
 
     fn start_session(&mut self, ctx: &mut Context<Self>) {
+        let Some(servers) = self.parts.config.zookeeper().cloned() else { return };
         let guard = self.guard(SESSION, ctx);
         let parts = &self.parts;
         let config = &parts.config;
         let session = SessionConfig {
-            servers: config.zookeeper_connect.clone(),
+            servers,
             session_timeout: config.zookeeper_session_timeout,
             connection_timeout: config.zookeeper_connection_timeout,
             operation_timeout: config.zookeeper_session_timeout,
@@ -91,6 +99,26 @@ impl ConsumerSystem {
         };
         let (connector, holder) = (Arc::clone(&parts.ports.connector), Arc::clone(&parts.holder));
         parts.session.set(ZkSession::start(&parts.control, session, connector, holder, Some(guard)));
+    }
+
+    fn start_group_session(&mut self, ctx: &mut Context<Self>) {
+        if self.parts.config.coordination != Coordination::Kafka {
+            return;
+        }
+        let guard = self.guard(GROUP_SESSION, ctx);
+        let parts = &self.parts;
+        let session = GroupSessionParts {
+            config: Arc::clone(&parts.config),
+            connect: parts.connect(),
+            brokers: Arc::clone(&parts.brokers),
+            lease: Arc::clone(&parts.lease),
+            membership: Arc::clone(&parts.membership),
+            needs_commits: parts.commits_automatically(),
+            events: parts.coordinator.inbox(),
+            guard,
+        };
+        let start = move |_: &mut Context<GroupSession>| GroupSession::new(session);
+        parts.group_session.set(GroupSession::start_in_arbiter(&parts.control, start));
     }
 
     /// Starts the topic metadata actor if `bootstrap.servers` is set.
@@ -118,6 +146,9 @@ impl ConsumerSystem {
             lease: Arc::clone(&parts.lease),
             streams: Arc::clone(&parts.streams),
             session: parts.session.clone(),
+            group_session: parts.group_session.clone(),
+            membership: Arc::clone(&parts.membership),
+            refused: parts.offsets.system().inbox(),
             metadata: parts.metadata.clone(),
             fetchers: parts.fetchers.clone(),
             committer: parts.committer.clone(),
@@ -145,7 +176,12 @@ impl ConsumerSystem {
             session: parts.session.clone(),
             lost: parts.coordinator.inbox(),
             interval: parts.config.auto_commit_enable.then_some(parts.config.auto_commit_interval),
-            automatic: parts.config.auto_commit_enable || parts.commit_after.is_some(),
+            automatic: parts.commits_automatically(),
+            member: (parts.config.coordination != Coordination::Zookeeper).then(|| GroupMember {
+                membership: Arc::clone(&parts.membership),
+                session: parts.group_session.clone(),
+                bridge: parts.config.coordination == Coordination::Bridge,
+            }),
             inherited: Arc::clone(&parts.inherited),
             guard,
         };

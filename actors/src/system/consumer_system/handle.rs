@@ -91,7 +91,8 @@ impl ConsumerHandle {
     ///
     /// Other members do not watch a registration for changes, so the new subscriptions join the group as a second
     /// member. That member has its own session, fetchers, streams and consumer id (`<consumer.id>.1` and so on, if one
-    /// is configured). This handle's [`metrics`](Self::metrics), [`commit`](Self::commit) and
+    /// is configured). `group.instance.id` gets the same suffix.
+    /// This handle's [`metrics`](Self::metrics), [`commit`](Self::commit) and
     /// [`shutdown`](Self::shutdown) include it. Use the new handle to get its streams or to shut it down separately.
     ///
     /// If both members subscribe to a topic, they share its partitions like any two members. The new member inherits
@@ -100,6 +101,7 @@ impl ConsumerHandle {
         let mut config = ConsumerConfig::clone(&self.config);
         let number = self.added.fetch_add(1, Ordering::Relaxed) + 1;
         config.consumer_id = config.consumer_id.map(|id| format!("{id}.{number}"));
+        config.group_instance_id = config.group_instance_id.map(|id| format!("{id}.{number}"));
         let commit_after = self.commit_after.as_ref().map_or(0, |after| after.records());
         Builder::new(config).commit_after(commit_after).add_to(self.system.clone(), self.ports.clone())
     }
@@ -112,11 +114,11 @@ impl ConsumerHandle {
         self.system.send(Metrics).await
     }
 
-    /// Returns the whole group as ZooKeeper shows it, including other processes and clients: the members, and each
+    /// Returns the whole group, including other processes and clients: the members, and each
     /// partition's owner and progress. The view is read on demand, at most once a second.
     ///
     /// # Errors
-    /// Returns [`GroupViewError`] if ZooKeeper does not respond or the system has shut down. Other data that cannot be
+    /// Returns [`GroupViewError`] if the group cannot be read or the system has shut down. Other data that cannot be
     /// read, such as an end offset, is omitted and listed in [`GroupView::errors`].
     pub async fn group(&self) -> Result<GroupView, GroupViewError> {
         let ended = |_| GroupViewError::new(&self.config.group_id, "the consumer system has shut down");

@@ -2,14 +2,14 @@
 //!
 //! - *Mailbox*: requests [`Metrics`], [`Group`], [`Commit`], [`Seek`], [`Pause`], [`Resume`], [`PauseTopic`],
 //!   [`ResumeTopic`], [`Shutdown`], `Started`, `Details`; events [`ChildExited`],
-//!   `CommitDue`, `Added` (a second member, for subscriptions added at runtime).
+//!   `CommitDue`, `MemberRefused`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
 //!   (`stuck.rs`), stalled partitions (`stalls.rs`), connections that refresh the lag (`lag.rs`), and a guard that
 //!   stops the threads when this actor is dropped (`life.rs`).
 //! - *Supervision*: restarts any child that panics. The [`ZkSession`] takes over the live client, the rebalance
 //!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
 //!   receives all partitions again, and a stream resumes at the acknowledged position. The dead-letter writer and the
-//!   group reader start from scratch.
+//!   group reader start from scratch. So does the `GroupSession`, which loses all partitions.
 //! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched).
 //!
 //! The control thread runs this actor, the session, topic metadata, rebalance coordinator, committer, fetcher manager
@@ -60,6 +60,7 @@ pub use shutdown::Shutdown;
 
 use crate::actors::coordinator::{RebalanceCoordinator, WaitRegistered};
 use crate::actors::fetcher_manager::FetcherManager;
+use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::{CommitError, CommitOutcome, Inherited, OffsetCommitter, ToCommit};
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::{ClientHolder, WaitConnected, ZkSession};
@@ -67,6 +68,7 @@ use crate::base::supervise::{ChildExited, RestartBudget, Slot};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::KnownBrokers;
 use crate::data::lease::Lease;
+use crate::data::membership::Membership;
 use crate::data::registry::TopicRegistry;
 use crate::services::dead_letters::{DeadLetterWriter, DeadLetters};
 use crate::services::rebalance_listener::RebalanceListener;
@@ -114,7 +116,11 @@ pub(crate) struct Parts {
     ports: Ports,
     /// Keeps the ZooKeeper client alive across restarts of its actor.
     holder: Arc<ClientHolder>,
+    /// Empty without ZooKeeper.
     pub(crate) session: Slot<ZkSession>,
+    /// Empty if only ZooKeeper coordinates the group.
+    pub(crate) group_session: Slot<GroupSession>,
+    membership: Arc<Membership>,
     /// Empty without `bootstrap.servers`.
     pub(crate) metadata: Slot<TopicMetadata>,
     pub(crate) coordinator: Slot<RebalanceCoordinator>,
@@ -141,6 +147,10 @@ impl Parts {
         let mut connect = self.connect.clone();
         connect.cluster = self.brokers.cluster.clone();
         connect
+    }
+
+    fn commits_automatically(&self) -> bool {
+        self.config.auto_commit_enable || self.commit_after.is_some()
     }
 
     /// A stream's handle to the dead-letter writer, if there is one.
@@ -205,13 +215,16 @@ impl Handler<Started> for ConsumerSystem {
     fn handle(&mut self, _: Started, _: &mut Self::Context) -> Self::Result {
         let (session, coordinator) = (self.parts.session.clone(), self.parts.coordinator.clone());
         let security_check = Arc::clone(&self.parts.security_check);
+        let has_zookeeper = self.parts.config.zookeeper().is_some();
         Box::pin(async move {
             let ended = |_| {
                 StartError::Group(
                     "an internal actor stopped during startup; see the log for the cause".to_owned(),
                 )
             };
-            session.send(WaitConnected).await.map_err(ended)??;
+            if has_zookeeper {
+                session.send(WaitConnected).await.map_err(ended)??;
+            }
             let registered = coordinator.send(WaitRegistered).await.map_err(ended)?;
             match security_check.get() {
                 Some(Err(why)) => Err(StartError::Security(why.clone())),

@@ -14,6 +14,7 @@ use super::metrics::DESCRIBE;
 use super::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::actors::coordinator;
 use crate::actors::fetcher_manager;
+use crate::actors::group_session;
 use crate::actors::offset_committer;
 use crate::actors::stream_queue;
 use crate::actors::zk_session;
@@ -52,6 +53,19 @@ impl Handler<Shutdown> for ConsumerSystem {
         } else if let Some(within) = shutdown.within {
             self.hurry(within, shutdown.why);
         }
+    }
+}
+
+impl Handler<coordinator::MemberRefused> for ConsumerSystem {
+    type Result = ();
+
+    fn handle(
+        &mut self,
+        coordinator::MemberRefused(why): coordinator::MemberRefused,
+        ctx: &mut Self::Context,
+    ) {
+        self.alive.life().cut_off(why);
+        ctx.notify(Shutdown { within: None, why: "the group coordinator refused the member" });
     }
 }
 
@@ -110,9 +124,10 @@ fn needed(config: &ConsumerConfig, is_connected: bool) -> Duration {
 async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life>) {
     let begun = Instant::now();
     life.stopped.bring_forward(begun + within.unwrap_or(parts.config.shutdown_timeout));
+    let has_zookeeper = parts.config.zookeeper().is_some();
     let status = timeout(DESCRIBE, parts.session.send(zk_session::Describe)).await;
     let is_connected = matches!(status, Ok(Ok(status)) if status.state == SessionState::Connected);
-    let needed = needed(&parts.config, is_connected);
+    let needed = needed(&parts.config, is_connected || !has_zookeeper);
     let all = within.map_or(needed, |within| within.min(needed));
     end_within(&life, begun, all);
     let drain = parts.config.drain_timeout.min(all / 2);
@@ -124,8 +139,17 @@ async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life
         life.cut_off(format!("{} partitions were not released in time", claims.len()));
     }
     stop_children(&parts);
-    let closed = life.closed.bound(parts.session.send(zk_session::Shutdown)).await;
-    if !matches!(closed, Some(Ok(true))) {
+    let (left, closed) = tokio::join!(
+        life.closed.bound(parts.group_session.send(group_session::Leave)),
+        life.closed.bound(parts.session.send(zk_session::Shutdown)),
+    );
+    if left.is_none() {
+        life.cut_off(
+            "the group coordinator did not respond: it keeps the member until its session expires".to_owned(),
+        );
+    }
+    parts.group_session.do_send(group_session::Stop);
+    if has_zookeeper && !matches!(closed, Some(Ok(true))) {
         life.cut_off("the zookeeper session is not closed: its nodes stay until it expires".to_owned());
     }
     tracing::info!("consumer system left the group");
@@ -149,7 +173,7 @@ fn stop_children(parts: &Parts) {
 
 /// Reports the records that the next owner will handle again.
 fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life) {
-    let automatic = parts.config.auto_commit_enable || parts.commit_after.is_some();
+    let automatic = parts.commits_automatically();
     for claim in claims {
         let (partition, acked) = (&claim.topic_partition, claim.positions.acked());
         if claim.gate.is_held() {
