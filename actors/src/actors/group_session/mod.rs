@@ -298,3 +298,6 @@ impl Handler<Stop> for GroupSession {
         ctx.stop();
     }
 }
+
+#[cfg(test)]
+mod tests;
