@@ -104,3 +104,6 @@ fn round_robin(topics: &[Topic], mut grant: impl FnMut(usize, &Topic, i32)) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

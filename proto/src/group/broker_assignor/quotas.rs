@@ -4,6 +4,9 @@
 //! more partitions with their owners. This is a minimum-cost flow from pools to members, found by successive shortest
 //! paths: the member with the least load gets one more partition, either a spare one or one that another member
 //! exchanges for a spare one. A partition that stays with its owner costs -1, and any other costs 0.
+//!
+//! With unequal subscriptions, Java's assignor accepts less even results, because it makes no exchanges. A complete
+//! assignment that it would accept is kept, so that a change of leader moves nothing.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -18,9 +21,26 @@ pub(super) struct Pool<'a> {
 
 /// Returns the quota of each subscriber of each pool.
 pub(super) fn balance(members: usize, pools: &[Pool]) -> Vec<Vec<usize>> {
+    if is_settled(members, pools) {
+        return pools.iter().map(|pool| pool.owned.clone()).collect();
+    }
     let mut flow = Flow::new(members, pools);
     flow.fill();
     flow.pools.iter().map(|pool| pool.links.iter().map(|&link| flow.links[link].quota).collect()).collect()
+}
+
+/// Whether every partition has an owner, whose load is at most one above that of any other subscriber.
+fn is_settled(members: usize, pools: &[Pool]) -> bool {
+    let mut loads = vec![0; members];
+    for (&member, owned) in pools.iter().flat_map(|pool| pool.subscribers.iter().zip(&pool.owned)) {
+        loads[member] += owned;
+    }
+    pools.iter().all(|pool| {
+        let loads = pool.subscribers.iter().map(|&member| loads[member]);
+        let least: usize = loads.clone().min().unwrap_or(0);
+        pool.owned.iter().sum::<usize>() == pool.size
+            && loads.zip(&pool.owned).all(|(load, &owned)| owned == 0 || load <= least + 1)
+    })
 }
 
 /// The cost of a node that no spare partition can reach.
