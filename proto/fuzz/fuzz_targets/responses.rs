@@ -1,26 +1,34 @@
 #![no_main]
-//! A response of any API in any supported version.
+//! A response of any API in any supported version, or a subscription or assignment inside one.
 
 use bytes::Bytes;
 use kafka_troupe_proto::kafka::api_versions::ApiVersionsRequest;
 use kafka_troupe_proto::kafka::consumer_group_describe::ConsumerGroupDescribeRequest;
+use kafka_troupe_proto::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use kafka_troupe_proto::kafka::consumer_protocol::ConsumerSubscription;
 use kafka_troupe_proto::kafka::delete_groups::DeleteGroupsRequest;
+use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
 use kafka_troupe_proto::kafka::fetch::FetchRequest;
 use kafka_troupe_proto::kafka::find_coordinator::FindCoordinatorRequest;
 use kafka_troupe_proto::kafka::frame::{Request, Response};
+use kafka_troupe_proto::kafka::heartbeat::HeartbeatRequest;
+use kafka_troupe_proto::kafka::join_group::JoinGroupRequest;
+use kafka_troupe_proto::kafka::leave_group::LeaveGroupRequest;
 use kafka_troupe_proto::kafka::list_groups::ListGroupsRequest;
 use kafka_troupe_proto::kafka::list_offsets::ListOffsetsRequest;
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
-use kafka_troupe_proto::kafka::offset_commit::OffsetCommitRequest;
+use kafka_troupe_proto::kafka::offset_commit::MemberCommitRequest;
 use kafka_troupe_proto::kafka::offset_delete::OffsetDeleteRequest;
-use kafka_troupe_proto::kafka::offset_fetch::OffsetFetchRequest;
+use kafka_troupe_proto::kafka::offset_fetch::StableOffsetFetchRequest;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::OffsetForLeaderEpochRequest;
+use kafka_troupe_proto::kafka::offsets_topic::ConsumerAssignment;
 use kafka_troupe_proto::kafka::produce::ProduceRequest;
 use kafka_troupe_proto::kafka::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_troupe_proto::kafka::sync_group::SyncGroupRequest;
 use libfuzzer_sys::fuzz_target;
 
-const DECODERS: [fn(u8, Bytes); 16] = [
+const DECODERS: [fn(u8, Bytes); 24] = [
     decode::<ApiVersionsRequest>,
     decode::<ConsumerGroupDescribeRequest>,
     decode::<DeleteGroupsRequest>,
@@ -30,13 +38,21 @@ const DECODERS: [fn(u8, Bytes); 16] = [
     decode::<ListGroupsRequest>,
     decode::<ListOffsetsRequest>,
     decode::<MetadataRequest>,
-    decode::<OffsetCommitRequest>,
+    decode::<MemberCommitRequest>,
     decode::<OffsetDeleteRequest>,
-    decode::<OffsetFetchRequest>,
+    decode::<StableOffsetFetchRequest>,
     decode::<OffsetForLeaderEpochRequest>,
     decode::<ProduceRequest>,
     decode::<SaslAuthenticateRequest>,
     decode::<SaslHandshakeRequest>,
+    decode::<ConsumerGroupHeartbeatRequest>,
+    decode::<DescribeConfigsRequest>,
+    decode::<HeartbeatRequest>,
+    decode::<JoinGroupRequest>,
+    decode::<LeaveGroupRequest>,
+    decode::<SyncGroupRequest>,
+    |_, bytes| drop(ConsumerSubscription::decode(bytes)),
+    |_, bytes| drop(ConsumerAssignment::decode(bytes)),
 ];
 
 fn decode<R: Request>(version: u8, body: Bytes) {

@@ -1,22 +1,30 @@
 use crate::samples::bodies;
 use crate::{SLACK, alone, arbitrary, changed, peak_of};
 use bytes::Bytes;
+use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::api_versions::ApiVersionsRequest;
 use kafka_troupe_proto::kafka::consumer_group_describe::ConsumerGroupDescribeRequest;
+use kafka_troupe_proto::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use kafka_troupe_proto::kafka::consumer_protocol::ConsumerSubscription;
 use kafka_troupe_proto::kafka::delete_groups::DeleteGroupsRequest;
+use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
 use kafka_troupe_proto::kafka::fetch::{FetchDecoder, FetchPart, FetchRequest};
 use kafka_troupe_proto::kafka::find_coordinator::FindCoordinatorRequest;
 use kafka_troupe_proto::kafka::frame::{ApiKey, Request, Response};
+use kafka_troupe_proto::kafka::heartbeat::HeartbeatRequest;
+use kafka_troupe_proto::kafka::join_group::JoinGroupRequest;
+use kafka_troupe_proto::kafka::leave_group::LeaveGroupRequest;
 use kafka_troupe_proto::kafka::list_groups::ListGroupsRequest;
 use kafka_troupe_proto::kafka::list_offsets::ListOffsetsRequest;
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
-use kafka_troupe_proto::kafka::offset_commit::OffsetCommitRequest;
+use kafka_troupe_proto::kafka::offset_commit::MemberCommitRequest;
 use kafka_troupe_proto::kafka::offset_delete::OffsetDeleteRequest;
-use kafka_troupe_proto::kafka::offset_fetch::OffsetFetchRequest;
+use kafka_troupe_proto::kafka::offset_fetch::StableOffsetFetchRequest;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::OffsetForLeaderEpochRequest;
 use kafka_troupe_proto::kafka::produce::ProduceRequest;
 use kafka_troupe_proto::kafka::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_troupe_proto::kafka::sync_group::SyncGroupRequest;
 
 /// The stated limit: a decoded response, while it is built, takes at most this much per byte of its frame.
 const PER_BYTE: usize = 24;
@@ -40,8 +48,8 @@ fn decoders() -> impl Iterator<Item = Decoder> {
     of::<FetchRequest>()
         .chain(of::<ListOffsetsRequest>())
         .chain(of::<MetadataRequest>())
-        .chain(of::<OffsetCommitRequest>())
-        .chain(of::<OffsetFetchRequest>())
+        .chain(of::<MemberCommitRequest>())
+        .chain(of::<StableOffsetFetchRequest>())
         .chain(of::<FindCoordinatorRequest>())
         .chain(of::<ApiVersionsRequest>())
         .chain(of::<OffsetForLeaderEpochRequest>())
@@ -53,10 +61,21 @@ fn decoders() -> impl Iterator<Item = Decoder> {
         .chain(of::<SaslHandshakeRequest>())
         .chain(of::<SaslAuthenticateRequest>())
         .chain(of::<ProduceRequest>())
+        .chain(of::<ConsumerGroupHeartbeatRequest>())
+        .chain(of::<DescribeConfigsRequest>())
+        .chain(of::<HeartbeatRequest>())
+        .chain(of::<JoinGroupRequest>())
+        .chain(of::<LeaveGroupRequest>())
+        .chain(of::<SyncGroupRequest>())
 }
 
 fn stays_within(decoder: &Decoder, body: Vec<u8>, what: &dyn std::fmt::Display) -> bool {
-    let (limit, body) = (PER_BYTE * body.len() + SLACK, Bytes::from(body));
+    let per_byte = match (decoder.api, decoder.version) {
+        // an empty entry takes only three or four bytes in these flexible versions
+        (ApiKey::JoinGroup | ApiKey::OffsetFetch, 6..) | (ApiKey::OffsetCommit, 8..) => 2 * PER_BYTE,
+        _ => PER_BYTE,
+    };
+    let (limit, body) = (per_byte * body.len() + SLACK, Bytes::from(body));
     let mut decoded = false;
     let peak = peak_of(|| decoded = (decoder.decode)(decoder.version, body));
     let Decoder { api, version, .. } = decoder;
@@ -96,6 +115,26 @@ fn every_response_decoder_bounds_its_memory_on_many_small_entries() {
         for decoder in decoders() {
             let valid = bodies(decoder.api, decoder.version, 3000);
             assert!(stays_within(&decoder, valid, &"many small entries"));
+        }
+    });
+}
+
+#[test]
+fn the_subscription_of_another_member_bounds_its_memory() {
+    alone(|| {
+        let valid = |topic: &str, count: i32| {
+            let owned = (0..count).map(|partition| TopicPartition::new(topic, partition)).collect();
+            let topics = vec!["t".into(); count as usize];
+            ConsumerSubscription { topics, owned, generation: 1, rack: None }
+                .encode(true)
+                .expect("short names")
+                .to_vec()
+        };
+        let decode = |_, bytes| std::hint::black_box(ConsumerSubscription::decode(bytes)).is_ok();
+        let decoder = Decoder { api: ApiKey::JoinGroup, version: 0, decode };
+        assert!(stays_within(&decoder, valid(&"t".repeat(1000), 3000), &"a large subscription"));
+        for bytes in changed(&valid("t", 2)).map(|(_, bytes)| bytes).chain(arbitrary(500)) {
+            stays_within(&decoder, bytes, &"an invalid subscription");
         }
     });
 }

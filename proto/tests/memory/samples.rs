@@ -39,6 +39,17 @@ pub fn bodies(api: ApiKey, version: i16, count: usize) -> Vec<u8> {
             encode(&response.with_error_message(Some(text())), version)
         }
         ApiKey::Produce => encode(&produce(count), version),
+        ApiKey::JoinGroup => {
+            encode(&JoinGroupResponse::default().with_members(vec![Default::default(); count]), version)
+        }
+        ApiKey::SyncGroup => {
+            encode(&SyncGroupResponse::default().with_assignment(vec![7; count].into()), version)
+        }
+        ApiKey::Heartbeat => encode(&HeartbeatResponse::default(), version),
+        ApiKey::LeaveGroup => encode(&LeaveGroupResponse::default(), version),
+        // the crate knows only version 0, whose response has the layout of version 1
+        ApiKey::ConsumerGroupHeartbeat => encode(&consumer_group_heartbeat(count), 0),
+        ApiKey::DescribeConfigs => encode(&describe_configs(count), version),
         other => panic!("no sample of {other:?}"),
     }
 }
@@ -134,6 +145,20 @@ fn consumer_group_describe(version: i16, count: usize) -> Vec<u8> {
     let full = DescribedGroup::default().with_members(members);
     let groups = one_full(Default::default(), full, count);
     encode(&ConsumerGroupDescribeResponse::default().with_groups(groups), 0)
+}
+
+fn consumer_group_heartbeat(count: usize) -> ConsumerGroupHeartbeatResponse {
+    use consumer_group_heartbeat_response::{Assignment, TopicPartitions};
+    let full = TopicPartitions::default().with_partitions(vec![1; count]);
+    let assignment = Assignment::default().with_topic_partitions(one_full(Default::default(), full, count));
+    ConsumerGroupHeartbeatResponse::default().with_assignment(Some(assignment))
+}
+
+fn describe_configs(count: usize) -> DescribeConfigsResponse {
+    use describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
+    let last = DescribeConfigsResourceResult::default().with_synonyms(vec![Default::default(); count]);
+    let full = DescribeConfigsResult::default().with_configs(one_full(Default::default(), last, count));
+    DescribeConfigsResponse::default().with_results(one_full(Default::default(), full, count))
 }
 
 fn produce(count: usize) -> ProduceResponse {

@@ -1,9 +1,11 @@
 //! Checks every codec in both directions against an independent implementation, the `kafka-protocol` crate (the judge).
 
 mod consumer_groups;
+mod consumer_protocol;
 mod groups;
 mod groups_golden;
 mod leader_epoch;
+mod membership;
 mod metadata;
 mod offset_delete;
 mod produce;

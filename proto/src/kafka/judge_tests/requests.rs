@@ -3,8 +3,8 @@ use crate::kafka::api_versions::ApiVersionsRequest;
 use crate::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 use crate::kafka::find_coordinator::FindCoordinatorRequest;
 use crate::kafka::list_offsets::{ListOffsetsRequest, ListOffsetsTopic};
-use crate::kafka::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRequest};
-use crate::kafka::offset_fetch::OffsetFetchRequest;
+use crate::kafka::offset_commit::{CommitPartition, CommitTopic, MemberCommitRequest, OffsetCommitRequest};
+use crate::kafka::offset_fetch::{OffsetFetchRequest, StableOffsetFetchRequest};
 use kafka_protocol::messages as judge;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -88,8 +88,8 @@ proptest! {
 
     #[test]
     fn offset_commit(
-        version in 1..=2i16,
-        (group, member) in (text(), text()),
+        version in 1..=9i16,
+        (group, member, instance) in (text(), text(), proptest::option::of(text())),
         generation: i32,
         stored in topics((any::<(i32, i64)>(), text())),
     ) {
@@ -100,7 +100,12 @@ proptest! {
             }).collect(),
         });
         let request = OffsetCommitRequest { group, generation, member, topics: topics.collect() };
-        let judged: judge::OffsetCommitRequest = judge_decode(&request, version);
+        let as_member = MemberCommitRequest { commit: request.clone(), instance: instance.clone() };
+        let judged: judge::OffsetCommitRequest = judge_decode(&as_member, version);
+        if version <= 2 {
+            prop_assert_eq!(&judged, &judge_decode(&request, version));
+        }
+        prop_assert_eq!(judged.group_instance_id.as_deref(), instance.as_deref().filter(|_| version >= 7));
         prop_assert_eq!(&**judged.group_id, &*request.group);
         prop_assert_eq!(&*judged.member_id, &*request.member);
         prop_assert_eq!((judged.generation_id_or_member_epoch, judged.retention_time_ms), (generation, -1));
@@ -114,13 +119,17 @@ proptest! {
         }).collect();
         prop_assert_eq!(stored, request.topics);
         let all = || judged.topics.iter().flat_map(|topic| &topic.partitions);
-        prop_assert!(all().all(|p| p.commit_timestamp == -1));
+        prop_assert!(all().all(|p| p.commit_timestamp == -1 && p.committed_leader_epoch == -1));
     }
 
     #[test]
-    fn offset_fetch(version in 1..=2i16, group in text(), asked in proptest::option::of(topics(any::<i32>()))) {
+    fn offset_fetch(version in 1..=7i16, group in text(), asked in proptest::option::of(topics(any::<i32>()))) {
         let request = OffsetFetchRequest { group, topics: asked.clone() };
-        let judged: judge::OffsetFetchRequest = judge_decode(&request, version);
+        let judged: judge::OffsetFetchRequest = judge_decode(&StableOffsetFetchRequest(request.clone()), version);
+        if version <= 2 {
+            prop_assert_eq!(&judged, &judge_decode(&request, version));
+        }
+        prop_assert_eq!(judged.require_stable, version >= 7);
         prop_assert_eq!(&**judged.group_id, &*request.group);
         let judged = judged.topics.map(|topics| {
             topics.iter().map(|t| (Arc::from(t.name.as_str()), t.partition_indexes.clone())).collect::<Vec<_>>()

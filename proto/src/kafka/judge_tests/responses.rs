@@ -180,7 +180,7 @@ proptest! {
     }
 
     #[test]
-    fn offset_commit(version in 1..=2i16, topics in vec((text(), vec(any::<(i32, i16)>(), 0..4)), 0..4)) {
+    fn offset_commit(version in 1..=9i16, topics in vec((text(), vec(any::<(i32, i16)>(), 0..4)), 0..4)) {
         let encoded = judge::OffsetCommitResponse::default().with_topics(topics.iter().map(|(topic, partitions)| {
             judge::offset_commit_response::OffsetCommitResponseTopic::default()
                 .with_name(judge_topic(topic))
@@ -190,8 +190,9 @@ proptest! {
                         .with_error_code(*error)
                 }).collect())
         }).collect());
-        let body = judge_encode(&encoded, version);
+        let body = judge_encode(&encoded.with_throttle_time_ms(7), version);
         let decoded = OffsetCommitResponse::decode(version, body.clone()).expect("we decode");
+        prop_assert_eq!(decoded.throttle_ms(), if version >= 3 { 7 } else { 0 });
         let got: Vec<(Arc<str>, Vec<_>)> = decoded.topics.into_iter().map(|t| {
             (t.topic, t.partitions.iter().map(|(partition, error)| (*partition, error.code())).collect())
         }).collect();
@@ -201,7 +202,7 @@ proptest! {
 
     #[test]
     fn offset_fetch(
-        version in 1..=2i16,
+        version in 1..=7i16,
         error: i16,
         topics in vec((text(), vec((any::<(i32, i64, i16)>(), option::of(text())), 0..4)), 0..4),
     ) {
@@ -219,8 +220,9 @@ proptest! {
                             .with_error_code(*error)
                     }).collect())
             }).collect());
-        let body = judge_encode(&encoded, version);
+        let body = judge_encode(&encoded.with_throttle_time_ms(7), version);
         let decoded = OffsetFetchResponse::decode(version, body.clone()).expect("we decode");
+        prop_assert_eq!(decoded.throttle_ms(), if version >= 3 { 7 } else { 0 });
         prop_assert_eq!(decoded.error.code(), error);
         let got: Vec<(Arc<str>, Vec<_>)> = decoded.topics.into_iter().map(|t| {
             (t.topic, t.partitions.into_iter()

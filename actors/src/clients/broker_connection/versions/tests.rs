@@ -207,3 +207,18 @@ async fn a_broker_that_has_served_requests_and_then_closes_is_not_said_to_want_t
         assert!(error.contains("closed the connection") && !error.contains("TLS"), "{error}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_longer_timeout_applies_to_one_request() {
+    let bench = bench(Generation::Latest);
+    let mut patient = bench.dial().await.expect("a connection");
+    let mut hasty = bench.dial().await.expect("a connection");
+    bench.brokers.set_pace(Arc::new(|| Duration::from_secs(100)));
+    let request = MetadataRequest::default();
+    patient.call_with_timeout(&request, Duration::from_secs(305)).await.expect("an answer");
+    let error = patient.call(&request).await.expect_err("the usual timeout").to_string();
+    assert!(error.ends_with("waited 30s for a response (socket.timeout.ms)"), "{error}");
+    let error =
+        hasty.call_with_timeout(&request, Duration::from_secs(65)).await.expect_err("too slow").to_string();
+    assert!(error.ends_with("waited 65s for the response to MetadataRequest"), "{error}");
+}
