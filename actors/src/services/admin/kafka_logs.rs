@@ -1,20 +1,25 @@
-//! Log start and end offsets, and offsets by timestamp.
+//! Log start and end offsets, offsets by timestamp, and the cleanup policy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 
-use super::KafkaAdmin;
-use super::kafka::BACKOFF;
+use super::kafka::{AttemptError, BACKOFF};
+use super::{AdminError, KafkaAdmin};
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{Acl, BrokerAddress, LeaderConnection, Leaders, Listed, find_leaders};
 
 /// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
 pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
+
+/// The resource type of a topic in DescribeConfigs.
+const TOPIC: i8 = 2;
+const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// The kind of lookup, with its timestamp.
 #[derive(Clone, Copy)]
@@ -41,6 +46,19 @@ impl KafkaAdmin {
     /// `None`, this gives the log end, or the log start on brokers before 0.10.1.
     pub async fn log_positions(&self, keys: &[TopicPartition], at: i64) -> LogOffsets {
         self.ask_leaders(keys, Question::Position(at)).await
+    }
+
+    /// Whether the brokers report the topic as compacted, which needs the ACL DescribeConfigs on the topic.
+    pub(crate) async fn is_compacted(&self, topic: &str) -> Result<bool, AdminError> {
+        let keys = Some(vec![CLEANUP_POLICY.into()]);
+        let request = DescribeConfigsRequest { resource_type: TOPIC, name: topic.into(), keys };
+        self.retry(CLEANUP_POLICY, async || {
+            let broker = self.candidates().into_iter().next();
+            let broker = broker.ok_or_else(|| AttemptError::Permanent("no broker is known".to_owned()))?;
+            let response = self.dial(&broker).await?.call(&request).await?;
+            Ok(response.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact")))
+        })
+        .await
     }
 
     async fn ask_leaders(&self, keys: &[TopicPartition], question: Question) -> LogOffsets {

@@ -7,9 +7,9 @@
 //! * An open transaction under `read_committed`: the end offset is the last stable offset.
 //! * A compacted tail. A batch keeps its last offset, so the position normally reaches the end. If the cleaner removed
 //!   the last batches whole, fetches below the end return nothing until the next append. That looks exactly like a
-//!   broker that cannot read its log, so it is accepted only if the topic's node in ZooKeeper says that it is compacted.
+//!   broker that cannot read its log, so it is accepted only if the topic's configuration says that it is compacted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -24,6 +24,7 @@ use super::ConsumerSystem;
 use crate::actors::zk_session::ReadData;
 use crate::base::clock;
 use crate::data::registry::OwnedPartition;
+use crate::services::admin::KafkaAdmin;
 
 /// The interval between checks.
 const CHECK: Duration = Duration::from_secs(1);
@@ -40,7 +41,7 @@ struct Waiting {
     end: i64,
     began: Instant,
     since: SystemTime,
-    /// Whether the topic is compacted; `None` until ZooKeeper is asked.
+    /// Whether the topic is compacted; `None` until its configuration is requested.
     is_compacted: Option<bool>,
     /// The report, while the wait counts as a stall.
     stall: Option<String>,
@@ -132,21 +133,34 @@ impl ConsumerSystem {
             waiting.report(waiting.diagnose(limit).filter(|_| continues));
             continues
         });
+        let mut asked = BTreeSet::new();
         for waiting in self.parts.registry.all().into_iter().filter_map(Waiting::of) {
             let key = waiting.claim.topic_partition.clone();
             let waiting = self.stalls.0.entry(key.clone()).or_insert(waiting);
             if waiting.is_compacted.is_none() && waiting.began.elapsed() >= GRACE / 2 {
                 waiting.is_compacted = Some(false);
-                self.read_cleanup_policy(key, ctx);
+                if asked.insert(Arc::clone(&key.topic)) {
+                    self.read_cleanup_policy(key, ctx);
+                }
             }
         }
     }
 
+    /// Asks ZooKeeper, or the brokers if the topic has no node there.
     fn read_cleanup_policy(&self, key: TopicPartition, ctx: &mut Context<Self>) {
         let read = self.parts.session.send(ReadData { path: paths::topic_config(&key.topic), watch: false });
-        ctx.spawn(read.into_actor(self).map(move |read, this, _| {
-            if let (Ok(Ok((config, _))), Some(waiting)) = (read, this.stalls.0.get_mut(&key)) {
-                waiting.is_compacted = Some(topic::is_compacted(&config));
+        let brokers = KafkaAdmin::from_brokers(self.parts.brokers.get(), self.parts.connect());
+        let name = Arc::clone(&key.topic);
+        let is_compacted = async move {
+            match read.await {
+                Ok(Ok((config, _))) => topic::is_compacted(&config),
+                _ => brokers.is_compacted(&name).await == Ok(true),
+            }
+        };
+        ctx.spawn(is_compacted.into_actor(self).map(move |is_compacted, this, _| {
+            // one request serves all partitions of the topic
+            for (_, waiting) in this.stalls.0.iter_mut().filter(|(it, _)| it.topic == key.topic) {
+                waiting.is_compacted = Some(is_compacted);
             }
         }));
     }

@@ -14,6 +14,7 @@ use super::consumer::{Partitions, by_topic, name_of};
 use super::{Error, Group, Groups, Topics, require, text};
 
 const CLIENT_HOST: &str = "/127.0.0.1";
+const TOPIC_RESOURCE: i8 = 2;
 const GROUP_RESOURCE: i8 = 32;
 
 impl Groups {
@@ -71,11 +72,18 @@ impl Groups {
             .with_members(members.collect()))
     }
 
-    /// Only groups have a configuration here.
+    /// Only groups and topics have a configuration here.
     pub(super) fn describe_config(
         &self,
         resource: &DescribeConfigsResource,
     ) -> Result<DescribeConfigsResult, Error> {
+        if resource.resource_type == TOPIC_RESOURCE {
+            let policy = self.policies.get(resource.resource_name.as_str()).map_or("delete", String::as_str);
+            let config = DescribeConfigsResourceResult::default().with_name(text("cleanup.policy"));
+            return Ok(
+                DescribeConfigsResult::default().with_configs(vec![config.with_value(Some(text(policy)))])
+            );
+        }
         require(resource.resource_type == GROUP_RESOURCE, Error::InvalidRequest)?;
         let all = [
             ("consumer.session.timeout.ms", self.session_timeout),

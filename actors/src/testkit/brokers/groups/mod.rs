@@ -80,12 +80,20 @@ pub(super) struct Groups {
     session_timeout: Duration,
     /// `group.consumer.heartbeat.interval.ms`.
     heartbeat_interval: Duration,
+    /// The `cleanup.policy` that DescribeConfigs reports, by topic.
+    policies: BTreeMap<String, String>,
 }
 
 impl Default for Groups {
     fn default() -> Self {
         let (session_timeout, heartbeat_interval) = (Duration::from_secs(45), Duration::from_secs(5));
-        Self { by_id: BTreeMap::new(), joins: 0, session_timeout, heartbeat_interval }
+        Self {
+            by_id: BTreeMap::new(),
+            joins: 0,
+            session_timeout,
+            heartbeat_interval,
+            policies: BTreeMap::new(),
+        }
     }
 }
 
@@ -108,6 +116,12 @@ impl MemoryBrokers {
             }
         }
         !members.is_empty()
+    }
+
+    /// Sets the `cleanup.policy` that the brokers report for a topic. They never compact its log.
+    #[doc(hidden)]
+    pub fn set_cleanup_policy(&self, topic: &str, policy: &str) {
+        self.state().coordinator.groups().policies.insert(topic.to_owned(), policy.to_owned());
     }
 
     /// Sets the session timeout and the heartbeat interval of KIP-848 groups. The defaults are 45 and 5 seconds.
