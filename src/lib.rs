@@ -99,8 +99,8 @@ pub use kafka_troupe_proto as proto;
 
 pub use kafka_troupe_actors::admin;
 pub use kafka_troupe_actors::consumer_system::{
-    Builder, Commit, Group, Metrics, Offsets, Pause, PauseError, PauseTopic, Resume, ResumeTopic, Seek,
-    SeekError, Shutdown, StatusDetails, Subscribed,
+    Builder, Commit, Group, GroupMembership, Metrics, Offsets, Pause, PauseError, PauseTopic, Resume,
+    ResumeTopic, Seek, SeekError, Shutdown, StatusDetails, Subscribed,
 };
 pub use kafka_troupe_actors::dead_letters::{DeadLetterError, DeadLetterProblem};
 #[cfg(feature = "json")]

@@ -7,7 +7,7 @@ use crate::proto::schemas::status::v1::{
     ActorStatus, Broker, Commits, DeadLetters, HealthState, OwnedPartition, RebalanceListener, Rebalances,
     Session, SessionState, Stream, TopicMetadata,
 };
-use crate::{StatusDetails, StatusSnapshot};
+use crate::{GroupMembership, StatusDetails, StatusSnapshot};
 
 const HEALTH: [HealthState; 4] =
     [HealthState::Healthy, HealthState::Rebalancing, HealthState::Suspended, HealthState::Failing];
@@ -22,7 +22,7 @@ pub(super) fn emit(member: &StatusSnapshot, to: &Emitter) {
     to.counter("troupe_record_bytes_total", &[], member.bytes);
     to.gauge("troupe_waiting_partitions", &[], member.waiting.len() as f64);
     health(member, to);
-    member.session.iter().for_each(|session| emit_session(session, to));
+    member.session.iter().for_each(|session| emit_session(session, member, to));
     member.rebalances.iter().for_each(|rebalances| emit_rebalances(rebalances, to));
     owned(member, to);
     for partition in &member.partitions {
@@ -31,7 +31,7 @@ pub(super) fn emit(member: &StatusSnapshot, to: &Emitter) {
     halted(member, to);
     member.streams.iter().for_each(|stream| emit_stream(stream, to));
     member.dead_letters.iter().for_each(|letters| emit_dead_letters(letters, to));
-    member.commits.iter().for_each(|commits| emit_commits(commits, to));
+    member.commits.iter().for_each(|commits| emit_commits(commits, member, to));
     member.brokers.iter().for_each(|broker| emit_broker(broker, to));
     member.actors.iter().for_each(|actor| emit_actor(actor, to));
     member.listener.iter().for_each(|listener| emit_listener(listener, to));
@@ -50,6 +50,26 @@ pub(super) fn emit_details(details: &StatusDetails, to: &Emitter) {
         let labels = [("topic", &*partition.topic), ("partition", &number)];
         to.gauge("troupe_partition_lag_age_seconds", &labels, age.as_secs_f64());
     }
+    details.membership.iter().for_each(|membership| emit_membership(membership, to));
+}
+
+fn emit_membership(member: &GroupMembership, to: &Emitter) {
+    let (coordination, protocol) = (member.coordination.to_string(), member.protocol.to_string());
+    let info = [
+        ("coordination", &*coordination),
+        ("protocol", &*protocol),
+        ("assignor", member.assignor.as_deref().unwrap_or_default()),
+        ("member_id", member.member_id.as_deref().unwrap_or_default()),
+        ("instance_id", member.instance_id.as_deref().unwrap_or_default()),
+        ("coordinator", member.coordinator.as_deref().unwrap_or_default()),
+    ];
+    to.gauge("troupe_group_member_info", &info, 1.0);
+    if let Some(generation) = member.generation {
+        to.gauge("troupe_group_generation", &[], generation.into());
+    }
+    to.gauge("troupe_group_leader", &[], one_if(member.is_leader));
+    to.counter("troupe_group_sessions_total", &[], member.sessions);
+    to.counter("troupe_group_lost_sessions_total", &[], member.lost_sessions);
 }
 
 /// Emits a series for every state, so that an alert's series exists before the state first occurs.
@@ -60,12 +80,14 @@ fn health(member: &StatusSnapshot, to: &Emitter) {
     }
 }
 
-fn emit_session(session: &Session, to: &Emitter) {
+fn emit_session(session: &Session, member: &StatusSnapshot, to: &Emitter) {
     for state in SESSION {
         to.gauge("troupe_session_state", &[("state", state.word())], one_if(session.state() == state));
     }
     to.gauge("troupe_session_timeout_seconds", &[], f64::from(session.negotiated_timeout_ms) / 1000.0);
-    to.gauge("troupe_session_lease_seconds", &[], seconds(session.lease_remaining_ms));
+    if member.needs_lease() {
+        to.gauge("troupe_session_lease_seconds", &[], seconds(session.lease_remaining_ms));
+    }
 }
 
 fn emit_rebalances(rebalances: &Rebalances, to: &Emitter) {
@@ -146,8 +168,10 @@ fn emit_dead_letters(letters: &DeadLetters, to: &Emitter) {
     to.counter("troupe_dead_letter_failures_total", &[], letters.failures);
 }
 
-fn emit_commits(commits: &Commits, to: &Emitter) {
-    to.counter("troupe_commits_total", &[("store", "zookeeper")], commits.to_zookeeper);
+fn emit_commits(commits: &Commits, member: &StatusSnapshot, to: &Emitter) {
+    if member.uses_zookeeper() {
+        to.counter("troupe_commits_total", &[("store", "zookeeper")], commits.to_zookeeper);
+    }
     to.counter("troupe_commits_total", &[("store", "kafka")], commits.to_kafka);
     to.counter("troupe_commit_failures_total", &[], commits.failures);
 }

@@ -13,9 +13,13 @@ use crate::schemas::status::v1::{
 /// How long a normally transient problem, such as a leader election, may last before the member counts as failing.
 pub const GRACE: Duration = Duration::from_secs(15);
 
+const ZK_SESSION: &str = "zk-session";
+const GROUP_SESSION: &str = "group-session";
+
 /// Actors without which a member can do nothing.
-const NEEDED: [&str; 6] = [
-    "zk-session",
+const NEEDED: [&str; 7] = [
+    ZK_SESSION,
+    GROUP_SESSION,
     "topic-metadata",
     "rebalance-coordinator",
     "fetcher-manager",
@@ -31,7 +35,7 @@ pub enum Health {
     Healthy,
     /// Partitions are being reassigned. Those that stay are still delivered.
     Rebalancing,
-    /// The ZooKeeper session may have expired. Delivery stops when the lease ends.
+    /// The member's session may have expired. Delivery stops when the lease ends.
     Suspended,
     /// The member has a permanent fault, or a transient one that has lasted too long.
     Failing {
@@ -106,13 +110,29 @@ impl From<Health> for HealthStatus {
     }
 }
 
+impl StatusSnapshot {
+    /// Whether the member has a ZooKeeper session. If not, `session` describes its session with the group coordinator.
+    pub fn uses_zookeeper(&self) -> bool {
+        let has = |name| self.actors.iter().any(|actor| actor.name == name);
+        has(ZK_SESSION) || !has(GROUP_SESSION)
+    }
+
+    /// Whether an expired lease is a problem. Without ZooKeeper, renewing the lease takes commits, which a member
+    /// without partitions cannot make.
+    pub fn needs_lease(&self) -> bool {
+        self.uses_zookeeper() || !self.partitions.is_empty()
+    }
+}
+
 fn is_leaving(member: &StatusSnapshot) -> bool {
     member.phase == "leaving"
 }
 
 fn is_suspended(member: &StatusSnapshot) -> bool {
-    let is_well =
-        |session: &Session| session.state() == SessionState::Connected && session.lease_remaining_ms > 0;
+    let is_well = |session: &Session| {
+        session.state() == SessionState::Connected
+            && (session.lease_remaining_ms > 0 || !member.needs_lease())
+    };
     !member.session.as_ref().is_some_and(is_well)
 }
 

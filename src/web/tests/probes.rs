@@ -49,6 +49,7 @@ fn probes_wait_for_no_server_and_metrics_show_skipped_records_and_the_age_of_the
         let documented = include_str!("../../../docs/metrics.md")
             .lines()
             .skip_while(|line| *line != "## Detail series")
+            .take_while(|line| *line != "## Broker group series")
             .filter(|line| line.starts_with("| `troupe_"));
         let values = documented.map(|row| {
             let name = row.split('`').nth(1).unwrap();

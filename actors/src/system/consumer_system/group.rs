@@ -4,6 +4,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 
 use super::ConsumerSystem;
+use super::details::Details;
 use crate::system::group_view::{GroupViewError, ReadGroup};
 
 /// Asks for a [`GroupView`]; see [`ConsumerHandle::group`](super::ConsumerHandle::group).
@@ -14,15 +15,16 @@ pub struct Group;
 impl Handler<Group> for ConsumerSystem {
     type Result = ResponseFuture<Result<GroupView, GroupViewError>>;
 
-    fn handle(&mut self, _: Group, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, _: Group, ctx: &mut Self::Context) -> Self::Result {
         self.forget_ended();
         let added = self.added.iter().map(|member| &member.consumer_id);
-        let own = added.chain([&self.parts.consumer_id]).map(ToString::to_string).collect();
-        let asked = self.parts.group_reader.send(ReadGroup { own });
+        let mut own: Vec<_> = added.chain([&self.parts.consumer_id]).map(ToString::to_string).collect();
+        let (details, reader) = (self.handle(Details, ctx), self.parts.group_reader.clone());
         let group = self.parts.config.group_id.clone();
         Box::pin(async move {
+            own.extend(details.await.into_iter().filter_map(|it| it.membership?.member_id));
             let why = "the group reader is being restarted; try again";
-            asked.await.unwrap_or_else(|_| Err(GroupViewError::new(&group, why)))
+            reader.send(ReadGroup { own }).await.unwrap_or_else(|_| Err(GroupViewError::new(&group, why)))
         })
     }
 }

@@ -14,16 +14,18 @@ use kafka_troupe_proto::schemas::status::v1 as status;
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use tokio::time::{Instant, timeout};
 
+use super::sessions::{add_membership, describe_session};
 use super::{ConsumerSystem, Metrics, Parts, children};
 use crate::actors::coordinator;
 use crate::actors::coordinator::GroupStatus;
 use crate::actors::fetcher_manager;
 use crate::actors::fetcher_manager::FetchingStatus;
+use crate::actors::group_session::{DescribeMembership, MembershipStatus};
 use crate::actors::offset_committer;
 use crate::actors::offset_committer::CommitterStatus;
 use crate::actors::stream_queue::{PassedOver, StreamStatus, Unreadable};
 use crate::actors::zk_session;
-use crate::actors::zk_session::{SessionState, SessionStatus};
+use crate::actors::zk_session::SessionStatus;
 use crate::base::clock::{self, millis};
 use crate::data::registry::{NO_OFFSET, OwnedPartition, TopicRegistry};
 use crate::services::dead_letters;
@@ -38,6 +40,7 @@ impl Handler<Metrics> for ConsumerSystem {
         let added = self.describe_added();
         let parts = &self.parts;
         let session = ask(parts.session.send(zk_session::Describe));
+        let member = ask(parts.group_session.send(DescribeMembership));
         let topics = ask(parts.metadata.send(topic_metadata::Describe));
         let group = ask(parts.coordinator.send(coordinator::DescribeGroup));
         let committer = ask(parts.committer.send(offset_committer::Describe));
@@ -50,15 +53,34 @@ impl Handler<Metrics> for ConsumerSystem {
         self.stalls.describe(&mut snapshot.partitions);
         let is_leaving = self.stopping;
         let restarts: Vec<_> = self.lives.iter().map(|(child, life)| (child.clone(), life - 1)).collect();
-        let registry = Arc::clone(&parts.registry);
+        let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
         Box::pin(async move {
-            let (session, topics, group, committer, fetchers, letters, group_reader, added) =
-                tokio::join!(session, topics, group, committer, fetchers, letters, group_reader, added);
-            let asked =
-                Replies { session, topics, group, committer, fetchers, letters, group_reader, streams };
+            let (session, member, topics, group, committer, fetchers, letters, group_reader, added) = tokio::join!(
+                session,
+                member,
+                topics,
+                group,
+                committer,
+                fetchers,
+                letters,
+                group_reader,
+                added
+            );
+            let asked = Replies {
+                session,
+                member,
+                topics,
+                group,
+                committer,
+                fetchers,
+                letters,
+                group_reader,
+                streams,
+            };
             snapshot.actors =
                 restarts.into_iter().map(|(name, restarts)| asked.describe(name, restarts)).collect();
             asked.fill(&mut snapshot);
+            asked.member.iter().for_each(|(member, _)| add_membership(&mut snapshot, member, &lease));
             describe_unwritten(&mut snapshot, &registry);
             (snapshot.records, snapshot.bytes) = registry.counted();
             snapshot.added = added;
@@ -107,6 +129,7 @@ async fn ask<T>(answer: impl Future<Output = Result<T, MailboxError>>) -> Answer
 
 struct Replies {
     session: Answer<SessionStatus>,
+    member: Answer<MembershipStatus>,
     topics: Answer<TopicMetadataStatus>,
     group: Answer<GroupStatus>,
     committer: Answer<CommitterStatus>,
@@ -120,6 +143,7 @@ impl Replies {
     fn describe(&self, name: String, restarts: u64) -> status::ActorStatus {
         let answer = match name.as_str() {
             children::SESSION => self.session.as_ref().map(|(session, took)| (session.messages, took)),
+            children::GROUP_SESSION => self.member.as_ref().map(|(member, took)| (member.messages, took)),
             children::METADATA => self.topics.as_ref().map(|(topics, took)| (topics.messages, took)),
             children::FETCHERS => self.fetchers.as_ref().map(|(fetchers, took)| (fetchers.messages, took)),
             children::COORDINATOR => self.group.as_ref().map(|(group, took)| (group.messages, took)),
@@ -297,22 +321,6 @@ fn unwritten(partition: &OwnedPartition) -> Vec<status::UnwrittenLetter> {
             lasting: letter.is_lasting,
         })
         .collect()
-}
-
-fn describe_session(session: &SessionStatus) -> status::Session {
-    let state = match session.state {
-        SessionState::Connecting => status::SessionState::Connecting,
-        SessionState::Connected => status::SessionState::Connected,
-        SessionState::Suspended => status::SessionState::Suspended,
-        SessionState::Failed | SessionState::Closed => status::SessionState::Expired,
-    };
-    let timeout = session.session_timeout.unwrap_or_default().as_millis();
-    status::Session {
-        state: state.into(),
-        id: session.id.unwrap_or_default(),
-        negotiated_timeout_ms: u32::try_from(timeout).unwrap_or(u32::MAX),
-        lease_remaining_ms: as_millis(session.lease_remaining),
-    }
 }
 
 fn describe_group(snapshot: &mut StatusSnapshot, group: &GroupStatus) {

@@ -31,6 +31,7 @@ mod offsets;
 mod pausing;
 mod ports;
 mod seeking;
+mod sessions;
 mod shutdown;
 mod stalls;
 mod stuck;
@@ -56,6 +57,7 @@ pub use life::ShutdownOutcome;
 pub use offsets::Offsets;
 pub use pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};
 pub use seeking::{Seek, SeekError};
+pub use sessions::GroupMembership;
 pub use shutdown::Shutdown;
 
 use crate::actors::coordinator::{RebalanceCoordinator, WaitRegistered};

@@ -1,4 +1,4 @@
-//! Reads a view inside a member, using its ZooKeeper session and its known brokers.
+//! Reads a view inside a member, using its known brokers and its ZooKeeper session, if it has one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,14 +40,18 @@ impl MembersReading {
     /// Fails only if the members cannot be listed. Other errors are part of the view.
     pub(super) async fn read(&self) -> Result<GroupView, GroupViewError> {
         let (taking, group) = (Taking::begun(), &self.config.group_id);
-        let read = self.reading.read(BTreeMap::new(), Some(&self.brokers.admin())).await;
+        let kafka = self.brokers.admin();
+        let read = match self.config.zookeeper() {
+            Some(_) => self.reading.read(BTreeMap::new(), Some(&kafka)).await,
+            None => self.reading.read_without_nodes(&kafka).await,
+        };
         let (mut found, known) = read.map_err(|why| GroupViewError::new(group, why))?;
         self.ask_brokers(&known, &mut found).await;
         Ok(GroupView { consumer_id: self.consumer_id.clone(), ..taking.ended(group, found, &known) })
     }
 
     pub(super) fn took_too_long(&self) -> GroupViewError {
-        let why = format!("reading its nodes timed out after {PATIENCE:?}; try again");
+        let why = format!("the read timed out after {PATIENCE:?}; try again");
         GroupViewError::new(&self.config.group_id, why)
     }
 

@@ -1,13 +1,14 @@
 //! # GroupReader: a read-only view of the whole group
 //!
-//! Reports the registered members, each partition's owner and its progress, for the dashboard and for finding out why a
+//! Reports the members, each partition's owner and its progress, for the dashboard and for finding out why a
 //! partition is not consumed. The view has no influence on the group.
 //!
 //! - *Mailbox*: requests [`ReadGroup`], [`Describe`], [`Stop`].
 //! - *State*: the last [`GroupView`], cached for [`FRESH`].
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic; only the cache is lost.
 //! - *Talks to*: the `ZkSession` (the group's nodes); `TopicMetadata` if `bootstrap.servers` is set; brokers (log end
-//!   offsets, and committed offsets with `offsets.storage=kafka`), over connections that last for one view.
+//!   offsets, committed offsets with `offsets.storage=kafka`, and the members of a group that they coordinate), over
+//!   connections that last for one view.
 //!
 //! # Rules
 //! - The actor reads only on request and at most once a second, so a dashboard without viewers costs nothing.
@@ -83,7 +84,7 @@ pub struct ReaderParts {
     pub config: Arc<ConsumerConfig>,
     /// The member's id.
     pub consumer_id: String,
-    /// The member's ZooKeeper session.
+    /// The member's ZooKeeper session; empty with `troupe.coordination=kafka`.
     pub session: Slot<ZkSession>,
     /// The source of topic metadata; empty without `bootstrap.servers`.
     pub metadata: Slot<TopicMetadata>,

@@ -123,6 +123,16 @@ impl Reading {
         Ok((found, known))
     }
 
+    /// Reads the members and topics of a group without ZooKeeper.
+    pub(crate) async fn read_without_nodes(&self, kafka: &KafkaAdmin) -> Result<(Found, Known), String> {
+        let broker_group =
+            BrokerGroup::read(kafka, &self.group, &[]).await.map_err(|error| error.to_string())?;
+        let mut found = Found { broker_group, ..Found::default() };
+        let known = self.topics(&BTreeSet::new(), &mut found).await;
+        found.partitions = known.subscribed().collect();
+        Ok((found, known))
+    }
+
     async fn members(&self) -> Result<Vec<FoundMember>, String> {
         let ids = self.nodes.children(&self.nodes.paths.ids()).await.map_err(|error| error.to_string())?;
         Ok(self.nodes.each(ids, async |id| self.member(id).await).await.into_iter().flatten().collect())
