@@ -27,7 +27,8 @@ pub struct Observation {
     pub status: StatusSnapshot,
     /// The whole group; `None` if it was not requested or is unavailable.
     pub group: Option<GroupView>,
-    /// The result of [`ConsumerHandle::details`]. If it is empty, the age of the lag is not shown.
+    /// The result of [`ConsumerHandle::details`]. If it is empty, the age of the lag is not shown, and a member without
+    /// ZooKeeper is not recognised in the group view.
     pub details: Vec<StatusDetails>,
 }
 
@@ -48,7 +49,7 @@ pub struct Source {
 
 impl Source {
     /// Creates a source that samples by calling `observe`, whose argument says whether the group view is wanted. `None`
-    /// means that the system has shut down, and ends the calls. `cluster` is a label, usually the ZooKeeper address.
+    /// means that the system has shut down, and ends the calls. `cluster` is a label, usually the servers' address.
     pub fn from_fn<F, Fut>(cluster: &str, observe: F) -> Self
     where
         F: Fn(bool) -> Fut + Send + Sync + 'static,
@@ -81,7 +82,9 @@ impl fmt::Debug for Source {
 
 impl From<ConsumerHandle> for Source {
     fn from(system: ConsumerHandle) -> Self {
-        let cluster = system.config().zookeeper_connect.to_string();
+        let config = system.config();
+        let cluster =
+            config.zookeeper().map_or_else(|| config.bootstrap_servers.to_string(), ToString::to_string);
         let view = Arc::new(LastView::default());
         Self::from_fn(&cluster, move |group| {
             let (system, view) = (system.clone(), Arc::clone(&view));

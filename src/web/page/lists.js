@@ -113,10 +113,31 @@ export function drawMembers(now) {
   // members at risk of losing their session come first
   const left = of => of.member.get('session')?.get('lease') ?? Infinity;
   const rows = [...view.members].sort((a, b) => Number(isWell(a)) - Number(isWell(b)) || left(a) - left(b) || a.mark - b.mark);
-  const about = ({ member }) => (member.get('here') ? `${member.get('phase')}, rebalance ${member.get('generation')}` : member.get('subscription') || member.get('error') || '');
-  table(byId('member-table'), 'Members', [['Member'], ['Session'], ['Partitions', 'number'], ['Records/s', 'number'], ['Details']], rows, of => of.id,
-    of => [owner(of.id), session(of), count(owned.get(of.id)?.length ?? 0), rate(of), about(of)],
+  table(byId('member-table'), 'Members', [['Member'], ['Session'], ['Partitions', 'number'], ['Lag', 'number'], ['Records/s', 'number'], ['Details']], rows, of => of.id,
+    of => [owner(of.id), session(of), count(owned.get(of.id)?.length ?? 0), lag(of, owned.get(of.id) ?? []), rate(of), about(of)],
     'No members are known.');
+}
+
+function about({ member }) {
+  if (!member.get('here')) return member.get('subscription') || member.get('error') || '';
+  const local = `${member.get('phase')}, rebalance ${member.get('generation')}`;
+  if (!member.has('membership')) return local;
+  const { coordination, protocol, state, id, instance, generation, assignor, coordinator, leader } = Object.fromEntries(member.get('membership'));
+  const isBridge = coordination === 'bridge';
+  if (isBridge && state === 'idle') return `${local}; bridge, assigned through ZooKeeper`;
+  const lines = [
+    [member.get('phase'), generation !== undefined && `${protocol === 'classic' ? 'generation' : 'member epoch'} ${generation}`, leader && 'leader', isBridge && 'bridge'],
+    [`${protocol} protocol`, assignor, coordinator && `coordinator ${coordinator}`],
+    [id && `member id ${id}`, instance && `instance ${instance}`],
+  ].map(parts => parts.filter(Boolean).join(', '));
+  return { like: lines.join('\n'), make: () => el('div', {}, lines.map((line, index) => el('div', { class: index ? 'quiet' : '' }, line))) };
+}
+
+/** The lag of a member's partitions, which is an upper bound for a member in another process. */
+function lag({ member }, partitions) {
+  const known = partitions.filter(of => of.it.has('lag'));
+  const sum = known.reduce((total, of) => total + of.it.get('lag'), 0);
+  return known.length ? `${sum && !member.get('here') ? '≤ ' : ''}${short(sum)}` : '–';
 }
 
 function rate({ member }) {
@@ -134,6 +155,7 @@ function session({ member }) {
   }
   const whole = its.get('timeout') * 2 / 3 || 1;
   const state = its.get('state');
+  if (!its.has('lease')) return { like: state, make: () => `${state}, without partitions` };
   // while connected, each heartbeat renews the lease
   const passed = state === 'connected' ? 0 : now() - view.group.get('at');
   const lease = Math.max(0, its.get('lease') - passed);

@@ -106,7 +106,7 @@ function throughputTile(totals, isShared) {
 }
 
 function drawTiles({ group, members, partitions }) {
-  const owned = partitions.filter(of => of.it.get('state') !== 'unowned').length;
+  const owned = partitions.filter(of => !['unowned', 'rebalancing'].includes(of.it.get('state'))).length;
   const flows = partitions.filter(of => !of.it.get('state')).length;
   const here = members.filter(of => of.member.get('here')).length;
   const why = group.get('why');
@@ -139,7 +139,9 @@ function drawAttention({ group, members, partitions }) {
       const session = member.get('session');
       const state = session?.get('state');
       if (state === 'connected' && session.get('lease') < session.get('timeout') / 3) {
-        add('bad', `${id} is about to lose its session: heartbeats are overdue, ${(session.get('lease') / 1000).toFixed(1)} s of its lease left`, '#members');
+        add('bad', `${id} is about to lose its session: ${member.has('membership') ? 'heartbeats or commits' : 'heartbeats'} are overdue, ${(session.get('lease') / 1000).toFixed(1)} s of its lease left`, '#members');
+      } else if (session && !session.has('lease')) {
+        if (state !== 'connected') add('bad', `${id} has no connected session with the group coordinator: ${state}`, '#members');
       } else if (session && state !== 'connected') {
         const left = session.get('lease') - (now() - group.get('at'));
         add('bad', `${id} is about to lose its session: ${state}, ${left > 0 ? `${span(left)} of its lease left` : 'its lease has expired'}`, '#members');
@@ -147,7 +149,7 @@ function drawAttention({ group, members, partitions }) {
       if (member.get('error')) add('warn', `${id}: ${member.get('error')}`, '#members');
     }
     for (const unread of group.get('unread')) add('warn', `Part of the group could not be read: ${unread}`);
-    if (group.get('at') - group.get('read') > 45000) add('warn', `Data on other members is from ${clock(group.get('read'))}: the group cannot be read from ZooKeeper`);
+    if (group.get('at') - group.get('read') > 45000) add('warn', `Data on other members is from ${clock(group.get('read'))}: the group cannot be read`);
     for (const state of Object.keys(SAYS)) {
       const its = partitions.filter(of => of.it.get('state') === state);
       const bad = BAD.includes(state);
@@ -171,7 +173,7 @@ const SAYS = {
   stuck: name => `The handler of ${name} is stuck`, failed: name => `${name} has failed and is stopped`, unreadable: name => `${name} has an unreadable record`,
   blocked: name => `${name} is waiting for its dead letter`, suspended: name => `${name} is suspended: the lease has expired`,
   unowned: name => `${name} has no owner`, waiting: name => `${name} is waiting to be fetched`, paused: name => `${name} is paused`,
-  retrying: name => `${name} is retrying the record`,
+  retrying: name => `${name} is retrying the record`, rebalancing: name => `${name} is rebalancing`,
 };
 /** The states that are errors; the others are warnings. */
 const BAD = ['stuck', 'failed', 'unreadable', 'blocked', 'suspended', 'unowned'];
@@ -185,7 +187,7 @@ function describe({ topic, number, it }, state) {
 
 /** The caption for each health state. */
 const HEALTH = {
-  healthy: 'no fault in this process', rebalancing: 'partitions are being reassigned', suspended: 'the ZooKeeper session may have expired', leaving: 'shutting down', ended: 'shut down',
+  healthy: 'no fault in this process', rebalancing: 'partitions are being reassigned', suspended: 'the session may have expired', leaving: 'shutting down', ended: 'shut down',
 };
 
 function startTheme() {

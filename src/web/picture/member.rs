@@ -8,9 +8,10 @@ use kafka_troupe_proto::schemas::rebalance::v1::RebalanceTrace;
 use kafka_troupe_proto::schemas::status::v1::{self as status, StatusSnapshot};
 use serde::Serialize;
 
-use super::{Observed, Rebalance};
+use super::{LocalIds, Observed, Rebalance};
+use crate::GroupMembership;
 
-/// A member. For one in another process, only the registration is known.
+/// A member. For one in another process, only its entry in the group view is known.
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
 pub(in crate::web) struct Member {
     /// Whether the member runs in this process.
@@ -28,6 +29,8 @@ pub(in crate::web) struct Member {
     pub(in crate::web) generation: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) session: Option<Session>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) membership: Option<Membership>,
     pub(in crate::web) records: u64,
     pub(in crate::web) bytes: u64,
     /// Records delivered each second.
@@ -48,8 +51,40 @@ pub(in crate::web) struct Session {
     /// In hexadecimal, as ZooKeeper's tools write it.
     id: String,
     timeout: u32,
-    /// The remaining lease at the time of the sample, in milliseconds.
-    lease: u64,
+    /// The remaining lease at the time of the sample, in milliseconds; absent if the member needs none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<u64>,
+}
+
+/// A member's place in the broker group. Unknown values are empty.
+#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+pub(in crate::web) struct Membership {
+    coordination: String,
+    protocol: String,
+    state: &'static str,
+    id: String,
+    instance: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    generation: Option<i32>,
+    assignor: String,
+    coordinator: String,
+    leader: bool,
+}
+
+impl From<GroupMembership> for Membership {
+    fn from(member: GroupMembership) -> Self {
+        Self {
+            coordination: member.coordination.to_string(),
+            protocol: member.protocol.to_string(),
+            state: member.state,
+            id: member.member_id.unwrap_or_default(),
+            instance: member.instance_id.unwrap_or_default(),
+            generation: member.generation,
+            assignor: member.assignor.unwrap_or_default(),
+            coordinator: member.coordinator.unwrap_or_default(),
+            leader: member.is_leader,
+        }
+    }
 }
 
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
@@ -87,7 +122,7 @@ impl Member {
             here: true,
             phase: status.phase.clone(),
             generation: status.generation,
-            session: status.session.as_ref().map(session),
+            session: status.session.as_ref().map(|it| session(it, status.needs_lease())),
             records: status.records,
             bytes: status.bytes,
             commits: commits.written,
@@ -100,8 +135,8 @@ impl Member {
     }
 }
 
-fn session(session: &status::Session) -> Session {
-    let (timeout, lease) = (session.negotiated_timeout_ms, session.lease_remaining_ms);
+fn session(session: &status::Session, needs_lease: bool) -> Session {
+    let (timeout, lease) = (session.negotiated_timeout_ms, needs_lease.then_some(session.lease_remaining_ms));
     Session { state: session.state().word(), id: format!("{:#x}", session.id), timeout, lease }
 }
 
@@ -132,11 +167,11 @@ fn broker(broker: &status::Broker) -> (String, Broker) {
     (format!("{}-{}", broker.id, broker.fetcher), it)
 }
 
-/// Members as ZooKeeper shows them.
-pub(super) fn add_foreign(members: &mut BTreeMap<String, Member>, view: &GroupView) {
-    for member in &view.members {
+/// Adds the members of the group view.
+pub(super) fn add_foreign(members: &mut BTreeMap<String, Member>, view: &GroupView, local: &LocalIds<'_>) {
+    for member in view.members.iter().filter(|it| !local.contains_key(&*it.id)) {
         let foreign = || Member {
-            since: Some(member.since_ms),
+            since: member.is_registered().then_some(member.since_ms),
             subscription: member.subscription.clone(),
             error: member.error.clone(),
             ..Member::default()

@@ -42,6 +42,9 @@ pub(super) type Picture = BTreeMap<String, Group>;
 /// The stable key of each (cluster, group): the index of the first system that reported it.
 pub(super) type Keys = BTreeMap<(String, String), String>;
 
+/// The consumer ids of this process's members, by their ids at the group coordinator.
+type LocalIds<'a> = BTreeMap<&'a str, &'a str>;
+
 /// A consumer group: systems of one group and cluster are shown together.
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
 pub(super) struct Group {
@@ -55,7 +58,7 @@ pub(super) struct Group {
     /// The worst state among the group's systems: a `Health` state, or `silent`.
     pub(super) health: &'static str,
     pub(super) why: Vec<String>,
-    /// When ZooKeeper was read; absent if members in other processes are unknown.
+    /// When the group was read; absent if members in other processes are unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) read: Option<i64>,
     /// The errors of the group view.
@@ -134,6 +137,12 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
     let mut picture = Picture::new();
     let known = || systems.iter().enumerate().filter_map(|(number, system)| Some((number, system.as_ref()?)));
     let runs: BTreeSet<_> = known().filter(|(_, it)| it.ended.is_none()).map(|(_, it)| it.named()).collect();
+    let details = known()
+        .filter(|(_, it)| it.ended.is_none() || !runs.contains(&it.named()))
+        .flat_map(|(_, it)| &it.observation.details);
+    let local: LocalIds<'_> = details
+        .filter_map(|it| Some((it.membership.as_ref()?.member_id.as_deref()?, &*it.consumer_id)))
+        .collect();
     for (number, system) in known() {
         let (cluster, group) = system.named();
         let named = (cluster.to_owned(), group.to_owned());
@@ -141,7 +150,7 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
         let group = picture.entry(key.clone()).or_default();
         // while other systems of the group run, the partitions of a stopped one have new owners
         if system.ended.is_none() || !runs.contains(&system.named()) {
-            group.add(at, system);
+            group.add(at, system, &local);
         }
     }
     for group in picture.values_mut() {
@@ -153,7 +162,7 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
 }
 
 impl Group {
-    fn add(&mut self, at: i64, system: &Observed<'_>) {
+    fn add(&mut self, at: i64, system: &Observed<'_>, local: &LocalIds<'_>) {
         let Observation { status, group, details } = system.observation;
         let first = self.members.is_empty();
         self.at = at;
@@ -163,13 +172,16 @@ impl Group {
         if let Some(view) = group {
             self.read = self.read.max(Some(view.taken_ms));
             add_new(&mut self.unread, &view.errors);
-            member::add_foreign(&mut self.members, view);
-            partition::add_foreign(&mut self.topics, view);
+            member::add_foreign(&mut self.members, view, local);
+            partition::add_foreign(&mut self.topics, view, local);
         }
         self.merge_health(system);
         for status in std::iter::once(status).chain(&status.added) {
             let since = self.members.get(&status.consumer_id).and_then(|member| member.since);
-            self.members.insert(status.consumer_id.clone(), Member { since, ..Member::of(status) });
+            let its = details.iter().find(|it| it.consumer_id == status.consumer_id);
+            let membership = its.and_then(|it| it.membership.clone()).map(Into::into);
+            self.members
+                .insert(status.consumer_id.clone(), Member { since, membership, ..Member::of(status) });
             partition::add_own(&mut self.topics, status);
             self.note_rebalances(status);
         }

@@ -9,6 +9,7 @@ use kafka_troupe_proto::schemas::group::v1::{GroupPartition, GroupView};
 use kafka_troupe_proto::schemas::status::v1::{OwnedPartition, StatusSnapshot};
 use serde::Serialize;
 
+use super::LocalIds;
 use crate::StatusDetails;
 
 type Topics = BTreeMap<String, BTreeMap<i32, Partition>>;
@@ -41,8 +42,8 @@ pub(in crate::web) struct Partition {
     /// By how much the lag grows each second, over the last minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) trend: Option<f64>,
-    /// `unowned`, `waiting`, `paused`, `unreadable`, `failed`, `stuck`, `retrying`, `blocked` (by its dead letter) or
-    /// `suspended`; empty if the partition is active.
+    /// `unowned`, `waiting`, `paused`, `unreadable`, `failed`, `stuck`, `retrying`, `blocked` (by its dead letter),
+    /// `rebalancing` or `suspended`; empty if the partition is active.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(in crate::web) state: &'static str,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -71,24 +72,28 @@ pub(super) fn add_ages(topics: &mut Topics, details: &[StatusDetails], elapsed_m
 }
 
 /// Adds the partitions of the group view, unless a local member has already reported them.
-pub(super) fn add_foreign(topics: &mut Topics, view: &GroupView) {
+pub(super) fn add_foreign(topics: &mut Topics, view: &GroupView, local: &LocalIds<'_>) {
     for partition in &view.partitions {
         let known = topics.entry(partition.topic.clone()).or_default().entry(partition.partition);
-        known.or_insert_with(|| foreign(partition));
+        known.or_insert_with(|| foreign(partition, local));
     }
 }
 
-fn foreign(partition: &GroupPartition) -> Partition {
+fn foreign(partition: &GroupPartition, local: &LocalIds<'_>) -> Partition {
     let state = partition.problems().find_map(|problem| match problem {
         Missing => Some(("failed", problem.to_string())),
+        Unowned if partition.error == GroupPartition::REBALANCING => {
+            Some(("rebalancing", partition.error.clone()))
+        }
         Unowned => Some(("unowned", partition.error.clone())),
         UnregisteredOwner | PersistentOwner => Some(("unowned", problem.to_string())),
         _ => None,
     });
     let (state, why) = state.unwrap_or_else(|| ("", partition.error.clone()));
+    let owner = partition.owner_member.as_str();
     Partition {
-        member: partition.owner_member.clone(),
-        thread: partition.owner_thread.clone().unwrap_or_default(),
+        member: local.get(owner).copied().unwrap_or(owner).to_owned(),
+        thread: partition.owner_thread.clone().filter(|thread| thread != owner).unwrap_or_default(),
         since: partition.since_ms,
         committed: partition.committed(),
         end: partition.log_end,

@@ -35,7 +35,7 @@ pub(super) struct Memory {
     /// Includes former members, so that a member that rejoins keeps its letter and colour.
     marks: BTreeMap<String, usize>,
     rebalances: BTreeMap<String, Rebalance>,
-    /// The members at the last read of ZooKeeper.
+    /// The members at the last read of the group.
     members: BTreeSet<String>,
     read: Option<i64>,
     changes: BTreeMap<String, Change>,
@@ -78,7 +78,7 @@ impl Memory {
         }
     }
 
-    /// Records the members that joined or left since the previous read of ZooKeeper.
+    /// Records the members that joined or left since the previous read of the group.
     fn note_changes(&mut self, group: &Group) {
         if group.read.is_none() || group.read == self.read {
             return;
