@@ -1,5 +1,5 @@
-//! An actor-model Kafka consumer framework, with groups coordinated through ZooKeeper. Its members can share a group
-//! with Kafka's old Scala consumer (`ZookeeperConsumerConnector`, 0.8.2 to 1.1).
+//! An actor-model Kafka consumer framework. Its groups are coordinated through ZooKeeper, beside members of Kafka's old
+//! Scala consumer (0.8.2 to 1.1), or by brokers, beside Java and librdkafka members.
 //!
 //! ```no_run
 //! use actix::prelude::*;
@@ -44,7 +44,7 @@
 //! | Configure and start a member | [`ConsumerConfig`], [`Builder`] |
 //! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
-//! | Connect to a secured cluster | [`SecurityConfig`], and `docs/security.md` |
+//! | Run without ZooKeeper | [`broker_groups`] |
 //! | Retry, skip or dead-letter records | [`FailurePolicy`] |
 //! | Commit, seek, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
 //! | Monitor health, metrics and traces | [`observing`] |
@@ -75,6 +75,7 @@
 //! Programs written for 0.1.0 keep working, including those that use the lower-level crates [`actors`] and [`proto`].
 #![deny(missing_docs)]
 
+pub mod broker_groups;
 pub mod committing;
 pub mod files;
 #[cfg(feature = "metrics")]

@@ -53,6 +53,7 @@ impl ConsumerHandle {
     ///
     /// The pause lasts until [`resume`](Self::resume), or until the member stops owning the partition: the next owner
     /// starts unpaused, even if it is this member. A [`seek`](Self::seek) moves a paused partition without resuming it.
+    /// A partition that an eager assignor revokes and returns in one rebalance stays paused.
     ///
     /// # Errors
     /// [`PauseError::NotOwned`] lists the partitions that this member does not own. The others are still paused.
