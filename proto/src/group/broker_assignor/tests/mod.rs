@@ -134,8 +134,8 @@ fn missing_topics_partitions_and_members_are_ignored() {
 fn sticky_spreads_each_topic_over_equal_subscribers() {
     let counts = counts("a12 b12 c12");
     let mut members = Vec::new();
-    for id in ["w", "x", "y", "z"] {
-        members.push(member(id, "a b c", "", 1));
+    for joining in ["w x", "y", "z"] {
+        members.extend(joining.split(' ').map(|id| member(id, "a b c", "", 1)));
         members = owning(&members, &settle(&members, &counts));
         for member in &members {
             let of = |topic: &Arc<str>| member.owned.iter().filter(|it| it.topic == *topic).count();
