@@ -35,9 +35,11 @@ impl<T> Outcomes<T> {
     /// Whether the group coordinator must be looked up again.
     pub(super) fn coordinator_is_lost(&self) -> bool {
         let errors = self.by_partition.values().filter_map(|outcome| outcome.as_ref().err());
-        // a former coordinator that is cut off from its cluster times out waiting for replicas
+        // a former coordinator that is cut off from its cluster times out waiting for replicas, which ends a lease
+        let is_member = matches!(self.on_rebalance, Retry::Rebalanced(_));
         errors.chain([&self.error]).any(|error| {
-            error.disposition() == Disposition::Reconnect || *error == ErrorCode::RequestTimedOut
+            error.disposition() == Disposition::Reconnect
+                || (is_member && *error == ErrorCode::RequestTimedOut)
         })
     }
 
