@@ -1,5 +1,6 @@
 //! `troupe consume`, alone and together with the Scala consumer.
 
+mod broker_group;
 mod filters;
 mod formatters;
 mod handover;

@@ -10,15 +10,16 @@ use kafka_troupe::{ConsumerHandle, KafkaStream, TopicFilter, TopicFilterError};
 use crate::servers::Servers;
 
 const HELP: &str = "\
-With --zookeeper, the consumer joins a group and commits offsets. With --bootstrap-server alone, or with --partition,
-it reads without a group and commits nothing.";
+With --zookeeper, the consumer joins a group in ZooKeeper and commits offsets. With --bootstrap-server and --group, it
+joins a group that brokers coordinate. With --bootstrap-server alone, or with --partition, it reads without a group and
+commits nothing.";
 
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
     #[command(flatten)]
     pub servers: Servers,
-    /// The consumer group (group.id); default: a temporary group that is deleted on exit
+    /// The consumer group (group.id); default with --zookeeper: a temporary group that is deleted on exit
     #[arg(long)]
     pub group: Option<String>,
     #[command(flatten)]
@@ -28,8 +29,8 @@ pub struct Args {
     /// The number of streams that share the partitions
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub threads: u32,
-    /// Start at the oldest record (auto.offset.reset=smallest). If the group has offsets, this requires
-    /// --delete-consumer-offsets
+    /// Start at the oldest record (auto.offset.reset=smallest). A group that brokers coordinate resumes at its offsets;
+    /// a ZooKeeper group that has offsets requires --delete-consumer-offsets
     #[arg(long)]
     pub from_beginning: bool,
     /// Delete the group and its offsets first; the group must have no members

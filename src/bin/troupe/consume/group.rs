@@ -7,7 +7,7 @@ use kafka_troupe::ConsumerConfig;
 use kafka_troupe::admin::{AdminError, ZooKeeperAdmin};
 use tokio::time::sleep;
 
-use super::kafka_offsets::{self, KafkaOffsets};
+use super::kafka_offsets::KafkaOffsets;
 use crate::exit::Failure;
 use crate::servers::CHROOT_HINT;
 
@@ -35,6 +35,9 @@ pub async fn prepare(
     from_beginning: bool,
     delete: bool,
 ) -> Result<Prepared, Failure> {
+    if config.zookeeper().is_none() {
+        return prepare_on_brokers(config, temporary, delete).await;
+    }
     let admin = connect(config).await?;
     let free = if temporary { take_free(&admin, config, temporary_name).await } else { Ok(()) };
     let prepared = match free {
@@ -43,6 +46,21 @@ pub async fn prepare(
     };
     admin.close().await;
     prepared
+}
+
+/// As in Kafka's tool, `--from-beginning` does not conflict with the offsets of a group that brokers coordinate.
+async fn prepare_on_brokers(
+    config: &ConsumerConfig,
+    temporary: bool,
+    delete: bool,
+) -> Result<Prepared, Failure> {
+    if temporary {
+        return Err(Failure::usage("troupe.coordination=kafka requires --group"));
+    }
+    if delete {
+        KafkaOffsets::at_bootstrap_servers(config).await?.delete_on_request().await?;
+    }
+    Ok(Prepared::Ready)
 }
 
 /// Renames the group until its name is unused.
@@ -105,10 +123,7 @@ async fn delete_stored(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Resul
         if !members.is_empty() {
             return Err(AdminError::Active { group: group.clone(), members }.into());
         }
-        match kafka.delete().await {
-            Err(error @ AdminError::Unsupported { .. }) => return Err(kafka_offsets::advice(config, &error)),
-            deleted => deleted?,
-        }
+        kafka.delete_on_request().await?;
     }
     Ok(delete_nodes(admin, group).await?)
 }

@@ -6,6 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use kafka_troupe::proto::config::OffsetsStorage;
 use kafka_troupe::proto::zk::paths::GroupPaths;
 use kafka_troupe::{
     Builder, ConsumeError, ConsumerHandle, ConsumerSystem, KafkaStream, Record, SeekError, TopicPartition,
@@ -23,7 +24,7 @@ const SILENCE: Duration = Duration::from_secs(2);
 
 /// Joins the group, prints records and leaves. A temporary group is then deleted.
 pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends: Ends) -> Outcome {
-    if settings.get("zookeeper.connect").is_none() {
+    if settings.get("zookeeper.connect").or(settings.get("bootstrap.servers")).is_none() {
         args.servers.require_one()?;
     }
     let named = settings.group()?.map(str::to_owned);
@@ -69,8 +70,13 @@ async fn consume(args: &Args, builder: Builder, group: &str, printing: Printing,
         }
     };
     let streams = args.topics.streams(&system);
-    let membership = Membership { streams, last: 0, system: system.clone(), group: group.to_owned() };
+    let membership =
+        Membership { streams, last: 0, has_ended: false, system: system.clone(), group: group.to_owned() };
     let (membership, outcome) = printing.print(membership, ends).await;
+    if membership.as_ref().is_some_and(|it| it.has_ended) {
+        let reasons = system.shutdown_within(system.config().shutdown_timeout).await.cut_off;
+        return Err(Failure::work(format!("the consumer has stopped: {}", reasons.join("; "))));
+    }
     // the shutdown must not wait for a failed record
     drop(membership);
     leave(&system, ends).await;
@@ -94,6 +100,8 @@ struct Membership {
     streams: Vec<KafkaStream>,
     /// The index of the stream that delivered the last record.
     last: usize,
+    /// Whether the member stopped by itself, for example because its group refused it.
+    has_ended: bool,
     system: ConsumerHandle,
     group: String,
 }
@@ -113,6 +121,7 @@ impl Source for Membership {
                     Poll::Pending => open = true,
                 }
             }
+            self.has_ended = !open;
             if open { Poll::Pending } else { Poll::Ready(None) }
         })
         .await
@@ -128,6 +137,11 @@ impl Source for Membership {
 
     fn advice(&self, unread: &ConsumeError) -> Option<String> {
         let ConsumeError { topic, partition, resume_at, .. } = unread;
+        if self.system.config().offsets_storage == OffsetsStorage::Kafka {
+            return Some(format!(
+                "stop the group and run troupe groups reset with --topic {topic}:{partition} --to-offset {resume_at}"
+            ));
+        }
         let path = GroupPaths::new(&self.group).offset(&TopicPartition::new(topic.as_str(), *partition));
         Some(format!("stop the group and set {path} to {resume_at}"))
     }

@@ -27,17 +27,19 @@ impl<'a> KafkaOffsets<'a> {
         if config.offsets_storage != OffsetsStorage::Kafka {
             return Ok(None);
         }
-        let mut options = ConnectOptions::from(config);
-        options.socket_timeout = config.offsets_channel_socket_timeout;
-        let brokers = match config.bootstrap_servers.addresses() {
-            [] => {
-                KafkaAdmin::from_brokers(zookeeper.brokers(config.security.protocol()).await?.0, options)
-                    .verified()
-                    .await?
-            }
-            servers => KafkaAdmin::connect(servers.to_vec(), options).await?,
-        };
+        if !config.bootstrap_servers.is_empty() {
+            return Self::at_bootstrap_servers(config).await.map(Some);
+        }
+        let (brokers, _) = zookeeper.brokers(config.security.protocol()).await?;
+        let brokers = KafkaAdmin::from_brokers(brokers, options(config)).verified().await?;
         Ok(Some(Self { brokers: brokers.with_timeout(PATIENCE), config }))
+    }
+
+    /// Connects through `bootstrap.servers`.
+    pub async fn at_bootstrap_servers(config: &'a ConsumerConfig) -> Result<Self, AdminError> {
+        let brokers =
+            KafkaAdmin::connect(config.bootstrap_servers.addresses().to_vec(), options(config)).await?;
+        Ok(Self { brokers: brokers.with_timeout(PATIENCE), config })
     }
 
     /// Whether the group has offsets.
@@ -55,14 +57,31 @@ impl<'a> KafkaOffsets<'a> {
             deleted => deleted,
         }
     }
+
+    /// Deletes the group for `--delete-consumer-offsets`.
+    pub async fn delete_on_request(&self) -> Result<(), Failure> {
+        match self.delete().await {
+            Err(error @ AdminError::Unsupported { .. }) => Err(advice(self.config, &error)),
+            deleted => Ok(deleted?),
+        }
+    }
+}
+
+fn options(config: &ConsumerConfig) -> ConnectOptions {
+    let mut options = ConnectOptions::from(config);
+    options.socket_timeout = config.offsets_channel_socket_timeout;
+    options
 }
 
 /// Adds a workaround to the error of brokers that cannot delete groups.
-pub fn advice(config: &ConsumerConfig, error: &AdminError) -> Failure {
-    let ConsumerConfig { group_id: group, zookeeper_connect, .. } = config;
+fn advice(config: &ConsumerConfig, error: &AdminError) -> Failure {
+    let group = match config.zookeeper() {
+        Some(zookeeper) => format!("--zookeeper {zookeeper} --group {}", config.group_id),
+        None => format!("--bootstrap-server {} --group GROUP", config.bootstrap_servers),
+    };
     Failure::work(format!(
         "{error}. Nothing was deleted, because the group's offsets in Kafka would still apply. To start over, run \
-         troupe groups reset --zookeeper {zookeeper_connect} --group {group} --all-topics --to-earliest --execute; then \
+         troupe groups reset {group} --all-topics --to-earliest --execute; then \
          consume without --delete-consumer-offsets and --from-beginning"
     ))
 }

@@ -40,7 +40,7 @@ pub async fn run(mut args: Args, output: Output) -> Outcome {
     let settings = Settings::gather(&args, rest)?;
     let is_json = output == Output::Json || formatter.is_json();
     let printing = Printing::new(args.simple.with_offsets(formatter, is_json), &args);
-    if args.simple.wanted() || settings.without_zookeeper() {
+    if args.simple.wanted() || (args.group.is_none() && settings.is_groupless()) {
         simple::run(&args, &settings, printing, is_json, ends).await
     } else {
         grouped::run(&args, &settings, printing, ends).await

@@ -10,7 +10,9 @@ use crate::input_file;
 use crate::servers::{MAX_WARNINGS, consumer_config};
 
 const RESET: &str = "auto.offset.reset";
-const ASSIGNOR: &str = "partition.assignment.strategy";
+const COORDINATION: &str = "troupe.coordination";
+/// Reading without a group ignores these, so the file of a Java consumer may name any group and assignor.
+const OF_GROUPS: [&str; 3] = ["group.id", "partition.assignment.strategy", COORDINATION];
 
 /// Properties in order of increasing precedence.
 pub struct Settings(Properties);
@@ -60,9 +62,11 @@ impl Settings {
         found.map(|(_, value)| value.trim())
     }
 
-    /// Whether brokers are configured but ZooKeeper is not.
-    pub fn without_zookeeper(&self) -> bool {
-        self.get("zookeeper.connect").is_none() && self.get("bootstrap.servers").is_some()
+    /// Whether only brokers are configured. A `group.id` in a file does not join that group, because looking at a topic
+    /// with an application's file must not move the application's offsets.
+    pub fn is_groupless(&self) -> bool {
+        let joins = self.get(COORDINATION).is_some() && self.get("group.id").is_some();
+        self.get("zookeeper.connect").is_none() && self.get("bootstrap.servers").is_some() && !joins
     }
 
     /// The group id, on which all sources must agree.
@@ -98,16 +102,16 @@ impl Settings {
     /// Like [`config_without_group`](Self::config_without_group), but ignores the servers and prints no warnings.
     pub fn config_without_servers(&self) -> Result<ConsumerConfig, Failure> {
         let mut properties = self.0.clone();
-        properties
-            .retain(|(key, _)| !["zookeeper.connect", "bootstrap.servers", ASSIGNOR].contains(&key.as_str()));
+        properties.retain(|(key, _)| {
+            !["zookeeper.connect", "bootstrap.servers"].iter().chain(&OF_GROUPS).any(|it| it == key)
+        });
         Ok(consumer_config(&properties)?.config)
     }
 
     /// Like [`config`](Self::config), for reading without a group.
     pub fn config_without_group(&self) -> Result<ConsumerConfig, Failure> {
-        // nothing is assigned, so the file of a Java consumer may name any assignor
         let mut properties = self.0.clone();
-        properties.retain(|(key, _)| key != ASSIGNOR);
+        properties.retain(|(key, _)| !OF_GROUPS.contains(&key.as_str()));
         consumer_config(&properties).map(print_warnings)
     }
 }

@@ -1,5 +1,5 @@
-//! Consumes without a group: one partition, like Kafka's simple consumer shell, or whole topics if no ZooKeeper is
-//! configured.
+//! Consumes without a group: one partition, like Kafka's simple consumer shell, or whole topics if neither ZooKeeper
+//! nor `--group` is given.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -85,14 +85,12 @@ pub async fn run(
 }
 
 fn refuse_groups(args: &Args, settings: &Settings) -> Result<(), Failure> {
-    if args.group.is_some() || args.delete_consumer_offsets {
-        return Err(Failure::usage(
-            "--group and --delete-consumer-offsets require --zookeeper HOSTS/CHROOT, because groups are coordinated \
-             through ZooKeeper; omit them to read without committing",
-        ));
+    if args.delete_consumer_offsets {
+        return Err(Failure::usage("--delete-consumer-offsets requires --group"));
     }
     if let Some(group) = settings.group()? {
-        say!("reading without a group: group.id={group} is not used, and nothing is committed");
+        let advice = if args.simple.wanted() { "" } else { "; add --group to join it" };
+        say!("reading without a group: group.id={group} is not used, and nothing is committed{advice}");
     }
     Ok(())
 }
