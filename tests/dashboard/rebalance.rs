@@ -1,6 +1,7 @@
-//! A real cluster: the page while members join and leave.
+//! The page while members join and leave.
 
 use actix::prelude::*;
+use kafka_troupe::testkit::TestCluster;
 use kafka_troupe::web::Dashboard;
 use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record};
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
@@ -65,6 +66,45 @@ async fn a_rebalance_is_seen_as_it_happens_with_its_reason_and_its_new_owners() 
     browser.shoot("rebalanced-dark").await;
     one.shutdown().await;
     browser.until_text("#banner", &["have shut down at"]).await;
+    browser.check_requests().await;
+    browser.end().await;
+    server.stop().await;
+}
+
+#[actix::test]
+async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() {
+    let cluster =
+        TestCluster::without_zookeeper(1).topic("orders", 2).property("heartbeat.interval.ms", "200");
+    for number in 0..84 {
+        cluster.produce("orders", format!("order {number}"));
+    }
+    let mut members = Vec::new();
+    for client in ["here", "<b>elsewhere</b>", "spare"] {
+        let config = cluster.config("billing").property("client.id", client).build().unwrap();
+        members.push(cluster.builder(config).pull("orders", 1).start().await.unwrap());
+        cluster.group("billing").until_settled("orders", members.len()).await;
+    }
+    let server = Server::start(Dashboard::new([members[0].clone(), members[2].clone()]), None);
+    let browser = Browser::start().await;
+    browser.screen(1280, 900, false).await;
+    browser.open(&server.page()).await;
+    browser.until_text("#tiles", &["healthy", "2 of 2", "2 in this process"]).await;
+    let local = "classic protocol, cooperative-sticky, coordinator broker-0:9092";
+    browser
+        .until_text(
+            "#member-table",
+            &[local, "generation", "leader", "member id here-", "without partitions"],
+        )
+        .await;
+    browser.until_text("#member-table", &["orders (client <b>elsewhere</b> at 127.0.0.1)", "≤ 42"]).await;
+    browser.until_text("#attention", &["No problems"]).await;
+    browser.shoot("broker-group").await;
+    assert_eq!(browser.eval("return document.querySelectorAll('#member-table tbody tr').length").await, 3);
+    let page = browser.text("body").await.to_lowercase();
+    assert!(!page.contains("zookeeper") && !page.contains("registered"), "{page}");
+    for member in members {
+        member.shutdown().await;
+    }
     browser.check_requests().await;
     browser.end().await;
     server.stop().await;

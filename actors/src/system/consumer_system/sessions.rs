@@ -88,7 +88,7 @@ pub(super) fn add_membership(snapshot: &mut StatusSnapshot, member: &MembershipS
         let state = match member.state {
             MembershipState::Idle | MembershipState::Joining => status::SessionState::Connecting,
             MembershipState::Refused => status::SessionState::Expired,
-            _ if member.coordinator.is_none() => status::SessionState::Suspended,
+            _ if member.failing.is_some() => status::SessionState::Suspended,
             _ => status::SessionState::Connected,
         };
         let timeout = member.identity.as_ref().map(|it| it.session_timeout);
