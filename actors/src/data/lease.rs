@@ -11,8 +11,10 @@
 //! * A lease covers one *session*, an uninterrupted period of membership. Claims of an earlier session are not covered,
 //!   even if the rebalance coordinator has not handled the expiry yet.
 //! * Time is measured with `CLOCK_BOOTTIME`, which advances while the machine is suspended.
-use std::sync::Mutex;
+//! * A bridge member has two memberships. The broker group's lease then *limits* the ZooKeeper lease: writers publish
+//!   the earlier of both deadlines, so a check still reads only one.
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustix::time::Timespec;
@@ -96,6 +98,12 @@ struct Writer {
     closed: SessionEpoch,
     /// When the deadline was last cut back, and for which session.
     shortened: Option<(SessionEpoch, BootInstant)>,
+    /// The deadline without the limit.
+    own: u64,
+    /// The session and deadline of the lease that limits this one.
+    limit: Option<(SessionEpoch, u64)>,
+    /// The lease that this one limits, and the only session of this one that counts for it.
+    limited: Option<(Arc<Lease>, SessionEpoch)>,
 }
 
 impl Lease {
@@ -138,16 +146,20 @@ impl Lease {
         self.holder.load(Ordering::Acquire) == session.0
     }
 
-    /// Returns the time left, or zero if the lease is closed or expired.
+    /// Returns the time left, or zero if the lease is closed or expired. A bridge's second lease is not considered.
     pub fn remaining(&self) -> Duration {
-        let deadline = self.deadline.load(Ordering::Acquire);
-        BootInstant(deadline).since(BootInstant::now())
+        BootInstant(lock(&self.writer).own).since(BootInstant::now())
+    }
+
+    /// Like [`remaining`](Self::remaining), but zero unless `session` holds the lease.
+    pub(crate) fn remaining_in(&self, session: SessionEpoch) -> Duration {
+        BootInstant(self.own_deadline_in(&lock(&self.writer), session)).since(BootInstant::now())
     }
 
     /// Extends the deadline of `session` to `until`, if that is later. Returns `false` and changes nothing if the
     /// session is closed or older than the current holder.
     pub fn extend_to(&self, session: SessionEpoch, until: BootInstant) -> bool {
-        let writer = lock(&self.writer);
+        let mut writer = lock(&self.writer);
         let holder = self.holder.load(Ordering::Acquire);
         if session <= writer.closed || session.0 < holder {
             return false;
@@ -156,11 +168,10 @@ impl Lease {
             // the old deadline must not be read together with the new holder
             self.deadline.store(0, Ordering::Release);
             self.holder.store(session.0, Ordering::Release);
-            self.deadline.store(until.0, Ordering::Release);
-        } else {
-            self.deadline.fetch_max(until.0, Ordering::AcqRel);
+            writer.own = 0;
         }
-        self.renewed.notify_waiters();
+        writer.own = writer.own.max(until.0);
+        self.publish(&writer);
         true
     }
 
@@ -175,7 +186,8 @@ impl Lease {
         let now = BootInstant::now();
         writer.shortened = writer.shortened.max(Some((session, now)));
         if self.holder.load(Ordering::Acquire) == session.0 {
-            self.deadline.fetch_min((now + left).0, Ordering::AcqRel);
+            writer.own = writer.own.min((now + left).0);
+            self.publish(&writer);
         }
     }
 
@@ -191,7 +203,43 @@ impl Lease {
         let mut writer = lock(&self.writer);
         writer.closed = writer.closed.max(session);
         if self.holder.load(Ordering::Acquire) <= session.0 {
-            self.deadline.store(0, Ordering::Release);
+            writer.own = 0;
+            self.publish(&writer);
+        }
+    }
+
+    /// Makes `other` live only while this lease is live in `session`, until the next call. `None` lifts the limit.
+    pub(crate) fn limit(&self, other: &Arc<Self>, session: Option<SessionEpoch>) {
+        let mut writer = lock(&self.writer);
+        writer.limited = session.map(|session| (Arc::clone(other), session));
+        match session {
+            Some(_) => self.publish(&writer),
+            None => other.set_limit(None),
+        }
+    }
+
+    /// The session of the lease that limits this one. For a bridge, it is the broker session whose grant it follows.
+    pub(crate) fn limited_by(&self) -> Option<SessionEpoch> {
+        lock(&self.writer).limit.map(|(session, _)| session)
+    }
+
+    fn own_deadline_in(&self, writer: &Writer, session: SessionEpoch) -> u64 {
+        if self.holder.load(Ordering::Acquire) == session.0 { writer.own } else { 0 }
+    }
+
+    fn set_limit(&self, limit: Option<(SessionEpoch, u64)>) {
+        let mut writer = lock(&self.writer);
+        writer.limit = limit;
+        self.publish(&writer);
+    }
+
+    fn publish(&self, writer: &Writer) {
+        let deadline = writer.limit.map_or(writer.own, |(_, limit)| limit.min(writer.own));
+        if self.deadline.swap(deadline, Ordering::AcqRel) < deadline {
+            self.renewed.notify_waiters();
+        }
+        if let Some((other, session)) = &writer.limited {
+            other.set_limit(Some((*session, self.own_deadline_in(writer, *session))));
         }
     }
 }
@@ -240,6 +288,25 @@ mod tests {
         assert!(lease.is_live());
         assert!(!lease.extend_to(SessionEpoch(1), BootInstant::now() + HOUR * 2));
         assert!(lease.remaining() <= HOUR);
+    }
+
+    #[test]
+    fn a_limited_lease_is_live_only_while_both_sessions_are() {
+        let (lease, broker) = (Arc::new(Lease::new()), Lease::new());
+        let [ours, first, second] = [7, 1, 2].map(SessionEpoch);
+        broker.limit(&lease, Some(first));
+        lease.extend_to(ours, BootInstant::now() + HOUR);
+        assert!(!lease.is_live() && lease.remaining_in(ours) > HOUR / 2);
+        broker.extend_to(first, BootInstant::now() + HOUR);
+        assert!(lease.is_live_in(ours));
+        broker.extend_to(second, BootInstant::now() + HOUR);
+        assert!(!lease.is_live(), "a later broker session does not cover the claims");
+        broker.limit(&lease, Some(second));
+        assert!(lease.is_live());
+        broker.close(second);
+        assert!(!lease.is_live());
+        broker.limit(&lease, None);
+        assert!(lease.is_live() && lease.limited_by().is_none());
     }
 
     #[test]

@@ -136,11 +136,14 @@ impl DeliveryGate {
         }
     }
 
-    /// The remaining time of the lease.
+    /// The remaining time of the lease. For a bridge, only the ZooKeeper lease counts.
     pub(crate) fn lease_left(&self) -> Duration {
-        let left = self.lease.remaining();
-        // Checked second, so that `left` cannot belong to a later membership.
-        if self.is_leased() { left } else { Duration::ZERO }
+        self.lease.remaining_in(self.membership)
+    }
+
+    /// The broker session whose grant a bridge follows.
+    pub(crate) fn granted_in(&self) -> Option<SessionEpoch> {
+        self.lease.limited_by()
     }
 
     /// Whether another member may be handling the partition: the claim or the lease has ended.
