@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::base::sync::lock;
-use crate::data::lease::SessionEpoch;
+use crate::data::lease::{Lease, SessionEpoch};
 
 /// What a request must carry for the group coordinator to accept it from this member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub(crate) struct Identity {
 /// It outlives both actors, so session epochs keep growing when the group session restarts.
 #[derive(Debug)]
 pub(crate) struct Membership {
+    /// The lease that a bridge's group session renews. Under a grant, it limits the member's ZooKeeper lease.
+    pub bridge_lease: Arc<Lease>,
     identity: watch::Sender<Option<Identity>>,
     member_id: Mutex<Arc<str>>,
     sessions: AtomicU64,
@@ -37,6 +39,7 @@ pub(crate) struct Membership {
 impl Default for Membership {
     fn default() -> Self {
         Self {
+            bridge_lease: Arc::default(),
             identity: watch::Sender::new(None),
             member_id: Mutex::default(),
             sessions: AtomicU64::new(0),

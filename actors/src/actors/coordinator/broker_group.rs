@@ -226,6 +226,9 @@ impl Handler<MembershipEvent> for RebalanceCoordinator {
 
     fn handle(&mut self, event: MembershipEvent, ctx: &mut Self::Context) {
         self.messages += 1;
+        if self.is_bridge() {
+            return self.bridge_event(event, ctx);
+        }
         // the first `Join` after a restart makes the group session repeat its state
         if self.group.topics.is_some() {
             self.membership_event(event, ctx);

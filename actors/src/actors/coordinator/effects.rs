@@ -12,6 +12,7 @@ use kafka_troupe_proto::zk::ConsumerThreadId;
 use kafka_troupe_proto::zk::registration::Registration;
 use tokio::time::Instant;
 
+use super::bridge::BridgeNode;
 use super::cluster::ClusterCheck;
 use super::security::SecurityCheck;
 use super::starting::Start;
@@ -67,7 +68,7 @@ impl RebalanceCoordinator {
         let record = Registration::new(self.parts.subscription.clone(), timestamp).to_json();
         let (znodes, id) = (self.znodes.clone(), self.parts.consumer_id.clone());
         let (source, cluster, session) = (self.source.clone(), ClusterCheck::new(&self.parts), self.session);
-        let security = SecurityCheck::new(&self.parts);
+        let (security, is_bridge) = (SecurityCheck::new(&self.parts), self.is_bridge());
         let io = async move {
             let reading = source.open(session).await;
             security.run(&source, reading.is_ok()).await?;
@@ -75,8 +76,13 @@ impl RebalanceCoordinator {
             if let Ok(reading) = reading {
                 cluster.verify(&reading, &[]).await?;
             }
-            snapshot::check_peers(&znodes).await?;
-            znodes.register(id.as_str(), record).await.map_err(|error| error.to_string())
+            snapshot::check_peers(&znodes, is_bridge).await?;
+            let registered = znodes.register(id.as_str(), record).await.map_err(|error| error.to_string())?;
+            if is_bridge {
+                let node = BridgeNode::new(znodes, &id, registered.session, SessionNumber(registered.id));
+                node.create().await.map_err(|error| error.to_string())?;
+            }
+            Ok(registered)
         };
         ctx.spawn(io.into_actor(self).map(move |registered, this, ctx| {
             let outcome = registered.map(|registered| {
@@ -99,6 +105,9 @@ impl RebalanceCoordinator {
             self.parts.subscription.clone(),
             self.topics.clone(),
         );
+        if self.is_bridge() {
+            return self.read_mode(generation, read, ctx);
+        }
         ctx.spawn(read.into_actor(self).map(move |read, this, ctx| {
             let outcome = read.map(|read| {
                 this.set_brokers(read.brokers);

@@ -9,15 +9,16 @@
 //!   [`PartitionsLost`](crate::offset_committer::PartitionsLost), [`ActorRestarted`]. Internal: `AskListener`,
 //!   `OperationDone`.
 //! - *State*: the machine; partitions that are starting or waiting for the listener; a lock per owner node; traces of
-//!   past rebalances; other members that do not follow the assignment.
+//!   past rebalances; other members that do not follow the assignment; a bridge's stage in a move.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new instance stops all delivery, reads which
 //!   owner nodes or which grant the session has, and continues from there ([`Machine::adopt`]).
 //! - *Talks to*: `ZkSession` (all znodes), `GroupSession` (subscription, completed revocations),
 //!   `TopicMetadata` (topics and brokers, with `bootstrap.servers`),
 //!   `OffsetCommitter` (positions, final commit, brokers), `FetcherManager` (start, stop, brokers, recreated topics),
 //!   `StreamQueue` (discard chunks), the application's [listener](crate::rebalance_listener); brokers (log ends, to
-//!   verify the cluster of a group that has recorded none).
+//!   verify the cluster of a group that has recorded none; for a bridge, the members of the broker group).
 
+mod bridge;
 mod broker_group;
 mod cluster;
 mod effects;
@@ -42,6 +43,7 @@ use std::time::Duration;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::group::bridge::Event;
 use kafka_troupe_proto::group::peers::PeerFault;
 use kafka_troupe_proto::group::{
     Generation, Input, Machine, Phase, Reason, SessionNumber, Settings, Strategy,
@@ -68,6 +70,7 @@ use crate::data::registry::TopicRegistry;
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 
+use bridge::Bridging;
 use broker_group::BrokerGroup;
 pub(crate) use broker_group::MemberRefused;
 use peers::Peers;
@@ -159,6 +162,7 @@ pub struct RebalanceCoordinator {
     recovering: bool,
     znodes: Znodes,
     group: BrokerGroup,
+    bridge: Bridging,
     /// Where topics and brokers are read from.
     source: Source,
     /// The machine's clock counts milliseconds from here.
@@ -205,6 +209,7 @@ impl RebalanceCoordinator {
             source: Source::new(&parts.config, &znodes, &parts.metadata),
             znodes,
             group: BrokerGroup::default(),
+            bridge: Bridging::default(),
             began: Instant::now(),
             session: SessionEpoch::default(),
             seen: None,
@@ -233,6 +238,9 @@ impl RebalanceCoordinator {
 
     /// Feeds one input to the machine and runs its effects in order. All inputs go through here.
     fn step(&mut self, input: Input, ctx: &mut Context<Self>) {
+        if self.is_bridge() {
+            return self.step_bridge(Event::Machine(input), ctx);
+        }
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             for effect in self.machine.step(self.now(), input) {
@@ -273,6 +281,9 @@ impl Actor for RebalanceCoordinator {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
+        if self.is_bridge() {
+            self.watch_outsiders(ctx);
+        }
         // subscribe only after recovery, so that no session event starts a rebalance before all our nodes are known
         let recovery = recovery::recover(&self.parts, self.znodes.clone());
         ctx.spawn(recovery.into_actor(self).map(|found, this, ctx| {
@@ -303,6 +314,9 @@ impl Handler<ActorRestarted> for RebalanceCoordinator {
             true => self.parts.session.do_send(zk_session::Subscribe(ctx.address().recipient())),
             false => self.rejoin(ctx),
         }
+        if self.bridge.machine.is_in_group() {
+            self.rejoin_as_bridge(ctx);
+        }
         self.step(Input::Trigger(Reason::Restarted), ctx);
     }
 }
@@ -329,7 +343,8 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
 
     fn handle(&mut self, _: DescribeGroup, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        let failing = self.group.failing.as_deref().or(self.traces.failing());
+        let failing =
+            self.bridge.failing.as_deref().or(self.group.failing.as_deref()).or(self.traces.failing());
         MessageResult(GroupStatus {
             phase: self.machine.phase(),
             generation: self.machine.generation(),

@@ -15,7 +15,8 @@ use kafka_troupe_proto::group::assignor::Plan;
 use kafka_troupe_proto::group::peers::{Look, Owners, PeerFault};
 use kafka_troupe_proto::group::{GroupSnapshot, PeerCheck, Settings};
 
-use super::{RebalanceCoordinator, Znodes};
+use super::topics::metadata_delay;
+use super::{RebalanceCoordinator, Znodes, settings};
 use crate::clients::zookeeper::ZkError;
 
 /// The limit on concurrent reads. It is low because the check is not urgent.
@@ -48,6 +49,12 @@ impl RebalanceCoordinator {
     /// Checks other members against `snapshot` from now on.
     pub(super) fn expect_of_peers(&mut self, snapshot: &GroupSnapshot, ctx: &mut Context<Self>) {
         self.peers.check.group_read(self.now(), snapshot);
+        self.schedule_peer_check(ctx);
+    }
+
+    /// Ends the check, because the brokers assign the partitions from now on.
+    pub(super) fn forget_peers(&mut self, ctx: &mut Context<Self>) {
+        self.peers.check = Peers::new(settings(&self.parts), metadata_delay(&self.parts.config)).check;
         self.schedule_peer_check(ctx);
     }
 

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use kafka_troupe_proto::config::{AssignmentStrategy, ConsumerConfig};
+use kafka_troupe_proto::config::{AssignmentStrategy, ConsumerConfig, Coordination};
+use kafka_troupe_proto::group::bridge::{MARKER, Marker, marker_path};
 use kafka_troupe_proto::group::{GroupSnapshot, Member};
 use kafka_troupe_proto::zk::registration::{Registration, Subscription};
 use kafka_troupe_proto::zk::topic_filter::TopicFilterError;
@@ -25,6 +26,8 @@ pub(super) struct Read {
     pub(super) topics: BTreeMap<Arc<str>, Topic>,
     /// Whether any member subscribes with a filter, so that the list of topics matters.
     pub(super) filtered: bool,
+    /// The marker of a group that has moved to the brokers. Only a bridge reads such a group successfully.
+    pub(super) marker: Option<Marker>,
 }
 
 impl Read {
@@ -37,7 +40,7 @@ impl Read {
         let partitions =
             topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions.clone())).collect();
         let snapshot = GroupSnapshot { members, partitions, brokers: brokers.len() };
-        Self { snapshot, brokers, topics, filtered }
+        Self { snapshot, brokers, topics, filtered, marker: None }
     }
 }
 
@@ -54,7 +57,8 @@ pub(super) async fn read(
 ) -> Result<Read, String> {
     let reading = source.open(session).await?;
     let brokers = reading.brokers().await?;
-    let registrations = registrations(&znodes, true).await?;
+    let (registrations, marker) =
+        registrations(&znodes, true, config.coordination == Coordination::Bridge).await?;
     let filtered = registrations.iter().any(|(_, subscription)| subscription.topic_filter().is_some());
     let topics = if filtered { reading.names(&config).await? } else { Vec::new() };
     let expand = |id: String, subscription: &Subscription| {
@@ -68,7 +72,7 @@ pub(super) async fn read(
     let wanted = wanted_topics(&members, own, &config);
     cluster.bind(&reading, &Vec::from_iter(wanted.iter().cloned()), &znodes, session).await?;
     let topics = reading.topics(wanted, &before).await?;
-    Ok(Read::new(members, brokers, topics, filtered))
+    Ok(Read { marker, ..Read::new(members, brokers, topics, filtered) })
 }
 
 /// Reads the brokers and this member's topics, which is all that a member without ZooKeeper needs.
@@ -116,24 +120,37 @@ fn expand_own(
 
 /// Checks before joining that this member can compute the group's assignment. Otherwise the other members would leave
 /// it partitions that it never reads.
-pub(super) async fn check_peers(znodes: &Znodes) -> Result<(), String> {
-    let registrations = registrations(znodes, false).await?;
+pub(super) async fn check_peers(znodes: &Znodes, is_bridge: bool) -> Result<(), String> {
+    let (registrations, _) = registrations(znodes, false, is_bridge).await?;
     registrations.iter().try_for_each(|(id, subscription)| match subscription.topic_filter() {
         Some(Err(error)) => Err(unusable(&znodes.paths.id(id), &error)),
         Some(Ok(_)) | None => Ok(()),
     })
 }
 
-/// Reads all registrations. Skips members that leave between the listing and the read; the watch reports them.
-async fn registrations(znodes: &Znodes, watch: bool) -> Result<Vec<(String, Subscription)>, String> {
+/// Reads all registrations, and the marker, which is an error unless this member is a bridge. Skips nodes that are
+/// deleted between the listing and the read; the watch reports them.
+async fn registrations(
+    znodes: &Znodes,
+    watch: bool,
+    is_bridge: bool,
+) -> Result<(Vec<(String, Subscription)>, Option<Marker>), String> {
     let ids = znodes.children(&znodes.paths.ids(), watch).await.map_err(|error| error.to_string())?;
     let reads = ids.into_iter().map(async |id| match znodes.data(&znodes.paths.id(&id), false).await {
-        Ok((data, _)) => Ok(Some((id, data))),
+        Ok((data, stat)) => Ok(Some((id, data, stat.czxid))),
         Err(ZkError::NoNode(_)) => Ok(None),
         Err(error) => Err(error.to_string()),
     });
-    let read = try_join_all(reads).await?;
-    Ok(read.into_iter().flatten().filter_map(|(id, data)| parse(znodes, id, &data)).collect())
+    let mut read: Vec<_> = try_join_all(reads).await?.into_iter().flatten().collect();
+    let marker = read.extract_if(.., |(id, ..)| id == MARKER).next().map(|(.., czxid)| Marker(czxid));
+    if marker.is_some() && !is_bridge {
+        return Err(format!(
+            "the group has moved to the brokers ({} exists): set troupe.coordination=bridge, or move the group back \
+             with `troupe groups move --to zookeeper`",
+            marker_path(&znodes.paths)
+        ));
+    }
+    Ok((read.into_iter().filter_map(|(id, data, _)| parse(znodes, id, &data)).collect(), marker))
 }
 
 /// Skips an invalid registration with a warning, whereas it stops every Scala member (rule 11).

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix::prelude::*;
+use futures_util::future::Either;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::{Generation, Input, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
@@ -13,7 +14,7 @@ use super::RebalanceCoordinator;
 use super::topics::Incarnation;
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::StartFetching;
-use crate::actors::offset_committer::{ProveMembership, ReadPosition, Stored};
+use crate::actors::offset_committer::{ProveMembership, ReadGrantedPosition, ReadPosition, Stored};
 use crate::data::registry::{Claim, OwnedPartition, Position};
 use crate::services::rebalance_listener::{RebalanceListener, ReleaseReason};
 
@@ -44,7 +45,11 @@ impl RebalanceCoordinator {
     pub(super) fn start(&mut self, start: Start, partition: TopicPartition, ctx: &mut Context<Self>) {
         self.starting.insert(partition.clone(), start.generation);
         let (topics, known) = (self.source.topic_nodes(), self.incarnation(&partition.topic));
-        let read = self.parts.committer.send(ReadPosition { partition: partition.clone(), topics });
+        let read = ReadPosition { partition: partition.clone(), topics };
+        let read = match self.bridge.machine.is_granted() {
+            true => Either::Left(self.parts.committer.send(ReadGrantedPosition(read))),
+            false => Either::Right(self.parts.committer.send(read)),
+        };
         ctx.spawn(read.into_actor(self).map(move |answer, this, ctx| {
             if !this.is_starting(&start, &partition) {
                 return;
@@ -156,7 +161,7 @@ impl RebalanceCoordinator {
         let partition = OwnedPartition::new(claim, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
         let partition = Arc::new(partition);
         self.parts.registry.insert(Arc::clone(&partition));
-        if !self.has_zookeeper() && !self.parts.lease.is_live_in(self.session) {
+        if self.is_bridge() || (!self.has_zookeeper() && !self.parts.lease.is_live_in(self.session)) {
             self.parts.committer.do_send(ProveMembership);
         }
         let assigned = Assigned { partition, stream: queue.recipient() };

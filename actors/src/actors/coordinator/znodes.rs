@@ -80,6 +80,16 @@ impl Znodes {
         self.session.send(create).await.unwrap_or_else(|_| Err(gone("create", path)))
     }
 
+    pub(super) async fn create_ephemeral(
+        &self,
+        session: SessionEpoch,
+        path: &str,
+        data: &str,
+    ) -> Result<Claim, ZkError> {
+        let create = CreateEphemeral { session, path: path.to_owned(), data: data.into() };
+        self.session.send(create).await.unwrap_or_else(|_| Err(gone("create", path)))
+    }
+
     pub(super) async fn set(
         &self,
         session: SessionEpoch,
@@ -110,9 +120,7 @@ impl Znodes {
         tp: &TopicPartition,
         thread: &ConsumerThreadId,
     ) -> ClaimAnswer {
-        let path = self.paths.owner(tp);
-        let create = CreateEphemeral { session, path: path.clone(), data: thread.as_str().into() };
-        match self.session.send(create).await.unwrap_or_else(|_| Err(gone("create", &path))) {
+        match self.create_ephemeral(session, &self.paths.owner(tp), thread.as_str()).await {
             Ok(Claim::Created { .. }) => ClaimAnswer::Created,
             Ok(Claim::Exists { data, stat }) => ClaimAnswer::Held(owner(&data, &stat)),
             Err(error) => ClaimAnswer::Unknown(error.to_string()),

@@ -63,6 +63,11 @@ impl Role {
         match self {
             Self::Member(Some(identity)) if identity.session == claim.epoch => identity.session_timeout,
             Self::Member(_) => Duration::ZERO,
+            Self::Bridge(Some(identity))
+                if claim.gate.granted_in().is_some_and(|it| it != identity.session) =>
+            {
+                Duration::ZERO
+            }
             Self::Bridge(None) if !claim.gate.is_leased() => Duration::ZERO,
             Self::Zookeeper | Self::Bridge(_) => claim.gate.lease_left(),
         }

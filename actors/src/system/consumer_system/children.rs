@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::config::{Coordination, OffsetsStorage};
+use kafka_troupe_proto::group::bridge;
 
 use super::{ConsumerSystem, Shutdown};
 use crate::actors::broker_fetcher::{Assigned, FetchSettings};
@@ -102,16 +103,21 @@ impl ConsumerSystem {
     }
 
     fn start_group_session(&mut self, ctx: &mut Context<Self>) {
-        if self.parts.config.coordination != Coordination::Kafka {
+        if self.parts.config.coordination == Coordination::Zookeeper {
             return;
         }
         let guard = self.guard(GROUP_SESSION, ctx);
         let parts = &self.parts;
+        let (mut connect, mut lease) = (parts.connect(), &parts.lease);
+        if parts.config.coordination == Coordination::Bridge {
+            connect.client_id = bridge::client_id(parts.consumer_id.as_str());
+            lease = &parts.membership.bridge_lease;
+        }
         let session = GroupSessionParts {
             config: Arc::clone(&parts.config),
-            connect: parts.connect(),
+            connect,
             brokers: Arc::clone(&parts.brokers),
-            lease: Arc::clone(&parts.lease),
+            lease: Arc::clone(lease),
             membership: Arc::clone(&parts.membership),
             needs_commits: parts.commits_automatically(),
             events: parts.coordinator.inbox(),
