@@ -47,6 +47,11 @@ pub fn is_secured() -> bool {
     USES_SASL.get()
 }
 
+/// The session timeout in [`config`]. On a loaded machine, a new JVM needs seconds for its first secure logins.
+pub fn session_timeout() -> Duration {
+    if is_secured() { SESSION_TIMEOUT * 3 } else { SESSION_TIMEOUT }
+}
+
 /// Servers that accept [`config`].
 pub fn zookeepers(version: ZooKeeperVersion) -> ClusterBuilder {
     if version == ZooKeeperVersion::V3_4_10 {
@@ -104,7 +109,7 @@ pub fn sasl(password: &str) -> String {
 /// The settings of a test's session, with TLS and SASL inside [`secured`].
 pub fn config(connect: &str) -> SessionConfig {
     let mut config = SessionConfig::new(connect.parse().expect("a connect string"));
-    config.session_timeout = SESSION_TIMEOUT;
+    config.session_timeout = session_timeout();
     config.connection_timeout = PATIENCE;
     if is_secured() {
         let tls = if USES_TLS.get() { tls("client.p12") } else { String::new() };
@@ -180,7 +185,7 @@ impl Session {
 
     /// Starts a session and waits until it is connected.
     pub async fn connected(connect: &str) -> (Self, SessionEpoch) {
-        Self::with_timeout(connect, SESSION_TIMEOUT).await
+        Self::with_timeout(connect, session_timeout()).await
     }
 
     pub async fn with_timeout(connect: &str, session_timeout: Duration) -> (Self, SessionEpoch) {

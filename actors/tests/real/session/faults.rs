@@ -43,7 +43,7 @@ async fn the_lease_lapses_during_a_short_outage_but_the_session_survives() {
     until_async("the lease ends", async || !session.lease.is_live()).await;
     // every answered heartbeat was sent before the pause
     let margin = Duration::from_millis(200);
-    assert!(paused.elapsed() <= SESSION_TIMEOUT * 2 / 3 + margin, "{:?}", paused.elapsed());
+    assert!(paused.elapsed() <= session_timeout() * 2 / 3 + margin, "{:?}", paused.elapsed());
     assert_eq!(session.lease.remaining(), Duration::ZERO);
     server.zookeeper().resume().unwrap();
     until_async("the lease lives", async || session.lease.is_live()).await;
@@ -168,14 +168,14 @@ async fn an_id_is_refused_while_its_holder_lives_and_free_when_it_is_dead() {
     let (second, _) = Session::connected(&connect).await;
     let begun = Instant::now();
     let refused = second.ask(register("/consumers/g/ids/c1")).await.unwrap_err();
-    assert!(begun.elapsed() < SESSION_TIMEOUT * 2, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < session_timeout() * 2, "{:?}", begun.elapsed());
     assert!(refused.to_string().contains(&format!("id in use by session 0x{:x}", holder.id)), "{refused}");
     // like kill -9, this does not close the session
     first.stash.last().end();
     let begun = Instant::now();
     let registered = second.ask(register("/consumers/g/ids/c1")).await.unwrap();
     assert_ne!(registered.id, holder.id);
-    assert!(begun.elapsed() < SESSION_TIMEOUT * 3 / 2, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < session_timeout() * 3 / 2, "{:?}", begun.elapsed());
 }
 
 #[actix::test]
@@ -188,7 +188,7 @@ async fn shutdown_removes_our_nodes_at_once() {
     let begun = Instant::now();
     until_async("the node is gone", async || !observer.exists(IDS).await).await;
     let took = begun.elapsed();
-    assert!(took < SESSION_TIMEOUT / 3, "{took:?}: closed, not expired");
+    assert!(took < session_timeout() / 3, "{took:?}: closed, not expired");
     assert!(!session.lease.is_live());
     until_async("the actor stops", async || !session.actor.connected()).await;
 }

@@ -157,7 +157,7 @@ async fn many_operations_at_once_delay_no_heartbeat() {
         most
     };
     let (answers, most) = tokio::join!(answers, watch_lease);
-    assert!(answers.iter().all(Result::is_ok));
+    assert_eq!(answers.into_iter().find_map(Result::err), None);
     assert_eq!(most, 32, "the bound is kept and used");
     assert!(session.lease.is_live());
     assert!(session.events.try_recv().is_err());

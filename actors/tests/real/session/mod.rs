@@ -112,9 +112,9 @@ async fn the_heartbeat_changes_no_version_and_fires_no_watch() {
     other.ask(data(path)).await.unwrap();
     session.ask(data(path)).await.unwrap();
     // no event for several heartbeats
-    assert!(timeout(SESSION_TIMEOUT, session.events.recv()).await.is_err());
+    assert!(timeout(session_timeout(), session.events.recv()).await.is_err());
     assert!(other.events.try_recv().is_err());
-    assert!(session.lease.remaining() > SESSION_TIMEOUT / 3, "heartbeats were answered");
+    assert!(session.lease.remaining() > session_timeout() / 3, "heartbeats were answered");
     let (record, stat) = other.ask(data(path)).await.unwrap();
     assert_eq!((record.as_slice(), stat.version, stat.ephemeral_owner), (b"{}".as_slice(), 0, registered.id));
     assert_eq!(stat.czxid, stat.mzxid);
