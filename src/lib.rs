@@ -60,6 +60,7 @@
 //! | `tls-ring` | TLS by ring, for processors that the default provider does not support |
 //! | `sasl` (default) | SASL for brokers: PLAIN, SCRAM and OAUTHBEARER |
 //! | `kerberos` | SASL/GSSAPI, through the system's library |
+//! | `zookeeper-secure` | TLS and SASL for ZooKeeper |
 //! | `metrics` | The module `metrics`: Prometheus text |
 //! | `opentelemetry` | A record's trace headers become the parent of its handler's span |
 //! | `web` | The module `web`: health, metrics, status and a dashboard for an actix-web app |
