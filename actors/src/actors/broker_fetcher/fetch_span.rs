@@ -14,7 +14,7 @@ const TARGET: &str = "kafka_troupe::fetch";
 
 /// The span that covers connecting and version negotiation.
 pub(super) fn dialling(broker: &BrokerAddress, fetcher: u32) -> Span {
-    let address = format_args!("{}:{}", broker.host, broker.port);
+    let address = format!("{}:{}", broker.host, broker.port);
     tracing::debug_span!(target: TARGET, "connect", broker = broker.id, fetcher, %address, error = field::Empty)
 }
 
