@@ -70,6 +70,20 @@ fn a_granted_bridge_without_zookeeper_leaves_the_broker_group() {
 }
 
 #[test]
+fn a_bridge_leaves_the_broker_group_if_its_session_expires_during_a_restart() {
+    moving(async |it| {
+        let [a, _b, _x] = it.mixed().await;
+        let leaves = requests(&it.cluster, ApiKey::LeaveGroup);
+        crash(&a, "rebalance-coordinator");
+        sleep(millis(10)).await;
+        it.cluster.zookeeper().expire(it.cluster.zookeeper().sessions_of("a")[0]);
+        leaves.reaches(1).await;
+        it.read_by(&["a", "b", "x"]).await;
+        it.assert_one_reader();
+    });
+}
+
+#[test]
 fn a_recreated_marker_is_acknowledged_again() {
     moving(async |it| {
         let _pair = it.pair().await;

@@ -56,7 +56,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::actors::fetcher_manager::FetcherManager;
-use crate::actors::group_session::GroupSession;
+use crate::actors::group_session::{GroupSession, Leave};
 use crate::actors::offset_committer::OffsetCommitter;
 use crate::actors::stream_queue::Streams;
 use crate::actors::zk_session::{self, ZkSession};
@@ -292,6 +292,9 @@ impl Actor for RebalanceCoordinator {
                 this.session = found.epoch;
                 this.machine =
                     Machine::adopt(settings(&this.parts), found.session, found.generation, found.nodes);
+            } else if this.is_bridge() {
+                // the ZooKeeper session may have ended unnoticed, and a grant would block its partitions until the next
+                this.parts.group_session.do_send(Leave);
             }
             if this.has_zookeeper() {
                 this.parts.session.do_send(zk_session::Subscribe(ctx.address().recipient()));
