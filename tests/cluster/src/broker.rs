@@ -38,6 +38,8 @@ pub struct Broker {
     overrides: Vec<(String, String)>,
     /// What it advertises instead of its own address.
     proxy: Option<Proxy>,
+    listener_proxies: Vec<(String, Proxy)>,
+    two_log_directories: bool,
 }
 
 /// What it runs as, now or when it is started next.
@@ -63,15 +65,24 @@ pub(crate) struct Shared<'a> {
     /// Of broker 0 in KRaft mode.
     pub(crate) controller: Listener,
     pub(crate) proxied: bool,
+    pub(crate) proxied_listeners: bool,
+    pub(crate) two_log_directories: bool,
 }
 
 impl Broker {
     /// Launches the process; [`Broker::wait_until_up`] is for the caller, so that brokers start side by side.
     pub(crate) fn launch_new(id: i32, shared: &Shared<'_>) -> Result<Self, ClusterError> {
         let port = free_port()?;
+        let mut listener_proxies = Vec::new();
         let listeners = shared.listeners.iter().enumerate().map(|(index, name)| {
             let port = if index == 0 { port } else { free_port()? };
-            Ok(Listener { name: name.clone(), port, advertised: port })
+            let mut advertised = port;
+            if index > 0 && shared.proxied_listeners {
+                let proxy = Proxy::start(format!("127.0.0.1:{port}"))?;
+                advertised = proxy.port();
+                listener_proxies.push((name.clone(), proxy));
+            }
+            Ok(Listener { name: name.clone(), port, advertised })
         });
         let own = shared.own.iter().filter(|(of, ..)| *of == id);
         let own = own.map(|(_, key, value)| (key.clone(), value.clone()));
@@ -86,6 +97,8 @@ impl Broker {
             chroot: shared.chroot.to_owned(),
             overrides: shared.overrides.iter().cloned().chain(own).collect(),
             proxy: if shared.proxied { Some(Proxy::start(format!("127.0.0.1:{port}"))?) } else { None },
+            listener_proxies,
+            two_log_directories: shared.two_log_directories,
         };
         broker.launch()?;
         Ok(broker)
@@ -120,6 +133,11 @@ impl Broker {
     /// The proxy in front of it, with [`crate::ClusterBuilder::proxied_brokers`].
     pub fn proxy(&self) -> Option<&Proxy> {
         self.proxy.as_ref()
+    }
+
+    /// The proxy in front of a listener, with [`crate::ClusterBuilder::proxied_listeners`].
+    pub fn listener_proxy(&self, name: &str) -> Option<&Proxy> {
+        self.listener_proxies.iter().find(|(listener, _)| listener == name).map(|(_, proxy)| proxy)
     }
 
     /// `host:port`.
@@ -276,6 +294,11 @@ impl Broker {
         self.server.folder().join("data")
     }
 
+    /// The log directory beside [`Broker::data`], with [`crate::ClusterBuilder::two_log_directories`].
+    pub fn second_log_directory(&self) -> Option<PathBuf> {
+        self.two_log_directories.then(|| self.server.folder().join("data-2"))
+    }
+
     /// Waits until its node in ZooKeeper is gone: a broker that finds the node of its predecessor ends itself. In
     /// KRaft mode it waits itself.
     fn wait_until_unregistered(&self) -> Result<(), ClusterError> {
@@ -307,7 +330,10 @@ impl Broker {
             listeners: &self.listeners(),
             controller: &self.controller,
             zookeeper: self.zookeeper_connect(),
-            data: self.data().display().to_string(),
+            data: match self.second_log_directory() {
+                Some(second) => format!("{},{}", self.data().display(), second.display()),
+                None => self.data().display().to_string(),
+            },
         };
         // overrides that start with a dash are flags of the JVM
         let (flags, overrides): (Vec<_>, _) =

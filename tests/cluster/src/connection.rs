@@ -31,6 +31,10 @@ impl Api {
     pub(crate) const CREATE_PARTITIONS: Self = Self { name: "CreatePartitions", key: 37, version: 0 };
     /// From 1.1 on.
     pub(crate) const DELETE_GROUPS: Self = Self { name: "DeleteGroups", key: 42, version: 0 };
+    /// From 2.0 on.
+    pub(crate) const CREATE_ACLS: Self = Self { name: "CreateAcls", key: 30, version: 1 };
+    /// From 2.0 on.
+    pub(crate) const DELETE_ACLS: Self = Self { name: "DeleteAcls", key: 31, version: 1 };
 
     pub(crate) fn at(self, version: i16) -> Self {
         Self { version, ..self }

@@ -49,6 +49,7 @@
 //! - SIGSTOP is not at once: one thread takes it and stops the others. `pause` waits until all stand still.
 #![deny(missing_docs)]
 
+mod acls;
 mod admin;
 mod batch;
 mod broker;
@@ -86,6 +87,7 @@ mod wire;
 mod znodes;
 mod zookeeper;
 
+pub use acls::Operation;
 pub use broker::Broker;
 pub use client::Client;
 pub use cluster::{Cluster, ClusterBuilder};

@@ -14,6 +14,8 @@ pub struct StoredOffset {
     pub partition: i32,
     /// The offset; none where it was dropped.
     pub offset: Option<i64>,
+    /// The record's timestamp, in milliseconds since the Unix epoch.
+    pub timestamp: Option<i64>,
 }
 
 impl Cluster {
@@ -38,5 +40,5 @@ fn stored_offset(record: &JavaRecord) -> io::Result<Option<StoredOffset>> {
     let (group, topic, partition) = (key.string()?, key.string()?, key.i32()?);
     let offset = |value: &Vec<u8>| Reader(value.get(2..).unwrap_or_default()).i64();
     let offset = record.value.as_ref().map(offset).transpose()?;
-    Ok(Some(StoredOffset { group, topic, partition, offset }))
+    Ok(Some(StoredOffset { group, topic, partition, offset, timestamp: record.timestamp }))
 }

@@ -15,6 +15,8 @@ pub struct ClusterBuilder {
     pub(super) own_properties: Vec<(i32, String, String)>,
     pub(super) listeners: Vec<String>,
     pub(super) proxied: bool,
+    pub(super) proxied_listeners: bool,
+    pub(super) two_log_directories: bool,
     pub(super) proxied_control: Option<i32>,
     pub(super) chroot: String,
 }
@@ -94,6 +96,20 @@ impl ClusterBuilder {
         self
     }
 
+    /// Puts a [`Proxy`] in front of each listener after the first. See [`Broker::listener_proxy`].
+    #[must_use]
+    pub fn proxied_listeners(mut self) -> Self {
+        self.proxied_listeners = true;
+        self
+    }
+
+    /// Gives each broker a [second log directory](Broker::second_log_directory), whose failure it survives.
+    #[must_use]
+    pub fn two_log_directories(mut self) -> Self {
+        self.two_log_directories = true;
+        self
+    }
+
     /// Routes one broker's link to ZooKeeper, or to the KRaft controller, through [`Cluster::control_proxy`]. While
     /// that link is down, the broker loses its leaderships without learning of it. In KRaft mode, `broker` must not be
     /// 0, and further brokers also fetch the metadata log through the proxy.
@@ -153,6 +169,8 @@ impl ClusterBuilder {
                 advertised: control_proxy.as_ref().map_or(controller_port, Proxy::port),
             },
             proxied: self.proxied,
+            proxied_listeners: self.proxied_listeners,
+            two_log_directories: self.two_log_directories,
         };
         let brokers = ids.iter().map(|&id| Broker::launch_new(id, &shared)).collect::<Result<Vec<_>, _>>()?;
         brokers.iter().try_for_each(|broker| broker.wait_until_up(&ids))?;

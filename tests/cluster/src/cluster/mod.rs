@@ -89,6 +89,8 @@ impl Cluster {
             own_properties: Vec::new(),
             listeners: vec![DEFAULT_LISTENER.to_owned()],
             proxied: false,
+            proxied_listeners: false,
+            two_log_directories: false,
             proxied_control: None,
             chroot: String::new(),
         }
