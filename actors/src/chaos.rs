@@ -17,6 +17,13 @@ use crate::system::consumer_system::children::{
 };
 use crate::system::group_view::GroupReader;
 
+/// Makes every member of this process deliver records even when its lease has ended, so that two members can read a
+/// partition. This exists to show that a checker detects them, and cannot be undone.
+#[doc(hidden)]
+pub fn disable_leases() {
+    crate::data::LEASES_DISABLED.store(true, std::sync::atomic::Ordering::SeqCst);
+}
+
 /// Makes the receiving actor panic.
 #[derive(Message, Clone, Copy, Debug)]
 #[rtype(result = "()")]

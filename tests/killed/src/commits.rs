@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use kafka_troupe::Offsets;
 use tokio::sync::{Mutex, Semaphore};
-
-use crate::journal::Journal;
+use troupe_killed::journal::Journal;
 
 /// Records from one commit to the next.
 const EVERY: usize = 100;

@@ -1,7 +1,8 @@
 //! A file to which all members of a group append, and which survives a kill.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
+use std::path::Path;
 
 use kafka_troupe::TopicPartition;
 
@@ -13,8 +14,23 @@ pub struct Journal {
 }
 
 impl Journal {
-    pub fn open(path: &str, name: String) -> io::Result<Self> {
+    pub fn open(path: impl AsRef<Path>, name: String) -> io::Result<Self> {
         Ok(Self { file: OpenOptions::new().append(true).create(true).open(path)?, name })
+    }
+
+    /// The member is about to start a partition.
+    pub fn started(&self, partition: i32) -> io::Result<()> {
+        self.write(&format!("started {partition}"))
+    }
+
+    /// A handler has been called.
+    pub fn delivered(&self, partition: i32, offset: i64) -> io::Result<()> {
+        self.write(&format!("delivered {partition} {offset}"))
+    }
+
+    /// A handler is about to panic.
+    pub fn panicked(&self) -> io::Result<()> {
+        self.write("panicked")
     }
 
     /// The side effect of handling a record.
@@ -46,4 +62,84 @@ impl Journal {
             written => Err(io::Error::other(format!("{written} of {line:?} were written"))),
         }
     }
+}
+
+/// What a line says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Entry {
+    Started {
+        partition: i32,
+    },
+    Delivered {
+        partition: i32,
+        offset: i64,
+    },
+    Panicked,
+    Handled {
+        partition: i32,
+        offset: i64,
+        key: String,
+    },
+    Committing,
+    /// What is stored of a partition.
+    Committed {
+        partition: i32,
+        offset: i64,
+    },
+    Failed(String),
+}
+
+/// Follows a journal as it grows.
+pub struct Reader {
+    file: File,
+    /// What was read after the last whole line.
+    rest: Vec<u8>,
+}
+
+impl Reader {
+    /// Creates an empty journal.
+    pub fn create(path: &Path) -> io::Result<Self> {
+        Ok(Self {
+            file: File::options().create_new(true).append(true).read(true).open(path)?,
+            rest: Vec::new(),
+        })
+    }
+
+    /// Reads the new lines. A line that a kill truncated is ignored, so its record counts as not handled.
+    pub fn more(&mut self) -> io::Result<Vec<(String, Entry)>> {
+        self.file.read_to_end(&mut self.rest)?;
+        let bytes = std::mem::take(&mut self.rest);
+        let mut lines: Vec<&[u8]> = bytes.split(|byte| *byte == b'\n').collect();
+        if let Some(last) = lines.pop_if(|last| !last.ends_with(b";")) {
+            self.rest = last.to_vec();
+        }
+        let whole = lines.iter().filter_map(|line| line.strip_suffix(b";"));
+        Ok(whole.map(|line| parse(&String::from_utf8_lossy(line))).collect())
+    }
+}
+
+/// Parses a line without its semicolon into the member and the entry.
+pub fn parse(line: &str) -> (String, Entry) {
+    let fields: Vec<&str> = line.splitn(3, ' ').collect();
+    let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("odd line: {line:?}"));
+    let rest: Vec<&str> = fields.get(2).map(|rest| rest.split(' ').collect()).unwrap_or_default();
+    let entry = match (fields[1], rest.as_slice()) {
+        ("handled", [partition, offset, key]) => Entry::Handled {
+            partition: number(partition) as i32,
+            offset: number(offset),
+            key: (*key).to_owned(),
+        },
+        ("started", [partition]) => Entry::Started { partition: number(partition) as i32 },
+        ("delivered", [partition, offset]) => {
+            Entry::Delivered { partition: number(partition) as i32, offset: number(offset) }
+        }
+        ("panicked", []) => Entry::Panicked,
+        ("committing", []) => Entry::Committing,
+        ("committed", [partition, offset]) => {
+            Entry::Committed { partition: number(partition) as i32, offset: number(offset) }
+        }
+        ("failed", why) => Entry::Failed(why.join(" ")),
+        _ => panic!("odd line: {line:?}"),
+    };
+    (fields[0].to_owned(), entry)
 }

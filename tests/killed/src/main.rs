@@ -4,7 +4,6 @@
 //! Arguments: the journal, the member's name in it, the topic, the number of streams, KEY=VALUE properties.
 
 mod commits;
-mod journal;
 
 use std::error::Error;
 use std::sync::Arc;
@@ -12,11 +11,11 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use commits::Commits;
-use journal::Journal;
 use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
+use troupe_killed::journal::Journal;
 
 /// What handling a record takes: so that it goes on while commits are made and members come and go.
 const TAKES: Duration = Duration::from_millis(1);

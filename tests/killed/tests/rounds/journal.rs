@@ -1,32 +1,13 @@
 //! The journal of all members of a round, and what must be true of it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
-/// What a line says.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Entry {
-    Handled {
-        partition: i32,
-        offset: i64,
-        key: String,
-    },
-    Committing,
-    /// What is stored of a partition.
-    Committed {
-        partition: i32,
-        offset: i64,
-    },
-    Failed(String),
-}
+use troupe_killed::journal::{Entry, Reader};
 
 /// All lines, in the order in which they were written, each with the member that wrote it.
 pub struct Journal {
-    file: File,
-    /// What was read after the last whole line.
-    rest: Vec<u8>,
+    reader: Reader,
     entries: Vec<(String, Entry)>,
     keys: BTreeSet<String>,
     handled: BTreeMap<String, usize>,
@@ -36,10 +17,8 @@ pub struct Journal {
 impl Journal {
     /// An empty one.
     pub fn create(path: &Path) -> Self {
-        let file = File::options().create_new(true).append(true).read(true).open(path);
         Self {
-            file: file.expect("a file can be made"),
-            rest: Vec::new(),
+            reader: Reader::create(path).expect("a file can be made"),
             entries: Vec::new(),
             keys: BTreeSet::new(),
             handled: BTreeMap::new(),
@@ -47,16 +26,10 @@ impl Journal {
         }
     }
 
-    /// Reads the new lines. A line that a kill truncated is ignored, so its record counts as not handled.
+    /// Reads the new lines.
     pub fn read_on(&mut self) -> &Self {
-        self.file.read_to_end(&mut self.rest).expect("the journal can be read");
-        let bytes = std::mem::take(&mut self.rest);
-        let mut lines: Vec<&[u8]> = bytes.split(|byte| *byte == b'\n').collect();
-        if let Some(last) = lines.pop_if(|last| !last.ends_with(b";")) {
-            self.rest = last.to_vec();
-        }
-        for line in lines.iter().filter_map(|line| line.strip_suffix(b";")) {
-            self.add(parse(std::str::from_utf8(line).expect("a journal is text")));
+        for line in self.reader.more().expect("the journal can be read") {
+            self.add(line);
         }
         self
     }
@@ -68,7 +41,7 @@ impl Journal {
                 *self.handled.entry(member.clone()).or_default() += 1;
             }
             Entry::Committing => *self.commits.entry(member.clone()).or_default() += 1,
-            Entry::Committed { .. } | Entry::Failed(_) => {}
+            _ => {}
         }
         self.entries.push((member, entry));
     }
@@ -91,7 +64,7 @@ impl Journal {
     fn handled(&self) -> impl Iterator<Item = (&str, (i32, i64))> {
         self.entries.iter().filter_map(|(member, entry)| match entry {
             Entry::Handled { partition, offset, .. } => Some((member.as_str(), (*partition, *offset))),
-            Entry::Committing | Entry::Committed { .. } | Entry::Failed(_) => None,
+            _ => None,
         })
     }
 
@@ -142,7 +115,7 @@ impl Journal {
                     let goes_on = before == Some(member) || *offset >= stored;
                     assert!(goes_on, "{member} began {partition} at {offset}, and {stored} was stored");
                 }
-                Entry::Committing | Entry::Failed(_) => {}
+                _ => {}
             }
         }
     }
@@ -188,29 +161,9 @@ impl Journal {
                 }
                 Entry::Committing => since_begun = 0,
                 Entry::Committed { .. } => since_answered = since_begun,
-                Entry::Failed(_) => {}
+                _ => {}
             }
         }
         since_answered
     }
-}
-
-fn parse(line: &str) -> (String, Entry) {
-    let fields: Vec<&str> = line.splitn(3, ' ').collect();
-    let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("odd line: {line:?}"));
-    let rest: Vec<&str> = fields.get(2).map(|rest| rest.split(' ').collect()).unwrap_or_default();
-    let entry = match (fields[1], rest.as_slice()) {
-        ("handled", [partition, offset, key]) => Entry::Handled {
-            partition: number(partition) as i32,
-            offset: number(offset),
-            key: (*key).to_owned(),
-        },
-        ("committing", []) => Entry::Committing,
-        ("committed", [partition, offset]) => {
-            Entry::Committed { partition: number(partition) as i32, offset: number(offset) }
-        }
-        ("failed", why) => Entry::Failed(why.join(" ")),
-        _ => panic!("odd line: {line:?}"),
-    };
-    (fields[0].to_owned(), entry)
 }

@@ -4,18 +4,18 @@
 //!
 //! `TROUPE_ROUNDS` overrides the number of rounds for each storage, and `TROUPE_SEED` the first seed.
 
+mod chaos;
 mod journal;
 mod kills;
 mod member;
 mod round;
-mod storage;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use round::Round;
-use storage::{Storage, Store};
 use troupe_cluster::{Cluster, KafkaVersion};
+use troupe_killed::storage::{Storage, Store};
 
 /// So many at the same time: most of a round is waiting for the sessions of killed members to expire.
 const AT_ONCE: u64 = 5;
@@ -64,11 +64,12 @@ fn rounds(storage: Storage, kafka: KafkaVersion, first: u64, count: u64) {
 /// What is stored has never gone down, and is the end of the log now.
 #[track_caller]
 fn check_stored(cluster: &Cluster, store: Store, names: &[String]) {
-    let values = store.values(cluster);
+    let commits = store.commits(cluster).expect("the store can be read");
     for name in names {
         let ends = cluster.log_end_offsets(name).expect("the topic has ends");
         for (partition, end) in (0..).zip(ends) {
-            let values = values.get(&(name.clone(), partition)).map_or(&[][..], Vec::as_slice);
+            let commits = commits.get(&(name.clone(), partition)).into_iter().flatten();
+            let values: Vec<_> = commits.map(|it| it.offset).collect();
             assert!(values.is_sorted(), "{name}-{partition} went down in {store:?}: {values:?}");
             assert_eq!(values.last(), Some(&end), "{name}-{partition} is not at the end in {store:?}");
         }

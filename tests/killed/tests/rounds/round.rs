@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use troupe_cluster::{Cluster, ProduceRecord};
+use troupe_killed::storage::Storage;
 
 use crate::journal::Journal;
 use crate::kills::{Kill, Moment};
 use crate::member::Member;
-use crate::storage::Storage;
 
 const RECORDS: usize = 10_000;
 const PARTITIONS: i32 = 8;

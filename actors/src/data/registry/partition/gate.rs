@@ -107,6 +107,8 @@ impl DeliveryGate {
         if word != round.0 {
             return if word & CLOSED == 0 { Gate::Halted } else { Gate::Closed };
         }
+        #[cfg(feature = "chaos")]
+        let is_leased = || is_leased() || crate::data::LEASES_DISABLED.load(SeqCst);
         if is_leased() { Gate::Open } else { Gate::Fenced }
     }
 

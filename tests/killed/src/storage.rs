@@ -1,9 +1,9 @@
-//! Where a round's offsets are stored, and what stands there. Every group has a topic of the same name.
+//! The offset stores, and the commits that they have applied. Each group reads one topic.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use troupe_cluster::{Change, Cluster};
+use troupe_cluster::{Change, Cluster, ClusterError};
 
 /// `offsets.storage` and `dual.commit.enabled`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,26 +48,36 @@ pub enum Store {
     Kafka,
 }
 
-/// By group and partition, every value that was ever stored, in order.
-pub type Values = BTreeMap<(String, i32), Vec<i64>>;
+/// A commit that a store has applied.
+#[derive(Clone, Copy, Debug)]
+pub struct Commit {
+    pub offset: i64,
+    /// Milliseconds since the Unix epoch.
+    pub at: i64,
+}
+
+/// All commits in order, by group and partition.
+pub type Commits = BTreeMap<(String, i32), Vec<Commit>>;
 
 impl Store {
-    pub fn values(self, cluster: &Cluster) -> Values {
-        let mut values = Values::new();
-        let all: Vec<(String, i32, i64)> = match self {
+    /// Reads ZooKeeper's transaction log or the offsets topic.
+    pub fn commits(self, cluster: &Cluster) -> Result<Commits, ClusterError> {
+        let mut commits = Commits::new();
+        let all: Vec<_> = match self {
             Self::ZooKeeper => {
-                let all = cluster.zookeeper().transaction_log().more().expect("it has a log").into_iter();
-                all.filter_map(|transaction| in_zookeeper(&transaction.change)).collect()
+                let all = cluster.zookeeper().transaction_log().more()?.into_iter();
+                all.filter_map(|it| Some((in_zookeeper(&it.change)?, it.time))).collect()
             }
             Self::Kafka => {
-                let all = cluster.stored_offsets().expect("they can be read").into_iter();
-                all.filter_map(|it| Some((it.group, it.partition, it.offset?))).collect()
+                let all = cluster.stored_offsets()?.into_iter();
+                all.filter_map(|it| Some(((it.group, it.partition, it.offset?), it.timestamp.unwrap_or(-1))))
+                    .collect()
             }
         };
-        for (group, partition, offset) in all {
-            values.entry((group, partition)).or_default().push(offset);
+        for ((group, partition, offset), at) in all {
+            commits.entry((group, partition)).or_default().push(Commit { offset, at });
         }
-        values
+        Ok(commits)
     }
 }
 

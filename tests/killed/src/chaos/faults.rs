@@ -1,0 +1,225 @@
+//! The faults. Each is injected, held and repaired by one call.
+
+use std::time::Duration;
+use std::{fmt, fs};
+
+use clap::ValueEnum;
+use troupe_cluster::secure::Resource;
+use troupe_cluster::{Operation, Proxy};
+
+use crate::member::Behaviour;
+use crate::servers::{COORDINATOR, LEADER};
+use crate::world::World;
+use crate::{MEMBERS, Mode, Result, SESSION, TOPIC, lock};
+
+/// Long enough for a session to expire and for a successor to read.
+const PAST_SESSION: Duration = Duration::from_secs(SESSION.as_secs() + 5);
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum Fault {
+    KillMember,
+    PauseMember,
+    IsolateMember,
+    CutMemberFromCoordinator,
+    CutMemberFromLeader,
+    CutMemberFromZookeeper,
+    CutBrokerFromController,
+    CutBrokerFromPeers,
+    CutZookeeperFollower,
+    KillCoordinator,
+    KillLeader,
+    KillZookeeperLeader,
+    FailLogDirectory,
+    RemoveGroupAcl,
+    RemoveTopicAcl,
+    GrowTopic,
+    SlowHandlers,
+    PanickingHandlers,
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}
+
+impl Fault {
+    pub fn applies_to(self, mode: Mode) -> bool {
+        mode.uses_zookeeper()
+            || !matches!(
+                self,
+                Self::CutMemberFromZookeeper | Self::CutZookeeperFollower | Self::KillZookeeperLeader
+            )
+    }
+
+    pub fn inject(self, world: &World<'_>, random: &mut fastrand::Rng) -> Result {
+        world.log(self);
+        let (servers, cluster) = (&world.servers, &world.servers.cluster);
+        let ensemble = cluster.ensemble();
+        // no fault restarts member 0, so that a leak has the whole run to show
+        let (member, restarted) = (random.usize(..MEMBERS), random.usize(1..MEMBERS));
+        let (broker, silently) = (random.usize(COORDINATOR..=LEADER), random.bool());
+        let everyone = Vec::from_iter(0..MEMBERS);
+        let cut_member =
+            |links: &[&Proxy]| with_backlog(world, &[member], || cut(world, links, silently, PAST_SESSION));
+        match self {
+            Self::KillMember => {
+                let mut process = lock(&world.members[restarted]);
+                process.kill()?;
+                wait_for_takeover(world, restarted)?;
+                process.start(world)
+            }
+            Self::PauseMember => pause(world, member),
+            Self::IsolateMember => isolate(world, member),
+            Self::CutMemberFromCoordinator => cut_member(&[servers.broker_links(member)[COORDINATOR]]),
+            Self::CutMemberFromLeader => cut_member(&[servers.broker_links(member)[LEADER]]),
+            Self::CutMemberFromZookeeper => cut_member(&Vec::from_iter(&servers.zookeeper_links[member])),
+            Self::CutBrokerFromController => {
+                let link = cluster.control_proxy().ok_or("the controller has no proxy")?;
+                // the broker's session expires first, and then those of the members that stay with it
+                with_backlog(world, &everyone, || cut(world, &[link], false, PAST_SESSION * 2))
+            }
+            Self::CutBrokerFromPeers => {
+                world.log(format_args!("  broker {broker}"));
+                cut(
+                    world,
+                    &[cluster.broker(broker).proxy().ok_or("the broker has no proxy")?],
+                    true,
+                    PAST_SESSION,
+                )
+            }
+            Self::CutZookeeperFollower => with_backlog(world, &everyone, || {
+                let follower = (ensemble.leader()? + random.usize(1..3)) % 3;
+                ensemble.cut_off(follower);
+                world.sleep(PAST_SESSION)?;
+                ensemble.join_again(follower);
+                Ok(ensemble.start_missing()?)
+            }),
+            Self::KillCoordinator => kill_broker(world, COORDINATOR),
+            Self::KillLeader => kill_broker(world, LEADER),
+            Self::KillZookeeperLeader => {
+                ensemble.servers()[ensemble.leader()?].kill()?;
+                world.sleep(SESSION)?;
+                Ok(ensemble.start_missing()?)
+            }
+            Self::FailLogDirectory => fail_log_directory(world, broker),
+            Self::RemoveGroupAcl => {
+                deny(world, &Vec::from_iter(servers.groups.iter().map(|it| Resource::Group(&it.name))))
+            }
+            Self::RemoveTopicAcl => deny(world, &[Resource::Topic(TOPIC)]),
+            Self::GrowTopic => {
+                let total = lock(&world.ends).len() + 1;
+                cluster.add_partitions(TOPIC, total.try_into()?)?;
+                lock(&world.ends).push(0);
+                Ok(())
+            }
+            // the restart revokes partitions whose handlers are still running
+            Self::SlowHandlers => behaving(world, &everyone, Behaviour::Stuck, || {
+                let mut process = lock(&world.members[restarted]);
+                process.stop(world)?;
+                process.start(world)?;
+                world.sleep(SESSION / 2)
+            }),
+            Self::PanickingHandlers => {
+                let before: Vec<_> = lock(&world.audits).iter().map(|(_, audit)| audit.panics).collect();
+                let panicked = || {
+                    world.check(|group, audit| match audit.panics - before[group] {
+                        count @ ..10 => Err(format!("only {count} occurred")),
+                        _ => Ok(()),
+                    })
+                };
+                behaving(world, &everyone, Behaviour::Panicking, || world.wait("panics", panicked))
+            }
+        }
+    }
+}
+
+/// Changes the members' handlers from three seconds before `fault` until its end.
+fn behaving(
+    world: &World<'_>,
+    members: &[usize],
+    behaviour: Behaviour,
+    fault: impl FnOnce() -> Result,
+) -> Result {
+    members.iter().try_for_each(|member| behaviour.set(world.folder, *member))?;
+    world.sleep(Duration::from_secs(3))?;
+    world.log(format_args!("  members {members:?}"));
+    fault()?;
+    members.iter().try_for_each(|member| Behaviour::Normal.set(world.folder, *member))
+}
+
+/// Gives the members queued records for the whole fault. A member without any could not become a second reader.
+fn with_backlog(world: &World<'_>, members: &[usize], fault: impl FnOnce() -> Result) -> Result {
+    behaving(world, members, Behaviour::Slow, fault)
+}
+
+fn wait_for_takeover(world: &World<'_>, victim: usize) -> Result {
+    world.wait_for_flow("takeover", (0..MEMBERS).filter(|member| *member != victim))
+}
+
+/// The member resumes with a backlog and fast handlers, after the others have taken its partitions.
+fn pause(world: &World<'_>, member: usize) -> Result {
+    let mut process = lock(&world.members[member]);
+    with_backlog(world, &[member], || {
+        process.program()?.pause()?;
+        wait_for_takeover(world, member)
+    })?;
+    Ok(process.program()?.resume()?)
+}
+
+/// The member's requests, including its commits, arrive after its successors have committed.
+fn isolate(world: &World<'_>, member: usize) -> Result {
+    let _process = lock(&world.members[member]);
+    let mut links = world.servers.broker_links(member);
+    links.extend(&world.servers.zookeeper_links[member]);
+    with_backlog(world, &[member], || {
+        links.iter().copied().for_each(Proxy::freeze);
+        wait_for_takeover(world, member)?;
+        world.sleep(Duration::from_secs(2))?;
+        links.iter().copied().for_each(Proxy::heal);
+        Ok(())
+    })
+}
+
+/// Drops all traffic, either silently or by closing the connections.
+fn cut(world: &World<'_>, links: &[&Proxy], silently: bool, duration: Duration) -> Result {
+    links.iter().copied().for_each(if silently { Proxy::freeze } else { Proxy::cut });
+    let held = world.sleep(duration);
+    links.iter().copied().for_each(Proxy::reset);
+    links.iter().copied().for_each(Proxy::heal);
+    held
+}
+
+fn kill_broker(world: &World<'_>, id: usize) -> Result {
+    let broker = world.servers.cluster.broker(id);
+    broker.kill()?;
+    world.wait_for_flow("failover", 0..MEMBERS)?;
+    Ok(broker.restart()?)
+}
+
+/// Replaces a log directory with a file. The broker notices at its next checkpoint, and keeps serving the other one.
+fn fail_log_directory(world: &World<'_>, id: usize) -> Result {
+    world.log(format_args!("  broker {id}"));
+    let broker = world.servers.cluster.broker(id);
+    let directory = broker.second_log_directory().ok_or("the broker has one log directory")?;
+    let aside = directory.with_extension("failed");
+    fs::rename(&directory, &aside)?;
+    fs::write(&directory, "")?;
+    world.wait("offline replicas", || {
+        let partitions = world.servers.cluster.client().partitions(TOPIC)?;
+        Ok(partitions.into_iter().find(|it| !it.isr.contains(&broker.id())).ok_or("all are in sync")?)
+    })?;
+    world.wait_for_flow("failover", 0..MEMBERS)?;
+    broker.kill()?;
+    fs::remove_file(&directory)?;
+    fs::rename(aside, directory)?;
+    Ok(broker.restart()?)
+}
+
+fn deny(world: &World<'_>, resources: &[Resource<'_>]) -> Result {
+    let client = world.servers.cluster.client();
+    let set = |allowed| resources.iter().try_for_each(|it| client.set_acl(*it, Operation::Read, allowed));
+    set(false)?;
+    world.sleep(PAST_SESSION)?;
+    Ok(set(true)?)
+}

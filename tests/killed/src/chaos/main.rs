@@ -1,0 +1,129 @@
+//! `cargo chaos`: five member processes consume from real servers under faults, while this process audits their
+//! journals and the offset stores. `docs/contributing.md` lists the faults and the checks.
+
+mod faults;
+mod member;
+mod moving;
+mod process;
+mod servers;
+mod verdict;
+mod world;
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::{Parser, ValueEnum};
+use faults::Fault;
+use world::World;
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+const TOPIC: &str = "numbers";
+const MEMBERS: usize = 5;
+/// The members' session timeout, in ZooKeeper and at the brokers.
+const SESSION: Duration = Duration::from_secs(8);
+/// How soon after a fault every partition must have caught up, and every member must read again.
+const RECOVERY: Duration = Duration::from_secs(90);
+
+/// Runs consumer groups under faults, and checks the delivery guarantees from outside.
+#[derive(Parser)]
+#[command(name = "cargo chaos")]
+struct Args {
+    /// How long faults are injected; `moving` also completes its first round trip
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    minutes: u32,
+    /// Decides the order and the victims of the faults
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// What coordinates the groups
+    #[arg(long, value_enum, default_value_t = Mode::Zookeeper)]
+    coordination: Mode,
+    /// Inject only these faults
+    #[arg(long, value_enum, value_delimiter = ',')]
+    faults: Vec<Fault>,
+    /// Disable the members' leases, to show that the checks fail
+    #[arg(long)]
+    without_lease: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Mode {
+    /// Three groups, with offsets in ZooKeeper, in Kafka and in both
+    Zookeeper,
+    /// Two classic groups, with cooperative-sticky and with range
+    Classic,
+    /// Two KIP-848 groups, with dynamic and with static members
+    Consumer,
+    /// One group that keeps moving from ZooKeeper to the brokers and back
+    Moving,
+}
+
+impl Mode {
+    fn uses_zookeeper(self) -> bool {
+        matches!(self, Self::Zookeeper | Self::Moving)
+    }
+}
+
+fn main() -> ExitCode {
+    let result = match std::env::args().nth(1).as_deref() {
+        Some("member") => member::run(member::Args::parse_from(std::env::args().skip(1))),
+        _ => report(&Args::parse()),
+    };
+    result.inspect_err(|error| eprintln!("FAILED: {error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+/// Runs, and keeps the logs unless the run passes.
+fn report(args: &Args) -> Result {
+    if let Some(fault) = args.faults.iter().find(|fault| !fault.applies_to(args.coordination)) {
+        return Err(format!("{fault} needs --coordination zookeeper or moving").into());
+    }
+    let folder = tempfile::Builder::new().prefix("troupe-chaos-").tempdir()?.keep();
+    let about =
+        format!("{:?}, seed {}; journals and logs are in {}", args.coordination, args.seed, folder.display());
+    println!("{about}");
+    run(args, &folder).map_err(|error| format!("{error}\n{about}"))?;
+    Ok(std::fs::remove_dir_all(folder)?)
+}
+
+fn run(args: &Args, folder: &Path) -> Result {
+    let world = World::start(args, folder)?;
+    thread::scope(|scope| {
+        scope.spawn(|| world.run_part(|| world.produce()));
+        if args.coordination == Mode::Moving {
+            scope.spawn(|| world.run_part(|| moving::keep_moving(&world)));
+        }
+        world.run_part(|| inject_rounds(&world));
+    });
+    let result = world.outcome().and_then(|()| verdict::finish(&world));
+    result.inspect_err(|_| world.servers.copy_logs(folder))
+}
+
+/// Injects all faults in a shuffled order, one at a time, and repeats that until the time is over.
+fn inject_rounds(world: &World<'_>) -> Result {
+    let args = world.args;
+    let mut random = fastrand::Rng::with_seed(args.seed);
+    let mut faults = if args.faults.is_empty() { Fault::value_variants() } else { &args.faults }.to_vec();
+    faults.retain(|fault| fault.applies_to(args.coordination));
+    world.recover()?;
+    let end = Instant::now() + Duration::from_secs(60) * args.minutes;
+    loop {
+        random.shuffle(&mut faults);
+        for fault in &faults {
+            if Instant::now() >= end
+                && (args.coordination != Mode::Moving || lock(&world.tally).switches >= 2)
+            {
+                return Ok(());
+            }
+            fault.inject(world, &mut random)?;
+            world.recover()?;
+            *lock(&world.tally).faults.entry(fault.to_string()).or_default() += 1;
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,136 @@
+//! The program of a member process. It joins each group, and journals what its handlers receive.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
+use kafka_troupe::{
+    BeforeReleasingPartitions, BeforeStartingPartitions, ConsumerConfig, ConsumerSystem, HandlerResult,
+    OwnershipLost, Record,
+};
+use troupe_killed::journal::Journal;
+
+use crate::{Result, TOPIC};
+
+#[derive(clap::Parser)]
+pub struct Args {
+    folder: PathBuf,
+    index: usize,
+    name: String,
+    /// The properties for each group
+    groups: Vec<String>,
+    #[arg(long)]
+    without_lease: bool,
+}
+
+/// How a member's handlers behave. They read it from a file before each record.
+#[derive(Clone, Copy)]
+pub enum Behaviour {
+    /// Every tenth record blocks for 20 ms.
+    Normal,
+    /// Records arrive faster than they are handled.
+    Slow,
+    /// Each record takes longer than a revocation waits.
+    Stuck,
+    /// One delivery in ten panics.
+    Panicking,
+}
+
+impl Behaviour {
+    pub fn set(self, folder: &Path, member: usize) -> Result {
+        Ok(std::fs::write(Self::path(folder, member), [self as u8])?)
+    }
+
+    fn read(path: &Path) -> Self {
+        let code = std::fs::read(path).unwrap_or_default();
+        [Self::Slow, Self::Stuck, Self::Panicking]
+            .into_iter()
+            .find(|it| code == [*it as u8])
+            .unwrap_or(Self::Normal)
+    }
+
+    fn path(folder: &Path, member: usize) -> PathBuf {
+        folder.join(format!("m{member}.behaviour"))
+    }
+}
+
+/// Serves as the handler and as the rebalance listener.
+#[derive(Clone)]
+struct Worker {
+    journal: Arc<Journal>,
+    behaviour: PathBuf,
+}
+
+impl Actor for Worker {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Worker {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        self.journal.delivered(record.partition(), record.offset())?;
+        std::thread::sleep(Duration::from_millis(match Behaviour::read(&self.behaviour) {
+            Behaviour::Slow => 1000,
+            Behaviour::Stuck => 10_000,
+            Behaviour::Panicking if fastrand::u8(..10) == 0 => {
+                self.journal.panicked()?;
+                panic!("an injected panic");
+            }
+            _ if record.offset() % 10 == 0 => 20,
+            _ => 0,
+        }));
+        Ok(self.journal.handled(record.partition(), record.offset(), &record.text())?)
+    }
+}
+
+impl Handler<BeforeStartingPartitions> for Worker {
+    type Result = ();
+
+    fn handle(&mut self, starting: BeforeStartingPartitions, _: &mut Context<Self>) {
+        for key in starting.partitions.keys() {
+            self.journal.started(key.partition).expect("the journal is writable");
+        }
+    }
+}
+
+impl Handler<BeforeReleasingPartitions> for Worker {
+    type Result = ();
+
+    fn handle(&mut self, _: BeforeReleasingPartitions, _: &mut Context<Self>) {}
+}
+
+impl Handler<OwnershipLost> for Worker {
+    type Result = ();
+
+    fn handle(&mut self, _: OwnershipLost, _: &mut Context<Self>) {}
+}
+
+/// Consumes until SIGTERM.
+pub fn run(args: Args) -> Result {
+    let level = std::env::var("RUST_LOG").unwrap_or_else(|_| "info".to_owned());
+    tracing_subscriber::fmt()
+        .with_env_filter(format!("{level},{ZOOKEEPER_LOG_FILTER}"))
+        .with_ansi(false)
+        .init();
+    if args.without_lease {
+        kafka_troupe_actors::chaos::disable_leases();
+    }
+    let groups = args.groups.iter().map(|properties| consume(&args, properties));
+    System::new().block_on(futures_util::future::try_join_all(groups)).map(drop)
+}
+
+async fn consume(args: &Args, properties: &str) -> Result {
+    let config = ConsumerConfig::from_properties(properties)?.config;
+    let journal = Journal::open(args.folder.join(format!("{}.journal", config.group_id)), args.name.clone())?;
+    let worker = Worker { journal: Arc::new(journal), behaviour: Behaviour::path(&args.folder, args.index) };
+    let builder = ConsumerSystem::builder(config)
+        .rebalance_listener(worker.clone().start())
+        // the audit needs each `started` line before the first delivery, also after a pause
+        .rebalance_listener_timeout(Duration::from_secs(600))
+        .handle(TOPIC, 1, move || worker.clone());
+    println!("{:?}", builder.start().await?.run_until_terminated().await?);
+    Ok(())
+}

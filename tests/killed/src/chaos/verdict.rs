@@ -1,0 +1,93 @@
+//! The checks at the end of a run, and its counts.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use troupe_killed::audit::{Fenced, check_commits};
+use troupe_killed::storage::{Commits, Store};
+
+use crate::servers::Group;
+use crate::world::World;
+use crate::{Mode, RECOVERY, Result, TOPIC, lock};
+
+/// What a run has done, apart from the journals.
+#[derive(Default)]
+pub struct Tally {
+    pub faults: BTreeMap<String, usize>,
+    pub recoveries: Vec<Duration>,
+    /// In KiB.
+    pub memory_growth: u64,
+    /// Completed moves, in either direction.
+    pub switches: usize,
+    /// From the end of each move to the brokers until the start of the move back.
+    pub on_brokers: Vec<Range<i64>>,
+    /// The same until the end of the move back: Kafka may hold offsets of members without ZooKeeper.
+    pub with_outsiders: Vec<Range<i64>>,
+}
+
+/// Waits until everything is handled and committed, stops the members, and audits the offset stores.
+pub fn finish(world: &World<'_>) -> Result {
+    let (cluster, groups) = (&world.servers.cluster, &world.servers.groups);
+    let ends = lock(&world.ends).clone();
+    world.wait("the last records", || world.check(|_, audit| audit.check_reached(&ends)))?;
+    for group in groups.iter().filter(|it| it.storage.stores().contains(&Store::Kafka)) {
+        world.wait("the last commits", || {
+            match cluster.client().committed_offsets(&group.name, TOPIC)? {
+                stored if stored.values().eq(&ends) => Ok(()),
+                stored => Err(format!("group {} has {stored:?} of {ends:?}", group.name).into()),
+            }
+        })?;
+    }
+    world.members.iter().try_for_each(|member| lock(member).stop(world))?;
+    world.outcome()?;
+    world.check(|_, audit| audit.check_exercised())?;
+    let (zookeeper, kafka) = (Store::ZooKeeper.commits(cluster)?, Store::Kafka.commits(cluster)?);
+    for (group, (_, audit)) in groups.iter().zip(&*lock(&world.audits)) {
+        let (commits, lower) = check_stores(world, group, &zookeeper, &kafka)?;
+        println!(
+            "{}: {} records, {} repeated; {} hand-overs, {} with a delivery in flight; {} panics; \
+             {commits} commits, {lower} lower without a fence",
+            group.name, audit.records, audit.repeated, audit.hand_overs, audit.late, audit.panics
+        );
+    }
+    let Tally { faults, recoveries, memory_growth, switches, .. } = &*lock(&world.tally);
+    let slowest = recoveries.iter().max().copied().unwrap_or_default();
+    println!("{} faults: {faults:?}", faults.values().sum::<usize>());
+    println!(
+        "{switches} moves; slowest recovery {slowest:.1?} of {RECOVERY:?}; memory grew by {memory_growth} KiB"
+    );
+    println!("PASSED: no loss, no two readers, no fenced commit went backwards");
+    Ok(())
+}
+
+/// Returns the number of a group's commits, and of those that lowered an offset where the guarantees allow it.
+fn check_stores(
+    world: &World<'_>,
+    group: &Group,
+    zookeeper: &Commits,
+    kafka: &Commits,
+) -> Result<(usize, usize)> {
+    let (mode, tally) = (world.args.coordination, lock(&world.tally));
+    let (mut count, mut lower) = (0, 0);
+    for (partition, end) in (0..).zip(&*lock(&world.ends)) {
+        let key = (group.name.clone(), partition);
+        let [zookeeper, kafka] = [zookeeper, kafka].map(|all| all.get(&key).map_or(&[][..], Vec::as_slice));
+        for &store in group.storage.stores() {
+            let (commits, fenced) = match store {
+                Store::ZooKeeper => (zookeeper, Fenced::ExceptCopies(&tally.with_outsiders, kafka)),
+                Store::Kafka if mode.uses_zookeeper() => (kafka, Fenced::During(&tally.on_brokers)),
+                Store::Kafka => (kafka, Fenced::Always),
+            };
+            let place = format!("group {}, partition {partition}, in {store:?}", group.name);
+            lower += check_commits(commits, fenced).map_err(|why| format!("{place}: {why}"))?;
+            count += commits.len();
+            // a moving group may end with members that do not write to ZooKeeper
+            let last = commits.last().map(|it| it.offset);
+            if last != Some(*end) && (mode, store) != (Mode::Moving, Store::ZooKeeper) {
+                return Err(format!("{place}: the last commit is {last:?}, but the log ends at {end}").into());
+            }
+        }
+    }
+    Ok((count, lower))
+}

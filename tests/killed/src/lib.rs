@@ -1,0 +1,5 @@
+//! Observes members from outside their processes, for the kill rounds and for `cargo chaos`.
+
+pub mod audit;
+pub mod journal;
+pub mod storage;

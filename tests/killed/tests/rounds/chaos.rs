@@ -1,0 +1,119 @@
+//! `cargo chaos`: its checks on small histories, and short runs.
+
+use std::process::Command;
+use std::sync::Mutex;
+
+use troupe_killed::audit::{Audit, Fenced, MEMORY_GROWTH_KIB, check_commits, check_memory};
+use troupe_killed::journal::parse;
+use troupe_killed::storage::Commit;
+
+const HAND_OVER: &str = "a started 0; a delivered 0 0; a handled 0 0 0; b started 0; b delivered 0 0";
+
+fn audit(history: &str) -> Result<Audit, String> {
+    let mut audit = Audit::default();
+    history.split("; ").map(parse).try_for_each(|(member, entry)| audit.add(&member, &entry))?;
+    Ok(audit)
+}
+
+#[track_caller]
+fn fails_with<T>(result: Result<T, String>, expected: &str) {
+    let why = result.err().expect("the check fails");
+    assert!(why.contains(expected), "{why}");
+}
+
+#[test]
+fn check_allows_repeats_but_no_skipped_or_wrong_record() {
+    let repeated = audit("a handled 0 0 0; b handled 0 0 0; b handled 0 1 1").unwrap();
+    assert_eq!((repeated.records, repeated.repeated), (2, 1));
+    fails_with(audit("a handled 0 0 0; b handled 0 2 2"), "loss");
+    fails_with(audit("a started 0; a delivered 0 0; a panicked; a handled 0 1 1"), "loss");
+    fails_with(audit("a handled 0 0 7"), "wrong record");
+}
+
+#[test]
+fn check_allows_a_former_reader_only_the_delivery_in_flight() {
+    let late = format!("{HAND_OVER}; a delivered 0 1; a handled 0 1 1; b delivered 0 1; b delivered 0 2");
+    assert_eq!(audit(&late).unwrap().late, 1);
+    fails_with(audit(&format!("{late}; a delivered 0 2")), "two readers");
+    fails_with(audit("a delivered 0 0"), "without starting");
+}
+
+#[test]
+fn check_counts_a_claim_only_once_it_delivers() {
+    let claimed = format!("{HAND_OVER}; a started 0; b delivered 0 1; b delivered 0 2");
+    let returned = audit(&format!("{claimed}; a delivered 0 1; a delivered 0 2")).unwrap();
+    assert_eq!((returned.hand_overs, returned.late), (2, 0));
+}
+
+#[test]
+fn check_names_a_stalled_partition_and_an_idle_member() {
+    let audit = audit("a handled 0 0 0; b handled 1 0 0").unwrap();
+    assert_eq!((audit.check_reached(&[1, 1]), audit.check_reads("b", 1)), (Ok(()), Ok(())));
+    fails_with(audit.check_reached(&[1, 2]), "partition 1 is at 1 of 2");
+    fails_with(audit.check_reached(&[1, 1, 1]), "partition 2 is at 0");
+    fails_with(audit.check_reads("a", 1), "a handles nothing");
+}
+
+#[test]
+fn check_refuses_a_run_without_a_hand_over() {
+    assert_eq!(audit(HAND_OVER).unwrap().check_exercised(), Ok(()));
+    fails_with(audit("a started 0; a delivered 0 0").unwrap().check_exercised(), "nothing was exercised");
+}
+
+#[test]
+fn check_refuses_a_lower_commit_only_where_it_is_fenced() {
+    let commits = [(3, 10), (5, 20), (5, 30), (3, 40)].map(|(offset, at)| Commit { offset, at });
+    let periods = [0..35, 35..50];
+    assert_eq!(check_commits(&commits[..3], Fenced::Always), Ok(0));
+    for unfenced in [Fenced::During(&periods[..1]), Fenced::ExceptCopies(&periods, &commits[..1])] {
+        assert_eq!(check_commits(&commits, unfenced), Ok(1));
+    }
+    for fenced in [
+        Fenced::Always,
+        Fenced::During(&periods),
+        Fenced::ExceptCopies(&periods[..1], &commits),
+        Fenced::ExceptCopies(&periods, &commits[1..3]),
+    ] {
+        fails_with(check_commits(&commits, fenced), "backwards from 5 to 3");
+    }
+}
+
+#[test]
+fn check_refuses_growing_memory() {
+    assert_eq!(check_memory(&[5000, 5200, 4000]), Ok(200));
+    fails_with(check_memory(&[5000, 6000, 5001 + MEMORY_GROWTH_KIB]), "memory grew");
+}
+
+/// Runs for a minute, and returns the error output of a failed run.
+fn run(arguments: &str) -> Result<(), String> {
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    let _turn = ONE_AT_A_TIME.lock();
+    let output = Command::new(env!("CARGO_BIN_EXE_chaos")).args(arguments.split(' ')).output().unwrap();
+    print!("{}", String::from_utf8_lossy(&output.stdout));
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+}
+
+/// A minute fits only a few faults. These need no restart of a server.
+const BRIEF: &str = "--faults kill-member,pause-member,isolate-member,grow-topic,panicking-handlers";
+
+#[test]
+fn classic_groups_keep_the_guarantees_under_faults() {
+    run(&format!("--coordination classic {BRIEF}")).unwrap();
+}
+
+#[test]
+#[ignore = "long run"]
+fn the_other_modes_keep_the_guarantees_under_faults() {
+    run(&format!("--coordination zookeeper {BRIEF}")).unwrap();
+    run(&format!("--coordination consumer {BRIEF}")).unwrap();
+    run("--coordination moving").unwrap();
+}
+
+#[test]
+#[ignore = "long run"]
+fn members_without_a_lease_are_caught_as_second_readers() {
+    for mode in ["zookeeper", "classic"] {
+        let arguments = format!("--coordination {mode} --minutes 5 --faults pause-member --without-lease");
+        fails_with(run(&arguments), "two readers");
+    }
+}
