@@ -2,6 +2,7 @@
 
 mod bridge;
 mod broker_groups;
+mod broker_status;
 mod commits;
 mod failure_policies;
 mod fetching;
@@ -13,6 +14,7 @@ mod in_flight;
 mod kafka_offsets;
 mod lag;
 mod metadata_mode;
+mod move_command;
 mod pausing;
 mod pulling;
 mod recreated_topics;

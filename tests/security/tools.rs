@@ -28,6 +28,8 @@ const COMMANDS: &str = "\
     groups list BROKERS CONFIG | tools | sasl.jaas.config
     groups describe ZK --group tools CONFIG | 60 | sasl.jaas.config
     groups watch ZK --group tools --iterations 1 CONFIG | lag 60 | sasl.jaas.config
+    groups move ZK BROKERS --group tools --to kafka --execute CONFIG | coordinated by kafka | sasl.jaas.config
+    groups move ZK --group tools --to zookeeper --execute CONFIG | coordinated by zookeeper | sasl.jaas.config
     groups set-cluster ZK BROKERS --group tools --execute CONFIG | tools | sasl.jaas.config
     groups reset ZK --group tools --topic tools --to-offset 77 --execute CONFIG | 77 | sasl.jaas.config
     kafka.tools.UpdateOffsetsInZK latest FILE tools | 100 | sasl.jaas.config

@@ -4,6 +4,7 @@
 mod delete;
 mod describe;
 mod list;
+mod moving;
 mod odd_groups;
 mod odd_names;
 mod other_types;
