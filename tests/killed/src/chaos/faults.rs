@@ -5,7 +5,7 @@ use std::{fmt, fs};
 
 use clap::ValueEnum;
 use troupe_cluster::secure::Resource;
-use troupe_cluster::{Operation, Proxy};
+use troupe_cluster::{Broker, Operation, Proxy};
 
 use crate::member::Behaviour;
 use crate::servers::{COORDINATOR, LEADER};
@@ -190,11 +190,21 @@ fn cut(world: &World<'_>, links: &[&Proxy], silently: bool, duration: Duration) 
     held
 }
 
+fn restart(world: &World<'_>, broker: &Broker) -> Result {
+    match broker.restart() {
+        // log recovery on a loaded machine can outlast the cluster's timeout
+        Err(_) if broker.pid().is_some() => {
+            world.wait("the broker to start", || world.servers.check_replicas())
+        }
+        restarted => Ok(restarted?),
+    }
+}
+
 fn kill_broker(world: &World<'_>, id: usize) -> Result {
     let broker = world.servers.cluster.broker(id);
     broker.kill()?;
     world.wait_for_flow("failover", 0..MEMBERS)?;
-    Ok(broker.restart()?)
+    restart(world, broker)
 }
 
 /// Replaces a log directory with a file. The broker notices at its next checkpoint, and keeps serving the other one.
@@ -213,7 +223,7 @@ fn fail_log_directory(world: &World<'_>, id: usize) -> Result {
     broker.kill()?;
     fs::remove_file(&directory)?;
     fs::rename(aside, directory)?;
-    Ok(broker.restart()?)
+    restart(world, broker)
 }
 
 fn deny(world: &World<'_>, resources: &[Resource<'_>]) -> Result {
