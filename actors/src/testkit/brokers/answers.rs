@@ -30,7 +30,6 @@ const OFFSET_OUT_OF_RANGE: i16 = 1;
 pub(super) const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const LEADER_NOT_AVAILABLE: i16 = 5;
 const NOT_LEADER_FOR_PARTITION: i16 = 6;
-const UNKNOWN_TOPIC_ID: i16 = 100;
 
 impl MemoryBrokers {
     /// Returns the correlation id and body of the response, or `None` if the request gets no response.
@@ -321,16 +320,12 @@ impl State {
         let hidden_topic =
             self.hidden_topic.as_ref().filter(|(its, _)| *its == broker).map(|(_, topic)| topic);
         let heard = self.topics.keys().filter(|name| Some(*name) != hidden_topic);
-        let all = || heard.map(|name| self.topic_metadata(name.to_string().into()));
-        let one = |asked: wire::metadata_request::MetadataRequestTopic| match asked.topic_id.as_u128() {
-            0 => self.topic_metadata(asked.name.unwrap_or_default().0),
-            id => self.topic_metadata_by_id(id),
-        };
-        let topics = match request.topics {
+        let all = || heard.map(|name| StrBytes::from_string(name.to_string()));
+        let names: Vec<StrBytes> = match request.topics {
             // a null list means all topics, as does an empty list in version 0
             None => all().collect(),
             Some(asked) if asked.is_empty() && version == 0 => all().collect(),
-            Some(asked) => asked.into_iter().map(one).collect(),
+            Some(asked) => asked.into_iter().filter_map(|topic| topic.name.map(|name| name.0)).collect(),
         };
         let brokers = self.up().filter(|_| self.without_peers != Some(broker)).map(|id| {
             wire::metadata_response::MetadataResponseBroker::default()
@@ -345,17 +340,7 @@ impl State {
                 self.cluster_ids.get(&broker).filter(|_| version >= 2).cloned().map(StrBytes::from_string),
             )
             .with_controller_id(BrokerId(self.up().next().unwrap_or(-1)))
-            .with_topics(topics)
-    }
-
-    fn topic_metadata_by_id(&self, id: u128) -> wire::metadata_response::MetadataResponseTopic {
-        match self.topic_ids.iter().find(|(_, its)| u128::from(**its) == id) {
-            Some((name, _)) => self.topic_metadata(name.to_string().into()),
-            None => wire::metadata_response::MetadataResponseTopic::default()
-                .with_name(None)
-                .with_topic_id(uuid(id))
-                .with_error_code(UNKNOWN_TOPIC_ID),
-        }
+            .with_topics(names.into_iter().map(|name| self.topic_metadata(name)).collect())
     }
 
     fn topic_metadata(&self, name: StrBytes) -> wire::metadata_response::MetadataResponseTopic {

@@ -188,7 +188,8 @@ impl Consumer {
 
     fn update_targets(&mut self, has_new_subscription: bool, mut topics: Topics) {
         topics.retain(|name, _| self.members.values().any(|it| it.topics.contains(name)));
-        if has_new_subscription || topics != self.topics {
+        // a new group leaves epoch 0 even if its first member subscribes to nothing
+        if self.epoch == JOIN || has_new_subscription || topics != self.topics {
             (self.epoch, self.topics) = (self.epoch + 1, topics);
         }
         if self.epoch > self.target_epoch {
