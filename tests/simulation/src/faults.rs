@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::chance::Chance;
+use crate::group_faults;
 use crate::handling;
 use crate::letters;
 use crate::load;
@@ -23,12 +24,20 @@ const CHILDREN: [&str; 7] = [
     "stream-queue/payments-0",
 ];
 
+/// Picks an actor of this run's members.
+fn a_child(world: &World) -> Option<&'static str> {
+    match world.plan.by_brokers {
+        Some(_) => world.chance.one_of(&[&CHILDREN[1..], &["group-session", "topic-metadata"]].concat()),
+        None => world.chance.one_of(&CHILDREN),
+    }
+}
+
 pub type Fault = fn(&Rc<World>);
 
 /// The events of a calm run.
 const CALM: [Fault; 6] = [join, leave, move_leader, add_partitions, create_topic, commit];
 
-/// The events of a run with failures.
+/// The events of a run with failures in a ZooKeeper group.
 const TROUBLE: [Fault; 20] = [
     join,
     leave,
@@ -52,6 +61,10 @@ const TROUBLE: [Fault; 20] = [
     commit,
 ];
 
+/// The failures among those that need no ZooKeeper.
+const WITHOUT_ZOOKEEPER: [Fault; 8] =
+    [kill, slow_network, stop_broker, no_leader, cut_connections, delete_records, crash, crash_two];
+
 /// Chooses the faults of a run: all of them, or a few, which then coincide more often.
 pub fn draw(chance: &Chance, plan: &Plan) -> Vec<Fault> {
     if plan.per_record.is_some() {
@@ -63,9 +76,13 @@ pub fn draw(chance: &Chance, plan: &Plan) -> Vec<Fault> {
         others.push(handling::pause);
     }
     if plan.calm {
+        others.extend(plan.by_brokers.map(|_| group_faults::restart as Fault));
         return [&CALM[..], &others].concat();
     }
-    let mut faults = TROUBLE.to_vec();
+    let mut faults = match plan.by_brokers {
+        Some(_) => [&CALM[..], &WITHOUT_ZOOKEEPER, &group_faults::TROUBLE].concat(),
+        None => TROUBLE.to_vec(),
+    };
     if chance.once_in(4) {
         faults.extend(others);
         return faults;
@@ -94,6 +111,7 @@ pub fn heal(world: &Rc<World>) {
     }
     world.brokers.elect();
     world.brokers.heal_offsets();
+    world.script.clear();
     letters::heal(&world.brokers);
     for id in 1..=world.zookeeper.sessions().last().copied().unwrap_or_default() {
         world.zookeeper.reconnect(id);
@@ -288,7 +306,7 @@ fn delete_records(world: &Rc<World>) {
 
 fn crash(world: &Rc<World>) {
     let member = world.chance.one_of(&world.running());
-    if let (Some(member), Some(child)) = (member, world.chance.one_of(&CHILDREN)) {
+    if let (Some(member), Some(child)) = (member, a_child(world)) {
         world.history.count("panics of actors");
         world.crash(&member, child);
     }
@@ -298,7 +316,7 @@ fn crash(world: &Rc<World>) {
 fn crash_two(world: &Rc<World>) {
     let Some(member) = world.chance.one_of(&world.running()) else { return };
     for _ in 0..2 {
-        if let Some(child) = world.chance.one_of(&CHILDREN) {
+        if let Some(child) = a_child(world) {
             world.history.count("panics of actors");
             world.crash(&member, child);
         }

@@ -3,6 +3,7 @@
 //! All members share one thread, so they pause together: the clock jumps, and then every timer is due at once, while
 //! mailboxes and queues still hold what they held. ZooKeeper hears nothing from the pause's start until a little after
 //! its end. If the pause outlasted the lease, no member may deliver a record or send a commit in that time.
+//! A group coordinator hears nothing for the same time, but members may send it commits, because it checks them.
 
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,6 +14,7 @@ use kafka_troupe_proto::kafka::frame::ApiKey;
 use tokio::time::{Instant, advance, sleep};
 
 use crate::history::History;
+use crate::plan::Plan;
 use crate::world::World;
 
 /// The least time between pauses, which lets the deadlines of `progress` run out in between.
@@ -36,12 +38,17 @@ struct Freeze {
 
 impl Freezes {
     /// Starts to check commits to Kafka. ZooKeeper itself refuses those of an expired session.
-    pub fn watch(zookeeper: &MemoryZooKeeper, brokers: &MemoryBrokers, history: &History) -> Arc<Self> {
+    pub fn watch(
+        zookeeper: &MemoryZooKeeper,
+        brokers: &MemoryBrokers,
+        history: &History,
+        plan: &Plan,
+    ) -> Arc<Self> {
         let freezes =
             Arc::new(Self { zookeeper: zookeeper.clone(), history: history.clone(), last: Mutex::default() });
-        let watching = Arc::clone(&freezes);
+        let (watching, is_unfenced) = (Arc::clone(&freezes), plan.by_brokers.is_none());
         brokers.set_watch(Arc::new(move |request| {
-            if request.api == ApiKey::OffsetCommit.code() {
+            if is_unfenced && request.api == ApiKey::OffsetCommit.code() {
                 watching.check(format_args!("a commit was sent to Kafka"));
             }
         }));
@@ -55,6 +62,11 @@ impl Freezes {
     /// Whether a pause is under way, or ended less than `time` ago.
     pub fn is_within(&self, time: Duration) -> bool {
         self.last().as_ref().is_some_and(|last| Instant::now() < last.until + time)
+    }
+
+    /// The time until just after the servers hear the members again, if a pause is under way.
+    pub fn unheard_for(&self) -> Option<Duration> {
+        Some(self.last().as_ref()?.until.checked_duration_since(Instant::now())? + Duration::from_millis(1))
     }
 
     /// Reports `action` as a violation if no session can hold a lease now.

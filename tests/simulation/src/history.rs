@@ -200,19 +200,36 @@ impl History {
         self.brokers.range(partition).map_or(0, |(start, _)| start)
     }
 
-    /// Deletes the owner node, as a tool or a Scala member might. The owner has `notice` to stop delivering.
+    /// Deletes any owner node, as a tool or a Scala member might. The owner has `notice` to stop delivering.
     pub fn rob(&self, partition: &TopicPartition, notice: Duration) {
         let until = Some(Instant::now() + notice);
         self.inner().partitions.entry(partition.clone()).or_default().robbed_until = until;
         self.zookeeper.remove(&self.paths.owner(partition));
     }
 
-    /// Whether the owner node names `member` and belongs to a session of `process`.
+    /// Whether the owner node names `member` and belongs to a session of `process`, or else whether `process` is still
+    /// in the broker group and is the latest assignee.
     pub fn owns(&self, member: &str, process: &str, partition: &TopicPartition) -> bool {
         self.zookeeper.node(&self.paths.owner(partition)).is_some_and(|node| {
             String::from_utf8_lossy(&node.data).starts_with(&format!("{GROUP}_{member}-"))
                 && self.zookeeper.sessions_of(process).contains(&node.stat.ephemeral_owner)
-        })
+        }) || self.assignees(partition) == [process]
+    }
+
+    fn assignees(&self, partition: &TopicPartition) -> Vec<String> {
+        let members = self.brokers.group(GROUP).members.into_iter();
+        let assignees =
+            members.filter(|it| it.assigned.contains(partition) || it.revoking.contains(partition));
+        assignees.map(|it| it.process.to_string()).collect()
+    }
+
+    /// The data of the owner node, or the assignees in the broker group.
+    pub fn owners(&self, partition: &TopicPartition) -> Vec<String> {
+        let node = self.zookeeper.node(&self.paths.owner(partition));
+        node.map_or_else(
+            || self.assignees(partition),
+            |node| vec![String::from_utf8_lossy(&node.data).into_owned()],
+        )
     }
 
     /// Records a delivery, and checks that the receiver owns the partition (INV-1) and skipped nothing (INV-6).
@@ -222,8 +239,7 @@ impl History {
         let past = self.inner().partitions.get(partition).map(|past| (past.is_robbed(), past.floor(storage)));
         let (is_robbed, floor) = past.unwrap_or_default();
         if !is_robbed && !self.owns(member, process, partition) {
-            let owner = self.zookeeper.node(&self.paths.owner(partition));
-            let owner = owner.map(|node| String::from_utf8_lossy(&node.data).into_owned());
+            let owner = self.owners(partition);
             self.violated(format!("INV-1: {member} got {partition}@{offset}, whose owner is {owner:?}"));
         }
         let handled = self.handled(partition);

@@ -1,19 +1,22 @@
 //! Simulates a whole group: real members ([`ConsumerSystem`](kafka_troupe_actors::ConsumerSystem)) run in one thread
 //! against in-memory ZooKeeper and brokers, on a paused clock. One seed determines all latencies, handler behaviour and
-//! faults, so a seed reproduces its run.
+//! faults, so a seed reproduces its run. ZooKeeper coordinates the groups of seeds below [`BROKER_SEEDS`], and brokers
+//! coordinate the others.
 //!
 //! | Purpose | Modules |
 //! |---|---|
-//! | Setting up and driving a run | `run`, `plan`, `chance`, `world`, `storage`, `trace` |
+//! | Setting up and driving a run | `run`, `plan`, `coordination`, `chance`, `world`, `storage`, `trace` |
 //! | The application | `worker`, `handling` |
-//! | Faults | `faults`, `offsets_faults`, `letters`, `load`, `freezing` |
+//! | Faults | `faults`, `group_faults`, `offsets_faults`, `letters`, `load`, `freezing` |
 //! | Checks during the run | `history` (safety), `progress` (deadlines) |
 //! | Checks after the last fault | `verdict` |
 #![deny(missing_docs)]
 
 mod chance;
+mod coordination;
 mod faults;
 mod freezing;
+mod group_faults;
 mod handling;
 mod history;
 mod letters;
@@ -29,5 +32,6 @@ mod worker;
 mod world;
 
 pub use chance::fresh_seed;
+pub use coordination::BROKER_SEEDS;
 pub use history::Counts;
 pub use run::{Report, replay, run};

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use troupe_simulation::{fresh_seed, replay, run};
+use troupe_simulation::{BROKER_SEEDS, fresh_seed, replay, run};
 
 /// Simulates whole groups on in-memory ZooKeeper and brokers, with seeded random faults.
 #[derive(Parser)]
@@ -12,7 +12,8 @@ struct Args {
     /// The number of seeds to run.
     #[arg(long, default_value_t = 20)]
     seeds: u64,
-    /// The first seed. By default it is derived from the current time.
+    /// The first seed. Seeds below 10000000000 use ZooKeeper, and the others use broker coordination. By default, seeds
+    /// are derived from the current time and alternate between the two.
     #[arg(long)]
     from: Option<u64>,
     /// Print the event log of every run.
@@ -28,6 +29,7 @@ fn main() -> ExitCode {
     let from = args.from.unwrap_or_else(fresh_seed);
     let mut failed = Vec::new();
     for seed in from..from.saturating_add(args.seeds) {
+        let seed = if args.from.is_none() { seed + seed % 2 * BROKER_SEEDS } else { seed };
         let mut report = if args.trace { replay(seed) } else { run(seed) };
         if report.wrong.is_some() && !args.keep_going {
             report = replay(seed);

@@ -6,6 +6,7 @@ use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::InFlight;
 
 use crate::chance::Chance;
+use crate::coordination::{BROKER_SEEDS, ByBrokers};
 use crate::handling::{self, OnFailure};
 use crate::history::GROUP;
 use crate::storage::{self, Storage};
@@ -33,7 +34,7 @@ pub struct Plan {
     pub round_robin: bool,
     /// Handlers occasionally take seconds.
     pub slow_handlers: bool,
-    /// `zookeeper.session.timeout.ms`.
+    /// The session timeout of ZooKeeper or the group coordinator, in milliseconds.
     pub session_timeout: u64,
     /// `auto.commit.interval.ms`.
     pub commit_interval: u64,
@@ -57,6 +58,8 @@ pub struct Plan {
     pub pauses: bool,
     /// In a loaded run, the time that handlers take for every record.
     pub per_record: Option<Duration>,
+    /// `None` if ZooKeeper coordinates the group.
+    pub by_brokers: Option<ByBrokers>,
 }
 
 impl Plan {
@@ -69,7 +72,7 @@ impl Plan {
         let members = chance.draw(|rng| rng.usize(1..=3));
         let partitions = |most: usize| chance.draw(|rng| rng.usize(1..=most));
         let load = Chance::new(seed, 7);
-        let plan = Self {
+        let mut plan = Self {
             members,
             most_members: 4,
             topics: vec![("orders".to_owned(), partitions(6)), ("payments".to_owned(), partitions(3))],
@@ -96,7 +99,14 @@ impl Plan {
                 .unwrap_or(OnFailure::DeadLetters),
             pauses: how.once_in(3),
             per_record: None,
+            by_brokers: None,
         };
+        if seed >= BROKER_SEEDS {
+            let chance = Chance::new(seed, 8);
+            plan.session_timeout = chance.draw(|rng| rng.u64(6..=12)) * 1_000;
+            plan.by_brokers = Some(ByBrokers::draw(seed, &chance, plan.session_timeout));
+            plan.storages = vec![Storage::Kafka];
+        }
         if !seed.is_multiple_of(LOADED_EVERY) {
             return plan;
         }
@@ -106,17 +116,23 @@ impl Plan {
 
     /// The configuration of a member.
     pub fn config(&self, name: &str, storage: Storage) -> ConsumerConfig {
+        let coordination = match self.by_brokers {
+            Some(by_brokers) => by_brokers.properties(self, name),
+            None => format!(
+                "zookeeper.connect=memory\nzookeeper.session.timeout.ms={}\npartition.assignment.strategy={}\n",
+                self.session_timeout,
+                self.strategy()
+            ),
+        };
         let properties = format!(
-            "zookeeper.connect=memory\ngroup.id={GROUP}\nconsumer.id={name}\nclient.id={name}\n\
-             zookeeper.session.timeout.ms={}\nauto.commit.interval.ms={}\nrebalance.backoff.ms={}\n\
-             auto.offset.reset={}\nauto.commit.enable={}\npartition.assignment.strategy={}\n\
+            "{coordination}group.id={GROUP}\nconsumer.id={name}\nclient.id={name}\n\
+             auto.commit.interval.ms={}\nrebalance.backoff.ms={}\n\
+             auto.offset.reset={}\nauto.commit.enable={}\n\
              fetch.wait.max.ms=500\nnum.consumer.fetchers={}\n{}offsets.channel.backoff.ms={}\noffsets.channel.socket.timeout.ms={}\n",
-            self.session_timeout,
             self.commit_interval,
             self.backoff,
             if self.largest { "largest" } else { "smallest" },
             self.auto_commit,
-            if self.round_robin { "roundrobin" } else { "range" },
             self.fetchers,
             storage.properties(),
             self.channel_backoff,
@@ -126,6 +142,10 @@ impl Plan {
             Ok(parsed) => parsed.config,
             Err(errors) => unreachable!("the plan has invalid properties: {errors:?}"),
         }
+    }
+
+    pub fn strategy(&self) -> &'static str {
+        if self.round_robin { "roundrobin" } else { "range" }
     }
 
     /// Whether failed records are dead-lettered.

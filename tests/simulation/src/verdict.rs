@@ -1,6 +1,5 @@
 //! The checks that follow the last fault.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use kafka_troupe_proto::TopicPartition;
@@ -16,8 +15,12 @@ pub fn missing(world: &World) -> Vec<String> {
     let unsettled = world.members(&[State::Starting, State::Leaving]);
     missing.extend(unsettled.iter().map(|member| format!("{} is {:?}", member.name, member.state.get())));
     let running = world.running();
-    let registered: BTreeSet<_> = world.zookeeper.children(&paths().ids()).into_iter().collect();
-    let there: BTreeSet<_> = running.iter().map(|member| format!("{GROUP}_{}", member.name)).collect();
+    let name = |member: &Rc<Member>| match world.plan.by_brokers {
+        Some(_) => member.process().to_owned(),
+        None => format!("{GROUP}_{}", member.name),
+    };
+    let (registered, mut there) = (registered(world), Vec::from_iter(running.iter().map(name)));
+    there.sort();
     if registered != there {
         missing.push(format!("registered members: {registered:?}, running members: {there:?}"));
     }
@@ -32,6 +35,14 @@ pub fn missing(world: &World) -> Vec<String> {
     missing
 }
 
+/// The sorted registrations in ZooKeeper, or the process of each member of the broker group.
+fn registered(world: &World) -> Vec<String> {
+    let mut all = world.zookeeper.children(&paths().ids());
+    all.extend(world.brokers.group(GROUP).members.iter().map(|it| it.process.to_string()));
+    all.sort();
+    all
+}
+
 fn paths() -> GroupPaths {
     GroupPaths::new(GROUP)
 }
@@ -40,8 +51,7 @@ fn wrong_owner(world: &World, partition: &TopicPartition, takers: &[Rc<Member>])
     if takers.iter().any(|member| world.history.owns(&member.name, member.process(), partition)) {
         return None;
     }
-    let owner = world.zookeeper.node(&paths().owner(partition));
-    let owner = owner.map(|node| String::from_utf8_lossy(&node.data).into_owned());
+    let owner = world.history.owners(partition);
     Some(format!("{partition} is owned by {owner:?}"))
 }
 
@@ -68,7 +78,7 @@ pub fn left_behind(world: &World) -> Vec<String> {
             left.push(format!("{partition} is still owned"));
         }
     }
-    let ids = world.zookeeper.children(&paths().ids());
+    let ids = registered(world);
     if !ids.is_empty() {
         left.push(format!("still registered: {ids:?}"));
     }

@@ -17,6 +17,7 @@ use kafka_troupe_proto::zk::topic_filter::{TopicFilter, TopicFilterError};
 use crate::chance::Chance;
 use crate::faults::{self, Fault};
 use crate::freezing::Freezes;
+use crate::group_faults::Script;
 use crate::history::History;
 use crate::letters;
 use crate::load::Load;
@@ -32,6 +33,7 @@ pub struct World {
     pub history: History,
     pub load: Arc<Load>,
     pub freezes: Arc<Freezes>,
+    pub script: Arc<Script>,
     /// The faults enabled in this run.
     pub faults: Vec<Fault>,
     /// The offset store for members that start now.
@@ -98,7 +100,13 @@ impl World {
         zookeeper.set_pace(Arc::clone(&delay));
         brokers.set_pace(delay);
         let history = History::new(trace, &zookeeper, &brokers, plan.largest);
-        brokers.register(&zookeeper);
+        match plan.by_brokers {
+            Some(by_brokers) => {
+                by_brokers.prepare(&plan, &brokers);
+                history.count(by_brokers.kind());
+            }
+            None => brokers.register(&zookeeper),
+        }
         for (topic, partitions) in &plan.topics {
             brokers.create_topic(topic, *partitions);
         }
@@ -112,9 +120,10 @@ impl World {
             _ => "windows",
         });
         let chance = Chance::new(seed, 2);
-        Rc::new(Self {
+        let world = Self {
+            script: Arc::default(),
             load: Arc::default(),
-            freezes: Freezes::watch(&zookeeper, &brokers, &history),
+            freezes: Freezes::watch(&zookeeper, &brokers, &history, &plan),
             zookeeper,
             brokers,
             history,
@@ -129,7 +138,11 @@ impl World {
             members: RefCell::default(),
             started: Cell::new(0),
             plan,
-        })
+        };
+        if world.plan.by_brokers.is_some() {
+            Script::install(&world);
+        }
+        Rc::new(world)
     }
 
     pub fn log(&self, event: std::fmt::Arguments<'_>) {
@@ -254,7 +267,7 @@ impl World {
     fn builder(&self, member: &Member) -> Builder {
         let builder = ConsumerSystem::builder(self.plan.config(&member.name, member.storage()))
             .connector(Arc::new(self.zookeeper.connector(&member.shared.process)))
-            .in_memory(self.brokers.clone());
+            .in_memory(self.brokers.for_process(member.process()));
         let (quick, patient) = (Arc::clone(&member.shared), Arc::clone(&member.shared));
         match &member.subscribed {
             Subscribed::All(streams) => match self.all_topics() {
@@ -304,7 +317,7 @@ impl World {
         });
     }
 
-    /// Kills a member without notifying ZooKeeper.
+    /// Kills a member without notifying any server.
     pub fn kill(&self, member: &Member) {
         let Some(handle) = member.handle.take() else { return };
         self.log(format_args!("{} is killed", member.name));
@@ -338,7 +351,7 @@ impl World {
 }
 
 impl Member {
-    /// The name that identifies this process's ZooKeeper sessions.
+    /// The name that identifies this process's sessions and connections.
     pub fn process(&self) -> &str {
         &self.shared.process
     }

@@ -1,6 +1,6 @@
 //! Runs the simulation on fixed seeds and on new ones.
 
-use troupe_simulation::{Counts, Report, fresh_seed, replay, run};
+use troupe_simulation::{BROKER_SEEDS, Counts, Report, fresh_seed, replay, run};
 
 /// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
 /// `cargo sim --from 1`, which prints the counts of each seed.
@@ -91,6 +91,31 @@ fn fixed_seeds_pass_and_cover_every_kind_of_event() {
     }
 }
 
+#[test]
+fn fixed_seeds_of_broker_groups_pass_and_cover_every_protocol_and_coordinator_fault() {
+    let counts = sum([4, 10, 17, 51, 52, 54].map(|seed| check(BROKER_SEEDS + seed)));
+    for what in [
+        "eager groups",
+        "cooperative groups",
+        "KIP-848 groups",
+        "static classic groups",
+        "static KIP-848 groups",
+        "calm runs",
+        "moved",
+        "kills",
+        "member restarts",
+        "panics of actors",
+        "process pauses beyond the lease",
+        "coordinator moves",
+        "isolated coordinators",
+        "cut off from the coordinator",
+        "faulty group requests",
+        "evictions",
+    ] {
+        assert!(counts.get(what).is_some_and(|count| *count > 0), "no {what} in {counts:?}");
+    }
+}
+
 /// The coordinator panics while a final commit is queued. Its replacement must read the offset after that commit.
 #[test]
 fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
@@ -109,12 +134,13 @@ fn fresh_seeds_pass() {
 fn many_more_seeds_pass() {
     for seed in (1..=30).filter(|seed| !FIXED.contains(seed)).chain((fresh_seed()..).take(30)) {
         check(seed);
+        check(BROKER_SEEDS + seed);
     }
 }
 
 #[test]
 fn a_seed_reproduces_its_run() {
-    for seed in [3, 55] {
+    for seed in [3, 55, BROKER_SEEDS + 52] {
         let (first, second) = (run(seed), replay(seed));
         assert_eq!(first.fingerprint, second.fingerprint, "{first}\n{second}");
         assert!(!second.trace.is_empty());
