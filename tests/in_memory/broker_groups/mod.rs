@@ -1,5 +1,10 @@
 //! Groups that brokers coordinate.
 
+mod features;
+mod field_cases;
+mod guarantees;
+mod workload;
+
 use crate::*;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
