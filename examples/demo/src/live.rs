@@ -166,7 +166,10 @@ fn owner(members: &[Member], partition: i32) -> Option<(&Member, Option<i64>)> {
 fn describe(member: &Member) -> String {
     let Member { name, pid, state, snapshot } = member;
     let session = snapshot.session.as_ref();
-    let of_session = session.map_or_else(String::new, |of| format!("{:#x} {}", of.id, describe_session(of)));
+    let of_session = session.map_or_else(String::new, |of| match of.id {
+        0 => describe_session(of).to_owned(),
+        id => format!("{id:#x} {}", describe_session(of)),
+    });
     let lease = session.map_or(0.0, |session| session.lease_remaining_ms as f64 / 1000.0);
     let start = format!("{name:<6} {pid:>6}");
     match state {
@@ -206,12 +209,8 @@ fn summary(members: &[Member]) -> String {
     for partition in 0..PARTITIONS {
         text.push_str(owner(members, partition).map_or("-", |(member, _)| &member.name));
     }
-    for member in members {
-        let state = match member.state {
-            State::Running => &member.snapshot.phase,
-            State::Killed => "killed",
-            State::Left => "left",
-        };
+    for member in members.iter().filter(|member| member.state != State::Left) {
+        let state = if member.state == State::Running { &member.snapshot.phase } else { "killed" };
         let _ = write!(text, "; {} {state}, {} rebalances", member.name, member.rebalances());
     }
     text

@@ -1,7 +1,9 @@
-//! `cargo demo`: a real ZooKeeper and Kafka, a million numbered records, and a group whose members join and die.
+//! `cargo demo`: real servers, a million numbered records, and a group whose members join and die. ZooKeeper
+//! coordinates the group; with `--coordination kafka` the broker does, and no ZooKeeper runs. With `--move`, no member
+//! dies; instead the group moves from ZooKeeper to the broker while it consumes.
 //!
 //! Member `a` runs in this process, and `b` and `c` in child processes. Each handler appends its records to a file,
-//! which survives a kill. An audit then compares the files with the produced records and with ZooKeeper. The exit code
+//! which survives a kill. An audit then compares the files with the produced records and the offsets. The exit code
 //! is 0 only if no record is missing, only the killed member's uncommitted records were redelivered, no partition had
 //! two owners at once, and every partition is committed to its end.
 //!
@@ -9,15 +11,15 @@
 //!
 //! - `scenario` drives the `servers`, the `member`s and the producer (`producing`).
 //! - `board`, `live` and `dashboard` show the running group.
-//! - `handled_log`, `group_nodes`, `audit` and `report` check the result.
+//! - `handled_log`, `observer`, `audit` and `report` check the result.
 
 mod audit;
 mod board;
 mod dashboard;
-mod group_nodes;
 mod handled_log;
 mod live;
 mod member;
+mod observer;
 mod producing;
 mod report;
 mod scenario;
@@ -33,14 +35,20 @@ use troupe_cluster::cache_root;
 use member::{GROUP, MemberArgs, TOPIC};
 use report::Report;
 use scenario::Scenario;
-use servers::{KAFKA, Servers};
+use servers::{Coordination, Kind, Servers};
 
-/// A consumer group under load on a real ZooKeeper and Kafka: members join, one is killed, and nothing is lost.
+/// A consumer group under load on real servers: members join, one is killed, and nothing is lost.
 #[derive(Parser)]
 #[command(name = "demo")]
 struct Arguments {
     #[command(subcommand)]
     member: Option<Role>,
+    /// What coordinates the group
+    #[arg(long, value_enum, default_value = "zookeeper")]
+    coordination: Coordination,
+    /// Move the running group from ZooKeeper to the broker, instead of killing a member
+    #[arg(long = "move", conflicts_with = "coordination")]
+    moves: bool,
     /// Number of records to produce, spread over about 18 seconds
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1000..))]
     records: u64,
@@ -63,7 +71,8 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse_from(std::env::args_os().filter(|argument| argument != "--"));
     let outcome = match arguments.member {
         Some(Role::Member(member)) => actix::System::new().block_on(member::serve(member)).map(|()| true),
-        None => demo(arguments.records, arguments.keep),
+        None if arguments.moves => demo(Coordination::Bridge, arguments.records, arguments.keep),
+        None => demo(arguments.coordination, arguments.records, arguments.keep),
     };
     match outcome {
         Ok(true) => ExitCode::SUCCESS,
@@ -76,8 +85,8 @@ fn main() -> ExitCode {
 }
 
 /// Runs the demo and returns whether the audit passed. Child processes and servers exit when this process does.
-fn demo(records: u64, keep: bool) -> Result<bool> {
-    let servers = Servers::start()?;
+fn demo(coordination: Coordination, records: u64, keep: bool) -> Result<bool> {
+    let servers = Servers::start(coordination)?;
     member::log_to(&servers.log_folder().join("a.log"))?;
     let succeeded = actix::System::new().block_on(run(&servers, records, keep));
     if !matches!(succeeded, Ok(true)) {
@@ -90,16 +99,19 @@ fn demo(records: u64, keep: bool) -> Result<bool> {
 
 /// Removes the in-memory servers' folder on Ctrl-C, and exits. A real cluster cleans up after itself.
 async fn exit_on_interrupt(servers: &Servers) -> Result<Report> {
-    let Servers::InMemory(_, folder) = servers else { return std::future::pending().await };
+    let Kind::InMemory(_, folder) = &servers.kind else { return std::future::pending().await };
     tokio::signal::ctrl_c().await?;
     std::fs::remove_dir_all(folder)?;
     std::process::exit(130)
 }
 
 async fn run(servers: &Servers, records: u64, keep: bool) -> Result<bool> {
-    let mut scenario = Scenario::start(servers, records).await?;
+    let moves = servers.coordination == Coordination::Bridge;
+    let first = if moves { Coordination::Zookeeper } else { servers.coordination };
+    let mut scenario = Scenario::start(servers, first, records).await?;
+    let played = async { if moves { scenario.move_group().await } else { scenario.play().await } };
     let report = tokio::select! {
-        report = scenario.play() => report?,
+        report = played => report?,
         error = exit_on_interrupt(servers) => error?,
     };
     let failures = report.failures();
@@ -112,7 +124,7 @@ async fn run(servers: &Servers, records: u64, keep: bool) -> Result<bool> {
     }
     io::stdout().write_all(text.as_bytes())?;
     if keep {
-        io::stdout().write_all(things_to_try(servers, &report, scenario.dashboard()).as_bytes())?;
+        io::stdout().write_all(things_to_try(servers, &report, &scenario.dashboard()).as_bytes())?;
         scenario.keep().await?;
     }
     scenario.end().await?;
@@ -125,20 +137,27 @@ fn things_to_try(servers: &Servers, report: &Report, dashboard: &str) -> String 
         "\nrunning until Ctrl-C:\n  dashboard        {dashboard}\n  members' logs    {}\n",
         servers.log_folder().display()
     );
-    let Servers::Real(cluster) = servers else { return common };
-    let zookeeper = cluster.zookeeper_connect();
-    let c = report.members.iter().find(|member| member.name == "c").map_or(0, |member| member.pid);
-    let jars = cache_root().join(KAFKA.to_string());
+    let Kind::Real(cluster) = &servers.kind else { return common };
+    let (zookeeper, brokers) = (cluster.zookeeper_connect(), cluster.bootstrap());
+    let peer =
+        report.members.iter().map(|member| member.pid).rfind(|pid| *pid != std::process::id()).unwrap_or(0);
+    let common = format!("{common}  brokers          {brokers}\n  kill a member    kill -9 {peer}\n");
+    let read = format!("--group look --topic {TOPIC} --from-beginning --max-messages 5");
+    if servers.coordination != Coordination::Zookeeper {
+        return format!(
+            "{common}  show the group   cargo troupe groups describe --bootstrap-server {brokers} --group {GROUP}
+  read records     cargo troupe consume --bootstrap-server {brokers} {read}
+"
+        );
+    }
+    let jars = cache_root().join(servers.coordination.kafka().to_string());
     let shell =
         format!("java -cp '{}/*' org.apache.zookeeper.ZooKeeperMain -server {zookeeper}", jars.display());
     format!(
-        "{common}  brokers          {}
-  list the znodes  {shell} ls -R /consumers/{GROUP}
+        "{common}  list the znodes  {shell} ls -R /consumers/{GROUP}
   show an owner    {shell} get /consumers/{GROUP}/owners/{TOPIC}/0
   show an offset   {shell} get /consumers/{GROUP}/offsets/{TOPIC}/0
-  read records     cargo troupe consume --zookeeper {zookeeper} --group look --topic {TOPIC} --from-beginning --max-messages 5
-  kill member c    kill -9 {c}
-",
-        cluster.bootstrap()
+  read records     cargo troupe consume --zookeeper {zookeeper} {read}
+"
     )
 }

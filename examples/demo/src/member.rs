@@ -24,8 +24,6 @@ use crate::handled_log::{Entry, HandledLog, now_micros};
 pub const GROUP: &str = "demo";
 pub const TOPIC: &str = "demo";
 pub const STREAMS: u32 = 4;
-/// A short timeout, so that a killed member's partitions move soon.
-pub const SESSION_TIMEOUT: Duration = Duration::from_millis(3000);
 /// A short interval, so that few records are redelivered after a kill.
 pub const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a member reports its status.
@@ -34,15 +32,15 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// The shutdown timeout of a child process.
 const LEAVE: Duration = Duration::from_secs(5);
 
-/// A member's name, ZooKeeper address and log folder.
+/// A member's name, servers and log folder.
 #[derive(clap::Args, Clone)]
 pub struct MemberArgs {
-    /// Name of the member, used as its consumer.id
+    /// Name of the member, used as its consumer.id and client.id
     #[arg(long)]
     pub name: String,
-    /// ZooKeeper connect string
+    /// Consumer properties that select the servers and the coordination, one per line
     #[arg(long)]
-    pub zookeeper: String,
+    pub properties: String,
     /// Folder for the logs
     #[arg(long)]
     pub folder: PathBuf,
@@ -71,10 +69,10 @@ pub async fn join(
     builder: impl FnOnce(ConsumerConfig) -> Builder,
 ) -> Result<ConsumerHandle, Box<dyn Error>> {
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(args.zookeeper.as_str())
+        .properties(&args.properties)
         .group_id(GROUP)
         .property("consumer.id", &args.name)
-        .property("zookeeper.session.timeout.ms", &SESSION_TIMEOUT.as_millis().to_string())
+        .property("client.id", &args.name)
         .property("auto.commit.interval.ms", &COMMIT_INTERVAL.as_millis().to_string())
         .property("auto.offset.reset", "smallest")
         .build()?;
@@ -115,7 +113,7 @@ pub async fn serve(args: MemberArgs) -> Result<(), Box<dyn Error>> {
             break;
         }
     }
-    // if the demo was killed, ZooKeeper is gone too, and the shutdown cannot complete
+    // if the demo was killed, the servers are gone too, and the shutdown cannot complete
     let _ = timeout(LEAVE, consumer.shutdown()).await;
     Ok(())
 }
@@ -140,7 +138,7 @@ impl MemberProcess {
     /// Runs this program again as a member.
     pub fn start(args: &MemberArgs, board: &Arc<Board>) -> io::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.arg("member").args(["--name", &args.name, "--zookeeper", &args.zookeeper]);
+        command.arg("member").args(["--name", &args.name, "--properties", &args.properties]);
         command.arg("--folder").arg(&args.folder);
         let errors = File::create(args.folder.join(format!("{}.stderr", args.name)))?;
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors).spawn()?;

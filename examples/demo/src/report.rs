@@ -1,13 +1,14 @@
 //! The final report and its verdict.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use indicatif::HumanCount;
 use kafka_troupe::proto::schemas::rebalance::v1::RebalanceTrace;
 
 use crate::audit::{Audit, Kill, PartitionAudit};
 use crate::board::Member;
-use crate::member::{COMMIT_INTERVAL, SESSION_TIMEOUT};
+use crate::member::COMMIT_INTERVAL;
 
 /// The final offsets and owner of one partition.
 pub struct Commits {
@@ -28,6 +29,7 @@ impl Commits {
 /// The results of a run.
 pub struct Report {
     pub records: u64,
+    pub session_timeout: Duration,
     pub audit: Audit,
     pub kill: Kill,
     pub commits: Vec<Commits>,
@@ -50,7 +52,7 @@ impl Report {
         let short = self.commits.iter().filter(|commits| !commits.is_complete()).count() as u64;
         must_be_none(short, "partitions are not committed to their end");
         // a commit can be slow under load, but not this slow
-        let limit = COMMIT_INTERVAL + SESSION_TIMEOUT;
+        let limit = COMMIT_INTERVAL + self.session_timeout;
         if self.audit.oldest_uncommitted_micros as u128 > limit.as_micros() {
             failures.push(format!("the killed member had not committed for more than {limit:?}"));
         }
@@ -82,6 +84,10 @@ impl Report {
         let (killed, interval) = (&self.kill.member, COMMIT_INTERVAL.as_millis());
         writeln!(text, "records     {produced} produced, {handled} handled")?;
         writeln!(text, "missing     {missing} (must be 0)")?;
+        writeln!(text, "two owners  {} times (must be 0)", self.audit.overlaps.len())?;
+        if killed.is_empty() {
+            return writeln!(text, "duplicates  {duplicates} (must be 0)");
+        }
         writeln!(
             text,
             "duplicates  {duplicates} (at most {bound}: the records that {killed} had handled but not committed)"
@@ -89,8 +95,7 @@ impl Report {
         writeln!(
             text,
             "            the oldest was handled {age} ms before the kill; auto.commit.interval.ms={interval}"
-        )?;
-        writeln!(text, "two owners  {} times (must be 0)", self.audit.overlaps.len())
+        )
     }
 
     fn write_times(&self, text: &mut String) -> std::fmt::Result {
@@ -99,17 +104,14 @@ impl Report {
         let best = HumanCount(*best_second);
         writeln!(text, "throughput  {rate} records/s (the producer is throttled), peak {best} records/s")?;
         let Kill { member, at_micros, partitions } = &self.kill;
-        let claimed = partitions.iter().map(|taken| taken.at_micros).max().unwrap_or_default();
+        let Some(claimed) = partitions.iter().map(|taken| taken.at_micros).max() else { return Ok(()) };
         let (claimed, resumed) = ((claimed - at_micros) / 1000, resumed_micros.unwrap_or_default() / 1000);
         writeln!(
             text,
             "takeover    the partitions of {member} had new owners {claimed} ms after the kill, and"
         )?;
-        let timeout = SESSION_TIMEOUT.as_millis();
-        writeln!(
-            text,
-            "            delivery resumed after {resumed} ms; zookeeper.session.timeout.ms={timeout}"
-        )
+        let timeout = self.session_timeout.as_millis();
+        writeln!(text, "            delivery resumed after {resumed} ms; the session timeout is {timeout} ms")
     }
 
     fn write_partitions(&self, text: &mut String) -> std::fmt::Result {

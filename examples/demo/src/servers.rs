@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use kafka_troupe::actors::chaos::Vanish;
-use kafka_troupe::actors::zk_session::ZooKeeperAsync;
+use kafka_troupe::actors::broker_connection::{ConnectOptions, Transport};
+use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe::testkit::TestCluster;
 use kafka_troupe::{ConsumerHandle, ConsumerSystem, TopicPartition};
 use tempfile::TempDir;
@@ -12,62 +13,128 @@ use troupe_cluster::{Cluster, ClusterError, KafkaVersion, ProduceRecord};
 
 use crate::Result;
 use crate::board::{Board, State};
-use crate::group_nodes::GroupNodes;
-use crate::member::{self, MemberArgs, MemberProcess, TOPIC};
+use crate::member::{self, GROUP, MemberArgs, MemberProcess, TOPIC};
+use crate::observer::Observer;
 use crate::producing::{PARTITIONS, Producing};
 
-pub const KAFKA: KafkaVersion = KafkaVersion::V3_9_1;
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A ZooKeeper and a broker, with a temporary folder.
-pub enum Servers {
+/// What coordinates the group.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Coordination {
+    /// ZooKeeper, with Kafka 3.9
+    Zookeeper,
+    /// A Kafka 4 broker; no ZooKeeper runs
+    Kafka,
+    /// Both: a Kafka 4 broker, and a ZooKeeper that only the group uses
+    #[value(skip)]
+    Bridge,
+}
+
+impl Coordination {
+    /// A short timeout, so that a killed member's partitions move soon. Brokers require 6 s by default.
+    pub fn session_timeout(self) -> Duration {
+        Duration::from_secs(if self == Self::Zookeeper { 3 } else { 6 })
+    }
+
+    pub fn kafka(self) -> KafkaVersion {
+        match self {
+            Self::Zookeeper => KafkaVersion::V3_9_1,
+            Self::Kafka | Self::Bridge => KafkaVersion::V4_1_1,
+        }
+    }
+}
+
+/// A broker, a ZooKeeper if the group needs one, and a temporary folder.
+pub struct Servers {
+    pub coordination: Coordination,
+    pub kind: Kind,
+}
+
+pub enum Kind {
     Real(Cluster),
     InMemory(TestCluster, TempDir),
 }
 
 impl Servers {
     /// Starts real servers, or in-memory ones if Java or Kafka cannot be installed, and creates the topic.
-    pub fn start() -> Result<Self> {
-        let servers = match troupe_cluster::jars(KAFKA) {
+    pub fn start(coordination: Coordination) -> Result<Self> {
+        let (kafka, has_zookeeper) = (coordination.kafka(), coordination != Coordination::Kafka);
+        let kind = match troupe_cluster::jars(kafka) {
             Ok(_) => {
-                eprintln!("starting ZooKeeper and Kafka {KAFKA}");
-                let cluster = Cluster::start(KAFKA, 1)?;
+                eprintln!(
+                    "starting Kafka {kafka} {} ZooKeeper",
+                    if has_zookeeper { "and" } else { "without" }
+                );
+                let cluster = Cluster::builder().kafka(kafka).zookeepers(has_zookeeper.into()).start()?;
                 cluster.create_topic(TOPIC, PARTITIONS, 1)?;
-                Self::Real(cluster)
+                Kind::Real(cluster)
             }
             Err(error @ ClusterError::Fetch { .. }) => {
-                eprintln!("cannot run a real ZooKeeper and Kafka: {error}");
+                eprintln!("cannot run real servers: {error}");
                 eprintln!(
                     "using in-memory servers instead: all members share this process, and the kill is simulated"
                 );
-                Self::InMemory(TestCluster::new().topic(TOPIC, PARTITIONS as usize), TempDir::new()?)
+                let cluster =
+                    if has_zookeeper { TestCluster::new() } else { TestCluster::without_zookeeper(1) };
+                Kind::InMemory(cluster.topic(TOPIC, PARTITIONS as usize), TempDir::new()?)
             }
             Err(error) => return Err(error.into()),
         };
+        let servers = Self { coordination, kind };
         std::fs::create_dir(servers.log_folder())?;
         Ok(servers)
     }
 
     /// The folder for the members' logs, which is removed with the servers.
     pub fn log_folder(&self) -> PathBuf {
-        let parent: &Path = match self {
-            Self::Real(cluster) => cluster.folder(),
-            Self::InMemory(_, folder) => folder.path(),
+        let parent: &Path = match &self.kind {
+            Kind::Real(cluster) => cluster.folder(),
+            Kind::InMemory(_, folder) => folder.path(),
         };
         parent.join("demo")
     }
 
-    pub async fn group_nodes(&self) -> Result<GroupNodes> {
-        match self {
-            Self::Real(_) => GroupNodes::connect(&ZooKeeperAsync, &self.zookeeper()).await,
-            Self::InMemory(cluster, _) => {
-                GroupNodes::connect(&cluster.zookeeper().connector("audit"), &self.zookeeper()).await
+    pub async fn observer(&self, coordination: Coordination) -> Result<Observer> {
+        match (&self.kind, coordination) {
+            (Kind::Real(_), Coordination::Kafka) => Ok(Observer::Brokers(self.kafka_admin().await?)),
+            (Kind::Real(cluster), _) => Observer::of_zookeeper(&cluster.zookeeper_connect()).await,
+            (Kind::InMemory(cluster, _), _) => Ok(Observer::InMemory(cluster.group(GROUP))),
+        }
+    }
+
+    /// The clients that move the group.
+    pub async fn admins(&self) -> Result<(ZooKeeperAdmin, KafkaAdmin)> {
+        let address = self.addresses().0.parse()?;
+        let zookeeper = match &self.kind {
+            Kind::Real(_) => ZooKeeperAdmin::connect(address, ADMIN_TIMEOUT).await?,
+            Kind::InMemory(cluster, _) => {
+                ZooKeeperAdmin::over(cluster.zookeeper(), address, ADMIN_TIMEOUT).await?
             }
+        };
+        Ok((zookeeper, self.kafka_admin().await?))
+    }
+
+    async fn kafka_admin(&self) -> Result<KafkaAdmin> {
+        let mut options = ConnectOptions::new("admin", ADMIN_TIMEOUT);
+        if let Kind::InMemory(cluster, _) = &self.kind {
+            options.transport =
+                Transport::Memory { brokers: cluster.brokers().clone(), client: "admin".to_owned() };
+        }
+        Ok(KafkaAdmin::connect(vec![self.addresses().1.parse()?], options).await?)
+    }
+
+    /// The addresses of ZooKeeper and the broker.
+    fn addresses(&self) -> (String, String) {
+        match &self.kind {
+            Kind::Real(cluster) => (cluster.zookeeper_connect(), cluster.bootstrap()),
+            Kind::InMemory(..) => ("in-memory".to_owned(), "broker-0:9092".to_owned()),
         }
     }
 
     pub fn start_producer(&self, records: u64) -> Producing {
-        match self {
-            Self::Real(cluster) => {
+        match &self.kind {
+            Kind::Real(cluster) => {
                 let client = cluster.client();
                 let record = |(partition, value)| ProduceRecord {
                     partition: Some(partition),
@@ -77,7 +144,7 @@ impl Servers {
                     client.produce(TOPIC, batch.into_iter().map(record)).map(drop)
                 })
             }
-            Self::InMemory(cluster, _) => {
+            Kind::InMemory(cluster, _) => {
                 let brokers = cluster.brokers().clone();
                 Producing::start(records, move |batch| {
                     let mut values = vec![Vec::new(); PARTITIONS as usize];
@@ -94,9 +161,9 @@ impl Servers {
     }
 
     pub fn log_end_offsets(&self) -> Result<Vec<i64>> {
-        match self {
-            Self::Real(cluster) => Ok(cluster.log_end_offsets(TOPIC)?),
-            Self::InMemory(cluster, _) => {
+        match &self.kind {
+            Kind::Real(cluster) => Ok(cluster.log_end_offsets(TOPIC)?),
+            Kind::InMemory(cluster, _) => {
                 let range = |partition| cluster.brokers().range(&TopicPartition::new(TOPIC, partition));
                 Ok((0..PARTITIONS).map(|partition| range(partition).map_or(0, |(_, end)| end)).collect())
             }
@@ -104,65 +171,83 @@ impl Servers {
     }
 
     /// Starts a member in this process.
-    pub async fn start_member(&self, name: &str, board: &Arc<Board>) -> Result<ConsumerHandle> {
-        let builder = |config| match self {
-            Self::Real(_) => ConsumerSystem::builder(config),
-            Self::InMemory(cluster, _) => cluster.builder(config),
+    pub async fn start_member(
+        &self,
+        name: &str,
+        coordination: Coordination,
+        board: &Arc<Board>,
+    ) -> Result<ConsumerHandle> {
+        let builder = |config| match &self.kind {
+            Kind::Real(_) => ConsumerSystem::builder(config),
+            Kind::InMemory(cluster, _) => cluster.builder(config),
         };
         board.add(name, std::process::id());
-        let consumer = member::join(&self.arguments(name), builder).await?;
+        let consumer = member::join(&self.arguments(name, coordination), builder).await?;
         actix::spawn(member::watch(consumer.clone(), name.to_owned(), Arc::clone(board)));
         Ok(consumer)
     }
 
     /// Starts a member that can be killed.
-    pub async fn start_peer(&self, name: &'static str, board: &Arc<Board>) -> Result<Peer> {
-        Ok(match self {
-            Self::Real(_) => Peer::Process(MemberProcess::start(&self.arguments(name), board)?),
-            Self::InMemory(cluster, _) => Peer::InMemory {
+    pub async fn start_peer(
+        &self,
+        name: &'static str,
+        coordination: Coordination,
+        board: &Arc<Board>,
+    ) -> Result<Peer> {
+        Ok(match &self.kind {
+            Kind::Real(_) => Peer::Process(MemberProcess::start(&self.arguments(name, coordination), board)?),
+            Kind::InMemory(cluster, _) => Peer::InMemory {
                 name,
-                consumer: self.start_member(name, board).await?,
+                consumer: self.start_member(name, coordination, board).await?,
                 cluster: cluster.clone(),
             },
         })
     }
 
-    fn arguments(&self, name: &str) -> MemberArgs {
-        MemberArgs { name: name.to_owned(), zookeeper: self.zookeeper(), folder: self.log_folder() }
-    }
-
-    fn zookeeper(&self) -> String {
-        match self {
-            Self::Real(cluster) => cluster.zookeeper_connect(),
-            Self::InMemory(..) => "in-memory".to_owned(),
+    fn arguments(&self, name: &str, coordination: Coordination) -> MemberArgs {
+        let (zookeeper, brokers) = self.addresses();
+        let timeout = coordination.session_timeout().as_millis();
+        let in_zookeeper = format!("zookeeper.connect={zookeeper}\nzookeeper.session.timeout.ms={timeout}\n");
+        let on_brokers = format!("session.timeout.ms={timeout}\nheartbeat.interval.ms=250\n");
+        let mut properties = match coordination {
+            Coordination::Zookeeper => in_zookeeper,
+            Coordination::Kafka => on_brokers,
+            Coordination::Bridge => format!("{in_zookeeper}{on_brokers}troupe.coordination=bridge\n"),
+        };
+        // Kafka 4 does not register in ZooKeeper
+        if self.coordination != Coordination::Zookeeper {
+            properties += &format!("bootstrap.servers={brokers}");
         }
+        MemberArgs { name: name.to_owned(), properties, folder: self.log_folder() }
     }
 }
 
-/// A member other than `a`. Child processes cannot reach the in-memory servers.
+/// A member that serves no dashboard. Child processes cannot reach the in-memory servers.
 pub enum Peer {
     Process(MemberProcess),
     InMemory { name: &'static str, consumer: ConsumerHandle, cluster: TestCluster },
 }
 
 impl Peer {
-    /// Stops the member without a final commit, and leaves its ZooKeeper session to expire.
+    /// Stops the member without a final commit, and leaves its session to expire.
     pub async fn kill(self, board: &Board) -> Result<()> {
         match self {
             Self::Process(process) => process.kill()?,
             Self::InMemory { name, consumer, cluster } => {
-                cluster.zookeeper().vanish(name);
-                consumer.address().send(Vanish).await?;
+                cluster.kill(&consumer).await;
                 board.set_state(name, State::Killed);
             }
         }
         Ok(())
     }
 
-    pub async fn leave(self) -> Result<()> {
+    pub async fn leave(self, board: &Board) -> Result<()> {
         match self {
             Self::Process(process) => tokio::task::spawn_blocking(|| process.leave()).await??,
-            Self::InMemory { consumer, .. } => _ = consumer.shutdown().await,
+            Self::InMemory { name, consumer, .. } => {
+                consumer.shutdown().await;
+                board.set_state(name, State::Left);
+            }
         }
         Ok(())
     }

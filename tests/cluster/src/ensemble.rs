@@ -54,7 +54,7 @@ impl Ensemble {
         sessions: (Duration, Duration),
         settings: &[(String, String)],
     ) -> Result<Self, ClusterError> {
-        if count < 2 {
+        if count == 1 {
             let alone = ZooKeeper::new(scratch, "zookeeper", version, sessions, (1, settings.to_vec()))?;
             return Ok(Self { servers: vec![alone], links: Vec::new() });
         }

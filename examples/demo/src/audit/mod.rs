@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::handled_log::Entry;
 use crate::producing::{PARTITIONS, sequence_at, share};
 
-/// When a member was killed, and who took over its partitions according to ZooKeeper.
+/// When a member was killed, and who took over its partitions according to the servers. Empty if none was killed.
 #[derive(Debug, Default)]
 pub struct Kill {
     pub member: String,

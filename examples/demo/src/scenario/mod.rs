@@ -1,5 +1,7 @@
 //! The scenario: member `a` starts, `b` joins and is killed, `c` joins, and the result is audited.
 
+mod moving;
+
 use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,13 +11,13 @@ use tokio::time::sleep;
 
 use crate::audit::{Audit, Kill, TakenOver};
 use crate::board::{Board, State};
-use crate::dashboard;
-use crate::group_nodes::GroupNodes;
+use crate::dashboard::DashboardServer;
 use crate::handled_log::{self, now_micros};
 use crate::live::Live;
+use crate::observer::Observer;
 use crate::producing::{PARTITIONS, Producing, share};
 use crate::report::{Commits, Report};
-use crate::servers::{Peer, Servers};
+use crate::servers::{Coordination, Kind, Peer, Servers};
 
 /// When each step happens, as a fraction of the records produced.
 const B_JOINS: f64 = 0.15;
@@ -33,28 +35,43 @@ pub struct Scenario<'a> {
     records: u64,
     board: Arc<Board>,
     live: Live,
-    nodes: GroupNodes,
-    a: ConsumerHandle,
+    observer: Observer,
+    /// The coordination with which the next member starts.
+    coordination: Coordination,
+    /// The member in this process, and its name.
+    local: ConsumerHandle,
+    name: &'static str,
     producing: Producing,
-    /// The dashboard's URL.
-    dashboard: String,
-    /// The running members other than `a`.
+    dashboard: DashboardServer,
+    /// The other running members.
     peers: Vec<Peer>,
 }
 
 impl<'a> Scenario<'a> {
     /// Starts member `a`, its dashboard and the producer.
-    pub async fn start(servers: &'a Servers, records: u64) -> Result<Self> {
-        let nodes = servers.group_nodes().await?;
+    pub async fn start(servers: &'a Servers, coordination: Coordination, records: u64) -> Result<Self> {
+        let observer = servers.observer(coordination).await?;
         let board = Arc::new(Board::default());
         let live = Live::new(Arc::clone(&board), records);
         live.say("member a joins with 4 streams");
-        let a = servers.start_member("a", &board).await?;
-        let dashboard = dashboard::serve(a.clone())?;
-        live.say(&format!("the dashboard is at {dashboard}"));
+        let local = servers.start_member("a", coordination, &board).await?;
+        let dashboard = DashboardServer::start(local.clone())?;
+        live.say(&format!("the dashboard is at {}", dashboard.url()));
         let producing = servers.start_producer(records);
         let peers = Vec::new();
-        Ok(Self { servers, records, board, live, nodes, a, producing, dashboard, peers })
+        Ok(Self {
+            servers,
+            records,
+            board,
+            live,
+            observer,
+            coordination,
+            local,
+            name: "a",
+            producing,
+            dashboard,
+            peers,
+        })
     }
 
     /// Runs the scenario and returns the report.
@@ -70,22 +87,28 @@ impl<'a> Scenario<'a> {
         self.until_produced(C_JOINS).await?;
         self.join("c").await?;
         self.until("c to own half of the partitions", |now| now.board.owned_by("c") == 4).await?;
+        self.audit(kill).await
+    }
+
+    /// Waits until all records are handled and committed, and checks the handlers' logs.
+    async fn audit(&mut self, kill: Kill) -> Result<Report> {
         self.until("the producer to end", |now| now.producing.produced() == now.records).await?;
         self.until("all records to be handled", |now| now.board.acked() >= now.records).await?;
         self.live.say("all records are handled");
         let commits = self.commits().await?;
         self.live.end();
-        let mut logs = Vec::new();
-        for member in ["a", "b", "c"] {
+        let (members, mut logs) = (self.board.members(), Vec::new());
+        for member in members.iter().map(|member| member.name.as_str()) {
             logs.push((member, handled_log::read(&self.servers.log_folder(), member)?));
         }
         let audit = Audit::of(&logs, self.records, &kill);
-        Ok(Report { records: self.records, audit, kill, commits, members: self.board.members() })
+        let session_timeout = self.coordination.session_timeout();
+        Ok(Report { records: self.records, session_timeout, audit, kill, commits, members })
     }
 
     /// The dashboard's URL.
-    pub fn dashboard(&self) -> &str {
-        &self.dashboard
+    pub fn dashboard(&self) -> String {
+        self.dashboard.url()
     }
 
     /// Keeps the group running until Ctrl-C.
@@ -107,17 +130,22 @@ impl<'a> Scenario<'a> {
     /// Shuts down all members.
     pub async fn end(mut self) -> Result<()> {
         for peer in self.peers.drain(..) {
-            peer.leave().await?;
+            peer.leave(&self.board).await?;
         }
-        self.a.shutdown().await;
-        self.board.set_state("a", State::Left);
-        self.nodes.close().await;
+        self.leave().await;
+        self.observer.close().await;
         Ok(())
+    }
+
+    /// Shuts down the member in this process.
+    async fn leave(&self) {
+        self.local.shutdown().await;
+        self.board.set_state(self.name, State::Left);
     }
 
     async fn join(&mut self, name: &'static str) -> Result<()> {
         self.live.say(&format!("member {name} joins"));
-        self.peers.push(self.servers.start_peer(name, &self.board).await?);
+        self.peers.push(self.servers.start_peer(name, self.coordination, &self.board).await?);
         Ok(())
     }
 
@@ -126,7 +154,7 @@ impl<'a> Scenario<'a> {
         let b = self.peers.pop().ok_or("member b is not running")?;
         let mut owned = Vec::new();
         for partition in 0..PARTITIONS {
-            if self.nodes.owner(partition).await?.as_deref() == Some("b") {
+            if self.observer.owner(partition).await?.as_deref() == Some("b") {
                 owned.push(partition);
             }
         }
@@ -134,13 +162,17 @@ impl<'a> Scenario<'a> {
         let mut kill = Kill { member: "b".to_owned(), at_micros: now_micros(), partitions: Vec::new() };
         self.live.say(&format!("member b was killed; it owned partitions {owned:?}"));
         let mut committed = vec![0; PARTITIONS as usize];
+        // nobody else commits these partitions until the session of b has timed out
+        for &partition in &owned {
+            committed[partition as usize] = self.observer.committed(partition).await?.unwrap_or(0);
+        }
         let begun = Instant::now();
         while !owned.is_empty() {
             self.poll("others to own the partitions of b", begun).await?;
             for partition in owned.clone() {
                 // read the offset first: if b is still the owner afterwards, no other member can have committed it
-                let offset = self.nodes.committed(partition).await?.unwrap_or(0);
-                match self.nodes.owner(partition).await? {
+                let offset = self.observer.committed(partition).await?.unwrap_or(0);
+                match self.observer.owner(partition).await? {
                     Some(owner) if owner == "b" => committed[partition as usize] = offset,
                     Some(by) => {
                         let (committed, at_micros) = (committed[partition as usize], now_micros());
@@ -164,8 +196,8 @@ impl<'a> Scenario<'a> {
         loop {
             let mut all = Vec::new();
             for (partition, end) in (0..).zip(&ends) {
-                let owner = self.nodes.owner(partition).await?;
-                let committed = self.nodes.committed(partition).await?;
+                let owner = self.observer.owner(partition).await?;
+                let committed = self.observer.committed(partition).await?;
                 let produced = share(self.records, partition);
                 all.push(Commits { partition, produced, log_end: *end, committed, owner });
             }

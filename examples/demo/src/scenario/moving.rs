@@ -1,0 +1,64 @@
+//! The scenario of `--move`: a group of two goes from ZooKeeper to the broker by two rolling restarts and a switch.
+
+use kafka_troupe::admin::{GroupMove, MovePlan, MoveTarget};
+
+use super::*;
+use crate::member::GROUP;
+
+impl Scenario<'_> {
+    /// Moves the group under load and returns the report. No member is killed, so the audit allows no duplicate.
+    pub async fn move_group(&mut self) -> Result<Report> {
+        self.join("b").await?;
+        self.until_shared().await?;
+        self.until_produced(0.15).await?;
+        self.live.say("STEP 1 of 3: the members restart as bridges, which commit to ZooKeeper and Kafka");
+        self.restart_as(Coordination::Bridge, ["c", "d"]).await?;
+        self.until_produced(0.4).await?;
+        self.live.say("STEP 2 of 3: troupe groups move --to kafka --execute");
+        self.switch().await?;
+        self.until_produced(0.55).await?;
+        self.live.say("STEP 3 of 3: the members restart without zookeeper.connect");
+        self.restart_as(Coordination::Kafka, ["e", "f"]).await?;
+        self.observer.close().await;
+        self.observer = self.servers.observer(self.coordination).await?;
+        if let Kind::Real(cluster) = &self.servers.kind {
+            cluster.zookeeper().kill()?;
+            self.live.say("ZooKeeper was shut down; the group no longer needs it");
+        }
+        self.audit(Kill::default()).await
+    }
+
+    /// Replaces both members, one at a time. Each successor has a new name, so that the audit can distinguish them.
+    async fn restart_as(
+        &mut self,
+        coordination: Coordination,
+        [peer, local]: [&'static str; 2],
+    ) -> Result<()> {
+        self.coordination = coordination;
+        self.peers.pop().ok_or("the second member is not running")?.leave(&self.board).await?;
+        self.join(peer).await?;
+        self.until_shared().await?;
+        self.leave().await;
+        self.live.say(&format!("member {local} joins"));
+        (self.name, self.local) = (local, self.servers.start_member(local, coordination, &self.board).await?);
+        self.dashboard.follow(self.local.clone()).await?;
+        self.until_shared().await
+    }
+
+    async fn until_shared(&mut self) -> Result<()> {
+        let is_shared = |now: &Self| now.board.members().iter().filter(|it| it.owned() == 4).count() == 2;
+        self.until("both members to own half of the partitions", is_shared).await
+    }
+
+    async fn switch(&mut self) -> Result<()> {
+        let (zookeeper, kafka) = self.servers.admins().await?;
+        let report = |plan: &MovePlan| {
+            let waiting = plan.blockers.first().map(|it| format!("; waiting: {it}")).unwrap_or_default();
+            self.live.say(&format!("stage: {}{waiting}", plan.stage));
+        };
+        let how = GroupMove::to(MoveTarget::Kafka).with_timeout(TIMEOUT);
+        let moved = zookeeper.move_group(GROUP, &kafka, how, report).await;
+        zookeeper.close().await;
+        Ok(moved.map(drop)?)
+    }
+}
