@@ -1,7 +1,8 @@
 //! A handler rejects some records of the topic `signups`, and its failure policy writes them to `signups.dead`. A
 //! second group reads those dead letters, repairs them and handles them. Runs until Ctrl-C.
 //!
-//! Run: `ZOOKEEPER=host:2181 cargo run --example dead_letters`. Dependencies: kafka-troupe, actix, anyhow.
+//! Run: `BROKERS=host:9092 cargo run --example dead_letters`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
+//! Dependencies: kafka-troupe, actix, anyhow.
 
 use actix::prelude::*;
 use anyhow::Context as _;
@@ -51,9 +52,12 @@ impl Handler<Record<DeadLetter>> for Repairs {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
-    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
+    let (key, address) = match std::env::var("BROKERS") {
+        Ok(brokers) => ("bootstrap.servers", brokers),
+        Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
+    };
     let config = |group: &str| {
-        let config = ConsumerConfig::builder().zookeeper_connect(zookeeper.as_str()).group_id(group);
+        let config = ConsumerConfig::builder().property(key, &address).group_id(group);
         config.property("auto.offset.reset", "smallest").build()
     };
     // create the dead-letter topic yourself, with the retention that you need

@@ -1,7 +1,8 @@
 //! An actor that prints the topic `orders` until Ctrl-C. It receives each partition's records in order, and a record
 //! is retried if the handler fails. Start the program twice, and the two processes share the partitions.
 //!
-//! Run: `ZOOKEEPER=host:2181 cargo run --example minimal`. Dependencies: kafka-troupe, actix, anyhow.
+//! Run: `BROKERS=host:9092 cargo run --example minimal`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
+//! Dependencies: kafka-troupe, actix, anyhow.
 
 use actix::prelude::*;
 use anyhow::Context as _;
@@ -24,9 +25,12 @@ impl Handler<Record> for Printer {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
-    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
+    let (key, address) = match std::env::var("BROKERS") {
+        Ok(brokers) => ("bootstrap.servers", brokers),
+        Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
+    };
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(zookeeper)
+        .property(key, &address)
         .group_id("minimal")
         .property("auto.offset.reset", "smallest")
         .build()?;

@@ -1,7 +1,8 @@
 //! Reads the topic `numbers` as a `futures::Stream` and sums the first 100 values. A record is acknowledged when the
 //! next one is requested.
 //!
-//! Run: `ZOOKEEPER=host:2181 cargo run --example pull`. Dependencies: kafka-troupe, actix, anyhow, futures-util.
+//! Run: `BROKERS=host:9092 cargo run --example pull`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
+//! Dependencies: kafka-troupe, actix, anyhow, futures-util.
 
 use anyhow::Context as _;
 use futures_util::{StreamExt, TryStreamExt};
@@ -9,9 +10,12 @@ use kafka_troupe::{ConsumerConfig, ConsumerSystem};
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
-    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
+    let (key, address) = match std::env::var("BROKERS") {
+        Ok(brokers) => ("bootstrap.servers", brokers),
+        Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
+    };
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(zookeeper)
+        .property(key, &address)
         .group_id(format!("pull-{}", std::process::id())) // a new group, so that each run starts over
         .property("auto.offset.reset", "smallest")
         .build()?;

@@ -5,7 +5,8 @@
 //! To see the result: `sqlite3 /tmp/payments.sqlite 'select customer, sum(cents) from payments group by customer'`.
 //! Set `DATABASE` to use another file.
 //!
-//! Run: `ZOOKEEPER=host:2181 cargo run --example sqlite`. Dependencies: kafka-troupe, actix, anyhow, rusqlite.
+//! Run: `BROKERS=host:9092 cargo run --example sqlite`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
+//! Dependencies: kafka-troupe, actix, anyhow, rusqlite.
 
 use actix::prelude::*;
 use anyhow::Context as _;
@@ -47,13 +48,16 @@ fn open(path: &str) -> rusqlite::Result<Connection> {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
-    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
+    let (key, address) = match std::env::var("BROKERS") {
+        Ok(brokers) => ("bootstrap.servers", brokers),
+        Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
+    };
     let default = |_| format!("{}/payments.sqlite", std::env::temp_dir().display());
     let path = std::env::var("DATABASE").unwrap_or_else(default);
     println!("writing to {path} until Ctrl-C");
     open(&path)?;
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(zookeeper)
+        .property(key, &address)
         .group_id("sqlite")
         .property("auto.offset.reset", "smallest")
         .build()?;

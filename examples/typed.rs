@@ -1,6 +1,7 @@
 //! Decodes the topic `readings` as Protobuf and skips invalid values, until Ctrl-C.
 //!
-//! Run: `ZOOKEEPER=host:2181 cargo run --example typed`. Dependencies: kafka-troupe, actix, anyhow, prost.
+//! Run: `BROKERS=host:9092 cargo run --example typed`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
+//! Dependencies: kafka-troupe, actix, anyhow, prost.
 
 use actix::prelude::*;
 use anyhow::Context as _;
@@ -39,9 +40,12 @@ impl Handler<Record<Reading>> for Warmest {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
-    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
+    let (key, address) = match std::env::var("BROKERS") {
+        Ok(brokers) => ("bootstrap.servers", brokers),
+        Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
+    };
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(zookeeper)
+        .property(key, &address)
         .group_id("typed")
         .property("auto.offset.reset", "smallest")
         .build()?;

@@ -1,7 +1,7 @@
 //! An actix-web application that counts the records of the topic `clicks`. Next to its own route, it serves health
 //! checks, metrics and the dashboard at <http://127.0.0.1:8080/troupe/>. Set `PORT` to use another port.
 //!
-//! Run: `ZOOKEEPER=host:2181 cargo run --example web`.
+//! Run: `BROKERS=host:9092 cargo run --example web`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
 //! Dependencies: kafka-troupe (feature `web`), actix, actix-web, anyhow.
 
 use std::sync::Arc;
@@ -35,10 +35,13 @@ async fn count(clicks: web::Data<Clicks>) -> String {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
-    let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
+    let (key, address) = match std::env::var("BROKERS") {
+        Ok(brokers) => ("bootstrap.servers", brokers),
+        Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
+    };
     let clicks = Clicks::default();
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(zookeeper)
+        .property(key, &address)
         .group_id("web")
         .property("auto.offset.reset", "smallest")
         .build()?;

@@ -16,7 +16,7 @@ fn committed(group: &str, topic: &str) -> i64 {
 fn without_an_address_an_example_names_the_variable_to_set() {
     let ended = Command::new(program("minimal")).env_remove("ZOOKEEPER").output().unwrap();
     let error = String::from_utf8_lossy(&ended.stderr);
-    assert!(error.starts_with("Error: set ZOOKEEPER to"), "{error}");
+    assert!(error.starts_with("Error: set BROKERS or ZOOKEEPER"), "{error}");
     assert!(!ended.status.success());
 }
 
@@ -35,6 +35,12 @@ fn minimal_prints_each_record_and_commits_when_it_ends() {
 #[test]
 fn pull_sums_up() {
     let lines = Example::start("pull", &[]).succeeds();
+    assert!(lines.contains(&"the sum is 5050".to_owned()), "{lines:?}");
+}
+
+#[test]
+fn pull_needs_only_brokers() {
+    let lines = Example::start("pull", &[("BROKERS", cluster().bootstrap()), ("ZOOKEEPER", "")]).succeeds();
     assert!(lines.contains(&"the sum is 5050".to_owned()), "{lines:?}");
 }
 
