@@ -1,5 +1,6 @@
 //! Explicit commits by handlers and other tasks, and commits by record count.
 
+mod as_member;
 mod counted;
 mod outcomes;
 mod waiting;
