@@ -96,11 +96,11 @@ applied! {
     "zookeeper.digest.username", "name", default "none";
         "The user for ZooKeeper's `digest` scheme."
     "zookeeper.digest.password", "secret", default "none";
-        "The password for ZooKeeper's `digest` scheme, which is sent unencrypted."
+        "The password for ZooKeeper's `digest` scheme, which is sent unencrypted unless TLS is on."
     "zookeeper.set.acl", "true or false", default "false";
         "Lets only this client's identity change the nodes that it creates. Everyone may read them. All members of the group then need that identity."
     "zookeeper.ssl.client.enable" | "zookeeper.client.secure", "true or false", default "false";
-        "TLS for ZooKeeper is not supported: `true` stops the start. The other `zookeeper.ssl.*` properties are only validated."
+        "Connects to ZooKeeper over TLS. The `ssl.*` properties for brokers are not inherited. Needs the `zookeeper-secure` feature."
     "zookeeper.ssl.truststore.location" | "zookeeper.ssl.trustStore.location", "path", default "the system's roots";
         "Like `ssl.truststore.location`, for ZooKeeper."
     "zookeeper.ssl.truststore.password" | "zookeeper.ssl.trustStore.password", "secret", default "none";
@@ -116,13 +116,13 @@ applied! {
     "zookeeper.ssl.endpoint.identification.algorithm" | "zookeeper.ssl.hostnameVerification", "https", default "https";
         "The host name check cannot be turned off for ZooKeeper."
     "zookeeper.ssl.enabled.protocols" | "zookeeper.ssl.enabledProtocols", "list", default "TLSv1.2,TLSv1.3";
-        "Must contain both TLSv1.2 and TLSv1.3."
+        "Must contain TLSv1.2. The client always offers TLSv1.3 as well."
     "zookeeper.ssl.cipher.suites" | "zookeeper.ssl.ciphersuites", "list", default "all supported";
         "Must be empty: the cipher suites for ZooKeeper cannot be restricted."
     "zookeeper.ssl.protocol", "TLS, TLSv1.2 or TLSv1.3", default "TLS";
-        "A single version is refused when connecting, unless `zookeeper.ssl.enabled.protocols` is set."
+        "TLSv1.2 is a minimum. TLSv1.3 stops the start, unless `zookeeper.ssl.enabled.protocols` contains TLSv1.2."
     "zookeeper.sasl.jaas.config", "JAAS entry", default "none";
-        "SASL for ZooKeeper is not supported: a login stops the start."
+        "Turns on SASL for ZooKeeper, with the options of `DigestLoginModule` or `PlainLoginModule`. Kerberos is not supported. Needs the `zookeeper-secure` feature."
     "zookeeper.sasl.client", "true or false", default "true if there is a JAAS entry";
         "Whether to use SASL for ZooKeeper."
     "zookeeper.sasl.clientconfig", "name", default "Client";

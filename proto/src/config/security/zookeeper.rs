@@ -28,12 +28,12 @@ impl ZooKeeperSecurity {
         Self { set_acl, ..self }
     }
 
-    /// Asks for TLS, which the built-in connector refuses.
+    /// Connects over TLS. Needs the `zookeeper-secure` feature.
     pub fn tls(self, tls: TlsConfig) -> Self {
         Self { tls: Some(TlsConfig { prefix: "zookeeper.ssl.", ..tls }), ..self }
     }
 
-    /// Asks for SASL, which the built-in connector refuses.
+    /// Authenticates with SASL. Needs the `zookeeper-secure` feature.
     pub fn sasl(self, sasl: ZooKeeperSasl) -> Self {
         Self { sasl: Some(sasl), ..self }
     }
