@@ -107,7 +107,8 @@ fn measure(
     let per_partition = arguments.records / i64::from(PARTITIONS);
     let records = per_partition * i64::from(PARTITIONS);
     cluster.create_topic(TOPIC, PARTITIONS, 1)?;
-    cluster.wait_for_leaders(TOPIC)?;
+    // a KRaft broker lists itself as the leader before it accepts records
+    cluster.log_end_offsets(TOPIC)?;
     eprintln!("producing {records} records of {} B to Kafka {}", arguments.size, arguments.kafka);
     produce::produce(cluster.broker(0).port(), per_partition, arguments.size, arguments.batch)?;
     let mut outcomes = vec![Vec::new(); contenders.len()];

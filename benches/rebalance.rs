@@ -134,6 +134,8 @@ fn set_up(builder: ClusterBuilder, arguments: &Arguments, partitions: usize) -> 
         Ok(()) | Err(ClusterError::Kafka { code: EXISTS, .. }) => cluster.wait_for_leaders(TOPIC)?,
         Err(error) => return Err(error.into()),
     }
+    // a KRaft broker lists itself as the leader before it accepts records
+    cluster.log_end_offsets(TOPIC)?;
     let rate = arguments.rate.unwrap_or(if partitions <= 100 { 20 } else { 1 });
     let load = Load::start(cluster.broker(0).port(), partitions, rate);
     Ok((cluster, load))

@@ -34,7 +34,8 @@ pub fn settle(members: &mut [Member], partitions: usize) -> Result<Readers> {
             (since, previous) = (now(), readers);
         }
     }
-    Err(format!("the group has not settled in {LIMIT:?}").into())
+    Err(format!("the group has not settled in {LIMIT:?}; the last complete set of readers: {previous:?}")
+        .into())
 }
 
 /// The longest time in microseconds from production to delivery, among the deliveries from `since` on.

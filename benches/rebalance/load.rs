@@ -31,7 +31,9 @@ impl Load {
         let (end, took) = (Arc::clone(&ended), Arc::clone(&longest));
         let each = (partitions as f64 * f64::from(rate) * PACE.as_secs_f64()).ceil() as usize;
         let thread = std::thread::spawn(move || {
-            produce(port, partitions, each.min(partitions), &end, &took).map_err(|error| error.to_string())
+            produce(port, partitions, each.min(partitions), &end, &took)
+                .inspect_err(|error| eprintln!("the producer has failed: {error}"))
+                .map_err(|error| error.to_string())
         });
         Self { ended, longest, thread }
     }
