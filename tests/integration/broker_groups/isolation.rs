@@ -9,9 +9,10 @@ fn a_member_of_an_isolated_coordinator_stops_before_it_is_replaced(version: Kafk
     let [healthy, isolated] =
         [0, 1].map(|index| format!("bootstrap.servers={}", cluster.broker(index).address()));
     let protocols = BTreeSet::from([STICKY, newest_protocol(version)]).into_iter().enumerate();
+    // the backlog outlasts the test, and is already in the member's queue when the link is cut
+    let source = replicated(&cluster, 2).with_records(20_000);
     let start = |(index, protocol)| {
-        // the backlog outlasts the test, and is already in the member's queue when the link is cut
-        let group = replicated(&cluster, &format!("isolated{index}"), 2, protocol).with_records(20_000);
+        let group = coordinated(&source, &format!("isolated{index}"), protocol);
         let settings = [&[&*isolated], (protocol == STICKY).then_some(BRIEF_SESSION).as_slice()].concat();
         let first = group.start_blocking("first", &settings);
         group.wait_for_readers(&["first"]);

@@ -1,6 +1,6 @@
 //! Troupe, Java and librdkafka members in one group, through every kind of event.
 //!
-//! The groups of a version run side by side on one cluster, so they share the death of their coordinator. Troupe's member
+//! The groups of a version run side by side on one cluster, so they share their topic and the death of their coordinator. Troupe's member
 //! `blocking` has a backlog throughout; `leaving`, `killed` and `paused` are processes.
 
 use rustix::process::Signal;
@@ -28,20 +28,24 @@ fn groups_of(version: KafkaVersion) -> &'static [(&'static str, &'static str)] {
 
 fn mixed_groups_lose_nothing(version: KafkaVersion) {
     let cluster = two_brokers(version).start().unwrap();
-    let mut groups: Vec<_> = groups_of(version).iter().map(|it| Mixed::new(&cluster, *it)).collect();
+    let source = replicated(&cluster, 8);
+    source.start_light_load();
+    let mut groups: Vec<_> = groups_of(version).iter().map(|it| Mixed::new(&source, *it)).collect();
     let mut step = |name: &str, act: &dyn Fn(&mut Mixed<'_>)| {
         let begun = Instant::now();
         groups.iter_mut().for_each(act);
-        groups.iter().for_each(Mixed::settle);
+        let seen: Vec<_> = groups.iter().map(|it| it.group.delivered()).collect();
+        for (it, seen) in groups.iter().zip(seen) {
+            it.group.wait_for_readers_since(seen, &it.readers);
+        }
         println!("{version}: {name}: {:.1?}", begun.elapsed());
     };
     step("the leader joins", &|it| it.join(&[it.leader]));
     step("the others join", &|it| it.join(&["java", "kcat", "blocking", "leaving"]));
     step("a member leaves", &|it| it.leave("leaving"));
-    step("the topic grows", &|it| {
-        cluster.add_partitions(&it.group.topic, 10).unwrap();
-        it.group.start_light_load();
-    });
+    cluster.add_partitions(&source.topic, 10).unwrap();
+    source.start_light_load();
+    step("the topic grows", &|_| ());
     step("two members join", &|it| it.join(&["killed", "paused"]));
     step("one is killed and one is paused", &|it| {
         it.check_leader();
@@ -62,15 +66,14 @@ fn mixed_groups_lose_nothing(version: KafkaVersion) {
         it.group.wait_for_growth(Group::in_kafka);
         it.leave("blocking");
     });
-    step("the other clients leave", &|it| {
-        it.group.stop_load();
+    step("the Java member leaves", &|it| it.leave("java"));
+    source.stop_load();
+    for it in &mut groups {
         it.group.wait_for_all();
         it.leave("kcat");
-        it.group.start_light_load();
-        it.leave("java");
-    });
+    }
+    source.produce_placed();
     for mut it in groups {
-        it.group.stop_load();
         it.group.wait_for_all().check_nothing_is_skipped();
         it.leave("paused");
         assert_eq!(it.group.in_kafka(), it.group.ends(), "{}", it.group.name);
@@ -90,10 +93,9 @@ struct Mixed<'a> {
 }
 
 impl<'a> Mixed<'a> {
-    fn new(cluster: &'a Cluster, (leader, protocol): (&'static str, &str)) -> Self {
+    fn new(source: &Group<'a>, (leader, protocol): (&'static str, &str)) -> Self {
         let name = format!("{leader}-{}", protocol.rsplit(['.', '=']).next().unwrap());
-        let group = replicated(cluster, &name, 8, protocol);
-        group.start_light_load();
+        let group = coordinated(source, &name, protocol);
         let (readers, blocking, java, kcat, processes) = Default::default();
         Self { group, leader, is_classic: protocol != KIP_848, readers, blocking, java, kcat, processes }
     }
@@ -105,7 +107,7 @@ impl<'a> Mixed<'a> {
                 // Debian's librdkafka predates KIP-848
                 "kcat" if !self.is_classic => continue,
                 "kcat" => self.kcat = Some(self.group.join_kcat()),
-                "java" => self.java = Some(self.group.join_java()),
+                "java" => self.java = Some(self.group.join_java(name)),
                 "blocking" => self.blocking = Some(self.group.start_blocking(name, &[])),
                 _ => {
                     let session = (self.is_classic && name != "leaving").then_some(BRIEF_SESSION);
@@ -129,10 +131,6 @@ impl<'a> Mixed<'a> {
     fn remove(&mut self, name: &str) -> Process {
         self.readers.retain(|reader| *reader != name);
         self.processes.remove(name).unwrap()
-    }
-
-    fn settle(&self) {
-        self.group.wait_for_readers(&self.readers);
     }
 
     /// Afterwards, a delivery that continues the member's earlier ones can only be a stale one.
@@ -170,7 +168,8 @@ fn a_classic_member_reads_on_while_its_group_is_converted_and_converted_back(ver
     let classic = group.start_blocking("classic", &[FINAL_COMMIT_ONLY]);
     group.wait_for_readers(&["classic"]);
     let converted = group.on("converted").on_brokers(&[KIP_848]);
-    let (java, newer) = (converted.join_java(), converted.start_blocking("newer", &[FINAL_COMMIT_ONLY]));
+    let (java, newer) =
+        (converted.join_java("java"), converted.start_blocking("newer", &[FINAL_COMMIT_ONLY]));
     group.wait_for_readers(&["classic", "java", "newer"]);
     java.leave().unwrap();
     newer.leave();

@@ -11,6 +11,10 @@ pub enum Side {
     Scala(KafkaVersion),
     /// Owns nothing in ZooKeeper.
     Java,
+    /// Like `Java`, but keeps reading after the commit that precedes a rebalance.
+    CooperativeJava,
+    /// Like `Ours`, but owns nothing in ZooKeeper.
+    OursOnBrokers,
 }
 
 pub fn side(member: &str) -> Side {
@@ -18,19 +22,21 @@ pub fn side(member: &str) -> Side {
         "java" => Side::Java,
         "scala" => Side::Scala(V1_1_1),
         "scala8" => Side::Scala(V0_8_2_2),
+        "cooperative-java" => Side::CooperativeJava,
+        _ if member.starts_with("kafka-") => Side::OursOnBrokers,
         _ => Side::Ours,
     }
 }
 
 /// Checks a group that all members have left: nothing was skipped, members took turns, offsets never decreased, and
-/// only Scala members caused duplicates. Returns the number of tombstones among the commits in Kafka.
+/// only other clients caused duplicates. Returns the number of tombstones among the commits in Kafka.
 pub fn check(group: &Group<'_>) -> usize {
     let (mut history, zookeeper, commits) = (group.history(), group.zookeeper(), group.kafka_commits());
     history.covers(&group.ends()).unwrap();
     history.remove_in_flight("scala");
     history.remove_in_flight("scala8");
     for partition in history.partitions() {
-        history.turns(partition, &zookeeper, |member| side(member) != Side::Java);
+        history.turns(partition, &zookeeper, |member| matches!(side(member), Side::Ours | Side::Scala(_)));
         let mut stored = vec![0];
         stored.extend(commits.iter().filter(|it| it.0 == partition).filter_map(|it| it.1));
         assert!(stored.is_sorted(), "partition {partition} went backwards in Kafka: {stored:?}");
@@ -38,7 +44,9 @@ pub fn check(group: &Group<'_>) -> usize {
         let (mut next, mut previous) = (0, Side::Ours);
         for it in history.of(partition) {
             let may_repeat = match (previous, side(&it.member)) {
-                (_, Side::Scala(_)) => it.offset < next && stored.contains(&it.offset),
+                (_, Side::Scala(_)) | (Side::CooperativeJava, _) => {
+                    it.offset < next && stored.contains(&it.offset)
+                }
                 (Side::Scala(_), _) => it.offset + 1 == next,
                 _ => false,
             };

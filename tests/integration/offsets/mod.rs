@@ -4,6 +4,7 @@ mod accounts;
 mod commits;
 mod coordinator;
 mod migration;
+mod moving;
 mod offsets_topic;
 mod rollout;
 mod stored;

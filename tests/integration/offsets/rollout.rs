@@ -12,7 +12,7 @@ pub const BOTH: Storage = ["offsets.storage=kafka", "dual.commit.enabled=true"];
 pub const KAFKA: Storage = ["offsets.storage=kafka", "dual.commit.enabled=false"];
 
 /// A running member, which leaves when called.
-type Running = Box<dyn FnOnce()>;
+pub type Running = Box<dyn FnOnce()>;
 
 pub struct Rollout<'a> {
     group: &'a Group<'a>,
@@ -84,7 +84,8 @@ fn replace(group: &Group<'_>, name: &str, storage: Storage, leave: impl FnOnce()
 
 /// A Scala member that is ready to join, and that appends its deliveries to the group's output.
 pub fn scala_member(group: &Group<'_>, version: KafkaVersion, name: &str, storage: Storage) -> JavaMember {
-    let properties = group.scala_properties(name, &storage);
+    let properties =
+        group.scala_properties(name, &storage) + "\nzookeeper.connect=" + &group.home.zookeeper_connect();
     let properties: Vec<_> = properties.lines().chain(["auto.offset.reset=smallest"]).collect();
     group.cluster.old_member(version, (&group.topic, 1), (&group.output(), name), &properties).unwrap()
 }

@@ -28,17 +28,17 @@ impl Group<'_> {
         let is_classic = !settings.iter().any(|it| it == KIP_848);
         format!(
             "bootstrap.servers={} group.id={} client.id={member} auto.offset.reset=earliest enable.auto.commit=true \
-             auto.commit.interval.ms=500 metadata.max.age.ms=1000 {} {}",
+             auto.commit.interval.ms=1000 metadata.max.age.ms=2000 {} {}",
             self.cluster.bootstrap(),
             self.name,
-            if is_classic { "session.timeout.ms=30000 heartbeat.interval.ms=300" } else { "" },
+            if is_classic { "session.timeout.ms=30000 heartbeat.interval.ms=500" } else { "" },
             settings.join(" ")
         )
     }
 
     /// Produces 40 records per second to each partition, so a blocking member falls behind on two or more.
     pub fn start_light_load(&self) {
-        self.start_load_every(Duration::from_millis(250));
+        self.start_load_every(Duration::from_millis(750), 30);
     }
 
     /// Starts a member in this process with one handler, which appends to the output file and then blocks for 20 ms.
@@ -55,17 +55,17 @@ impl Group<'_> {
         self.builder(member, more).handle(&*self.topic, 1, move || Recorder(Arc::clone(&act))).started()
     }
 
-    /// Joins a Java consumer named `java` with [`Self::properties`]. Its release is the newest that suits the brokers.
-    pub fn join_java(&self) -> JavaMember {
+    /// Joins a Java consumer with [`Self::properties`]. Its release is the newest that suits the brokers.
+    pub fn join_java(&self, member: &str) -> JavaMember {
         let version = match self.cluster.broker(0).version() {
             V0_9_0_1 => V0_9_0_1,
             version => version.max(V3_9_1),
         };
         let lines: Vec<_> =
-            self.properties("java", &[]).iter().map(|(key, value)| format!("{key}={value}")).collect();
+            self.properties(member, &[]).iter().map(|(key, value)| format!("{key}={value}")).collect();
         let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
         let mut java =
-            self.cluster.group_member(version, &self.topic, (&self.output(), "java"), &lines).unwrap();
+            self.cluster.group_member(version, &self.topic, (&self.output(), member), &lines).unwrap();
         java.join().unwrap();
         java
     }
@@ -74,7 +74,7 @@ impl Group<'_> {
     pub fn join_kcat(&self) -> Kcat {
         debian_program("kcat", "kcat").unwrap();
         let mut more = vec![
-            "topic.metadata.refresh.interval.ms=1000",
+            "topic.metadata.refresh.interval.ms=2000",
             "metadata.max.age.ms=60000",
             "reconnect.backoff.max.ms=1000",
         ];
@@ -102,10 +102,20 @@ impl Group<'_> {
     /// Waits until every partition flows and these members read equal shares. Returns the reader of each partition.
     #[track_caller]
     pub fn wait_for_readers(&self, members: &[&str]) -> BTreeMap<i32, String> {
-        let (partitions, before) = (self.ends().len(), self.delivered());
+        self.wait_for_readers_since(self.delivered(), members)
+    }
+
+    /// Like [`Self::wait_for_readers`], but counts all deliveries after the first `seen`.
+    #[track_caller]
+    pub fn wait_for_readers_since(&self, mut seen: usize, members: &[&str]) -> BTreeMap<i32, String> {
+        let partitions = self.cluster.client().partitions(&self.topic).unwrap().len();
         let even = partitions / members.len()..=partitions.div_ceil(members.len());
+        let mut latest = BTreeMap::new();
         let readers = || {
-            self.history().deliveries[before..].iter().map(|it| (it.partition, it.member.clone())).collect()
+            let all = self.history().deliveries;
+            latest.extend(all[seen..].iter().map(|it| (it.partition, it.member.clone())));
+            seen = all.len();
+            latest.clone()
         };
         until_value(&format!("readers {members:?} in {}", self.name), readers, |now: &BTreeMap<_, _>| {
             let mut shares = members.iter().map(|member| now.values().filter(|it| it == member).count());

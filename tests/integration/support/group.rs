@@ -23,6 +23,8 @@ pub trait Leave {
 
 pub struct Group<'a> {
     pub cluster: &'a Cluster,
+    /// The cluster whose ZooKeeper has the group's nodes.
+    pub home: &'a Cluster,
     pub name: String,
     pub topic: String,
     pub(super) journal: Arc<Mutex<Journal>>,
@@ -46,7 +48,16 @@ impl<'a> Group<'a> {
     pub fn without_topic(cluster: &'a Cluster, name: &str) -> Self {
         let (journal, load, on_brokers) = Default::default();
         let zookeeper = Rc::new(RefCell::new(Follower::new(cluster, name)));
-        Self { cluster, name: name.to_owned(), topic: name.to_owned(), journal, load, on_brokers, zookeeper }
+        Self {
+            cluster,
+            home: cluster,
+            name: name.to_owned(),
+            topic: name.to_owned(),
+            journal,
+            load,
+            on_brokers,
+            zookeeper,
+        }
     }
 
     /// The same group, observed on another topic.
@@ -56,9 +67,15 @@ impl<'a> Group<'a> {
             topic: topic.to_owned(),
             journal,
             zookeeper,
+            home: self.home,
             on_brokers: self.on_brokers.clone(),
             ..Self::without_topic(self.cluster, &self.name)
         }
+    }
+
+    /// Keeps the group's nodes in another cluster's ZooKeeper.
+    pub fn at_home_in(self, home: &'a Cluster) -> Self {
+        Self { home, zookeeper: Rc::new(RefCell::new(Follower::new(home, &self.name))), ..self }
     }
 
     /// Creates the topic.
@@ -82,7 +99,7 @@ impl<'a> Group<'a> {
         let mut lines = format!(
             "zookeeper.connect={} group.id={} consumer.id={member} {LONG_SESSION} auto.offset.reset=smallest \
              rebalance.backoff.ms=1000 auto.commit.interval.ms=100",
-            self.cluster.zookeeper_connect(),
+            self.home.zookeeper_connect(),
             self.name
         );
         if self.cluster.broker(0).version().is_kraft() {
@@ -93,7 +110,7 @@ impl<'a> Group<'a> {
 
     /// A proxy in front of ZooKeeper, and the property that sends a member through it.
     pub fn zookeeper_proxy(&self) -> (Proxy, String) {
-        let proxy = Proxy::start(self.cluster.zookeeper().connect()).unwrap();
+        let proxy = Proxy::start(self.home.zookeeper().connect()).unwrap();
         let property = format!("zookeeper.connect={}{}", proxy.address(), Cluster::CHROOT);
         (proxy, property)
     }
@@ -118,7 +135,7 @@ impl<'a> Group<'a> {
     }
 
     pub fn zookeeper(&self) -> Rc<GroupHistory> {
-        self.zookeeper.borrow_mut().read(self.cluster)
+        self.zookeeper.borrow_mut().read(self.home)
     }
 
     #[track_caller]

@@ -11,10 +11,10 @@ fn numbered(count: u64) -> impl Iterator<Item = ProduceRecord> {
     (0..count).map(|number| ProduceRecord::value(number.to_string()))
 }
 
-/// Ten records for each partition of a topic with these end offsets. Each value is its own `partition:offset`.
-fn placed(ends: Vec<i64>) -> impl Iterator<Item = ProduceRecord> {
-    (0..).zip(ends).flat_map(|(partition, end)| {
-        (end..end + 10).map(move |offset| ProduceRecord {
+/// `count` records for each partition of a topic with these end offsets. Each value is its own `partition:offset`.
+fn placed(ends: Vec<i64>, count: i64) -> impl Iterator<Item = ProduceRecord> {
+    (0..).zip(ends).flat_map(move |(partition, end)| {
+        (end..end + count).map(move |offset| ProduceRecord {
             partition: Some(partition),
             ..ProduceRecord::value(format!("{partition}:{offset}"))
         })
@@ -37,7 +37,7 @@ impl Group<'_> {
 
     /// Produces one round of [`placed`] records.
     pub fn produce_placed(&self) {
-        self.cluster.produce(&self.topic, placed(self.ends().into_values().collect())).unwrap();
+        self.cluster.produce(&self.topic, placed(self.ends().into_values().collect(), 10)).unwrap();
     }
 
     /// Sends values to partition 0 with the Java producer, and waits for their acknowledgement.
@@ -61,11 +61,11 @@ impl Group<'_> {
 
     /// Produces a round of [`placed`] records every 50 ms, to the partitions that the topic has now.
     pub fn start_load(&self) {
-        self.start_load_every(Duration::from_millis(50));
+        self.start_load_every(Duration::from_millis(50), 10);
     }
 
-    /// Like [`Self::start_load`], at another pace.
-    pub fn start_load_every(&self, interval: Duration) {
+    /// Like [`Self::start_load`], with `count` records per partition in each round.
+    pub fn start_load_every(&self, interval: Duration, count: i64) {
         self.stop_load();
         let (client, topic) = (self.cluster.client(), self.topic.clone());
         let mut ends: Vec<i64> = self.ends().into_values().collect();
@@ -73,8 +73,8 @@ impl Group<'_> {
         let thread = std::thread::spawn(move || {
             let mut produced = 0;
             while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                produced += client.produce(&topic, placed(ends.clone())).unwrap();
-                ends.iter_mut().for_each(|end| *end += 10);
+                produced += client.produce(&topic, placed(ends.clone(), count)).unwrap();
+                ends.iter_mut().for_each(|end| *end += count);
             }
             produced
         });

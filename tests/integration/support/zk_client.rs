@@ -13,7 +13,7 @@ pub struct ZkClient {
 
 impl ZkClient {
     pub fn of(group: &Group<'_>) -> Self {
-        let client = ZooKeeper::connect(&group.cluster.zookeeper_connect(), PATIENCE, |_| {}).wait().unwrap();
+        let client = ZooKeeper::connect(&group.home.zookeeper_connect(), PATIENCE, |_| {}).wait().unwrap();
         Self { client, group: group.name.clone() }
     }
 
@@ -31,6 +31,10 @@ impl ZkClient {
         self.put(&format!("/config/{entity}"), &format!(r#"{{"version":1,"config":{{"{key}":"{value}"}}}}"#));
         let notice = format!(r#"{{"version":2,"entity_path":"{entity}"}}"#);
         self.write("/config/changes/config_change_", &notice, CreateMode::PersistentSequential);
+    }
+
+    pub fn get(&self, path: &str) -> String {
+        String::from_utf8(self.client.get_data(&self.absolute(path), false).wait().expect(path).0).unwrap()
     }
 
     pub fn delete(&self, path: &str) {
