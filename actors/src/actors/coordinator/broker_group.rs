@@ -69,7 +69,7 @@ impl RebalanceCoordinator {
             Effect::Register { generation } => self.join(generation, ctx),
             Effect::ReadGroup { generation } => self.read_topics(generation, ctx),
             Effect::Revoked { grant } => {
-                self.parts.group_session.do_send(Revoked { session: self.session, grant })
+                self.parts.group_session.do_send(Revoked { session: self.session, grant });
             }
             effect => self.run(effect, ctx),
         }

@@ -6,7 +6,7 @@
 //! - *Mailbox*: [`Join`], [`Revoked`], [`Holding`], [`CommitAnswered`], [`Leave`], [`DescribeMembership`], [`Stop`].
 //! - *State*: the machine, its timer, and up to two connections to the group coordinator, because JoinGroup blocks one.
 //! - *Supervision*: a panic closes the lease, so all partitions are lost. The restarted actor joins under the previous
-//!   member id, so the group does not wait for the session timeout.
+//!   member id, so a classic group does not wait for the session timeout.
 //! - *Talks to*: the group coordinator, also for metadata; the rebalance coordinator ([`MembershipEvent`]); the
 //!   [`Lease`]; the offset committer, through [`Membership`].
 
@@ -139,7 +139,7 @@ impl GroupSession {
                     instance_id: self.parts.config.group_instance_id.as_deref().map(Arc::from),
                     generation,
                     session_timeout: Duration::from_millis(session_timeout),
-                })
+                });
             }
             Effect::Granted(grant) => self.emit(MembershipEvent::Granted { session, grant }),
             Effect::Renewed { until } => {

@@ -92,7 +92,7 @@ async fn reading_viewing_and_deleting_a_group_are_pipelined() {
     let zookeeper = distant();
     let admin = admin(&zookeeper).await;
     let read = round_trips(admin.offsets("g")).await;
-    let view = round_trips(admin.view("g", None)).await;
+    let view = round_trips(Box::pin(admin.view("g", None))).await;
     let delete = round_trips(admin.delete_group("g")).await;
     assert!(read <= 15 && view <= 20 && delete <= 50, "{read}, {view} and {delete} round trips");
     assert!(zookeeper.children("/consumers").is_empty());

@@ -278,10 +278,10 @@ impl Classic {
             }
             // this member's own JoinGroup has ended the heartbeat's generation
             (Lane::Heartbeat, ErrorCode::IllegalGeneration) if !self.heartbeat_is_current => {
-                common.succeeded(lane)
+                common.succeeded(lane);
             }
             (Lane::Main, ErrorCode::RebalanceInProgress) if self.phase == Phase::Syncing => {
-                self.failed(common, lane)
+                self.failed(common, lane);
             }
             _ => return false,
         }

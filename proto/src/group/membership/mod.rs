@@ -183,10 +183,10 @@ impl MembershipMachine {
             _ if self.mode != Mode::Active => self.left(),
             (Response::Capabilities(broker), _) => self.capabilities_read(coordinator, broker),
             (response, Protocol::Classic(classic)) => {
-                classic.answered(&mut self.common, coordinator, response)
+                classic.answered(&mut self.common, coordinator, response);
             }
             (response, Protocol::Consumer(consumer)) => {
-                consumer.answered(&mut self.common, coordinator, response)
+                consumer.answered(&mut self.common, coordinator, response);
             }
         }
     }

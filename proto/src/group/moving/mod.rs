@@ -89,7 +89,7 @@ impl Facts {
         match to {
             MoveTarget::Kafka if is_written => blockers.extend(self.others().chain(self.unacknowledged())),
             MoveTarget::ZooKeeper if is_written => {
-                blockers.extend(self.outsiders().chain(self.not_returned()))
+                blockers.extend(self.outsiders().chain(self.not_returned()));
             }
             // a stopped group, or one that brokers have always coordinated
             MoveTarget::Kafka if self.registered.is_empty() => blockers.extend(self.differing(to)),

@@ -64,7 +64,7 @@ impl RebalanceCoordinator {
                     self.forget_peers(ctx);
                 }
                 Action::Revoked { session, grant } => {
-                    group.do_send(Revoked { session: SessionEpoch(session), grant })
+                    group.do_send(Revoked { session: SessionEpoch(session), grant });
                 }
                 Action::Commit(session) => self.commit_as_member(session, ctx),
                 Action::RequireLease(session) => {
@@ -137,7 +137,7 @@ impl RebalanceCoordinator {
             _ if !self.bridge.machine.is_in_group() => {}
             MembershipEvent::Joined { .. } => {}
             MembershipEvent::Granted { session, grant } => {
-                self.step_bridge(Event::Granted(session.0, grant), ctx)
+                self.step_bridge(Event::Granted(session.0, grant), ctx);
             }
             MembershipEvent::Lost { why, .. } => self.step_bridge(Event::Lost(why), ctx),
             MembershipEvent::Failing(why) => self.group.failing = why,

@@ -217,7 +217,7 @@ pub(super) fn no_answer_in(limit: Duration) -> String {
 pub(super) async fn identity_changed(identities: &mut Identities) {
     let Some(identities) = identities else { return pending().await };
     if identities.changed().await.is_err() {
-        pending().await
+        pending::<()>().await;
     }
 }
 

@@ -149,7 +149,7 @@ impl Commits {
 
     pub(crate) fn set_in_zookeeper(&self, offset: i64, version: i32) {
         self.written(|stored| {
-            (stored.zookeeper, stored.version, stored.is_zookeeper_overruled) = (offset, version, false)
+            (stored.zookeeper, stored.version, stored.is_zookeeper_overruled) = (offset, version, false);
         });
     }
 
@@ -171,7 +171,7 @@ impl Commits {
 
     pub(crate) fn set_in_kafka(&self, offset: i64) {
         self.written(|stored| {
-            (stored.kafka, stored.sent_to_kafka, stored.is_kafka_written) = (offset, NO_OFFSET, true)
+            (stored.kafka, stored.sent_to_kafka, stored.is_kafka_written) = (offset, NO_OFFSET, true);
         });
     }
 

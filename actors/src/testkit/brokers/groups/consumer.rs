@@ -179,7 +179,7 @@ impl Consumer {
             }
             (Some((holder, _)), _) => require(holder == beat.member, Error::FencedInstanceId)?,
             (None, JOIN) => {
-                self.members.entry(beat.member.clone()).or_default().instance = beat.instance.clone()
+                self.members.entry(beat.member.clone()).or_default().instance = beat.instance.clone();
             }
             (None, _) => require(beat.instance.is_none(), Error::UnknownMemberId)?,
         }

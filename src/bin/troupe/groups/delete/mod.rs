@@ -135,7 +135,7 @@ async fn idle_with(zookeeper: &ZooKeeperAdmin, topic: &str) -> Result<Vec<String
         }
         match members.is_empty() {
             _ if is_moved => {
-                say!("skipped group {group:?}: it has moved to the brokers; name it with --group")
+                say!("skipped group {group:?}: it has moved to the brokers; name it with --group");
             }
             true => idle.push(group),
             false => say!("skipped group {group:?}: it has members"),

@@ -75,7 +75,7 @@ impl World {
                 faults.extend([Fault::Pause(name, LONG), Fault::Cut(name, [false, false, true], LONG)]);
             }
             Move::Drain(name) => {
-                faults.extend([MEDIUM, VERY_LONG].map(|time| Fault::SlowRevocation(name, time)))
+                faults.extend([MEDIUM, VERY_LONG].map(|time| Fault::SlowRevocation(name, time)));
             }
             Move::Tick if self.coordinator.partitions < 7 => faults.push(Fault::AddPartition),
             Move::Tick | Move::Wake(_) | Move::Evict => {}

@@ -226,7 +226,7 @@ impl World {
                         inputs.push_back(I::Claimed { session, partition, answer: ClaimAnswer::Created });
                     }
                     E::Release { session, partition } => {
-                        inputs.push_back(I::Released { session, partition, outcome: Ok(()) })
+                        inputs.push_back(I::Released { session, partition, outcome: Ok(()) });
                     }
                     E::Start { partition, .. } => {
                         let reader = Reader {
@@ -252,7 +252,7 @@ impl World {
                         }
                     }
                     E::Drop { partitions, .. } => {
-                        member.readers.retain(|it, _| !partitions.contains(&tp(*it)))
+                        member.readers.retain(|it, _| !partitions.contains(&tp(*it)));
                     }
                     E::Revoked { .. } if scenario.breaks(Mutation::RevocationNotReported) => {}
                     E::Revoked { grant } => replies.push(Input::Revoked(grant)),

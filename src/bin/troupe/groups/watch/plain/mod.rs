@@ -64,7 +64,7 @@ fn read<'a>(view: &'a View, latest: &'a Snapshot) -> Read<'a> {
         taken_ms: latest.view.taken_ms,
         group: &latest.view.group,
         coordination: latest.coordination,
-        stage: latest.stage.map(|it| it.name()),
+        stage: latest.stage.map(kafka_troupe::admin::MoveStage::name),
         exists: latest.exists,
         r#type: latest.kafka_type(),
         state: latest.kafka_state(),
