@@ -36,7 +36,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// The number of ZooKeeper servers, 1 if not set; several elect a leader. See [`Ensemble`].
+    /// The number of ZooKeeper servers, 1 if not set; several elect a leader, and KRaft allows 0. See [`Ensemble`].
     #[must_use]
     pub fn zookeepers(mut self, zookeepers: usize) -> Self {
         self.zookeepers = zookeepers;
