@@ -21,7 +21,7 @@ use crate::system::group_view::GroupReader;
 /// partition. This exists to show that a checker detects them, and cannot be undone.
 #[doc(hidden)]
 pub fn disable_leases() {
-    crate::data::LEASES_DISABLED.store(true, std::sync::atomic::Ordering::SeqCst);
+    crate::data::lease::LEASES_DISABLED.store(true, std::sync::atomic::Ordering::SeqCst);
 }
 
 /// Makes the receiving actor panic.

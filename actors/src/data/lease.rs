@@ -24,6 +24,10 @@ use tokio::sync::futures::Notified;
 use crate::base::clock;
 use crate::base::sync::lock;
 
+/// Whether this process delivers without a lease. Only a failed lease check reads it.
+#[cfg(feature = "chaos")]
+pub(crate) static LEASES_DISABLED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
+
 /// The local sequence number of a session, an uninterrupted period of group membership. 0 means no session.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionEpoch(pub u64);

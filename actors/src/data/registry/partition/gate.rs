@@ -108,7 +108,7 @@ impl DeliveryGate {
             return if word & CLOSED == 0 { Gate::Halted } else { Gate::Closed };
         }
         #[cfg(feature = "chaos")]
-        let is_leased = || is_leased() || crate::data::LEASES_DISABLED.load(SeqCst);
+        let is_leased = || is_leased() || crate::data::lease::LEASES_DISABLED.load(SeqCst);
         if is_leased() { Gate::Open } else { Gate::Fenced }
     }
 
