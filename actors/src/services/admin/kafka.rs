@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use kafka_troupe_proto::config::ServerAddress;
@@ -43,6 +43,8 @@ pub struct KafkaAdmin {
     pub(super) read_committed: bool,
     /// The offsets topic is assumed to exist.
     is_used: bool,
+    /// Whether this client or a clone has seen the offsets topic.
+    saw_offsets_topic: Arc<AtomicBool>,
 }
 
 /// How long metadata must stay without topics before the cluster counts as empty.
@@ -127,6 +129,7 @@ impl KafkaAdmin {
             once: false,
             read_committed: false,
             is_used: false,
+            saw_offsets_topic: Arc::default(),
         }
     }
 
@@ -254,6 +257,11 @@ impl KafkaAdmin {
     async fn may_have(&self, group: &str) -> Result<bool, AttemptError> {
         let picture = self.settled_picture().await?;
         if picture.topics.contains_key(OFFSETS_TOPIC) {
+            self.saw_offsets_topic.store(true, Relaxed);
+            return Ok(true);
+        }
+        // a restarted broker can take longer to learn its topics than the wait above
+        if picture.topics.is_empty() && self.saw_offsets_topic.load(Relaxed) {
             return Ok(true);
         }
         // ACLs may hide the offsets topic but not the group, and requesting it by name makes some brokers create it

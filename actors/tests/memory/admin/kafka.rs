@@ -49,3 +49,17 @@ async fn a_retry_does_not_overwrite_a_newer_commit_of_a_member() {
     assert!(why.contains("orders-0 meanwhile"), "{why}");
     assert_eq!(stored, Some(200));
 }
+
+#[actix_macros::test(system = "Paused")]
+async fn a_broker_that_lists_no_topics_does_not_hide_known_offsets() {
+    let brokers = MemoryBrokers::new(1);
+    let topic = "__consumer_offsets";
+    brokers.create_topic(topic, 1);
+    brokers.store_offset("g", &key(topic, 0), 100);
+    let admin =
+        KafkaAdmin::connect(vec![ServerAddress::new("broker-0", 9092)], brokers.options()).await.unwrap();
+    let keys = [key(topic, 0)];
+    assert_eq!(admin.committed("g", Some(&keys)).await.unwrap()[&keys[0]].offset, 100);
+    brokers.keep_from(0, topic);
+    assert_eq!(admin.committed("g", Some(&keys)).await.unwrap()[&keys[0]].offset, 100);
+}
