@@ -23,6 +23,12 @@ static LEASES: Mutex<Vec<File>> = Mutex::new(Vec::new());
 /// # Errors
 /// [`ClusterError::Io`] if the folder of the leases cannot be written, [`ClusterError::Invalid`] if all are taken.
 pub fn free_port() -> Result<u16, ClusterError> {
+    listen().map(|(port, _)| port)
+}
+
+/// Listens on a [`free_port`]. Binding it again at once could fail: a child that another thread has just forked still
+/// holds the socket that probed the port.
+pub(crate) fn listen() -> Result<(u16, TcpListener), ClusterError> {
     let folder =
         env::temp_dir().join(format!("troupe-cluster-ports-{}", rustix::process::geteuid().as_raw()));
     fs::create_dir_all(&folder).map_err(ClusterError::io(format!("create {}", folder.display())))?;
@@ -32,11 +38,11 @@ pub fn free_port() -> Result<u16, ClusterError> {
         let port = RANGE.start + u16::try_from((first + step) % span).unwrap_or_default();
         let lease = folder.join(port.to_string());
         let lease = File::create(&lease).map_err(ClusterError::io(format!("create {}", lease.display())))?;
-        let free = flock(&lease, FlockOperation::NonBlockingLockExclusive).is_ok()
-            && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        if free {
+        if flock(&lease, FlockOperation::NonBlockingLockExclusive).is_ok()
+            && let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
+        {
             LEASES.lock().unwrap_or_else(std::sync::PoisonError::into_inner).push(lease);
-            return Ok(port);
+            return Ok((port, listener));
         }
     }
     Err(ClusterError::Invalid(format!("no free port of 127.0.0.1 in {RANGE:?}")))

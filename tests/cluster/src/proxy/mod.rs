@@ -1,6 +1,6 @@
 //! A network that fails on purpose.
 
-use crate::{ClusterError, free_port};
+use crate::{ClusterError, port::listen};
 use std::{
     collections::HashMap,
     io::{self, Read, Write},
@@ -68,11 +68,9 @@ impl Proxy {
     }
 
     fn start_with(target: String, framed: bool, patience: Duration) -> Result<Self, ClusterError> {
-        let port = free_port()?;
+        let (port, listener) = listen()?;
         let (state, changed) = Default::default();
         let network = Arc::new(Network { target, framed, patience, state, changed });
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
-        let listener = listener.map_err(ClusterError::io(format!("listen on 127.0.0.1:{port}")))?;
         let accepting = Arc::clone(&network);
         thread::spawn(move || accepting.accept(&listener));
         Ok(Self { port, network })
