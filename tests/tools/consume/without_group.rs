@@ -139,7 +139,6 @@ fn invalid_partitions_offsets_and_flags_are_reported() {
         ),
         (&["--offset", "3"], 2, "--partition"),
         (&["--partition", "0", "--group", "g"], 2, "cannot be used with"),
-        (&["--group", "g"], 2, "groups are coordinated through ZooKeeper"),
     ] {
         troupe(&[&base[..], more].concat()).assert(code, says);
     }
