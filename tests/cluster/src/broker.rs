@@ -66,6 +66,7 @@ pub(crate) struct Shared<'a> {
     pub(crate) controller: Listener,
     pub(crate) proxied: bool,
     pub(crate) proxied_listeners: bool,
+    pub(crate) forwarded_listeners: bool,
     pub(crate) two_log_directories: bool,
 }
 
@@ -81,6 +82,8 @@ impl Broker {
                 let proxy = Proxy::start(format!("127.0.0.1:{port}"))?;
                 advertised = proxy.port();
                 listener_proxies.push((name.clone(), proxy));
+            } else if index > 0 && shared.forwarded_listeners {
+                advertised = free_port()?;
             }
             Ok(Listener { name: name.clone(), port, advertised })
         });
@@ -149,6 +152,12 @@ impl Broker {
     pub fn listener(&self, name: &str) -> Option<String> {
         let found = self.listeners().into_iter().find(|listener| listener.name == name);
         found.map(|listener| format!("{}:{}", self.host(), listener.advertised))
+    }
+
+    /// The port that a listener advertises, and the port that it listens on.
+    pub fn listener_ports(&self, name: &str) -> Option<(u16, u16)> {
+        let found = self.listeners().into_iter().find(|listener| listener.name == name);
+        found.map(|listener| (listener.advertised, listener.port))
     }
 
     /// The process id, or `None` while it is not running.

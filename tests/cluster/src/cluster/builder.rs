@@ -16,6 +16,7 @@ pub struct ClusterBuilder {
     pub(super) listeners: Vec<String>,
     pub(super) proxied: bool,
     pub(super) proxied_listeners: bool,
+    pub(super) forwarded_listeners: bool,
     pub(super) two_log_directories: bool,
     pub(super) proxied_control: Option<i32>,
     pub(super) chroot: String,
@@ -103,6 +104,14 @@ impl ClusterBuilder {
         self
     }
 
+    /// Advertises a free port for each listener after the first, which the caller must forward to the listener. See
+    /// [`Broker::listener_ports`].
+    #[must_use]
+    pub fn forwarded_listeners(mut self) -> Self {
+        self.forwarded_listeners = true;
+        self
+    }
+
     /// Gives each broker a [second log directory](Broker::second_log_directory), whose failure it survives.
     #[must_use]
     pub fn two_log_directories(mut self) -> Self {
@@ -170,6 +179,7 @@ impl ClusterBuilder {
             },
             proxied: self.proxied,
             proxied_listeners: self.proxied_listeners,
+            forwarded_listeners: self.forwarded_listeners,
             two_log_directories: self.two_log_directories,
         };
         let brokers = ids.iter().map(|&id| Broker::launch_new(id, &shared)).collect::<Result<Vec<_>, _>>()?;

@@ -90,6 +90,7 @@ impl Cluster {
             listeners: vec![DEFAULT_LISTENER.to_owned()],
             proxied: false,
             proxied_listeners: false,
+            forwarded_listeners: false,
             two_log_directories: false,
             proxied_control: None,
             chroot: String::new(),
