@@ -1,145 +1,185 @@
-//! What a record costs: the floor (fetch, walk, checksum), Troupe and the Scala consumer, in one run.
+//! Troupe as an application builds it, against the floor (fetch, walk, checksum) and other clients, on real brokers.
 //!
-//! `cargo bench --bench consume [-- --records N --kafka 1.1.1|3.9.1 --runs N ...]` starts a real broker, produces
-//! once, then lets each contender consume the whole topic as a process of its own, in turn, some times over. Machines
-//! are noisy: only ratios of one run count. Results are kept in `benches/RESULTS.md`.
+//! `cargo bench --bench consume [-- --case cost,distance --only floor,handler ...]` builds the contenders in
+//! `benches/peers`, starts brokers, fills topics, and runs each contender as a process, in turn, for several rounds.
+//! It prints Markdown tables of medians and ranges. Machines are noisy: only ratios of one run count. Results are kept
+//! in `benches/RESULTS.md`.
 //!
-//! `--kafka 4.1.1 --only handle,classic,consumer` compares a ZooKeeper group with groups that brokers coordinate.
-//!
-//! With `--tls`, Troupe and librdkafka read over TLS. That needs the Debian packages librdkafka-dev and pkg-config.
+//! A full run needs about 12 GB of page cache, and as much space in the temporary folder.
 
+#[path = "consume/batches.rs"]
+mod batches;
+#[path = "consume/cases.rs"]
+mod cases;
+#[path = "consume/chart.rs"]
+mod chart;
 #[path = "consume/contender.rs"]
 mod contender;
-#[path = "consume/floor.rs"]
-mod floor;
 #[path = "consume/link.rs"]
 mod link;
 #[path = "consume/produce.rs"]
 mod produce;
 #[path = "consume/produce_request.rs"]
 mod produce_request;
+#[path = "consume/servers.rs"]
+mod servers;
 #[path = "consume/table.rs"]
 mod table;
-#[path = "consume/troupe.rs"]
-mod troupe;
 
-use std::error::Error;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 
+use batches::Codec;
+use cases::{Case, Workload};
 use clap::Parser;
-use contender::{Contender, Job};
-use troupe_cluster::secure::{Keys, Listener, SecureCluster};
-use troupe_cluster::{Cluster, KafkaVersion};
+use contender::{Contender, Report};
+use servers::Servers;
+use table::Measured;
+use troupe_cluster::KafkaVersion;
 
-type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// The topic, which is made anew in each run.
-const TOPIC: &str = "bench";
-const PARTITIONS: i32 = 8;
-
+/// Lists are separated by commas, and replace the defaults of the cases that they name.
 #[derive(Parser)]
 struct Arguments {
-    /// Records to produce; rounded down to whole rounds of the 8 partitions
-    #[arg(long, default_value_t = 10_000_000)]
-    records: i64,
-    /// Bytes of a value, random letters
-    #[arg(long, default_value_t = 100)]
-    size: usize,
-    /// Bytes of a batch, as a producer's batch.size
-    #[arg(long, default_value_t = 16_384)]
-    batch: usize,
-    /// The broker's release
-    #[arg(long, default_value = "1.1.1")]
-    kafka: KafkaVersion,
-    /// Read over TLS, and compare with librdkafka instead of the floor and the Scala consumer
-    #[arg(long)]
-    tls: bool,
-    /// How often each contender runs
-    #[arg(long, default_value_t = 3)]
-    runs: usize,
-    /// Streams of Troupe and of the Scala consumer
-    #[arg(long, default_value_t = 1)]
-    streams: u32,
-    /// Only these, by name
+    /// The cases to run [default: all]
+    #[arg(long, value_delimiter = ',')]
+    case: Vec<Case>,
+    /// Run only these of each case's contenders
     #[arg(long, value_delimiter = ',')]
     only: Vec<Contender>,
-    /// A consumer property for Troupe; may be given more than once
+    /// The number of rounds
+    #[arg(long, default_value_t = 3)]
+    runs: usize,
+    /// Partitions of the topic (all cases)
+    #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Vec<i32>,
+    /// Round trips in ms (distance)
+    #[arg(long, value_delimiter = ',')]
+    delay: Vec<u16>,
+    /// Brokers of the cluster (distance)
+    #[arg(long, value_delimiter = ',')]
+    brokers: Vec<usize>,
+    /// Codecs of the batches (cost)
+    #[arg(long, value_delimiter = ',')]
+    codec: Vec<Codec>,
+    /// Bytes of a value (cost)
+    #[arg(long, value_delimiter = ',')]
+    size: Vec<usize>,
+    /// Records in each filled topic, rounded up to whole batches
+    #[arg(long)]
+    records: Option<i64>,
+    /// How long a run measures, in ms
+    #[arg(long)]
+    millis: Option<u64>,
+    /// The streams of a Troupe member
+    #[arg(long)]
+    streams: Option<u32>,
+    /// The brokers' release [default: 3.9.1, and 4.1.1 for groups]
+    #[arg(long)]
+    kafka: Option<KafkaVersion>,
+    /// A consumer property for Troupe; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     property: Vec<String>,
-    /// Run Troupe and the floor under this command, such as `perf record -g -o out --`
-    #[arg(long, default_value = "")]
-    under: String,
+    /// Write an SVG chart of the rates at a distance
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
+    /// Measure nothing: print each contender's command, and keep the servers running until interrupted
+    #[arg(long)]
+    keep: bool,
     /// What `cargo bench` adds
     #[arg(long, hide = true)]
     bench: bool,
 }
 
 fn main() -> Result {
-    let arguments: Vec<String> = std::env::args().collect();
-    if let Some(job) = Job::of_child(&arguments)? {
-        return job.run();
-    }
-    if !arguments.iter().any(|argument| argument == "--bench") {
+    if !std::env::args().any(|argument| argument == "--bench") {
         println!("nothing to test: this is run by `cargo bench --bench consume`");
         return Ok(());
     }
     let arguments = Arguments::parse();
-    let contenders = Contender::select(&arguments.only, arguments.tls)?;
-    if !arguments.tls {
-        let cluster = Cluster::start(arguments.kafka, 1)?;
-        return measure(&arguments, &contenders, &cluster, &cluster.bootstrap(), &[]);
+    let workloads = cases::plan(&arguments);
+    if workloads.is_empty() {
+        return Err("these options leave nothing to measure".into());
     }
-    // only the optimizing compiler, which tests turn off, uses the processor's AES instructions
-    let cluster = SecureCluster::start(arguments.kafka, |builder| {
-        builder.broker_property("-XX:TieredStopAtLevel", "4")
-    })?;
-    let tls =
-        ["security.protocol=SSL".to_owned(), format!("ssl.ca.location={}", Keys::shared().path("ca.pem"))];
-    measure(&arguments, &contenders, &cluster, &cluster.address(Listener::Ssl), &tls)
-}
-
-fn measure(
-    arguments: &Arguments,
-    contenders: &[Contender],
-    cluster: &Cluster,
-    bootstrap: &str,
-    security: &[String],
-) -> Result {
-    let per_partition = arguments.records / i64::from(PARTITIONS);
-    let records = per_partition * i64::from(PARTITIONS);
-    cluster.create_topic(TOPIC, PARTITIONS, 1)?;
-    // a KRaft broker lists itself as the leader before it accepts records
-    cluster.log_end_offsets(TOPIC)?;
-    eprintln!("producing {records} records of {} B to Kafka {}", arguments.size, arguments.kafka);
-    produce::produce(cluster.broker(0).port(), per_partition, arguments.size, arguments.batch)?;
-    let mut outcomes = vec![Vec::new(); contenders.len()];
-    let servers = [format!("bootstrap.servers={bootstrap}")];
-    let has_broker_group = contenders.iter().any(|it| matches!(it, Contender::Classic | Contender::Consumer));
-    if has_broker_group {
-        // creates the offsets topic, for which the first contender would otherwise wait
-        cluster.client().committed_offsets(TOPIC, TOPIC)?;
+    if arguments.chart.is_some() && !workloads.iter().any(|it| it.case == Case::Distance) {
+        return Err("--chart needs the case distance".into());
     }
-    for run in 0..arguments.runs {
-        for (contender, outcomes) in contenders.iter().zip(&mut outcomes) {
-            let job = Job {
-                contender: *contender,
-                port: cluster.broker(0).port(),
-                zookeeper: cluster.zookeeper_connect(),
-                group: format!("{contender}-{run}"),
-                per_partition,
-                streams: arguments.streams,
-                properties: match contender {
-                    Contender::Rdkafka => [security, &servers].concat(),
-                    _ if has_broker_group || arguments.kafka.is_kraft() => {
-                        [security, &servers, &arguments.property].concat()
-                    }
-                    _ => [security, &arguments.property].concat(),
-                },
-            };
-            let outcome = job.measure(cluster, &arguments.under)?;
-            eprintln!("run {run} {contender}: {outcome:?}");
-            outcomes.push(outcome);
+    let programs: BTreeSet<_> =
+        workloads.iter().flat_map(|it| &it.contenders).map(|it| it.program()).collect();
+    programs.into_iter().try_for_each(contender::Program::build)?;
+    let (mut kept, mut results) = (Vec::new(), Vec::new());
+    for workloads in workloads.chunk_by(|one, other| one.setup == other.setup) {
+        let mut servers = Servers::start(workloads)?;
+        let mut trickles = Vec::new();
+        for (index, workload) in workloads.iter().enumerate() {
+            let trickle = servers.prepare(&workload.topic)?;
+            if arguments.keep {
+                print_commands(workload, &servers, &arguments)?;
+                trickles.push(trickle);
+            } else {
+                let is_cold = index == 0 || workloads[index - 1].case != workload.case;
+                results.push(measure(workload, &servers, &arguments, is_cold)?);
+            }
+        }
+        if arguments.keep {
+            kept.push((trickles, servers));
         }
     }
-    table::print(contenders, &outcomes);
+    if arguments.keep {
+        println!("# ready: every command uses a fresh group; end process {} to stop", std::process::id());
+        loop {
+            std::thread::park();
+        }
+    }
+    table::print(&results);
+    if let Some(file) = &arguments.chart {
+        std::fs::write(file, chart::draw(&results))?;
+    }
+    match results.iter().map(|it| it.failures).sum() {
+        0 => Ok(()),
+        failures => Err(format!("{failures} runs failed and are missing from the tables").into()),
+    }
+}
+
+fn print_commands(workload: &Workload, servers: &Servers, arguments: &Arguments) -> Result {
+    for contender in &workload.contenders {
+        let words = contender.command(workload, servers, &arguments.property)?;
+        let quote =
+            |word: &String| if word.contains([' ', '*']) { format!("'{word}'") } else { word.clone() };
+        let words: Vec<_> = words.iter().map(quote).collect();
+        println!("# {workload}: {contender}\n{}", words.join(" "));
+    }
     Ok(())
+}
+
+/// Runs the contenders in interleaved rounds. If the broker is cold, a discarded run warms it up.
+fn measure<'a>(
+    workload: &'a Workload,
+    servers: &Servers,
+    arguments: &Arguments,
+    is_cold: bool,
+) -> Result<Measured<'a>> {
+    let command = |contender: &Contender| contender.command(workload, servers, &arguments.property);
+    let commands = workload.contenders.iter().map(command).collect::<Result<Vec<_>>>()?;
+    if is_cold && !matches!(workload.case, Case::Idle | Case::Memory) {
+        // a failure repeats in the first round, which reports it
+        let _ = Report::of(&commands[0], workload);
+    }
+    let mut measured = Measured { workload, reports: vec![Vec::new(); commands.len()], failures: 0 };
+    for round in 1..=arguments.runs {
+        for (index, contender) in workload.contenders.iter().enumerate() {
+            match Report::of(&commands[index], workload) {
+                Ok(report) => {
+                    eprintln!("{workload}, round {round}: {contender} {report}");
+                    measured.reports[index].push(report);
+                }
+                Err(error) => {
+                    eprintln!("{workload}, round {round}: {contender} FAILED: {error}");
+                    measured.failures += 1;
+                }
+            }
+        }
+    }
+    Ok(measured)
 }

@@ -1,61 +1,112 @@
-//! Fills the topic: one batch for every partition in each request.
+//! Fills a topic as fast as brokers accept it, or feeds it at a steady rate.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use kafka_troupe::proto::kafka::records::{NewRecord, RecordBatchWriter};
+use kafka_troupe::proto::kafka::records::{NewRecord, write_record};
+use troupe_cluster::Cluster;
 
+use crate::cases::Topic;
 use crate::link::Link;
 use crate::produce_request::{Produce, Produced, VERSION};
-use crate::{PARTITIONS, Result, TOPIC};
+use crate::{Result, batches};
 
-/// What a record takes in a batch besides its value of 100 B or so.
-const OVERHEAD: usize = 9;
-const BATCH_HEADER: usize = 61;
+/// The first version that accepts zstd. Its request is that of [`VERSION`], and its response has one more field.
+const ZSTD_VERSION: i16 = 7;
+/// Requests in flight to one broker.
+const WINDOW: usize = 8;
+/// The most partitions in one request.
+const PARTITIONS: usize = 32;
+/// The interval between the records of a trickle.
+const INTERVAL: Duration = Duration::from_millis(1);
 
-/// Values of random letters, the same in each run.
-struct Letters(u64);
-
-impl Letters {
-    fn fill(&mut self, value: &mut [u8]) {
-        for chunk in value.chunks_mut(8) {
-            // xorshift64
-            self.0 ^= self.0 << 13;
-            self.0 ^= self.0 >> 7;
-            self.0 ^= self.0 << 17;
-            for (letter, random) in chunk.iter_mut().zip(self.0.to_le_bytes()) {
-                *letter = b'A' + random % 26;
+/// Writes `topic.end()` records to each partition, by sending a few batches again and again.
+pub fn fill(cluster: &Cluster, topic: &Topic) -> Result {
+    let name = topic.name();
+    let batches = batches::encode(topic.in_batch(), topic.size, topic.codec)?;
+    let version = if topic.codec == batches::Codec::Zstd { ZSTD_VERSION } else { VERSION };
+    let partitions = cluster.client().partitions(&name)?;
+    for broker in cluster.brokers() {
+        let led: Vec<_> =
+            partitions.iter().filter(|it| it.leader == broker.id()).map(|it| it.partition).collect();
+        let mut link = Link::connect(broker.port())?;
+        let mut in_flight = 0;
+        for round in 0..topic.end() as usize / topic.in_batch() {
+            for partitions in led.chunks(PARTITIONS) {
+                let batch = |at: &i32| (*at, batches[(round + *at as usize * 7) % batches.len()].clone());
+                link.send(
+                    &Produce { topic: &name, batches: partitions.iter().map(batch).collect() },
+                    version,
+                )?;
+                if in_flight == WINDOW {
+                    confirm(&mut link, version)?;
+                } else {
+                    in_flight += 1;
+                }
             }
         }
+        (0..in_flight).try_for_each(|_| confirm(&mut link, version))?;
+    }
+    Ok(())
+}
+
+fn confirm(link: &mut Link, version: i16) -> Result {
+    let (Produced(errors), _) = link.receive(version, Vec::new())?;
+    match errors.iter().find(|error| **error != 0) {
+        Some(error) => Err(format!("the broker refuses a batch with error {error}").into()),
+        None => Ok(()),
     }
 }
 
-/// Writes `per_partition` records of `size` bytes to each partition, in batches of about `batch` bytes.
-pub fn produce(port: u16, per_partition: i64, size: usize, batch: usize) -> Result {
-    let mut link = Link::connect(port)?;
-    let mut letters = Letters(0x2545_f491_4f6c_dd1d);
-    let mut value = vec![0; size];
-    let in_batch = i64::try_from((batch.saturating_sub(BATCH_HEADER) / (size + OVERHEAD)).max(1))?;
-    // an old one would be deleted by the broker's retention
-    let timestamp = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
-    let (mut left, mut buffer) = (per_partition, Vec::new());
-    while left > 0 {
-        let count = left.min(in_batch);
-        let mut request = Produce { topic: TOPIC, batches: Vec::new() };
-        for partition in 0..PARTITIONS {
-            let mut writer = RecordBatchWriter::new(0);
-            for _ in 0..count {
-                letters.fill(&mut value);
-                writer.push(&NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
-            }
-            request.batches.push((partition, writer.finish()?));
-        }
-        link.send(&request, VERSION)?;
-        let (Produced(errors), frame) = link.receive(VERSION, buffer)?;
-        if let Some(error) = errors.iter().find(|error| **error != 0) {
-            return Err(format!("the broker refuses a batch with error {error}").into());
-        }
-        buffer = Vec::from(frame);
-        left -= count;
+/// A thread that produces 1,000 records a second to the partitions in turn, until this is dropped. Each value starts
+/// with the time of its sending, in ns since 1970.
+pub struct Trickle {
+    stop: Sender<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Drop for Trickle {
+    fn drop(&mut self) {
+        // either fails only if the thread has ended already
+        let _ = self.stop.send(());
+        let _ = self.thread.take().map(JoinHandle::join);
     }
-    Ok(())
+}
+
+impl Trickle {
+    /// Starts producing to a cluster of one broker.
+    pub fn start(cluster: &Cluster, topic: Topic) -> Result<Self> {
+        let mut link = Link::connect(cluster.broker(0).port())?;
+        let (stop, stopped) = mpsc::channel();
+        let thread = thread::spawn(move || {
+            let mut due = Instant::now();
+            for partition in (0..topic.partitions).cycle() {
+                let now = Instant::now();
+                // a short delay is made up for, but a stall is not followed by a burst
+                due = (due + INTERVAL).max(now - 10 * INTERVAL);
+                if stopped.recv_timeout(due.saturating_duration_since(now)) != Err(RecvTimeoutError::Timeout)
+                {
+                    return;
+                }
+                if let Err(error) = send_stamped(&mut link, &topic, partition) {
+                    return eprintln!("the producer of {} has stopped: {error}", topic.name());
+                }
+            }
+        });
+        Ok(Self { stop, thread: Some(thread) })
+    }
+}
+
+fn send_stamped(link: &mut Link, topic: &Topic, partition: i32) -> Result {
+    let (name, mut value) = (topic.name(), vec![b'x'; topic.size]);
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
+    value[..8].copy_from_slice(&u64::try_from(now.as_nanos())?.to_be_bytes());
+    let record =
+        NewRecord { timestamp: now.as_millis().try_into()?, value: Some(&value), ..NewRecord::default() };
+    link.send(
+        &Produce { topic: &name, batches: vec![(partition, write_record(2, &record, false)?)] },
+        VERSION,
+    )?;
+    confirm(link, VERSION)
 }

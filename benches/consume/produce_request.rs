@@ -7,16 +7,16 @@ use kafka_troupe::proto::kafka::wire::{Reader, WireError, Writer};
 /// Of Produce: the first with magic 2.
 pub const VERSION: i16 = 3;
 
-pub struct Produce {
-    pub topic: &'static str,
+pub struct Produce<'a> {
+    pub topic: &'a str,
     /// Each with its partition.
     pub batches: Vec<(i32, Bytes)>,
 }
 
-impl Request for Produce {
+impl Request for Produce<'_> {
     const API: ApiKey = ApiKey::Produce;
     const NAME: &'static str = "ProduceRequest";
-    const VERSIONS: VersionRange = VersionRange::new(VERSION, VERSION);
+    const VERSIONS: VersionRange = VersionRange::new(VERSION, 7);
     type Response = Produced;
 
     fn encode(&self, _: i16, out: &mut Writer) {
@@ -37,7 +37,7 @@ impl Request for Produce {
 pub struct Produced(pub Vec<i16>);
 
 impl Response for Produced {
-    fn decode(_: i16, body: Bytes) -> Result<Self, WireError> {
+    fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         let mut reader = Reader::new(body);
         let topics = reader.array("topics", 6, |r| {
             r.string("topic")?;
@@ -46,6 +46,9 @@ impl Response for Produced {
                 let error = r.i16("error")?;
                 r.i64("base_offset")?;
                 r.i64("log_append_time")?;
+                if version >= 5 {
+                    r.i64("log_start_offset")?;
+                }
                 Ok(error)
             })
         })?;

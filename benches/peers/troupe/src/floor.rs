@@ -1,38 +1,36 @@
 //! The floor: fetch over one connection, walk the records, check the checksums; the next fetch is sent before that.
-//! No group, no commits, no threads, nothing per record but the walk.
+//! No group, no commits, no other thread that works, nothing per record but the walk.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use kafka_troupe::proto::kafka::compression::Decompressor;
 use kafka_troupe::proto::kafka::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchedPartition, NO_SESSION_EPOCH,
 };
 use kafka_troupe::proto::kafka::records::{DecodeOptions, RecordBatches, extent};
+use tally::{Counter, Course};
 
-use crate::contender::Tally;
+use crate::Result;
 use crate::link::Link;
-use crate::{PARTITIONS, Result, TOPIC};
 
-/// The first that is served without conversion from brokers with magic 2.
-const VERSION: i16 = 4;
-/// As Troupe's defaults.
+/// The first version that brokers serve zstd to.
+const VERSION: i16 = 10;
 const PARTITION_BYTES: i32 = 1 << 20;
 const RESPONSE_BYTES: i32 = 8 << 20;
 
-/// Reads the whole topic.
-pub fn consume(port: u16, per_partition: i64) -> Result<Tally> {
-    let mut link = Link::connect(port)?;
+/// Reads the whole topic from a cluster of one broker.
+pub fn consume(course: &'static Course) -> Result {
+    let job = &course.job;
+    let topic = Arc::from(job.topic.as_str());
+    let mut link = Link::connect(job.bootstrap.rsplit(':').next().unwrap_or_default().parse()?)?;
     let mut decompressor = Decompressor::default();
-    let mut offsets = vec![0; PARTITIONS as usize];
+    let mut offsets = vec![0; job.partitions as usize];
     let mut order: Vec<usize> = (0..offsets.len()).collect();
-    let mut tally = Tally::default();
+    let mut counter = course.counter();
     let mut buffer = Vec::new();
-    let mut first = None;
-    link.send(&request(&order, &offsets), VERSION)?;
+    link.send(&request(&topic, &order, &offsets), VERSION)?;
     while !order.is_empty() {
         let (response, frame) = link.receive::<FetchResponse>(VERSION, buffer)?;
-        first.get_or_insert_with(Instant::now);
         let sets: Vec<_> = response.topics.into_iter().flat_map(|topic| topic.partitions).collect();
         let from = offsets.clone();
         for set in &sets {
@@ -44,21 +42,20 @@ pub fn consume(port: u16, per_partition: i64) -> Result<Tally> {
                 order.push(index);
             }
         }
-        order.retain(|index| offsets[*index] < per_partition);
+        order.retain(|index| offsets[*index] < job.end);
         if !order.is_empty() {
-            link.send(&request(&order, &offsets), VERSION)?;
+            link.send(&request(&topic, &order, &offsets), VERSION)?;
         }
         for set in sets {
             let index = set.partition as usize;
-            walk(set, from[index], &mut decompressor, &mut tally)?;
+            walk(set, from[index], &mut decompressor, &mut counter)?;
         }
         buffer = Vec::from(frame);
     }
-    tally.nanos = first.map_or(0, |first| first.elapsed().as_nanos());
-    Ok(tally)
+    course.finish(course.wait())
 }
 
-fn request(order: &[usize], offsets: &[i64]) -> FetchRequest {
+fn request(topic: &Arc<str>, order: &[usize], offsets: &[i64]) -> FetchRequest {
     let partition = |index: &usize| FetchPartition {
         partition: *index as i32,
         leader_epoch: -1,
@@ -73,7 +70,7 @@ fn request(order: &[usize], offsets: &[i64]) -> FetchRequest {
         session_id: 0,
         session_epoch: NO_SESSION_EPOCH,
         topics: vec![FetchTopic {
-            topic: Arc::from(TOPIC),
+            topic: Arc::clone(topic),
             partitions: order.iter().map(partition).collect(),
         }],
         forgotten: Vec::new(),
@@ -81,14 +78,15 @@ fn request(order: &[usize], offsets: &[i64]) -> FetchRequest {
     }
 }
 
-fn walk(set: FetchedPartition, from: i64, decompressor: &mut Decompressor, tally: &mut Tally) -> Result {
+fn walk(set: FetchedPartition, from: i64, decompressor: &mut Decompressor, counter: &mut Counter) -> Result {
     set.error.ok()?;
     let mut batches = RecordBatches::new(set.records, from, DecodeOptions::default());
     while let Some(batch) = batches.next_batch(decompressor) {
         let batch = batch?;
         let mut cursor = batch.records();
         while let Some(record) = cursor.next() {
-            tally.add(record?.value(&batch.payload));
+            let record = record?;
+            counter.add(record.offset, record.value(&batch.payload));
         }
     }
     Ok(())

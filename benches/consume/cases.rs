@@ -1,0 +1,211 @@
+//! The cases, and the workloads of each: which contenders read which topic from which servers.
+
+use std::fmt;
+
+use clap::ValueEnum;
+use troupe_cluster::KafkaVersion;
+
+use crate::Arguments;
+use crate::batches::{self, Codec};
+use crate::contender::Contender::{self, *};
+
+/// In the order of running: the later cases burden their broker with many partitions.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
+pub enum Case {
+    /// CPU time per record, against the floor
+    Cost,
+    /// Rate and memory with the brokers at a distance
+    Distance,
+    /// The age of records, and CPU time, at 1,000 records/s
+    Latency,
+    /// Memory with a backlog and a handler that has stopped
+    Memory,
+    /// CPU time without records
+    Idle,
+    /// CPU time per record in each kind of group
+    Groups,
+    /// CPU time per record over TLS
+    Tls,
+}
+
+/// A cluster. Workloads with the same setup share one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Setup {
+    pub tls: bool,
+    pub kafka: KafkaVersion,
+    pub brokers: usize,
+}
+
+/// A topic and its content. Workloads with the same topic share it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Topic {
+    pub partitions: i32,
+    pub size: usize,
+    pub codec: Codec,
+    /// The records that it is filled with; with none, it is fed while it is read.
+    pub records: i64,
+}
+
+impl Topic {
+    pub fn name(&self) -> String {
+        format!("{}-{}x{}-p{}", self.codec.compression(), self.records, self.size, self.partitions)
+    }
+
+    fn share(&self) -> usize {
+        (self.records as usize).div_ceil(self.partitions as usize)
+    }
+
+    /// Returns the number of records in each batch.
+    pub fn in_batch(&self) -> usize {
+        batches::capacity(self.size).min(self.share()).max(1)
+    }
+
+    /// Returns the number of records in each partition.
+    pub fn end(&self) -> i64 {
+        self.share().next_multiple_of(self.in_batch()) as i64
+    }
+}
+
+/// One comparison.
+#[derive(Clone)]
+pub struct Workload {
+    pub case: Case,
+    pub setup: Setup,
+    pub topic: Topic,
+    pub contenders: Vec<Contender>,
+    /// The round trip to the brokers in ms, through the proxy.
+    pub delay: Option<u16>,
+    /// Whether contenders start at the end of the topic.
+    pub latest: bool,
+    pub millis: u64,
+    pub streams: u32,
+}
+
+impl Workload {
+    /// Returns what distinguishes the workload within its case.
+    pub fn label(&self) -> String {
+        let count = |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+        let Topic { size, codec, partitions, .. } = self.topic;
+        let partitions = count(partitions as usize, "partition");
+        match self.case {
+            Case::Cost | Case::Groups | Case::Tls if codec == Codec::None => {
+                format!("{size} B, {partitions}")
+            }
+            Case::Cost | Case::Groups | Case::Tls => {
+                format!("{size} B, {}, {partitions}", codec.compression())
+            }
+            Case::Distance => {
+                let delay = self.delay.unwrap_or_default();
+                format!("{delay} ms, {}, {partitions}", count(self.setup.brokers, "broker"))
+            }
+            Case::Memory => format!("{partitions}, {}", if self.latest { "no records" } else { "backlog" }),
+            Case::Latency | Case::Idle => partitions,
+        }
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} {}", self.case, self.label())
+    }
+}
+
+/// Returns the workloads that the arguments select, ordered by setup.
+pub fn plan(arguments: &Arguments) -> Vec<Workload> {
+    let cases = or(&arguments.case, Case::value_variants());
+    let mut all: Vec<_> = cases.into_iter().flat_map(|case| workloads(case, arguments)).collect();
+    for workload in &mut all {
+        workload.contenders.retain(|it| arguments.only.is_empty() || arguments.only.contains(it));
+        workload.setup.kafka = arguments.kafka.unwrap_or(workload.setup.kafka);
+        workload.millis = arguments.millis.unwrap_or(workload.millis);
+        workload.streams = arguments.streams.unwrap_or(workload.streams);
+        if !matches!(workload.case, Case::Latency | Case::Idle) {
+            workload.topic.records = arguments.records.unwrap_or(workload.topic.records).max(1);
+        }
+    }
+    all.retain(|workload| !workload.contenders.is_empty());
+    all.sort_by_key(|workload| (workload.setup, workload.case));
+    all
+}
+
+fn or<T: Clone>(given: &[T], default: &[T]) -> Vec<T> {
+    if given.is_empty() { default } else { given }.to_vec()
+}
+
+fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
+    let default: &[i32] = match case {
+        Case::Cost | Case::Groups | Case::Tls => &[8],
+        Case::Distance => &[1, 8, 64],
+        Case::Latency => &[8, 1000],
+        Case::Memory => &[100, 1000],
+        Case::Idle => &[5000],
+    };
+    let of_partitions = |partitions: i32| {
+        let new = |size, records, millis, contenders: &[Contender]| Workload {
+            case,
+            setup: Setup {
+                tls: case == Case::Tls,
+                kafka: if case == Case::Groups { KafkaVersion::V4_1_1 } else { KafkaVersion::V3_9_1 },
+                brokers: 1,
+            },
+            topic: Topic { partitions, size, codec: Codec::None, records },
+            contenders: contenders.to_vec(),
+            delay: None,
+            latest: case == Case::Latency,
+            millis,
+            streams: if case == Case::Latency { 4 } else { 1 },
+        };
+        match case {
+            Case::Cost => cost(&new(0, 0, 3000, &[Floor, Batches, Handler, Pull]), arguments),
+            Case::Distance => {
+                let contenders = [Handler, Rdkafka, Rskafka, Krafka, FranzGo, Java];
+                distance(&new(1000, 2_000_000, 1500, &contenders), arguments)
+            }
+            Case::Latency => vec![new(100, 0, 4000, &[Handler, Rdkafka])],
+            Case::Memory => {
+                let backlog =
+                    new(1000, if partitions < 1000 { 1_000_000 } else { 2_000_000 }, 2000, &[Handler]);
+                vec![Workload { latest: true, ..backlog.clone() }, backlog]
+            }
+            // one record in each partition shows when the start is over
+            Case::Idle => vec![new(100, partitions.into(), 5000, &[Handler, Classic, Rdkafka])],
+            Case::Groups => vec![new(100, 20_000_000, 3000, &[Floor, Handler, Classic, Kip848])],
+            Case::Tls => vec![new(100, 5_000_000, 3000, &[Handler, Pull, Rdkafka])],
+        }
+    };
+    or(&arguments.partitions, default).into_iter().flat_map(of_partitions).collect()
+}
+
+fn cost(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
+    let mut all = Vec::new();
+    for codec in or(&arguments.codec, Codec::value_variants()) {
+        // enough bytes of values that a process's start is a few percent of the floor
+        let (sizes, bytes): (&[usize], usize) = match codec {
+            Codec::None => (&[100, 1000], 2_000_000_000),
+            Codec::Snappy | Codec::Lz4 => (&[100], 600_000_000),
+            Codec::Gzip | Codec::Zstd => (&[1000], 500_000_000),
+        };
+        for size in or(&arguments.size, sizes) {
+            let mut workload = base.clone();
+            workload.topic = Topic { size, codec, records: (bytes / size.max(100)) as i64, ..base.topic };
+            if codec == Codec::None {
+                workload.contenders.extend([SendTo, Rdkafka, Rskafka, Krafka, FranzGo, Java, Scala]);
+            }
+            all.push(workload);
+        }
+    }
+    all
+}
+
+fn distance(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
+    let mut all = Vec::new();
+    for brokers in or(&arguments.brokers, &[1, 3]) {
+        // a single partition has one leader however many brokers there are
+        if brokers == 1 || base.topic.partitions > 1 {
+            let setup = Setup { brokers, ..base.setup };
+            let at = |delay| Workload { setup, delay: Some(delay), ..base.clone() };
+            all.extend(or(&arguments.delay, &[2, 20]).into_iter().map(at));
+        }
+    }
+    all
+}

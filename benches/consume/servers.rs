@@ -1,0 +1,127 @@
+//! A running cluster, its topics, and the proxy that puts it at a distance.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
+use std::ops::Deref;
+use std::process::{Child, Command, Stdio};
+use std::time::Instant;
+
+use troupe_cluster::secure::{Keys, Listener, SecureCluster};
+use troupe_cluster::{Cluster, ClusterBuilder};
+
+use crate::Result;
+use crate::cases::{Setup, Topic, Workload};
+use crate::contender::Program;
+use crate::produce::{self, Trickle};
+
+const PROXY: Program = Program::Rust("proxy");
+
+pub struct Servers {
+    /// Exits when its standard input closes.
+    _proxy: Option<Child>,
+    cluster: Kind,
+    topics: Vec<Topic>,
+}
+
+enum Kind {
+    Plain(Cluster),
+    Tls(SecureCluster),
+}
+
+impl Deref for Servers {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        match &self.cluster {
+            Kind::Plain(cluster) => cluster,
+            Kind::Tls(cluster) => cluster,
+        }
+    }
+}
+
+impl Servers {
+    /// Starts the setup that the workloads share, with a listener for each of their delays.
+    pub fn start(workloads: &[Workload]) -> Result<Self> {
+        let Setup { tls, kafka, brokers } = workloads[0].setup;
+        eprintln!("starting Kafka {kafka}, brokers: {brokers}");
+        let delays: BTreeSet<u16> = workloads.iter().filter_map(|workload| workload.delay).collect();
+        let cluster = if tls {
+            Kind::Tls(SecureCluster::start(kafka, tune)?)
+        } else {
+            let listeners = ["PLAINTEXT".to_owned()].into_iter().chain(delays.iter().copied().map(listener));
+            let builder = Cluster::builder().kafka(kafka).brokers(brokers).listeners(listeners);
+            Kind::Plain(tune(builder.forwarded_listeners()).start()?)
+        };
+        let mut servers = Self { _proxy: None, cluster, topics: Vec::new() };
+        if !delays.is_empty() {
+            servers._proxy = Some(start_proxy(&servers, &delays)?);
+        }
+        Ok(servers)
+    }
+
+    /// Creates and fills the topic unless it exists. If it is to be fed, returns its producer.
+    pub fn prepare(&mut self, topic: &Topic) -> Result<Option<Trickle>> {
+        if !self.topics.contains(topic) {
+            let (name, began) = (topic.name(), Instant::now());
+            self.create_topic(&name, topic.partitions, 1)?;
+            // a broker lists itself as the leader before it accepts records
+            self.log_end_offsets(&name)?;
+            // creates the offsets topic, for which the first contender would otherwise wait
+            self.client().coordinator("bench")?;
+            produce::fill(self, topic)?;
+            // or the kernel would write the records to disk during a measurement
+            Command::new("sync").arg("--file-system").arg(self.folder()).status()?;
+            eprintln!("prepared topic {name} in {:.0?}", began.elapsed());
+            self.topics.push(*topic);
+        }
+        (topic.records == 0).then(|| Trickle::start(self, *topic)).transpose()
+    }
+
+    /// Returns the brokers' addresses at this distance.
+    pub fn bootstrap(&self, delay: Option<u16>) -> String {
+        match (&self.cluster, delay) {
+            (Kind::Tls(cluster), _) => cluster.address(Listener::Ssl),
+            (Kind::Plain(cluster), None) => cluster.bootstrap(),
+            (Kind::Plain(cluster), Some(delay)) => {
+                let addresses = cluster.brokers().iter().filter_map(|it| it.listener(&listener(delay)));
+                addresses.collect::<Vec<_>>().join(",")
+            }
+        }
+    }
+
+    /// Returns the client properties that the listener needs.
+    pub fn security(&self) -> Vec<String> {
+        let Kind::Tls(_) = self.cluster else { return Vec::new() };
+        vec!["security.protocol=SSL".to_owned(), format!("ssl.ca.location={}", Keys::shared().path("ca.pem"))]
+    }
+}
+
+fn listener(delay: u16) -> String {
+    format!("AT{delay}MS")
+}
+
+fn tune(builder: ClusterBuilder) -> ClusterBuilder {
+    builder
+        // tests turn the optimizing compiler off, and only it uses the processor's AES instructions
+        .broker_property("-XX:TieredStopAtLevel", "4")
+        // a broker's session must outlast the stalls of a machine that is filling topics
+        .broker_property("zookeeper.session.timeout.ms", "40000")
+        .broker_property("broker.session.timeout.ms", "40000")
+        .zookeeper_property("forceSync", "no")
+}
+
+fn start_proxy(cluster: &Cluster, delays: &BTreeSet<u16>) -> Result<Child> {
+    PROXY.build()?;
+    let mut command = Command::new(&PROXY.command()?[0]);
+    for broker in cluster.brokers() {
+        for delay in delays {
+            let (advertised, own) =
+                broker.listener_ports(&listener(*delay)).ok_or("a listener is missing")?;
+            command.arg(format!("{delay}:{advertised}:{own}"));
+        }
+    }
+    let mut proxy = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let output = proxy.stdout.take().ok_or("the proxy has no output")?;
+    BufReader::new(output).lines().next().ok_or("the proxy has exited")??;
+    Ok(proxy)
+}

@@ -1,0 +1,40 @@
+//! librdkafka's `BaseConsumer` on one thread, with assigned partitions and no commits.
+
+use std::time::Duration;
+
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
+use tally::{Course, Result};
+
+/// With the defaults, fetching stops for a second whenever 100,000 records or 64 MiB are queued.
+const TUNING: [(&str, &str); 5] = [
+    ("queued.min.messages", "1000000"),
+    ("queued.max.messages.kbytes", "262144"),
+    ("fetch.queue.backoff.ms", "10"),
+    ("check.crcs", "true"),
+    ("enable.auto.commit", "false"),
+];
+
+fn main() -> Result {
+    let course = Course::from_arguments()?;
+    let job = &course.job;
+    let mut config = ClientConfig::new();
+    // `assign` needs a group id, but does not join the group
+    config.set("bootstrap.servers", &job.bootstrap).set("group.id", job.fresh_group());
+    config.extend(TUNING.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    config.extend(job.properties.iter().cloned());
+    let consumer: BaseConsumer = config.create()?;
+    let mut assignment = TopicPartitionList::new();
+    for partition in 0..job.partitions {
+        let offset = if job.latest { Offset::End } else { Offset::Offset(0) };
+        assignment.add_partition_offset(&job.topic, partition, offset)?;
+    }
+    consumer.assign(&assignment)?;
+    course.finish_when_done();
+    let mut counter = course.counter();
+    loop {
+        if let Some(record) = consumer.poll(Duration::from_secs(1)).transpose()? {
+            counter.add(record.offset(), record.payload());
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! A contender's arguments.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use crate::Result;
+
+/// What a contender measures.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub enum Task {
+    /// Reads for `millis` after the first record, or to the end of the topic.
+    #[default]
+    Read,
+    /// Waits for `warmup` after the first record, then takes the age of every record for `millis`.
+    Latency,
+    /// Reads the whole topic, waits for `warmup`, then takes the CPU time of `millis` without records.
+    Idle,
+    /// Blocks in its first record, and exits after `millis`.
+    Stall,
+}
+
+/// The `KEY=VALUE` arguments of a contender. A key that contains a dot is a property of its client.
+#[derive(Clone, Default)]
+pub struct Job {
+    pub task: Task,
+    pub mode: String,
+    pub topic: String,
+    pub partitions: i32,
+    /// The number of records in each partition.
+    pub end: i64,
+    /// Whether to start at the end of the topic.
+    pub latest: bool,
+    pub millis: Duration,
+    pub warmup: Duration,
+    pub streams: u32,
+    pub bootstrap: String,
+    pub zookeeper: String,
+    pub properties: Vec<(String, String)>,
+}
+
+impl Job {
+    pub fn from_arguments() -> Result<Self> {
+        let mut job = Self { streams: 1, ..Self::default() };
+        for argument in std::env::args().skip(1) {
+            job.set(&argument).map_err(|error| format!("{argument}: {error}"))?;
+        }
+        Ok(job)
+    }
+
+    fn set(&mut self, argument: &str) -> Result {
+        let (key, value) = argument.split_once('=').ok_or("expected KEY=VALUE")?;
+        match key {
+            "task" => self.task = value.parse()?,
+            "mode" => self.mode = value.to_owned(),
+            "topic" => self.topic = value.to_owned(),
+            "partitions" => self.partitions = value.parse()?,
+            "end" => self.end = value.parse()?,
+            "latest" => self.latest = value.parse()?,
+            "millis" => self.millis = Duration::from_millis(value.parse()?),
+            "warmup" => self.warmup = Duration::from_millis(value.parse()?),
+            "streams" => self.streams = value.parse()?,
+            "bootstrap" => self.bootstrap = value.to_owned(),
+            "zookeeper" => self.zookeeper = value.to_owned(),
+            _ if key.contains('.') => self.properties.push((key.to_owned(), value.to_owned())),
+            _ => return Err("unknown key".into()),
+        }
+        Ok(())
+    }
+
+    /// Returns a group that no other run has used.
+    pub fn fresh_group(&self) -> String {
+        format!("bench-{}", crate::now().as_micros())
+    }
+}
+
+impl FromStr for Task {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> std::result::Result<Self, Self::Err> {
+        match text {
+            "read" => Ok(Self::Read),
+            "latency" => Ok(Self::Latency),
+            "idle" => Ok(Self::Idle),
+            "stall" => Ok(Self::Stall),
+            _ => Err("expected read, latency, idle or stall"),
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Troupe with its default settings, in a group that commits; and the floor, which is built with the same codecs.
+
+mod floor;
+#[path = "../../../consume/link.rs"]
+mod link;
+
+use actix::prelude::*;
+use futures_util::StreamExt;
+use kafka_troupe::{
+    ConsumerConfig, ConsumerSystem, HandlerResult, KafkaStream, Record, RecordBatch, Subscription,
+};
+use tally::{Counter, Course, Job, Task};
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// The most records in a batch; the Java consumer's `max.poll.records`.
+const BATCH: usize = 500;
+
+fn main() -> Result {
+    let course = Course::from_arguments().map_err(|error| error.to_string())?;
+    match course.job.mode.as_str() {
+        "floor" => floor::consume(course),
+        _ => System::new().block_on(consume(course)),
+    }
+}
+
+async fn consume(course: &'static Course) -> Result {
+    let job = &course.job;
+    let make = move || Reader(course.counter());
+    let subscription = Subscription::topic(&job.topic).streams(job.streams);
+    let subscription = match job.mode.as_str() {
+        "batches" => subscription.handle_batches(BATCH, make),
+        "handler" | "classic" | "kip848" => subscription.handle(make),
+        "pull" => subscription.pull(),
+        "send_to" => {
+            let actor = Reader::start_in_arbiter(&Arbiter::new().handle(), move |_| make());
+            subscription.send_to(actor.recipient())
+        }
+        other => return Err(format!("unknown mode {other}").into()),
+    };
+    let system = ConsumerSystem::builder(config(job)?).subscription(subscription).start().await?;
+    if job.mode == "pull" {
+        for stream in system.streams(&job.topic) {
+            actix::spawn(pull(stream, course.counter()));
+        }
+    }
+    let figures = tokio::task::spawn_blocking(|| course.wait()).await?;
+    // the last commit and leaving the group are part of the cost of reading
+    if job.task == Task::Read {
+        system.shutdown().await;
+    }
+    course.finish(figures)
+}
+
+fn config(job: &Job) -> Result<ConsumerConfig> {
+    let mut config = ConsumerConfig::builder()
+        .property("group.id", &job.fresh_group())
+        .property("auto.offset.reset", if job.latest { "largest" } else { "smallest" });
+    config = match job.mode.as_str() {
+        "classic" => config.property("group.protocol", "classic"),
+        "kip848" => config.property("group.protocol", "consumer"),
+        _ => config.property("zookeeper.connect", &job.zookeeper),
+    };
+    if !job.bootstrap.is_empty() {
+        config = config.property("bootstrap.servers", &job.bootstrap);
+    }
+    for (key, value) in &job.properties {
+        config = config.property(key, value);
+    }
+    Ok(config.build()?)
+}
+
+struct Reader(Counter);
+
+impl Actor for Reader {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Reader {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        self.0.add(record.offset(), record.value());
+        Ok(())
+    }
+}
+
+impl Handler<RecordBatch> for Reader {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
+        batch.try_for_each(|record| {
+            self.0.add(record.offset(), record.value());
+            Ok(())
+        })
+    }
+}
+
+async fn pull(mut stream: KafkaStream, mut counter: Counter) {
+    while let Some(record) = stream.next().await {
+        match record {
+            Ok(record) => counter.add(record.offset(), record.value()),
+            Err(error) => eprintln!("{error}"),
+        }
+    }
+}
