@@ -244,6 +244,16 @@ impl ConsumerConfigBuilder {
         self.notices.extend(unused);
         let aliases = self.coordinate();
         self.apply_java_auto_commit();
+        // fetches do not grow past a limit that the user chose
+        if self
+            .fetch_message_max_bytes
+            .or(self.fetch_response_max_bytes)
+            .or(self.queued_max_message_chunks)
+            .is_some()
+        {
+            self.fetch_adaptive_max_bytes.get_or_insert(0);
+        }
+        self.fetch_adaptive_connection.get_or_insert(self.num_consumer_fetchers.is_none());
         let report = std::mem::take(&mut self.notices);
         let strict = self.strict;
         let (config, mut problems) = self.resolve(security);

@@ -205,6 +205,17 @@ declare! {
             check checks::at_least::<1>;
             "The bytes to fetch in one request across all partitions, which bounds the memory of a response. Applies to brokers 0.10.1 and later."
         }
+        fetch_adaptive_max_bytes: u32 {
+            "troupe.fetch.adaptive.max.bytes", "bytes",
+            default "52428800, or 0 if fetch.message.max.bytes, troupe.fetch.response.max.bytes or queued.max.message.chunks is set"
+                => 50 << 20,
+            check checks::at_least::<0>;
+            "The size to which a fetch may grow while handlers wait for a distant broker; 0 disables growth. Such a fetch exceeds the two fetch sizes and the number of chunks, but needs no more memory: records are queued as they arrive, within `troupe.queued.max.bytes`. Applies to brokers 0.10.1 and later."
+        }
+        fetch_adaptive_connection: bool {
+            "troupe.fetch.adaptive.connection", "true or false", default "true, or false if num.consumer.fetchers is set" => true;
+            "Whether a fetcher whose fetches have grown to `troupe.fetch.adaptive.max.bytes` reads half of its backlog over a second connection, so that one response arrives while the other request travels."
+        }
         fetch_min_bytes: u32 {
             "fetch.min.bytes", "bytes", default "1", check checks::at_least::<0>;
             "The bytes that a broker accumulates before it responds to a fetch, waiting at most `fetch.wait.max.ms`. Higher values mean fewer requests and more latency."

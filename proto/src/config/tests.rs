@@ -70,6 +70,21 @@ fn troupes_own_defaults() {
 }
 
 #[test]
+fn fetches_grow_only_past_limits_that_are_defaults() {
+    let adaptive = |more| config(more).fetch_adaptive_max_bytes;
+    assert_eq!([adaptive(""), adaptive("troupe.queued.max.bytes=2000000")], [50 << 20; 2]);
+    for limit in [
+        "fetch.message.max.bytes=1048576",
+        "troupe.fetch.response.max.bytes=8388608",
+        "queued.max.message.chunks=2",
+    ] {
+        assert_eq!(adaptive(limit), 0, "{limit}");
+    }
+    assert_eq!(adaptive("queued.max.message.chunks=2\ntroupe.fetch.adaptive.max.bytes=9000000"), 9_000_000);
+    assert_eq!(["", "num.consumer.fetchers=1"].map(|it| config(it).fetch_adaptive_connection), [true, false]);
+}
+
+#[test]
 fn the_topics_kept_out_of_filters_are_those_of_the_generation_chosen() {
     let kept_out = |more| config(more).kept_out_topics();
     assert_eq!(kept_out(""), ["__consumer_offsets", "__transaction_state"]);
