@@ -1,5 +1,6 @@
 //! Fetching from brokers of several Kafka versions.
 
+mod distant;
 mod leaders;
 mod resets;
 

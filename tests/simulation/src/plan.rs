@@ -52,6 +52,8 @@ pub struct Plan {
     pub channel_timeout: u64,
     /// `num.consumer.fetchers`.
     pub fetchers: u32,
+    /// Fetches are so small that they grow, and need a second connection, after any outage.
+    pub small_fetches: bool,
     pub in_flight: InFlight,
     pub on_failure: OnFailure,
     /// Members pause topics.
@@ -93,6 +95,7 @@ impl Plan {
             channel_backoff: chance.draw(|rng| rng.u64(50..=1_000)),
             channel_timeout: chance.draw(|rng| rng.u64(500..=10_000)),
             fetchers: chance.one_of(&[1, 3, 1]).unwrap_or(1),
+            small_fetches: Chance::new(seed, 20).once_in(3),
             in_flight: handling::draw_in_flight(&how),
             on_failure: Some(handling::draw_on_failure(&how))
                 .filter(|_| !dead_letters)
@@ -138,7 +141,9 @@ impl Plan {
             self.channel_backoff,
             self.channel_timeout
         );
-        match ConsumerConfig::from_properties(&properties) {
+        let small = "fetch.message.max.bytes=300\ntroupe.fetch.response.max.bytes=600\n\
+                     troupe.fetch.adaptive.max.bytes=2000\ntroupe.fetch.adaptive.connection=true\n";
+        match ConsumerConfig::from_properties(&(properties + if self.small_fetches { small } else { "" })) {
             Ok(parsed) => parsed.config,
             Err(errors) => unreachable!("the plan has invalid properties: {errors:?}"),
         }

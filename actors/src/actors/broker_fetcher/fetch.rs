@@ -2,35 +2,59 @@
 
 use std::time::Duration;
 
-use kafka_troupe_proto::kafka::fetch::FetchRequest;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::fetch::{FetchRequest, FetchedPartition};
 use tokio::time::Instant;
-use tracing::{Span, field};
+use tracing::{Instrument, Span};
 
 use super::fetch_span;
-use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError, FetchAnswer};
+use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError, FetchReader};
 use crate::clients::brokers::BrokerAddress;
 
 /// The minimum interval between fetches that return early and empty.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A completed fetch.
-pub(super) struct Fetched {
+/// A response that is being read.
+pub(super) struct Response {
     pub(super) connection: BrokerConnection,
-    pub(super) answer: FetchAnswer,
+    pub(super) reader: FetchReader,
+    /// The part that was read last.
+    pub(super) part: Vec<(TopicPartition, FetchedPartition)>,
     /// The request's `max_wait_ms`.
     pub(super) asked_wait: Duration,
-    /// The time from sending the request to the end of the response.
-    pub(super) took: Duration,
+    pub(super) sent: Instant,
+    /// The time from sending the request to the head of the response.
+    pub(super) latency: Duration,
+    /// The size of the record sets before `part`, including partial batches.
+    pub(super) bytes: usize,
+    /// Whether no part so far had records or an error.
+    is_empty: bool,
+    span: Span,
 }
 
-impl Fetched {
+impl Response {
+    /// Removes the part that was read last.
+    pub(super) fn take_part(&mut self) -> Vec<(TopicPartition, FetchedPartition)> {
+        self.bytes += self.part.iter().map(|(_, partition)| partition.records.len()).sum::<usize>();
+        self.is_empty &= self.bytes == 0 && self.part.iter().all(|(_, partition)| partition.error.is_ok());
+        if self.reader.is_complete() {
+            self.span.record("bytes", self.bytes);
+        }
+        std::mem::take(&mut self.part)
+    }
+
+    /// Reads the next part.
+    pub(super) async fn read_on(mut self: Box<Self>) -> Result<Box<Self>, ConnectionError> {
+        let part = self.connection.read_fetched(&mut self.reader).await;
+        self.part = part.inspect_err(|error| fetch_span::failed(&self.span, error))?;
+        fetch_span::received(&self.span, &self.part);
+        Ok(self)
+    }
+
     /// Returns the pause before the next fetch. It covers the throttle time and, after an early empty response, the
     /// rest of the requested wait (capped at `wait_max`), which prevents a busy loop.
-    pub(super) fn pause(&self, wait_max: Duration) -> Duration {
-        let mut partitions = self.answer.partitions.iter();
-        let nothing =
-            partitions.all(|(_, partition)| partition.error.is_ok() && partition.records.is_empty());
-        let rest = if nothing { rest_of(self.asked_wait.min(wait_max), self.took) } else { Duration::ZERO };
+    pub(super) fn pause(&self, took: Duration, wait_max: Duration) -> Duration {
+        let rest = if self.is_empty { rest_of(self.asked_wait.min(wait_max), took) } else { Duration::ZERO };
         rest.max(self.connection.deaf_for())
     }
 }
@@ -50,7 +74,7 @@ pub(super) async fn dial(
 ) -> Result<BrokerConnection, ConnectionError> {
     let connection = BrokerConnection::connect(&broker.host, broker.port, options).await;
     if let Err(error) = &connection {
-        Span::current().record("error", field::display(error));
+        fetch_span::failed(&Span::current(), error);
     }
     let connection = connection?;
     connection.version_of::<FetchRequest>()?;
@@ -62,17 +86,21 @@ pub(super) fn limits_whole(connection: &BrokerConnection) -> bool {
     connection.version_of::<FetchRequest>().is_ok_and(|version| version >= 3)
 }
 
-/// Sends `request` and reads the response.
+/// Sends `request` and reads the first part of the response.
 pub(super) async fn fetch(
     mut connection: BrokerConnection,
     request: FetchRequest,
-) -> Result<Fetched, ConnectionError> {
+    chunk_bytes: usize,
+    span: Span,
+) -> Result<Box<Response>, ConnectionError> {
     let sent = Instant::now();
-    let answer = connection.fetch(&request).await;
-    fetch_span::answered(&answer);
-    let answer = answer?;
+    let reader = connection.begin_fetch(&request, chunk_bytes).instrument(span.clone()).await;
+    let reader = reader.inspect_err(|error| fetch_span::failed(&span, error))?;
     let asked_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-    Ok(Fetched { connection, answer, asked_wait, took: sent.elapsed() })
+    let (latency, part) = (sent.elapsed(), Vec::new());
+    let response =
+        Response { connection, reader, part, asked_wait, sent, latency, bytes: 0, is_empty: true, span };
+    Box::new(response).read_on().await
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::fetch::{FetchRequest, FetchedPartition};
 use tracing::{Span, field};
 
-use crate::clients::broker_connection::{ConnectionError, FetchAnswer};
+use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::BrokerAddress;
 
 /// The tracing target of these spans and their events.
@@ -32,19 +32,15 @@ pub(super) fn fetching(broker: &BrokerAddress, fetcher: u32, request: &FetchRequ
     )
 }
 
-/// Records the outcome in the current span, and emits a trace event for each partition in the response.
-pub(super) fn answered(answer: &Result<FetchAnswer, ConnectionError>) {
-    let span = Span::current();
-    match answer {
-        _ if span.is_disabled() => {}
-        Ok(answer) => {
-            let bytes: usize = answer.partitions.iter().map(|(_, partition)| partition.records.len()).sum();
-            span.record("bytes", bytes);
-            answer.partitions.iter().for_each(|(key, partition)| trace_partition(key, partition));
-        }
-        Err(error) => {
-            span.record("error", field::display(error));
-        }
+/// Records the error that ended the span's work.
+pub(super) fn failed(span: &Span, error: &ConnectionError) {
+    span.record("error", field::display(error));
+}
+
+/// Emits a trace event for each partition in a part of a response.
+pub(super) fn received(span: &Span, part: &[(TopicPartition, FetchedPartition)]) {
+    if !span.is_disabled() {
+        span.in_scope(|| part.iter().for_each(|(key, partition)| trace_partition(key, partition)));
     }
 }
 

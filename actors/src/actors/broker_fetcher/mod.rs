@@ -1,13 +1,13 @@
 //! # BrokerFetcher: a fetch loop for one broker
 //!
 //! Fetches partitions from their leader, or from a follower in the client's rack, and sends the records to the streams
-//! as one chunk per partition and response. A broker has up to `num.consumer.fetchers` fetchers, each with its own
-//! connection and partitions. One request is in flight. The next is sent as soon as the response has been split;
+//! in chunks while a response arrives. A broker has up to `num.consumer.fetchers` fetchers, each with its own
+//! connection and partitions. A connection has one request in flight. The next is sent as soon as the response has been read;
 //! records are decoded later, on the handler's thread.
 //!
 //! - *Mailbox*: requests [`AddPartitions`], [`NameNoReplica`], [`RemovePartitions`], [`Stop`]; event [`CreditGranted`].
 //! - *State*: the partitions (`rotation`), the fetch session (`session`), the idle connection, reserved bytes
-//!   (`budget.rs`), a longer wait for tiered storage (`slow_reads.rs`), and counters.
+//!   (`budget.rs`), a response that waits for room (`receiving.rs`), a longer wait for tiered storage (`slow_reads.rs`), and counters.
 //! - *Supervision*: a failed partition returns to the manager, as do all partitions when a request fails. The manager
 //!   backs off, finds the leader and assigns them again. A panic reaches the manager as `ChildExited`.
 //! - *Talks to*: the broker; the streams ([`FetchedChunk`](crate::stream_queue::FetchedChunk)); the
@@ -16,6 +16,10 @@
 //! # Rules
 //! * A partition whose queue is full is omitted from requests, so it blocks no other. When all queues are full, the
 //!   fetcher waits without a timer until a stream grants credit.
+//! * For a distant broker, fetches grow past the streams' free bytes (`rotation/growth.rs`). The excess is queued only
+//!   while its stream has room. The response waits briefly for a full stream; then that stream's records are discarded
+//!   and fetched again at the configured size. If the largest fetch is still too small, a second connection takes half
+//!   of the backlog until that has been read.
 //! * Brokers close idle connections (`connections.max.idle.ms`), which only the next request reveals. If the first
 //!   request after an idle period finds the connection closed and gets no byte of a response, the fetcher reconnects at
 //!   once. It does so only once, or a broker that closes on every request would cause a busy loop.
@@ -29,6 +33,7 @@ mod budget;
 mod fetch;
 mod fetch_span;
 mod messages;
+mod receiving;
 mod rotation;
 mod session;
 mod settings;
@@ -47,16 +52,17 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use crate::base::supervise::ExitGuard;
-use crate::clients::broker_connection::{BrokerConnection, ConnectionError};
+use crate::clients::broker_connection::BrokerConnection;
 use crate::clients::brokers::BrokerAddress;
 use crate::data::registry::{Credit, CreditGranted};
 pub use budget::Budget;
 use budget::Reservation;
-use fetch::{Fetched, dial, fetch, limits_whole};
+use fetch::{dial, fetch, limits_whole};
 use kafka_troupe_proto::kafka::fetch::FetchRequest;
 pub use messages::*;
-use rotation::{Plan, Rotation, Wanted};
-use session::{Continued, FetchSession};
+use receiving::Hold;
+use rotation::{Plan, Rotation, Support, Wanted};
+use session::FetchSession;
 pub use settings::FetchSettings;
 use slow_reads::SlowReads;
 pub use stats::FetcherStats;
@@ -75,17 +81,36 @@ pub struct BrokerFetcher {
     guard: ExitGuard,
     /// Shared with the manager, which keeps the counters across restarts.
     stats: Arc<FetcherStats>,
+    /// [`MAIN`] and [`SECOND`].
+    lanes: [Lane; 2],
+    /// Whether the second lane may be used. After one failure it is not: the broker may limit connections.
+    may_share: bool,
+    /// Requests omit `client.rack` until this time.
+    rackless_until: Option<Instant>,
+}
+
+/// The lane that gets every new partition.
+const MAIN: usize = 0;
+/// The lane that reads a part of a distant broker's backlog. It is usually empty and disconnected.
+const SECOND: usize = 1;
+
+/// One connection with its partitions and its request in flight.
+#[derive(Default)]
+struct Lane {
     rotation: Rotation,
     session: FetchSession,
     slow_reads: SlowReads,
     /// The idle connection; `None` while disconnected or while a request is in flight.
     connection: Option<BrokerConnection>,
-    /// Requests omit `client.rack` until this time.
-    rackless_until: Option<Instant>,
-    /// Whether the fetcher is connecting, awaiting a response, or pausing after one.
+    /// The shortest time to the first byte of a response on this connection.
+    round_trip: Duration,
+    /// Whether the lane is connecting, awaiting a response, or pausing after one.
     busy: bool,
     /// The bytes reserved for the request in flight.
     asked: Option<Reservation>,
+    /// The bytes of its response that are queued even if their stream is full.
+    accepted_bytes: usize,
+    hold: Hold,
     /// Whether the connection has been idle since the last response, so that the broker may have closed it.
     was_idle: bool,
 }
@@ -111,88 +136,100 @@ impl BrokerFetcher {
         stats: Arc<FetcherStats>,
         budget: Arc<Budget>,
     ) -> Self {
-        Self {
-            broker,
-            index,
-            settings,
-            manager,
-            guard,
-            stats,
-            rotation: Rotation::new(budget),
-            session: FetchSession::default(),
-            slow_reads: SlowReads::default(),
-            connection: None,
-            rackless_until: None,
-            busy: false,
-            asked: None,
-            was_idle: false,
+        let lanes =
+            [MAIN, SECOND].map(|_| Lane { rotation: Rotation::new(Arc::clone(&budget)), ..Lane::default() });
+        let may_share = settings.adaptive_connection;
+        Self { broker, index, settings, manager, guard, stats, lanes, may_share, rackless_until: None }
+    }
+
+    fn count_partitions(&self) {
+        self.stats.set_partitions(self.lanes.iter().map(|lane| lane.rotation.len()).sum());
+    }
+
+    /// Sends the next request of each lane, unless one is in flight or no stream has room.
+    fn fetch_next(&mut self, ctx: &mut Context<Self>) {
+        self.count_partitions();
+        self.fetch_in(MAIN, ctx);
+        match &mut self.lanes[SECOND] {
+            second if second.rotation.len() == 0 => second.connection = None,
+            _ => self.fetch_in(SECOND, ctx),
         }
     }
 
-    /// Sends the next request, unless one is in flight or no stream has room.
-    fn fetch_next(&mut self, ctx: &mut Context<Self>) {
-        self.stats.set_partitions(self.rotation.len());
-        if self.busy {
+    fn fetch_in(&mut self, at: usize, ctx: &mut Context<Self>) {
+        let lane = &mut self.lanes[at];
+        if lane.busy {
             return;
         }
-        let limits_whole = self.connection.as_ref().is_none_or(limits_whole);
-        match self.rotation.plan(&self.settings, limits_whole) {
-            Plan::Idle => self.was_idle = true,
+        let support = match &lane.connection {
+            Some(_) if lane.session.is_open() => Support::Session,
+            Some(connection) if !limits_whole(connection) => Support::PartitionLimits,
+            _ => Support::TotalLimit,
+        };
+        match lane.rotation.plan(&self.settings, support) {
+            Plan::Idle => lane.was_idle = true,
             Plan::Full(credits) => {
-                self.was_idle = true;
-                self.wait_for_room(&credits, ctx);
+                lane.was_idle = true;
+                self.wait_for_room(at, &credits, ctx);
             }
             Plan::Ask(wanted) => {
-                self.busy = true;
-                match self.connection.take() {
+                lane.busy = true;
+                match lane.connection.take() {
                     Some(connection) => {
-                        let request = self.request(wanted);
+                        let request = self.request(at, wanted);
                         let span = fetch_span::fetching(&self.broker, self.index, &request);
-                        let call = fetch(connection, request).instrument(span);
-                        ctx.spawn(call.into_actor(self).map(Self::answered));
+                        let call = fetch(connection, request, self.settings.chunk_bytes(), span);
+                        ctx.spawn(call.into_actor(self).map(move |it, act, ctx| act.answered(at, it, ctx)));
                     }
                     // plan again after connecting, because the plan depends on the Fetch version
-                    None => self.dial(ctx),
+                    None => self.dial(at, ctx),
                 }
             }
         }
     }
 
-    fn dial(&mut self, ctx: &mut Context<Self>) {
+    fn dial(&mut self, at: usize, ctx: &mut Context<Self>) {
         let span = fetch_span::dialling(&self.broker, self.index);
         let dialling = dial(self.broker.clone(), self.settings.connect.clone()).instrument(span);
-        ctx.spawn(dialling.into_actor(self).map(|dialled, act, ctx| {
-            act.busy = false;
+        ctx.spawn(dialling.into_actor(self).map(move |dialled, act, ctx| {
+            let lane = &mut act.lanes[at];
+            lane.busy = false;
             match dialled {
                 Ok(connection) => {
-                    act.was_idle = false;
-                    act.session.renew();
-                    act.connection = Some(connection);
+                    (lane.connection, lane.was_idle, lane.round_trip) =
+                        (Some(connection), false, Duration::MAX);
+                    lane.session.renew();
                     act.fetch_next(ctx);
                 }
-                Err(error) => act.fail_all(&error.to_string()),
+                Err(error) => act.abandon(at, &error.to_string(), ctx),
             }
         }));
     }
 
-    fn request(&mut self, wanted: Wanted) -> FetchRequest {
-        let (asked, max_bytes) = (self.session.ask(&wanted.partitions), wanted.asked.max_bytes());
-        self.asked = Some(wanted.asked);
-        let (wait, min_bytes) = match self.slow_reads.wait {
+    fn request(&mut self, at: usize, wanted: Wanted) -> FetchRequest {
+        let (rack, lane) = (self.rack(), &mut self.lanes[at]);
+        let asked = lane.session.ask(&wanted.partitions, &wanted.left_out);
+        lane.accepted_bytes = match at {
+            SECOND => 0,
+            _ if wanted.max_bytes > wanted.asked.bytes => wanted.asked.bytes,
+            _ => usize::MAX,
+        };
+        lane.asked = Some(wanted.asked);
+        let (wait, min_bytes) = match lane.slow_reads.wait {
             // records that are ready must not wait that long for `fetch.min.bytes`
-            Some(longer) if self.rotation.awaits_records() => (longer.max(wanted.wait), 1),
+            Some(longer) if lane.rotation.awaits_records() => (longer.max(wanted.wait), 1),
             _ => (wanted.wait, self.settings.min_bytes),
         };
         FetchRequest {
             max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
             min_bytes,
-            max_bytes,
+            max_bytes: i32::try_from(wanted.max_bytes).unwrap_or(i32::MAX),
             read_committed: self.settings.read_committed(),
             session_id: asked.session_id,
             session_epoch: asked.session_epoch,
             topics: asked.topics,
             forgotten: asked.forgotten,
-            rack: self.rack(),
+            rack,
         }
     }
 
@@ -201,99 +238,32 @@ impl BrokerFetcher {
         if sends_rack { Arc::clone(&self.settings.rack) } else { Arc::from("") }
     }
 
-    fn wait_for_room(&self, credits: &[Arc<Credit>], ctx: &mut Context<Self>) {
+    fn wait_for_room(&self, at: usize, credits: &[Arc<Credit>], ctx: &mut Context<Self>) {
         let has_room_by_now = |credit: &Arc<Credit>| {
-            !credit.notify_unless(ctx.address().recipient(), || self.rotation.has_room_in(credit))
+            !credit.notify_unless(ctx.address().recipient(), || {
+                self.lanes[at].rotation.has_room_in(credit, &self.settings)
+            })
         };
         if credits.iter().any(has_room_by_now) {
             ctx.notify(CreditGranted);
         }
     }
 
-    /// Handles the response to the request in flight, or its failure.
-    fn answered(outcome: Result<Fetched, ConnectionError>, act: &mut Self, ctx: &mut Context<Self>) {
-        let was_idle = std::mem::take(&mut act.was_idle);
-        match outcome {
-            Ok(fetched) => {
-                let pause = act.deliver(fetched);
-                act.asked = None;
-                act.resume_after(pause, ctx);
-            }
-            Err(error) => {
-                act.asked = None;
-                act.busy = false;
-                if was_idle && error.unanswered {
-                    tracing::debug!(broker = act.broker.id, fetcher = act.index, why = %error, "idle connection closed; reconnecting");
-                    act.fetch_next(ctx);
-                } else {
-                    act.fail_all(&error.to_string());
-                }
-            }
-        }
-    }
-
-    /// Sends the chunks of a response to their streams, and returns the pause before the next request.
-    fn deliver(&mut self, fetched: Fetched) -> Duration {
-        let pause = match self.session.answered(&fetched.answer.head) {
-            Ok(Continued::Yes) => fetched.pause(self.settings.wait_max),
-            Ok(Continued::Lost) => {
-                let error = fetched.answer.head.error;
-                tracing::debug!(broker = self.broker.id, fetcher = self.index, %error, "fetch session lost; starting a new one");
-                fetched.connection.deaf_for()
-            }
-            Err(error) => {
-                self.fail_all(&error.to_string());
-                return Duration::ZERO;
-            }
-        };
-        let outcome = self.rotation.apply(fetched.answer.partitions, &self.settings);
-        // a lost session or a quota omits partitions whatever their state
-        if fetched.answer.head.error.is_ok() && fetched.answer.head.throttle_ms == 0 {
-            self.rotation.confirm_omitted();
-        }
-        self.stats.answered(outcome.bytes, fetched.took);
-        self.adjust_wait(fetched.asked_wait, fetched.took);
-        self.connection = Some(fetched.connection);
-        for (stream, chunk) in outcome.chunks {
-            stream.do_send(chunk);
-        }
-        self.give_back(outcome.failed, None);
-        self.give_back(outcome.oversize, Some(OVERSIZE_REST));
-        if !outcome.moved.is_empty() {
-            self.manager
-                .moved
-                .do_send(ReplicaPreferred { broker: self.broker.id, partitions: outcome.moved });
-        }
-        pause
-    }
-
-    fn adjust_wait(&mut self, waited: Duration, took: Duration) {
-        // the broker's timer may be slightly early
-        let missed = took >= waited - waited / 8 && self.rotation.awaits_records();
-        if let Some(wait) = self.slow_reads.answered(missed, waited, self.settings.connect.socket_timeout / 3)
-        {
-            tracing::debug!(broker = self.broker.id, ?wait, "no records in time; the fetch wait grows");
-        }
-        self.slow_reads.wait.take_if(|_| !self.rotation.is_behind());
-    }
-
-    fn resume_after(&mut self, pause: Duration, ctx: &mut Context<Self>) {
-        if pause.is_zero() {
-            self.busy = false;
-            self.fetch_next(ctx);
-        } else {
-            self.was_idle = true;
-            ctx.run_later(pause, |act, ctx| act.resume_after(Duration::ZERO, ctx));
-        }
-    }
-
-    fn fail_all(&mut self, why: &str) {
-        let partitions = self.rotation.len();
+    /// Returns the partitions of a lane whose connection has failed.
+    fn abandon(&mut self, at: usize, why: &str, ctx: &mut Context<Self>) {
+        let failed = self.lanes[at].rotation.fail_all(Disposition::FindLeader, why);
         if self.stats.failed(why) {
-            tracing::warn!(broker = self.broker.id, fetcher = self.index, partitions, why, "fetch failed");
+            tracing::warn!(
+                broker = self.broker.id,
+                fetcher = self.index,
+                partitions = failed.len(),
+                why,
+                "fetch failed"
+            );
         }
-        let failed = self.rotation.fail_all(Disposition::FindLeader, why);
+        self.may_share &= at == MAIN;
         self.give_back(failed, None);
+        self.resume_after(at, Duration::ZERO, ctx);
     }
 
     fn give_back(&self, partitions: Vec<FailedPartition>, rest: Option<Duration>) {
@@ -315,9 +285,11 @@ impl Handler<AddPartitions> for BrokerFetcher {
     type Result = ();
 
     fn handle(&mut self, added: AddPartitions, ctx: &mut Context<Self>) {
+        let [main, second] = &mut self.lanes;
         for assigned in added.partitions {
-            self.session.renew_if_knows(&assigned.partition.topic_partition);
-            self.rotation.add(assigned, added.follows);
+            second.rotation.remove(&assigned.partition.topic_partition);
+            main.session.renew_if_knows(&assigned.partition.topic_partition);
+            main.rotation.add(assigned, added.follows);
         }
         self.fetch_next(ctx);
     }
@@ -336,9 +308,9 @@ impl Handler<RemovePartitions> for BrokerFetcher {
 
     fn handle(&mut self, RemovePartitions(partitions): RemovePartitions, _: &mut Context<Self>) {
         for partition in &partitions {
-            self.rotation.remove(partition);
+            self.lanes.iter_mut().for_each(|lane| drop(lane.rotation.remove(partition)));
         }
-        self.stats.set_partitions(self.rotation.len());
+        self.count_partitions();
     }
 }
 
@@ -346,6 +318,8 @@ impl Handler<CreditGranted> for BrokerFetcher {
     type Result = ();
 
     fn handle(&mut self, _: CreditGranted, ctx: &mut Context<Self>) {
+        self.release(MAIN, ctx);
+        self.release(SECOND, ctx);
         self.fetch_next(ctx);
     }
 }

@@ -44,6 +44,10 @@ pub struct FetchSettings {
     pub metadata: Slot<TopicMetadata>,
     /// `metadata.max.age.ms` (5000): the interval at which leaders are refreshed while nothing fails.
     pub(crate) leader_max_age: Duration,
+    /// `troupe.fetch.adaptive.max.bytes` (50 MiB): the size to which a response may grow for a distant broker.
+    pub(crate) adaptive_max_bytes: i32,
+    /// `troupe.fetch.adaptive.connection` (true): whether a fetcher may open a second connection.
+    pub(crate) adaptive_connection: bool,
 }
 
 impl From<&ConsumerConfig> for FetchSettings {
@@ -65,11 +69,18 @@ impl From<&ConsumerConfig> for FetchSettings {
             isolation: config.isolation_level,
             metadata: Slot::default(),
             leader_max_age: config.metadata_max_age,
+            adaptive_max_bytes: bytes(config.fetch_adaptive_max_bytes),
+            adaptive_connection: config.fetch_adaptive_connection,
         }
     }
 }
 
 impl FetchSettings {
+    /// The size of a chunk, which only a single batch may exceed.
+    pub(super) fn chunk_bytes(&self) -> usize {
+        usize::try_from(self.partition_max_bytes).unwrap_or_default().max(1)
+    }
+
     /// Whether open and aborted transactions are left out.
     pub(crate) fn read_committed(&self) -> bool {
         self.isolation == IsolationLevel::ReadCommitted

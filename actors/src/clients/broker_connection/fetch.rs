@@ -1,13 +1,19 @@
 //! Decodes fetch responses as they arrive. Each record set is read from the socket into its own buffer, so a slow
-//! partition does not keep the whole response in memory.
+//! partition does not keep the whole response in memory. A fetcher reads a large response in parts, so that it never
+//! holds all of it.
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::kafka::fetch::{FetchDecoder, FetchHead, FetchPart, FetchRequest, FetchedPartition};
+use kafka_troupe_proto::kafka::compression::Decompressor;
+use kafka_troupe_proto::kafka::fetch::{
+    AbortedTransaction, FetchDecoder, FetchHead, FetchPart, FetchRequest, FetchedPartition,
+};
+use kafka_troupe_proto::kafka::records::{ControlType, DecodeOptions, RecordBatches, extent};
 
-use super::{BrokerConnection, ConnectionError, ConnectionProblem, MAX_RESPONSE_BYTES};
+use super::{BrokerConnection, ConnectionError, ConnectionProblem, FIRST_RESERVE, MAX_RESPONSE_BYTES};
+use crate::base::sync::lock;
 
 /// Bytes read ahead for the small fields between record sets. Record bytes among them are copied to their buffer.
 const READ_AHEAD: usize = 4 << 10;
@@ -22,38 +28,92 @@ pub struct FetchAnswer {
     pub partitions: Vec<(TopicPartition, FetchedPartition)>,
 }
 
+/// A fetch response of which only the head has to have arrived.
+pub(crate) struct FetchReader {
+    pub(crate) head: FetchHead,
+    input: Input,
+    topic: Arc<str>,
+    /// Larger record sets are split between two batches.
+    chunk_bytes: usize,
+    split: Option<Unread>,
+    is_complete: bool,
+}
+
+struct Input {
+    decoder: FetchDecoder,
+    /// Bytes that have been read but not yet decoded.
+    ahead: BytesMut,
+}
+
+/// The rest of a record set.
+struct Unread {
+    /// Its `records` are the start of a batch that the previous piece could not hold.
+    partition: FetchedPartition,
+    /// The bytes that follow those.
+    left: usize,
+}
+
 impl BrokerConnection {
     /// Sends a fetch request, and reads each record set of the response into a separate buffer.
     ///
     /// # Errors
     /// Fails like [`call`](Self::call), or if the response is far larger than requested. Drop the connection then.
     pub async fn fetch(&mut self, request: &FetchRequest) -> Result<FetchAnswer, ConnectionError> {
-        let version = self.version_of::<FetchRequest>()?;
-        let answered = self.fetch_in(request, version).await;
-        answered.map_err(|problem| self.error(problem))
+        let mut reader = self.begin_fetch(request, usize::MAX).await?;
+        Ok(FetchAnswer { partitions: self.read_fetched(&mut reader).await?, head: reader.head })
     }
 
-    async fn fetch_in(
+    /// Sends a fetch request and waits for the head of the response. The rest must be read with
+    /// [`read_fetched`](Self::read_fetched) before the next request.
+    pub(crate) async fn begin_fetch(
+        &mut self,
+        request: &FetchRequest,
+        chunk_bytes: usize,
+    ) -> Result<FetchReader, ConnectionError> {
+        let version = self.version_of::<FetchRequest>()?;
+        let begun = self.fetch_head(request, version).await;
+        let (head, input) = begun.map_err(|problem| self.error(problem))?;
+        Ok(FetchReader { head, input, topic: Arc::default(), chunk_bytes, split: None, is_complete: false })
+    }
+
+    /// Reads the next part of a response: about one chunk of records. A partition whose record set exceeds a chunk
+    /// appears several times in a row.
+    pub(crate) async fn read_fetched(
+        &mut self,
+        reader: &mut FetchReader,
+    ) -> Result<Vec<(TopicPartition, FetchedPartition)>, ConnectionError> {
+        let part = reader.read(self).await.map_err(|problem| self.error(problem))?;
+        if reader.is_complete {
+            self.throttled(reader.head.throttle_ms);
+        }
+        Ok(part)
+    }
+
+    async fn fetch_head(
         &mut self,
         request: &FetchRequest,
         version: i16,
-    ) -> Result<FetchAnswer, ConnectionProblem> {
+    ) -> Result<(FetchHead, Input), ConnectionProblem> {
         let id = self.send(request, version).await?;
-        let body = self.read_head(id, i32::MAX as usize).await?;
+        // one system call reads the whole of a small response
+        let mut ahead = BytesMut::with_capacity(READ_AHEAD);
+        self.read_some(&mut ahead, READ_AHEAD).await?;
+        let body = self.complete_head(&mut ahead, id, i32::MAX as usize).await?;
         if body > MAX_RESPONSE_BYTES {
             let limit = MAX_RESPONSE_BYTES.saturating_add(requested_bytes(request, version));
             if body > limit {
                 return Err(ConnectionProblem::FetchTooLarge { size: body, limit });
             }
         }
-        let mut reader = FetchReader {
-            decoder: FetchDecoder::new(version, body)?,
-            ahead: BytesMut::with_capacity(READ_AHEAD),
-            connection: self,
-        };
-        let answer = reader.answer().await?;
-        self.throttled(answer.head.throttle_ms);
-        Ok(answer)
+        if ahead.len() > body {
+            let why = "the broker sent more data than its response announced";
+            return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, why).into());
+        }
+        let mut input = Input { decoder: FetchDecoder::new(version, body)?, ahead };
+        match input.part(self).await? {
+            FetchPart::Head(head) => Ok((head, input)),
+            _ => unreachable!("the decoder yields the head first"),
+        }
     }
 }
 
@@ -67,57 +127,105 @@ fn requested_bytes(request: &FetchRequest, version: i16) -> usize {
     usize::try_from(bytes).unwrap_or(0)
 }
 
-/// Reads one fetch response incrementally.
-struct FetchReader<'a> {
-    decoder: FetchDecoder,
-    /// Bytes that have been read but not yet decoded.
-    ahead: BytesMut,
-    connection: &'a mut BrokerConnection,
-}
-
-impl FetchReader<'_> {
-    async fn answer(&mut self) -> Result<FetchAnswer, ConnectionProblem> {
-        let (mut head, mut topic, mut partitions) = (None, Arc::<str>::from(""), Vec::new());
-        loop {
-            match self.part().await? {
-                FetchPart::Head(fields) => head = Some(fields),
-                FetchPart::Topic(name) => topic = name,
-                FetchPart::Partition { mut partition, records_size } => {
-                    partition.records = self.records(records_size).await?;
-                    partitions
-                        .push((TopicPartition::new(Arc::clone(&topic), partition.partition), partition));
-                }
-                // the end of the response; the decoder always yields the head first
-                _ => {
-                    return head
-                        .map(|head| FetchAnswer { head, partitions })
-                        .ok_or(ConnectionProblem::Closed);
-                }
-            }
-        }
+impl FetchReader {
+    /// Whether the whole response has been read.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
-    async fn part(&mut self) -> Result<FetchPart, ConnectionProblem> {
+    async fn read(
+        &mut self,
+        connection: &mut BrokerConnection,
+    ) -> Result<Vec<(TopicPartition, FetchedPartition)>, ConnectionProblem> {
+        let (mut partitions, mut bytes) = (Vec::new(), 0);
+        while bytes <= self.chunk_bytes / 2 || (self.split.is_none() && self.input.decoder.left() == 0) {
+            let unread = match self.split.take() {
+                Some(unread) => unread,
+                None => match self.input.part(connection).await? {
+                    FetchPart::Partition { partition, records_size } => {
+                        Unread { partition, left: records_size }
+                    }
+                    FetchPart::Topic(name) => {
+                        self.topic = name;
+                        continue;
+                    }
+                    _ => {
+                        self.is_complete = true;
+                        break;
+                    }
+                },
+            };
+            let piece = self.piece(unread, connection).await?;
+            bytes += piece.records.len();
+            partitions.push((TopicPartition::new(Arc::clone(&self.topic), piece.partition), piece));
+        }
+        Ok(partitions)
+    }
+
+    /// Reads the rest of a record set if it fits in a chunk, or else the batches that fit, but at least one.
+    async fn piece(
+        &mut self,
+        Unread { mut partition, left }: Unread,
+        connection: &mut BrokerConnection,
+    ) -> Result<FetchedPartition, ConnectionProblem> {
+        let carried = std::mem::take(&mut partition.records);
+        let all = carried.len() + left;
+        if all == 0 {
+            return Ok(partition);
+        }
+        let mut size = all.min(self.chunk_bytes.max(carried.len()));
+        let mut buffer = lock(&connection.options.record_buffers).take(size, FIRST_RESERVE);
+        buffer.bytes.extend_from_slice(&carried);
+        let end = loop {
+            let here = self.input.ahead.len().min(size - buffer.bytes.len());
+            buffer.bytes.extend_from_slice(&self.input.ahead[..here]);
+            self.input.ahead.advance(here);
+            connection.fill(&mut buffer.bytes, size).await?;
+            if size == all {
+                break all;
+            }
+            let extent = extent(&buffer.bytes);
+            if extent.complete_bytes > 0 {
+                break extent.complete_bytes;
+            }
+            size = extent.partial.map_or(all, |partial| partial.size.unwrap_or(size + 1)).min(all);
+        };
+        partition.records = lock(&connection.options.record_buffers).freeze(buffer);
+        if end < all {
+            let mut rest = partition.clone();
+            rest.records = partition.records.split_off(end);
+            remove_ended(&mut rest.aborted, &partition.records);
+            self.split = Some(Unread { partition: rest, left: all - size });
+        }
+        Ok(partition)
+    }
+}
+
+/// Removes the transactions whose abort markers are in `records`. If a later piece still listed them, the records that
+/// their producers committed afterwards would be dropped too.
+fn remove_ended(aborted: &mut Vec<AbortedTransaction>, records: &Bytes) {
+    // from this offset, only control batches are decoded
+    let mut markers = RecordBatches::new(records.clone(), i64::MAX, DecodeOptions::default());
+    while !aborted.is_empty()
+        && let Some(Ok(marker)) = markers.next_batch(&mut Decompressor::default())
+    {
+        if marker.control_type() == Some(ControlType::Abort) {
+            aborted.retain(|it| it.producer_id != marker.producer_id || it.first_offset > marker.base_offset);
+        }
+    }
+}
+
+impl Input {
+    async fn part(&mut self, connection: &mut BrokerConnection) -> Result<FetchPart, ConnectionProblem> {
         loop {
             if let Some((part, taken)) = self.decoder.next(&self.ahead)? {
-                let _ = self.ahead.split_to(taken);
+                self.ahead.advance(taken);
                 return Ok(part);
             }
             // never read past the end of the response
             let missing = self.decoder.left() - self.ahead.len();
             self.ahead.reserve(READ_AHEAD);
-            self.connection.read_some(&mut self.ahead, missing.min(READ_AHEAD)).await?;
+            connection.read_some(&mut self.ahead, missing.min(READ_AHEAD)).await?;
         }
-    }
-
-    async fn records(&mut self, size: usize) -> Result<Bytes, ConnectionProblem> {
-        if size == 0 {
-            return Ok(Bytes::new());
-        }
-        let mut buffer = self.connection.record_buffers.take(size, super::FIRST_RESERVE);
-        let here = self.ahead.split_to(self.ahead.len().min(size));
-        buffer.bytes.extend_from_slice(&here);
-        self.connection.fill(&mut buffer.bytes, size).await?;
-        Ok(self.connection.record_buffers.freeze(buffer))
     }
 }

@@ -35,6 +35,7 @@ use tokio::time::Instant;
 pub(crate) use cluster::ExpectedCluster;
 pub use error::{ConnectionError, ConnectionProblem};
 pub use fetch::FetchAnswer;
+pub(crate) use fetch::FetchReader;
 use record_buffers::RecordBuffers;
 use transport::Socket;
 pub use transport::Transport;
@@ -76,6 +77,8 @@ pub struct ConnectOptions {
     old_brokers: OldBrokers,
     /// Addresses that have answered more than ApiVersions, and so require neither TLS nor SASL.
     served_by: Arc<Mutex<BTreeSet<String>>>,
+    /// One pool for all connections, so that its memory does not grow with their number.
+    record_buffers: Arc<Mutex<RecordBuffers>>,
     /// Connections to brokers of any other cluster are refused.
     pub(crate) cluster: ExpectedCluster,
     pub(crate) security: Arc<SecurityConfig>,
@@ -102,6 +105,7 @@ impl ConnectOptions {
             transport: Transport::default(),
             old_brokers: OldBrokers::default(),
             served_by: Arc::default(),
+            record_buffers: Arc::default(),
             cluster: ExpectedCluster::default(),
             security: Arc::default(),
             #[cfg(feature = "tls")]
@@ -148,7 +152,6 @@ pub struct BrokerConnection {
     has_served: bool,
     /// The buffer of the last request, kept for reuse.
     request: BytesMut,
-    record_buffers: RecordBuffers,
     #[cfg(feature = "sasl")]
     session: Option<Box<sasl::Session>>,
 }
@@ -190,7 +193,6 @@ impl BrokerConnection {
             has_received: false,
             has_served: false,
             request: BytesMut::new(),
-            record_buffers: RecordBuffers::default(),
             #[cfg(feature = "sasl")]
             session: None,
         })
@@ -312,9 +314,18 @@ impl BrokerConnection {
 
     /// Reads a response header, checks that its correlation id is `asked`, and returns the size of the body.
     async fn read_head(&mut self, asked: i32, limit: usize) -> Result<usize, ConnectionProblem> {
-        let mut head = Self::head_buffer();
-        self.fill_head(&mut head, limit).await?;
-        let (answered, size) = split_head(head);
+        self.complete_head(&mut Self::head_buffer(), asked, limit).await
+    }
+
+    /// Like [`Self::read_head`], where `read` may hold the start of the response. Removes the header from `read`.
+    async fn complete_head(
+        &mut self,
+        read: &mut BytesMut,
+        asked: i32,
+        limit: usize,
+    ) -> Result<usize, ConnectionProblem> {
+        self.fill_head(read, limit).await?;
+        let (answered, size) = split_head(read);
         check_correlation(asked, answered)?;
         if !std::mem::replace(&mut self.has_served, true) {
             self.options.served_by().insert(self.address.clone());
@@ -379,7 +390,7 @@ fn size_prefix(head: &[u8]) -> [u8; frame::SIZE_PREFIX] {
 }
 
 /// Correlation id and size of the body, from a head that `fill_head` has checked.
-fn split_head(mut head: BytesMut) -> (i32, usize) {
+fn split_head(head: &mut BytesMut) -> (i32, usize) {
     let size = head.get_u32() as usize;
     (head.get_i32(), size - 4)
 }

@@ -33,8 +33,9 @@ pub(super) struct RecordBuffer {
 impl RecordBuffers {
     /// Returns a pooled buffer with room for `size` bytes, or else a new one with room for at most `at_first`.
     pub(super) fn take(&mut self, size: usize, at_first: usize) -> RecordBuffer {
+        // the one used last is the warmest in the caches
         if size > SMALL
-            && let Some(index) = self.kept.iter_mut().position(|buffer| buffer.bytes.try_reclaim(size))
+            && let Some(index) = self.kept.iter_mut().rposition(|buffer| buffer.bytes.try_reclaim(size))
             && let Some(buffer) = self.kept.remove(index)
         {
             self.kept_bytes -= buffer.allocated;

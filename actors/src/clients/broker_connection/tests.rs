@@ -1,8 +1,9 @@
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic, FetchedPartition};
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
+use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter, extent};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 
@@ -112,6 +113,50 @@ async fn record_sets_are_read_into_buffers_of_their_own() {
     assert_eq!((first.to_string(), second.to_string()), ("t-0".to_owned(), "t-1".to_owned()));
     assert!(large.records.len() == 100_000 && large.records.iter().all(|byte| *byte == 1));
     assert_eq!((&small.records[..], small.high_watermark), (&[2, 2, 2][..], 9));
+}
+
+/// Producer 7 aborts the transactions at offsets 0 and 4, and commits the one at offset 2.
+#[tokio::test]
+async fn a_large_record_set_is_split_between_batches_and_keeps_only_its_open_aborts() {
+    let batch = |offset: i64| {
+        let (mut writer, marker) =
+            (RecordBatchWriter::new(offset).transactional(7, 0), [0, 0, 0, (offset == 3).into()]);
+        if offset % 2 == 1 {
+            writer = writer.control();
+        }
+        writer.push(&NewRecord { key: Some(&marker), value: Some(&[0; 5_000]), ..NewRecord::default() });
+        writer.finish().expect("a small batch")
+    };
+    let (size, all) = (batch(0).len(), (0..7).map(batch).collect::<Vec<_>>().concat());
+    let records = &all[..all.len() - 100];
+    let mut body = [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 0, 0, 0].to_vec();
+    body.extend([9_i64, 9].map(i64::to_be_bytes).concat());
+    body.extend(2_i32.to_be_bytes());
+    body.extend([7_i64, 0, 7, 4].map(i64::to_be_bytes).concat());
+    body.extend(u32::try_from(records.len()).expect("a small set").to_be_bytes());
+    body.extend(records);
+    let pairs = [(Some(2), vec![0, 4]), (Some(4), vec![4]), (Some(6), vec![4]), (None, vec![])];
+    for chunk_bytes in [1, 13, size - 1, size, size * 5 / 2, usize::MAX] {
+        let mut connection =
+            connect(server(vec![versions(), framed(&body)]).await, 5_000).await.expect("one");
+        let mut reader = connection.begin_fetch(&fetch_request(), chunk_bytes).await.expect("a head");
+        let mut pieces = Vec::new();
+        while !reader.is_complete() {
+            pieces.extend(
+                connection.read_fetched(&mut reader).await.expect("a part").into_iter().map(|it| it.1),
+            );
+        }
+        assert!(pieces.iter().flat_map(|it| &it.records).eq(records), "chunks of {chunk_bytes}");
+        assert!(pieces.iter().all(|it| it.records.len() <= chunk_bytes.max(size)), "chunks of {chunk_bytes}");
+        assert!(pieces.iter().rev().skip(1).all(|it| extent(&it.records).partial.is_none()));
+        if chunk_bytes == size * 5 / 2 {
+            let aborts =
+                |it: &FetchedPartition| it.aborted.iter().map(|it| it.first_offset).collect::<Vec<_>>();
+            let found: Vec<_> =
+                pieces.iter().map(|it| (extent(&it.records).next_offset, aborts(it))).collect();
+            assert_eq!(found, pairs);
+        }
+    }
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! The message from a fetcher to a stream: one per partition and response, never one per record.
+//! The message from a fetcher to a stream: one per chunk of a partition, never one per record.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use kafka_troupe_proto::kafka::fetch::AbortedTransaction;
 
 use super::{Joint, OwnedPartition, Round};
 
-/// The records that one fetch returned for one partition, as they came from the broker: a slice of the
+/// Consecutive records of one partition, as they came from the broker: a slice of the
 /// response, decoded where the user's code runs. Holds its stream's [`Credit`](super::Credit) until dropped.
 #[derive(Message)]
 #[rtype(result = "()")]

@@ -43,9 +43,17 @@ impl Credit {
         }
     }
 
-    /// Whether this partition's queue is below its own limits. The stream's bytes may still be used up.
-    pub(crate) fn admits(&self, queue: &QueueLoad) -> bool {
-        queue.chunks.load(SeqCst) < self.max_chunks && queue.bytes() < self.share() && !queue.is_waiting()
+    /// Whether this partition's queue is below its own limits, given the chunks that one fetch brings. The stream's
+    /// bytes may still be used up.
+    pub(crate) fn admits(&self, queue: &QueueLoad, chunks_per_fetch: usize) -> bool {
+        queue.chunks.load(SeqCst) < self.max_chunks.saturating_mul(chunks_per_fetch)
+            && queue.bytes() < self.share()
+            && !queue.is_waiting()
+    }
+
+    /// Whether at least half of the stream's bytes are in use.
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.free_bytes() <= self.max_bytes / 2
     }
 
     /// The most bytes to request for one partition.
@@ -63,7 +71,7 @@ impl Credit {
     /// Doubles the share because the consumer ran out of records, unless waiting partitions hold many of the bytes.
     pub(crate) fn widen_share(&self) {
         let share = self.share();
-        if share < usize::MAX && self.free_bytes() > self.max_bytes / 2 {
+        if share < usize::MAX && !self.is_half_full() {
             self.share.store(share.saturating_mul(2), SeqCst);
             self.wake_fetchers();
         }

@@ -1,55 +1,64 @@
 //! Plans fetch requests and applies their responses. No I/O.
 //!
+//! A partition is *quiet* while it has no lag, has nothing queued and is in the broker's fetch session. Planning visits
+//! only the other, *active* partitions, so its cost follows the traffic and not the number of partitions. A quiet
+//! partition becomes active when a response lists it, or when a periodic review finds it changed.
+//!
 //! Before Fetch 3, a response has no total limit, so a request may list only some partitions. All of those then move to
 //! the back of the rotation, even if they got no records; otherwise idle partitions would starve the rest.
 
-use std::collections::BTreeMap;
+mod entry;
+mod growth;
+mod handover;
+mod response;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::Recipient;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::Disposition;
-use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchedPartition};
+use kafka_troupe_proto::kafka::fetch::FetchPartition;
+use tokio::time::Instant;
 
 use super::budget::{Budget, Reservation};
-use super::verdict::{Verdict, judge};
 use crate::actors::broker_fetcher::{Assigned, FailedPartition, FetchSettings};
-use crate::data::registry::{Credit, FetchedChunk, OwnedPartition};
+use crate::data::registry::Credit;
+use entry::{Entry, Request};
+use growth::Growth;
+pub(super) use growth::Timing;
 
 /// The fetch wait while a partition is omitted for a full queue, so that idle partitions do not delay it once it has
 /// room. The wait doubles while the same queues stay full, or they would cause 100 empty fetches per second.
 const SHORT_WAIT: Duration = Duration::from_millis(10);
 
-/// One partition in the rotation.
-struct Entry {
-    assigned: Assigned,
-    /// Whether the broker is a follower, whose log may lag behind the leader's.
-    follows: bool,
-    /// The sort key for requests. Brokers fill a response in order, so a partition that got records moves to the back.
-    order: u64,
-    /// The next offset to request. Starts at the claim's fetched offset,
-    /// which advances only when the stream accepts a chunk.
-    next: i64,
-    /// A raised fetch size, which applies until an oversized batch has arrived.
-    grown: Option<i32>,
-    /// Whether the request in flight includes this entry. A claim added later must ignore its predecessor's response.
-    asked: bool,
-    /// Whether the last request included the partition and no records have arrived since.
-    is_unserved: bool,
-    /// The partition's share of its stream's bytes when the last request was planned.
-    share: i32,
-    /// The stream's count of openings when the partition was left out for lack of bytes.
-    denied_at: Option<usize>,
-}
+/// The interval between reviews for each partition, which keeps their cost per second constant.
+const REVIEW_PER_PARTITION: Duration = Duration::from_micros(200);
+/// The longest interval between reviews. The log ends of quiet partitions are confirmed as often.
+const LONGEST_REVIEW: Duration = Duration::from_millis(500);
 
 /// The partitions of one fetcher.
 #[derive(Default)]
 pub(super) struct Rotation {
     entries: BTreeMap<TopicPartition, Entry>,
+    /// The partitions that are not quiet, and those removed since the last request.
+    active: BTreeSet<TopicPartition>,
+    streams: Vec<Stream>,
+    next_review: Option<Instant>,
+    was_reviewed: bool,
     next_order: u64,
     budget: Arc<Budget>,
     full: FullQueues,
+}
+
+/// What the partitions of one stream have in common.
+struct Stream {
+    credit: Arc<Credit>,
+    /// The number of quiet partitions.
+    quiet: usize,
+    /// A partition's share of the stream's bytes, as the quiet partitions were requested.
+    share: usize,
+    growth: Growth,
 }
 
 /// The partitions that had no room when the last request was made.
@@ -69,59 +78,15 @@ impl FullQueues {
     }
 }
 
-impl Entry {
-    /// Whether fetched records would be used. They would be discarded if the partition is closed or halted or its
-    /// stream has ended; a restart fetches from the stream's position again.
-    fn is_deliverable(&self) -> bool {
-        let partition = &self.assigned.partition;
-        !partition.gate.is_closed() && !partition.gate.is_halted() && self.assigned.stream.connected()
-    }
-
-    /// A partition with an empty queue also has room if bytes became free since it was left out. Otherwise the fetcher
-    /// of a nearer broker could take them first each time.
-    fn has_room(&self) -> bool {
-        let OwnedPartition { credit, queue, .. } = &*self.assigned.partition;
-        let missed_opening = || queue.is_idle() && self.denied_at.is_some_and(|at| at != credit.openings());
-        credit.admits(queue) && (credit.free_bytes() > 0 || missed_opening())
-    }
-
-    fn is_behind(&self) -> bool {
-        self.next < self.assigned.partition.log.high_watermark()
-    }
-
-    fn max_bytes(&self, settings: &FetchSettings) -> i32 {
-        self.grown.unwrap_or(settings.partition_max_bytes.min(self.share))
-    }
-
-    fn ask(&mut self, settings: &FetchSettings) -> (TopicPartition, FetchPartition) {
-        (self.asked, self.is_unserved, self.denied_at) = (true, true, None);
-        let partition = &self.assigned.partition;
-        let asked = FetchPartition {
-            partition: partition.topic_partition.partition,
-            leader_epoch: partition.log.leader_epoch(),
-            offset: self.next,
-            max_bytes: self.max_bytes(settings),
-        };
-        (partition.topic_partition.clone(), asked)
-    }
-
-    /// Builds a chunk of the first `bytes` of the record set, and advances to `next_offset`.
-    fn chunk(
-        &mut self,
-        fetched: FetchedPartition,
-        bytes: usize,
-        next_offset: i64,
-        leader_epoch: i32,
-    ) -> (Recipient<FetchedChunk>, FetchedChunk) {
-        (self.grown, self.is_unserved) = (None, false);
-        let asked = std::mem::replace(&mut self.next, next_offset);
-        let Assigned { partition, stream } = self.assigned.clone();
-        if leader_epoch >= 0 {
-            partition.log.set_last_epoch(leader_epoch);
-        }
-        let records = fetched.records.slice(..bytes);
-        (stream, FetchedChunk::new(partition, asked, next_offset, records, fetched.aborted))
-    }
+/// What the next request can use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Support {
+    /// Before Fetch 3: the request lists only as many partitions as fit in a response.
+    PartitionLimits,
+    /// A limit for the whole response.
+    TotalLimit,
+    /// That limit, and a session that has the partitions of the last request.
+    Session,
 }
 
 /// What to do next.
@@ -138,25 +103,34 @@ pub(super) enum Plan {
 pub(super) struct Wanted {
     /// How long the broker may wait for data.
     pub(super) wait: Duration,
-    /// The bytes reserved for the whole response.
+    /// The bytes reserved for the response.
     pub(super) asked: Reservation,
-    /// The partitions, in request order.
+    /// The limit of the response. Records past the reservation are accepted only while their stream has room.
+    pub(super) max_bytes: usize,
+    /// The active partitions to fetch, in request order.
     pub(super) partitions: Vec<(TopicPartition, FetchPartition)>,
+    /// The partitions that the session must not fetch.
+    pub(super) left_out: Vec<TopicPartition>,
 }
 
-/// The result of applying a fetch response.
+/// The active partitions, by whether they can be fetched.
 #[derive(Default)]
-pub(super) struct FetchOutcome {
-    /// The chunks and their streams, in response order.
-    pub(super) chunks: Vec<(Recipient<FetchedChunk>, FetchedChunk)>,
-    /// Partitions removed from the rotation because of an error.
-    pub(super) failed: Vec<FailedPartition>,
-    /// Partitions removed because their next batch exceeds the fetch size limit.
-    pub(super) oversize: Vec<FailedPartition>,
-    /// Partitions removed because the leader redirected them, each with the id of the preferred replica.
-    pub(super) moved: Vec<(Arc<OwnedPartition>, i32)>,
-    /// The total size of the record sets, including partial batches.
-    pub(super) bytes: usize,
+struct Sorted {
+    ready: Vec<(u64, TopicPartition)>,
+    left_out: Vec<TopicPartition>,
+    /// The sort keys of the partitions without room.
+    full: Vec<u64>,
+    /// By the index of the stream.
+    streams: Vec<Counts>,
+}
+
+/// The partitions of one stream in a plan.
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    ready: usize,
+    /// Ready, and with lag.
+    behind: usize,
+    full: usize,
 }
 
 impl Rotation {
@@ -166,32 +140,36 @@ impl Rotation {
 
     /// Appends a partition, replacing any earlier claim. `follows` means that the broker is not its leader.
     pub(super) fn add(&mut self, assigned: Assigned, follows: bool) {
-        let key = assigned.partition.topic_partition.clone();
-        let order = self.take_order();
-        let next = assigned.partition.positions.fetched();
-        self.entries.insert(
-            key,
-            Entry {
-                assigned,
-                follows,
-                order,
-                next,
-                grown: None,
-                asked: false,
-                is_unserved: false,
-                share: i32::MAX,
-                denied_at: None,
-            },
-        );
+        let (stream, order) = (self.stream_of(&assigned), self.take_order());
+        self.insert(Entry::new(assigned, stream, follows, order));
     }
 
-    pub(super) fn remove(&mut self, partition: &TopicPartition) {
-        self.entries.remove(partition);
+    fn stream_of(&mut self, assigned: &Assigned) -> usize {
+        let credit = &assigned.partition.credit;
+        self.streams.iter().position(|it| Arc::ptr_eq(&it.credit, credit)).unwrap_or_else(|| {
+            let (credit, share) = (Arc::clone(credit), credit.share());
+            self.streams.push(Stream { credit, quiet: 0, share, growth: Growth::default() });
+            self.streams.len() - 1
+        })
+    }
+
+    fn insert(&mut self, entry: Entry) {
+        let key = entry.assigned.partition.topic_partition.clone();
+        self.activate(&key);
+        self.active.insert(key.clone());
+        self.entries.insert(key, entry);
+    }
+
+    pub(super) fn remove(&mut self, partition: &TopicPartition) -> Option<Entry> {
+        self.activate(partition);
+        self.entries.remove(partition)
     }
 
     /// Removes all partitions and returns them as failed.
     pub(super) fn fail_all(&mut self, disposition: Disposition, why: &str) -> Vec<FailedPartition> {
         let entries = std::mem::take(&mut self.entries);
+        self.active.extend(entries.keys().cloned());
+        self.streams.clear();
         entries.into_values().map(|entry| (entry.assigned.partition, disposition, why.to_owned())).collect()
     }
 
@@ -199,176 +177,158 @@ impl Rotation {
         self.entries.len()
     }
 
-    /// Whether a partition of this stream can be fetched.
-    pub(super) fn has_room_in(&self, credit: &Arc<Credit>) -> bool {
+    fn active_entries(&self) -> impl Iterator<Item = &Entry> {
+        self.active.iter().filter_map(|key| self.entries.get(key))
+    }
+
+    /// Whether an active partition of this stream can be fetched.
+    pub(super) fn has_room_in(&self, credit: &Arc<Credit>, settings: &FetchSettings) -> bool {
         let mut entries =
             self.entries.values().filter(|entry| Arc::ptr_eq(&entry.assigned.partition.credit, credit));
-        entries.any(|entry| entry.is_deliverable() && entry.has_room())
+        entries.any(|entry| entry.is_deliverable() && entry.has_room(settings))
     }
 
     /// Whether any partition is below its log's end.
     pub(super) fn is_behind(&self) -> bool {
-        self.entries.values().any(Entry::is_behind)
+        self.active_entries().any(Entry::is_behind)
     }
 
     /// Whether the last planned request asks for records that exist and have not come.
     pub(super) fn awaits_records(&self) -> bool {
-        self.entries.values().any(|entry| entry.is_unserved && entry.is_behind())
+        self.active_entries().any(Entry::awaits_records)
     }
 
-    /// Plans the next request. `limits_whole` means that the broker supports a total limit (Fetch 3); otherwise the
-    /// request lists only as many partitions as fit.
-    pub(super) fn plan(&mut self, settings: &FetchSettings, limits_whole: bool) -> Plan {
-        for entry in self.entries.values_mut() {
-            (entry.asked, entry.is_unserved) = (false, false);
-            entry.share = i32::try_from(entry.assigned.partition.credit.share()).unwrap_or(i32::MAX);
+    fn activate(&mut self, key: &TopicPartition) {
+        if let Some(entry) = self.entries.get_mut(key)
+            && entry.quiet_in.take().is_some()
+        {
+            self.streams[entry.stream].quiet -= 1;
+            self.active.insert(key.clone());
         }
-        let (mut ready, mut full): (Vec<_>, Vec<_>) = self
-            .entries
-            .values_mut()
-            .filter(|entry| entry.is_deliverable())
-            .partition(|entry| entry.has_room());
-        for entry in &mut full {
-            let partition = &entry.assigned.partition;
-            // a partition that is omitted for backpressure must not be reported as failing
-            partition.problems.clear_fetch_failure();
-            entry.denied_at = partition.queue.is_idle().then(|| partition.credit.openings());
-        }
-        if ready.is_empty() {
-            let credits = distinct(full.iter().map(|entry| &entry.assigned.partition.credit));
-            return if credits.is_empty() { Plan::Idle } else { Plan::Full(credits) };
-        }
-        let full = full.iter().map(|entry| entry.order).collect();
-        let wait_while_full = self.full.wait(full);
-        let free = distinct(ready.iter().map(|entry| &entry.assigned.partition.credit));
-        let most = usize::try_from(settings.response_max_bytes).unwrap_or_default();
-        let asked = self.budget.ask(free, most);
-        ready.sort_by_key(|entry| entry.order);
-        let all = ready.len();
-        if !limits_whole {
-            ready.truncate(fitting(&ready, asked.max_bytes(), settings));
-        }
-        // divide the wait, so that a full rotation takes as long as one request for all partitions
-        let rounds = u32::try_from(all.div_ceil(ready.len())).unwrap_or(u32::MAX);
-        let round = (settings.wait_max / rounds).max(SHORT_WAIT);
-        let (last, rotates) = (self.next_order, all > ready.len());
-        let partitions = ready.into_iter().zip(1..).map(|(entry, place)| {
-            if rotates {
-                entry.order = last + place;
-            }
-            entry.ask(settings)
-        });
-        let partitions: Vec<_> = partitions.collect();
-        self.next_order += partitions.len() as u64;
-        Plan::Ask(Wanted { wait: wait_while_full.min(round).min(settings.wait_max), asked, partitions })
     }
 
-    /// Applies a response. Partitions that it omits are unchanged.
-    pub(super) fn apply(
-        &mut self,
-        answered: Vec<(TopicPartition, FetchedPartition)>,
-        settings: &FetchSettings,
-    ) -> FetchOutcome {
-        let mut outcome = FetchOutcome::default();
-        for (key, fetched) in answered {
-            self.take(&key, fetched, settings, &mut outcome);
-        }
-        outcome
-    }
-
-    /// Confirms the log ends of the partitions that the last response omitted because nothing has changed.
-    pub(super) fn confirm_omitted(&self) {
-        let omitted = self.entries.values().filter(|entry| entry.asked);
-        omitted.for_each(|entry| entry.assigned.partition.log.confirm_high_watermark());
-    }
-
-    fn take(
-        &mut self,
-        key: &TopicPartition,
-        fetched: FetchedPartition,
-        settings: &FetchSettings,
-        outcome: &mut FetchOutcome,
-    ) {
-        let order = self.take_order();
-        let Some(entry) = self.entries.get_mut(key) else { return };
-        if !std::mem::take(&mut entry.asked) {
+    /// Activates the quiet partitions that must be requested differently. A change of the session or of a whole stream
+    /// is found at once; a change of one partition, such as a pause, at the next review.
+    fn review(&mut self, support: Support) {
+        let is_changed = |stream: &mut Stream| {
+            let before = std::mem::replace(&mut stream.share, stream.credit.share());
+            stream.quiet > 0
+                && (support != Support::Session || before != stream.share || stream.credit.free_bytes() == 0)
+        };
+        let (changed, now): (Vec<_>, _) = (self.streams.iter_mut().map(is_changed).collect(), Instant::now());
+        if !changed.contains(&true) && self.next_review.is_some_and(|at| now < at) {
             return;
         }
-        outcome.bytes += fetched.records.len();
-        let partition = Arc::clone(&entry.assigned.partition);
-        match judge(&key.topic, entry.next, entry.follows, &fetched) {
-            Verdict::Nothing => note_end(&partition, &fetched, settings),
-            Verdict::Records { next_offset, bytes, leader_epoch } => {
-                note_end(&partition, &fetched, settings);
-                entry.order = order;
-                outcome.chunks.push(entry.chunk(fetched, bytes, next_offset, leader_epoch));
-            }
-            Verdict::Oversize { size } => match grown(entry.max_bytes(settings), size, settings) {
-                Some(grown) => entry.grown = Some(grown),
-                None => {
-                    let why = too_large(entry.next, size, settings);
-                    outcome.oversize.push((partition, Disposition::Retry, why));
-                    self.entries.remove(key);
-                }
-            },
-            Verdict::ReadFrom(replica) => {
-                outcome.moved.push((partition, replica));
-                self.entries.remove(key);
-            }
-            Verdict::Failed(disposition, why) => {
-                outcome.failed.push((partition, disposition, why));
-                self.entries.remove(key);
+        for (key, entry) in &mut self.entries {
+            let Some(epoch) = entry.quiet_in else { continue };
+            let is_same = entry.assigned.partition.log.leader_epoch() == epoch;
+            if changed[entry.stream] || !(is_same && entry.is_deliverable() && entry.is_idle()) {
+                entry.quiet_in = None;
+                self.streams[entry.stream].quiet -= 1;
+                self.active.insert(key.clone());
             }
         }
+        let partitions = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
+        self.next_review = Some(now + (REVIEW_PER_PARTITION * partitions).min(LONGEST_REVIEW));
+        self.was_reviewed = true;
+    }
+
+    fn sort_active(&mut self, settings: &FetchSettings) -> Sorted {
+        let mut sorted = Sorted { streams: vec![Counts::default(); self.streams.len()], ..Sorted::default() };
+        for key in &self.active {
+            let entry = self.entries.get_mut(key).map(|entry| {
+                entry.request = Request::None;
+                entry
+            });
+            match entry.filter(|entry| entry.is_deliverable()) {
+                Some(entry) if entry.has_room(settings) => {
+                    sorted.ready.push((entry.order, key.clone()));
+                    sorted.streams[entry.stream].ready += 1;
+                    sorted.streams[entry.stream].behind += usize::from(entry.is_behind());
+                    continue;
+                }
+                Some(entry) => {
+                    let partition = &entry.assigned.partition;
+                    // a partition that is omitted for backpressure must not be reported as failing
+                    partition.problems.clear_fetch_failure();
+                    entry.denied_at = partition.queue.is_idle().then(|| partition.credit.openings());
+                    sorted.full.push(entry.order);
+                    sorted.streams[entry.stream].full += 1;
+                }
+                None => {}
+            }
+            sorted.left_out.push(key.clone());
+        }
+        sorted.ready.sort_unstable_by_key(|(order, _)| *order);
+        sorted
+    }
+
+    /// Plans the next request.
+    pub(super) fn plan(&mut self, settings: &FetchSettings, support: Support) -> Plan {
+        self.review(support);
+        let Sorted { ready, left_out, full, streams: counts } = self.sort_active(settings);
+        let streams = || self.streams.iter().zip(&counts);
+        let served = || streams().filter(|(it, counts)| it.quiet + counts.ready > 0).map(|(it, _)| it);
+        if served().next().is_none() {
+            let full: Vec<_> = streams()
+                .filter(|(_, counts)| counts.full > 0)
+                .map(|(it, _)| Arc::clone(&it.credit))
+                .collect();
+            return if full.is_empty() { Plan::Idle } else { Plan::Full(full) };
+        }
+        let most = usize::try_from(settings.response_max_bytes).unwrap_or_default();
+        let asked = self.budget.ask(served().map(|stream| Arc::clone(&stream.credit)).collect(), most);
+        // a slow stream would get a part of a larger response, and discard it
+        let may_grow = support != Support::PartitionLimits && !served().any(|stream| stream.growth.is_slow());
+        let grown =
+            served().map(|stream| stream.growth.bytes).filter(|_| may_grow).fold(0, usize::saturating_add);
+        let max_bytes =
+            grown.min(usize::try_from(settings.adaptive_max_bytes).unwrap_or_default()).max(asked.bytes);
+
+        let (all, mut partitions, mut room) = (ready.len(), Vec::new(), i64::from(asked.max_bytes()));
+        for (_, key) in ready {
+            let Some(entry) = self.entries.get_mut(&key) else { continue };
+            let stream = &mut self.streams[entry.stream];
+            let is_idle = entry.is_idle();
+            let grown = if may_grow && !is_idle {
+                stream.growth.bytes / counts[entry.stream].behind.max(1)
+            } else {
+                0
+            };
+            entry.size = grown.max(settings.chunk_bytes()).min(stream.share);
+            room -= i64::from(entry.max_bytes());
+            if support == Support::PartitionLimits && room < 0 && !partitions.is_empty() {
+                break;
+            }
+            let asked = entry.ask();
+            if support == Support::Session && is_idle {
+                (entry.quiet_in, stream.quiet) = (Some(asked.leader_epoch), stream.quiet + 1);
+                self.active.remove(&key);
+            }
+            partitions.push((key, asked));
+        }
+        let rounds = all.div_ceil(partitions.len().max(1)).max(1);
+        if rounds > 1 {
+            partitions.iter().for_each(|(key, _)| self.move_to_back(key));
+        }
+        for removed in left_out.iter().filter(|key| !self.entries.contains_key(key)) {
+            self.active.remove(removed);
+        }
+        // divide the wait, so that a full rotation takes as long as one request for all partitions
+        let round = (settings.wait_max / u32::try_from(rounds).unwrap_or(u32::MAX)).max(SHORT_WAIT);
+        let wait = self.full.wait(full).min(round).min(settings.wait_max);
+        Plan::Ask(Wanted { wait, asked, max_bytes, partitions, left_out })
+    }
+
+    fn move_to_back(&mut self, key: &TopicPartition) {
+        let order = self.take_order();
+        self.entries.entry(key.clone()).and_modify(|entry| entry.order = order);
     }
 
     fn take_order(&mut self) -> u64 {
         self.next_order += 1;
         self.next_order
     }
-}
-
-/// Returns how many of the first partitions fit in `max_bytes`; at least one.
-fn fitting(ready: &[&mut Entry], max_bytes: i32, settings: &FetchSettings) -> usize {
-    let mut room = max_bytes;
-    let fits = |entry: &&&mut Entry| {
-        room = room.saturating_sub(entry.max_bytes(settings));
-        room >= 0
-    };
-    ready.iter().take_while(fits).count().max(1)
-}
-
-/// Returns the next fetch size after `asked` bytes did not hold a batch of `size`, or `None` if no allowed size helps.
-fn grown(asked: i32, size: Option<usize>, settings: &FetchSettings) -> Option<i32> {
-    let limit = settings.partition_max_bytes_limit;
-    let wanted =
-        size.map_or(asked.saturating_mul(2).min(limit), |size| i32::try_from(size).unwrap_or(i32::MAX));
-    (asked < wanted && wanted <= limit).then_some(wanted)
-}
-
-fn too_large(offset: i64, size: Option<usize>, settings: &FetchSettings) -> String {
-    let size = size.map_or("of unknown size".to_owned(), |size| format!("of {size} bytes"));
-    format!(
-        "the batch at offset {offset}, {size}, exceeds fetch.message.max.bytes ({}): raise it, or \
-         troupe.fetch.message.max.bytes.limit ({})",
-        settings.partition_max_bytes, settings.partition_max_bytes_limit
-    )
-}
-
-/// Records a successful fetch and the log end, which is the last stable offset under `read_committed`.
-fn note_end(partition: &OwnedPartition, fetched: &FetchedPartition, settings: &FetchSettings) {
-    partition.problems.clear_fetch_failure();
-    let stable = fetched.last_stable_offset.filter(|_| settings.read_committed());
-    let end = stable.unwrap_or(fetched.high_watermark);
-    if end >= 0 {
-        partition.log.set_high_watermark(end);
-    }
-}
-
-/// The streams' credits, each once.
-fn distinct<'a>(credits: impl Iterator<Item = &'a Arc<Credit>>) -> Vec<Arc<Credit>> {
-    let by_address: BTreeMap<_, _> = credits.map(|credit| (Arc::as_ptr(credit), credit)).collect();
-    by_address.into_values().map(Arc::clone).collect()
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 use actix::Actor;
 use bytes::Bytes;
 use kafka_troupe_proto::config::IsolationLevel;
-use kafka_troupe_proto::kafka::fetch::FetchResponse;
+use kafka_troupe_proto::kafka::fetch::{FetchResponse, FetchedPartition};
 use kafka_troupe_proto::kafka::frame::Response;
 use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
 use kafka_troupe_proto::kafka::wire::Writer;
 
 use super::*;
 use crate::actors::broker_fetcher::test_claims::{End, Sink, assigned, claim};
+use crate::actors::broker_fetcher::verdict::{Verdict, judge};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::data::registry::OwnedPartition;
 use crate::testkit::fetch_settings;
@@ -79,7 +80,7 @@ fn bench() -> Bench {
 #[actix::test]
 async fn a_partition_with_records_advances_and_moves_to_the_back() {
     let mut bench = bench();
-    let (wanted, pairs) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
+    let (wanted, pairs) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
     assert_eq!(pairs, [(0, 0), (1, 10), (2, 20)]);
     assert_eq!((wanted.wait.as_millis(), wanted.asked.max_bytes()), (100, 3_000));
     let records = batch(0, 5);
@@ -91,7 +92,7 @@ async fn a_partition_with_records_advances_and_moves_to_the_back() {
     assert_eq!((chunk.fetch_offset, chunk.next_offset, chunk.records.len()), (0, 5, size));
     assert_eq!(bench.claims[0].log.high_watermark(), 1_000);
     assert_eq!(bench.credits[0].used(), (1, size));
-    let (_, pairs) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
+    let (_, pairs) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
     assert_eq!(pairs, [(1, 10), (2, 20), (0, 5)]);
     drop(outcome);
     assert_eq!(bench.credits[0].used(), (0, 0));
@@ -101,22 +102,24 @@ async fn a_partition_with_records_advances_and_moves_to_the_back() {
 async fn a_full_stream_is_left_out_and_the_wait_is_short() {
     let mut bench = bench();
     bench.credits[1].take(1_000);
-    let (wanted, pairs) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
+    let (wanted, pairs) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
     assert_eq!(pairs, [(0, 0), (2, 20)]);
     assert_eq!((wanted.wait.as_millis(), wanted.asked.max_bytes()), (10, 2_000));
     bench.credits[0].take(1_000);
     bench.credits[2].take(1_000);
-    let Plan::Full(credits) = bench.rotation.plan(&settings(), true) else { panic!("no stream has room") };
+    let Plan::Full(credits) = bench.rotation.plan(&settings(), Support::TotalLimit) else {
+        panic!("no stream has room")
+    };
     assert_eq!(credits.len(), 3);
     bench.claims.iter().for_each(|claim| claim.gate.close());
-    assert!(matches!(bench.rotation.plan(&settings(), true), Plan::Idle));
+    assert!(matches!(bench.rotation.plan(&settings(), Support::TotalLimit), Plan::Idle));
 }
 
 #[actix::test]
 async fn the_wait_grows_while_a_stream_stays_full() {
     let mut bench = bench();
     let wait = |bench: &mut Bench| {
-        let (wanted, _) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
+        let (wanted, _) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
         wanted.wait.as_millis()
     };
     bench.credits[1].take(1_000);
@@ -136,14 +139,14 @@ async fn nothing_is_fetched_for_a_stream_that_has_ended() {
     let stream = Sink.start();
     bench.rotation.add(assigned(&bench.claims[1], &stream), false);
     stream.send(End).await.expect("it answers before it ends");
-    let (_, pairs) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
+    let (_, pairs) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
     assert_eq!(pairs, [(0, 0), (2, 20)]);
 }
 
 #[actix::test]
 async fn an_answer_to_an_earlier_claim_is_dropped() {
     let mut bench = bench();
-    bench.rotation.plan(&settings(), true);
+    bench.rotation.plan(&settings(), Support::TotalLimit);
     let stream = Sink.start();
     let again = claim(0, Some(0), &bench.credits[0]);
     bench.rotation.add(assigned(&again, &stream), false);
@@ -154,14 +157,14 @@ async fn an_answer_to_an_earlier_claim_is_dropped() {
     let outcome =
         bench.rotation.apply(response(&[(0, 0, full(0)), (1, 0, full(10)), (2, 0, full(20))]), &settings());
     assert!(outcome.chunks.is_empty() && outcome.failed.is_empty());
-    let (_, pairs) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
+    let (_, pairs) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
     assert_eq!(pairs, [(0, 0), (1, 3)]);
 }
 
 #[actix::test]
 async fn a_failed_partition_is_given_back_and_the_others_stay() {
     let mut bench = bench();
-    bench.rotation.plan(&settings(), true);
+    bench.rotation.plan(&settings(), Support::TotalLimit);
     let outcome = bench
         .rotation
         .apply(response(&[(0, 6, Bytes::new()), (1, 1, Bytes::new()), (2, 0, batch(20, 1))]), &settings());
@@ -204,7 +207,7 @@ fn a_follower_decides_nothing_about_positions() {
 #[actix::test]
 async fn a_partition_with_a_nearer_replica_is_given_to_it() {
     let mut bench = bench();
-    bench.rotation.plan(&settings(), true);
+    bench.rotation.plan(&settings(), Support::TotalLimit);
     let mut answer = response(&[(0, 0, Bytes::new()), (1, 0, batch(10, 1))]);
     answer.iter_mut().for_each(|(_, partition)| partition.preferred_read_replica = Some(4));
     let outcome = bench.rotation.apply(answer, &settings());
@@ -218,7 +221,7 @@ async fn read_committed_ends_at_the_last_stable_offset() {
     for (isolation, end) in [(IsolationLevel::ReadUncommitted, 1_000), (IsolationLevel::ReadCommitted, 400)] {
         let settings = FetchSettings { isolation, ..settings() };
         let mut bench = bench();
-        bench.rotation.plan(&settings, true);
+        bench.rotation.plan(&settings, Support::TotalLimit);
         let mut answer = response(&[(0, 0, Bytes::new())]);
         answer[0].1.last_stable_offset = Some(400);
         bench.rotation.apply(answer, &settings);
@@ -230,7 +233,7 @@ async fn read_committed_ends_at_the_last_stable_offset() {
 async fn leader_epochs_are_sent_and_those_of_batches_noted() {
     let mut bench = bench();
     bench.claims[0].log.set_leader_epoch(5);
-    let (wanted, _) = asked(bench.rotation.plan(&settings(), true)).expect("a request");
+    let (wanted, _) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
     let epochs: Vec<_> = wanted.partitions.iter().map(|(_, it)| it.leader_epoch).collect();
     assert_eq!(epochs, [5, -1, -1]);
     let mut records = batch(0, 1).to_vec();
@@ -252,16 +255,17 @@ async fn before_fetch_3_requests_rotate_through_the_partitions_that_fit() {
     let mut entries = Vec::new();
     for _ in 0..3 {
         // room for 240 bytes
-        let (wanted, pairs) = asked(bench.rotation.plan(&settings, false)).expect("a request");
+        let (wanted, pairs) =
+            asked(bench.rotation.plan(&settings, Support::PartitionLimits)).expect("a request");
         assert_eq!(wanted.wait.as_millis(), 50, "as long for all as one request would take");
         entries.extend(pairs.into_iter().map(|(partition, _)| partition));
     }
     assert_eq!(entries, [0, 1, 2, 0, 1, 2]);
-    let (wanted, _) = asked(bench.rotation.plan(&settings, true)).expect("a request");
+    let (wanted, _) = asked(bench.rotation.plan(&settings, Support::TotalLimit)).expect("a request");
     assert_eq!(wanted.partitions.len(), 3);
     let mut bench = self::bench();
     bench.credits.iter().for_each(|credit| credit.take(999));
-    let (wanted, _) = asked(bench.rotation.plan(&settings, false)).expect("a request");
+    let (wanted, _) = asked(bench.rotation.plan(&settings, Support::PartitionLimits)).expect("a request");
     assert_eq!(wanted.partitions.len(), 1, "at least one");
 }
 
@@ -269,7 +273,7 @@ async fn before_fetch_3_requests_rotate_through_the_partitions_that_fit() {
 async fn an_oversized_batch_fails_only_its_partition() {
     let mut bench = bench();
     let large = batch(0, 20);
-    bench.rotation.plan(&small(100), false);
+    bench.rotation.plan(&small(100), Support::PartitionLimits);
     let answer = response(&[(0, 0, large.slice(..100)), (1, 0, batch(10, 1))]);
     let outcome = bench.rotation.apply(answer, &small(100));
     let (partition, disposition, why) = &outcome.oversize[0];
@@ -289,7 +293,7 @@ async fn a_fetch_grows_for_one_batch_as_far_as_it_may() {
     let mut next = |answer: Option<Bytes>| {
         let outcome = answer.map(|records| bench.rotation.apply(response(&[(0, 0, records)]), &settings));
         assert!(outcome.is_none_or(|outcome| outcome.oversize.is_empty()));
-        let (wanted, _) = asked(bench.rotation.plan(&settings, true)).expect("a request");
+        let (wanted, _) = asked(bench.rotation.plan(&settings, Support::TotalLimit)).expect("a request");
         let of_first = wanted.partitions.iter().find(|(_, it)| it.partition == 0);
         of_first.map(|(_, it)| (it.offset, it.max_bytes))
     };
@@ -297,14 +301,14 @@ async fn a_fetch_grows_for_one_batch_as_far_as_it_may() {
     assert_eq!(next(Some(large.slice(..11))), Some((0, 200)), "its size is not known");
     assert_eq!(next(Some(large.slice(..100))), Some((0, size)), "its size is known");
     assert_eq!(next(Some(large.clone())), Some((20, 100)));
-    for (asked, size, limit, grown_to) in [
+    for (asked, size, limit, raised_to) in [
         (100, Some(101), 100, None),
         (100, Some(300), 200, None),
         (100, None, 150, Some(150)),
         (150, None, 150, None),
         (100, Some(90), 200, None),
     ] {
-        assert_eq!(grown(asked, size, &small(limit)), grown_to, "{asked} {size:?} {limit}");
+        assert_eq!(response::raised(asked, size, &small(limit)), raised_to, "{asked} {size:?} {limit}");
     }
 }
 
@@ -314,4 +318,46 @@ fn the_error_for_unsupported_zstd_names_the_codec() {
         panic!("it cannot be fetched")
     };
     assert!(why.contains("zstd") && why.contains("Fetch 10"), "{why}");
+}
+
+/// 1,000 partitions of one stream that are in the broker's session and have no lag.
+fn quiet() -> Bench {
+    let (stream, credit) = (Sink.start(), Arc::new(Credit::new(2, 1_000)));
+    let claims: Vec<_> = (0..1_000).map(|partition| claim(partition, Some(1_000), &credit)).collect();
+    let mut rotation = Rotation::default();
+    claims.iter().for_each(|claim| rotation.add(assigned(claim, &stream), false));
+    assert_eq!(changes(&mut rotation, Support::Session).0.len(), 1_000);
+    Bench { rotation, claims, credits: vec![credit] }
+}
+
+/// The partitions that the next request lists, and those that it leaves out.
+fn changes(rotation: &mut Rotation, support: Support) -> (Vec<i32>, Vec<i32>) {
+    let (wanted, pairs) = asked(rotation.plan(&settings(), support)).expect("a request");
+    (pairs.iter().map(|it| it.0).collect(), wanted.left_out.iter().map(|it| it.partition).collect())
+}
+
+#[actix::test]
+async fn a_session_is_planned_from_what_changed() {
+    tokio::time::pause();
+    let Bench { mut rotation, claims, .. } = quiet();
+    assert_eq!(changes(&mut rotation, Support::Session), (vec![], vec![]));
+    assert_eq!(rotation.apply(response(&[(7, 0, batch(1_000, 1))]), &settings()).chunks.len(), 1);
+    rotation.remove(&claims[8].topic_partition);
+    assert_eq!(changes(&mut rotation, Support::Session), (vec![7], vec![8]));
+    claims[1].gate.close();
+    claims[2].log.set_leader_epoch(3);
+    claims[3].log.set_high_watermark(1_001);
+    tokio::time::advance(LONGEST_REVIEW).await;
+    assert_eq!(changes(&mut rotation, Support::Session), (vec![2, 3], vec![1]));
+    assert_eq!(changes(&mut rotation, Support::TotalLimit).0.len(), 998, "a new session needs all");
+}
+
+#[actix::test]
+async fn quiet_partitions_leave_the_session_as_soon_as_their_stream_is_full() {
+    tokio::time::pause();
+    let Bench { mut rotation, credits, .. } = quiet();
+    credits[0].take(1_000);
+    assert!(matches!(rotation.plan(&settings(), Support::Session), Plan::Full(_)));
+    credits[0].give_back(1_000);
+    assert_eq!(changes(&mut rotation, Support::Session).0.len(), 1_000);
 }

@@ -12,7 +12,7 @@
 //! removed (forgotten) and added again later. Every request is a full fetch before Fetch 7, or if the broker's session
 //! cache is full. A request for a new session carries the old id, so that the broker can evict the old one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
@@ -66,9 +66,19 @@ impl FetchSession {
         self.renew |= self.known.contains_key(partition);
     }
 
-    /// Builds the request fields that fetch exactly the `wanted` partitions, in the given order.
-    pub(super) fn ask(&mut self, wanted: &[(TopicPartition, FetchPartition)]) -> SessionRequest {
-        if std::mem::take(&mut self.renew) {
+    /// Whether the next request continues the session, and so needs only the partitions that may have changed.
+    pub(super) fn is_open(&self) -> bool {
+        self.epoch != NEW_SESSION_EPOCH && !self.renew
+    }
+
+    /// Builds the request fields that fetch the `wanted` partitions in the given order, and not those in `left_out`.
+    /// An open session also goes on fetching its other partitions.
+    pub(super) fn ask(
+        &mut self,
+        wanted: &[(TopicPartition, FetchPartition)],
+        left_out: &[TopicPartition],
+    ) -> SessionRequest {
+        if !self.is_open() {
             self.reset();
         }
         let mut topics = Vec::new();
@@ -80,32 +90,24 @@ impl FetchSession {
             }
             push_by_topic(&mut topics, key, *asked);
         }
+        self.renew = false;
         SessionRequest {
             session_id: self.id,
             session_epoch: self.epoch,
             topics,
-            forgotten: self.forget_all_but(wanted),
+            forgotten: self.forget(left_out),
         }
     }
 
-    fn forget_all_but(&mut self, wanted: &[(TopicPartition, FetchPartition)]) -> Vec<ForgottenTopic> {
+    fn forget(&mut self, left_out: &[TopicPartition]) -> Vec<ForgottenTopic> {
         let mut topics: Vec<ForgottenTopic> = Vec::new();
-        if self.known.len() == wanted.len() {
-            return topics;
-        }
-        let wanted: BTreeSet<_> = wanted.iter().map(|(key, _)| key).collect();
-        self.known.retain(|key, _| {
-            let stays = wanted.contains(key);
+        for key in left_out.iter().filter(|key| self.known.remove(key).is_some()) {
             match topics.last_mut() {
-                _ if stays => {}
                 Some(last) if last.topic == key.topic => last.partitions.push(key.partition),
-                _ => {
-                    let (topic, partitions) = (Arc::clone(&key.topic), vec![key.partition]);
-                    topics.push(ForgottenTopic { topic, partitions });
-                }
+                _ => topics
+                    .push(ForgottenTopic { topic: Arc::clone(&key.topic), partitions: vec![key.partition] }),
             }
-            stays
-        });
+        }
         topics
     }
 

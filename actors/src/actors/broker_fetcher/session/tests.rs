@@ -11,6 +11,13 @@ fn wanted(topic: &str, partition: i32, offset: i64) -> (TopicPartition, FetchPar
     (TopicPartition::new(topic, partition), asked)
 }
 
+impl FetchSession {
+    fn ask_for_only(&mut self, wanted: &[(TopicPartition, FetchPartition)]) -> SessionRequest {
+        let others = self.known.keys().filter(|key| wanted.iter().all(|(it, _)| it != *key));
+        self.ask(wanted, &others.cloned().collect::<Vec<_>>())
+    }
+}
+
 /// The top-level fields of a Fetch 7 response.
 fn head(error: i16, session_id: i32) -> FetchHead {
     let mut out = Writer::default();
@@ -34,17 +41,17 @@ fn partitions(topics: &[FetchTopic]) -> Wanted {
 #[test]
 fn only_what_changed_is_asked_for_again() {
     let mut session = FetchSession::default();
-    let first = session.ask(&[wanted("a", 0, 0), wanted("a", 1, 0), wanted("b", 0, 0)]);
+    let first = session.ask_for_only(&[wanted("a", 0, 0), wanted("a", 1, 0), wanted("b", 0, 0)]);
     assert_eq!((first.session_id, first.session_epoch), (0, NEW_SESSION_EPOCH));
     assert_eq!(partitions(&first.topics).len(), 3);
     assert_eq!(session.answered(&head(0, 7)), Ok(Continued::Yes));
 
-    let nothing = session.ask(&[wanted("a", 1, 0), wanted("b", 0, 0), wanted("a", 0, 0)]);
+    let nothing = session.ask_for_only(&[wanted("a", 1, 0), wanted("b", 0, 0), wanted("a", 0, 0)]);
     assert_eq!((nothing.session_id, nothing.session_epoch), (7, 1));
     assert!(nothing.topics.is_empty() && nothing.forgotten.is_empty());
     assert_eq!(session.answered(&head(0, 7)), Ok(Continued::Yes));
 
-    let changed = session.ask(&[wanted("a", 1, 5), wanted("c", 0, 0)]);
+    let changed = session.ask_for_only(&[wanted("a", 1, 5), wanted("c", 0, 0)]);
     assert_eq!(changed.session_epoch, 2);
     assert_eq!(partitions(&changed.topics), [wanted("a", 1, 5), wanted("c", 0, 0)]);
     let forgotten: Vec<_> =
@@ -56,11 +63,11 @@ fn only_what_changed_is_asked_for_again() {
 fn a_lost_session_is_replaced_without_an_error() {
     for code in [70, 71] {
         let mut session = FetchSession::default();
-        session.ask(&[wanted("a", 0, 0)]);
+        session.ask_for_only(&[wanted("a", 0, 0)]);
         assert_eq!(session.answered(&head(0, 7)), Ok(Continued::Yes));
-        session.ask(&[wanted("a", 0, 3)]);
+        session.ask_for_only(&[wanted("a", 0, 3)]);
         assert_eq!(session.answered(&head(code, 0)), Ok(Continued::Lost));
-        let again = session.ask(&[wanted("a", 0, 3)]);
+        let again = session.ask_for_only(&[wanted("a", 0, 3)]);
         assert_eq!(again.session_epoch, NEW_SESSION_EPOCH);
         assert_eq!(partitions(&again.topics), [wanted("a", 0, 3)]);
         assert!(session.answered(&head(code, 0)).is_err(), "a new one cannot be unknown");
@@ -71,7 +78,7 @@ fn a_lost_session_is_replaced_without_an_error() {
 fn a_broker_without_room_for_sessions_is_asked_for_all() {
     let mut session = FetchSession::default();
     for _ in 0..3 {
-        let asked = session.ask(&[wanted("a", 0, 0)]);
+        let asked = session.ask_for_only(&[wanted("a", 0, 0)]);
         assert_eq!((asked.session_id, asked.session_epoch), (0, NEW_SESSION_EPOCH));
         assert_eq!(partitions(&asked.topics).len(), 1);
         assert_eq!(session.answered(&head(0, 0)), Ok(Continued::Yes));
@@ -81,13 +88,13 @@ fn a_broker_without_room_for_sessions_is_asked_for_all() {
 #[test]
 fn a_new_claim_of_a_known_partition_replaces_the_session() {
     let mut session = FetchSession::default();
-    session.ask(&[wanted("a", 0, 0)]);
+    session.ask_for_only(&[wanted("a", 0, 0)]);
     assert_eq!(session.answered(&head(0, 7)), Ok(Continued::Yes));
     session.renew_if_knows(&TopicPartition::new("b", 0));
-    assert!(session.ask(&[wanted("a", 0, 0)]).topics.is_empty());
+    assert!(session.ask_for_only(&[wanted("a", 0, 0)]).topics.is_empty());
     assert_eq!(session.answered(&head(0, 7)), Ok(Continued::Yes));
     session.renew_if_knows(&TopicPartition::new("a", 0));
-    let asked = session.ask(&[wanted("a", 0, 0)]);
+    let asked = session.ask_for_only(&[wanted("a", 0, 0)]);
     assert_eq!((asked.session_id, asked.session_epoch), (7, NEW_SESSION_EPOCH));
     assert_eq!(asked.topics.len(), 1);
 }
@@ -95,9 +102,9 @@ fn a_new_claim_of_a_known_partition_replaces_the_session() {
 #[test]
 fn after_the_highest_epoch_comes_1() {
     let mut session = FetchSession { id: 7, epoch: i32::MAX, ..FetchSession::default() };
-    assert_eq!(session.ask(&[]).session_epoch, i32::MAX);
+    assert_eq!(session.ask_for_only(&[]).session_epoch, i32::MAX);
     assert_eq!(session.answered(&head(0, 7)), Ok(Continued::Yes));
-    assert_eq!(session.ask(&[]).session_epoch, 1);
+    assert_eq!(session.ask_for_only(&[]).session_epoch, 1);
 }
 
 #[test]
@@ -105,7 +112,7 @@ fn a_thousand_idle_partitions_cost_a_few_bytes() {
     let mut session = FetchSession::default();
     let all: Wanted = (0..1_000).map(|partition| wanted("topic", partition, 9)).collect();
     let mut size = || {
-        let asked = session.ask(&all);
+        let asked = session.ask_for_only(&all);
         let request = FetchRequest {
             max_wait_ms: 100,
             min_bytes: 1,
@@ -192,7 +199,7 @@ fn a_broker_fetches_exactly_what_is_wanted_whatever_happens() {
             }
             let all = (0..8).map(|n| wanted(["a", "b"][n % 2], n as i32 / 2, chance.below(3) as i64));
             let now: Wanted = all.collect::<Vec<_>>().into_iter().filter(|_| chance.below(4) > 0).collect();
-            let asked = session.ask(&now);
+            let asked = session.ask_for_only(&now);
             let (fetches, head) = broker.take(&asked, chance.below(6) > 0);
             match session.answered(&head) {
                 Ok(Continued::Yes) => {

@@ -225,7 +225,7 @@ impl BrokerConnection {
                 self.fill_head(&mut head, MAX_RESPONSE_BYTES).await?;
             }
         }
-        let (answered, size) = split_head(head);
+        let (answered, size) = split_head(&mut head);
         let body = self.read_body(size).await?;
         if Some(answered) == probed {
             return Ok(Negotiated::Swallowed);

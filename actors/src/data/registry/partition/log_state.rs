@@ -88,10 +88,10 @@ impl LogState {
     }
 
     /// Records that the end offset is unchanged: an incremental fetch response omitted the partition.
-    pub(crate) fn confirm_high_watermark(&self) {
+    pub(crate) fn confirm_high_watermark(&self, now: Instant) {
         let mut end = lock(&self.end);
         if end.offset != NO_OFFSET {
-            *end = LogEnd::fetched(end.offset);
+            (end.as_of, end.last_fetch) = (now, Some(now));
         }
     }
 

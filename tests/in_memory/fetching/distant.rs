@@ -1,0 +1,183 @@
+//! Fetches grow for a distant broker, within the streams' memory.
+
+use std::sync::atomic::AtomicUsize;
+
+use super::*;
+
+const QUEUED: u64 = 160_000;
+const RESPONSE: u64 = 80_000;
+/// The default sizes, divided by about 100.
+const SIZES: [Property; 3] = [
+    ("fetch.message.max.bytes", "10000"),
+    ("troupe.fetch.response.max.bytes", "80000"),
+    ("troupe.queued.max.bytes", "160000"),
+];
+const GROWING: Property = ("troupe.fetch.adaptive.max.bytes", "500000");
+/// The records of all partitions together, 1 KB each.
+const RECORDS: usize = 4_000;
+
+/// Partitions with a backlog on a broker that is 20 ms away.
+fn fill(cluster: &TestCluster, partitions: usize) {
+    cluster.create_topic("orders", partitions);
+    let value = "x".repeat(1_000);
+    for batch in 0..RECORDS / 2 {
+        cluster.brokers().append(&orders((batch % partitions) as i32), &[&value, &value]);
+    }
+    cluster.brokers().set_pace(Arc::new(|| millis(10)));
+}
+
+/// Starts a member whose handlers take `time` for a record, given its partition and the records handled so far.
+async fn read(
+    cluster: &TestCluster,
+    streams: u32,
+    more: &[Property<'_>],
+    time: fn(i32, usize) -> Duration,
+) -> (ConsumerHandle, Recorder<(i32, i64)>) {
+    let ((seen, sink), count) = (Recorder::pair(), AtomicUsize::new(0));
+    let subscribed = topic().streams(streams).handle_async(async move |record| {
+        let time = time(record.partition(), count.fetch_add(1, SeqCst));
+        if !time.is_zero() {
+            sleep(time).await;
+        }
+        sink.push((record.partition(), record.offset()));
+        HandlerResult::Ok(())
+    });
+    (start(cluster, &[&SIZES, more].concat(), subscribed).await, seen)
+}
+
+fn assert_each_once_in_order(seen: &[(i32, i64)], partitions: usize) {
+    for partition in 0..partitions as i32 {
+        let offsets = seen.iter().filter(|it| it.0 == partition).map(|it| it.1);
+        assert!(offsets.eq(0..(RECORDS / partitions) as i64), "partition {partition}");
+    }
+}
+
+/// The requests and bytes of all fetches.
+async fn fetched(handle: &ConsumerHandle) -> (u64, u64) {
+    let broker = handle.metrics().await.unwrap().brokers.remove(0);
+    (broker.requests, broker.bytes)
+}
+
+#[test]
+fn a_backlog_takes_few_round_trips_unless_the_sizes_are_fixed() {
+    for (partitions, fixed) in [(1, 400), (8, 50), (50, 50)] {
+        for (more, expected) in [(&[GROWING][..], 8..20), (&[], fixed..fixed * 3 / 2)] {
+            run(async |cluster| {
+                fill(cluster, partitions);
+                let (handle, seen) = read(cluster, 1, more, |_, _| Duration::ZERO).await;
+                assert_each_once_in_order(&seen.take(RECORDS).await, partitions);
+                let (requests, bytes) = fetched(&handle).await;
+                assert!(
+                    expected.contains(&requests),
+                    "{partitions} partitions, {more:?}: {requests} requests"
+                );
+                assert!(bytes < 4_400_000, "{bytes} bytes: records were fetched twice");
+                handle.shutdown().await;
+            });
+        }
+    }
+}
+
+#[test]
+fn a_handler_that_stops_during_a_large_response_holds_no_more_memory_and_loses_nothing() {
+    for partitions in [1, 50] {
+        run(async |cluster| {
+            fill(cluster, partitions);
+            let stops = |_, count| if count == 2_000 { secs(20) } else { Duration::ZERO };
+            let (handle, seen) = read(cluster, 1, &[GROWING], stops).await;
+            seen.reaches(2_000).await;
+            sleep(secs(10)).await;
+            let queued = handle.metrics().await.unwrap().streams[0].queued_bytes as u64;
+            assert!((QUEUED..=QUEUED + RESPONSE).contains(&queued), "{queued} bytes are queued");
+            assert_each_once_in_order(&seen.take(RECORDS).await, partitions);
+            let (_, bytes) = fetched(&handle).await;
+            assert!(
+                (4_200_000..4_900_000).contains(&bytes),
+                "{bytes}: the rest of one response is discarded"
+            );
+            handle.shutdown().await;
+        });
+    }
+}
+
+#[test]
+fn a_slow_stream_neither_delays_a_fast_one_nor_is_fetched_twice() {
+    run(async |cluster| {
+        fill(cluster, 40);
+        let time = |partition, _| if partition < 20 { millis(20) } else { Duration::ZERO };
+        let (handle, seen) = read(cluster, 2, &[GROWING], time).await;
+        let all = seen.take(RECORDS).await;
+        assert_each_once_in_order(&all, 40);
+        let slow_meanwhile = all.iter().rposition(|it| it.0 >= 20).unwrap() + 1 - RECORDS / 2;
+        assert!(slow_meanwhile < 50, "the fast stream needed as long as {slow_meanwhile} slow records");
+        let (_, bytes) = fetched(&handle).await;
+        assert!(bytes < 4_600_000, "{bytes} bytes");
+        handle.shutdown().await;
+    });
+}
+
+#[test]
+fn connections_that_are_cut_during_large_responses_lose_and_repeat_nothing() {
+    run(async |cluster| {
+        fill(cluster, 2);
+        // these pauses make responses wait for room
+        let time = |_, count| if count % 700 == 699 { millis(60) } else { Duration::ZERO };
+        let (handle, seen) = read(cluster, 1, &[GROWING], time).await;
+        for count in [699, 1_399, 2_799] {
+            seen.reaches(count).await;
+            sleep(millis(50)).await;
+            cluster.brokers().cut("g");
+        }
+        assert_each_once_in_order(&seen.take(RECORDS).await, 2);
+        assert!(handle.metrics().await.unwrap().brokers[0].errors > 0, "no connection was cut");
+        handle.shutdown().await;
+        assert_eq!(seen.closed().await, []);
+    });
+}
+
+#[test]
+fn a_second_connection_reads_half_of_a_backlog_and_then_closes() {
+    let read_with = |more: &[Property]| {
+        let took = Recorder::default();
+        run(async |cluster| {
+            fill(cluster, 8);
+            let more = [&[("troupe.fetch.adaptive.max.bytes", "150000")], more].concat();
+            let (handle, seen) = read(cluster, 1, &more, |_, _| Duration::ZERO).await;
+            seen.reaches(1).await;
+            let (began, before) = (Instant::now(), cluster.brokers().open_connections());
+            assert_each_once_in_order(&seen.take(RECORDS).await, 8);
+            took.push(began.elapsed());
+            sleep(secs(1)).await;
+            assert!(cluster.brokers().open_connections() <= before);
+            (0..8).for_each(|partition| produce_to(cluster, partition, &["late"]));
+            seen.take(8).await;
+            assert_eq!(handle.metrics().await.unwrap().brokers[0].partitions, 8);
+            handle.shutdown().await;
+        });
+        took.all()[0]
+    };
+    let (two, one) = (read_with(&[]), read_with(&[("num.consumer.fetchers", "1")]));
+    assert!(two < one * 3 / 4, "{two:?} with two connections, {one:?} with one");
+}
+
+#[test]
+fn partitions_on_the_second_connection_can_be_paused_and_sought() {
+    run(async |cluster| {
+        fill(cluster, 2);
+        let more = [("troupe.fetch.adaptive.max.bytes", "100000")];
+        let (handle, seen) = read(cluster, 1, &more, |_, _| Duration::ZERO).await;
+        seen.reaches(1_000).await;
+        handle.pause_topic("orders").await.unwrap();
+        sleep(secs(1)).await;
+        handle.resume_topic("orders").await.unwrap();
+        seen.reaches(2_500).await;
+        handle.seek("orders", 1, 0).await.unwrap();
+        sleep(secs(5)).await;
+        let mut all = seen.all();
+        let sought = all.iter().rposition(|it| *it == (1, 0)).unwrap();
+        let after = all.split_off(sought);
+        all.retain(|it| it.0 == 0);
+        assert_each_once_in_order(&[all, after].concat(), 2);
+        handle.shutdown().await;
+    });
+}
