@@ -3,22 +3,35 @@ use bytes::{Bytes, BytesMut};
 
 /// Larger buffers are not pooled, so that one huge batch does not hold memory permanently.
 const KEPT_SIZE: usize = 1 << 20;
-/// The user may still hold earlier buffers while the next one is filled.
-const KEPT_BUFFERS: usize = 4;
+/// The user may still hold earlier buffers while the next one is filled: a batch handler gets dozens at once.
+const KEPT_BUFFERS: usize = 64;
+/// The limit on the total size of the pooled buffers.
+const KEPT_BYTES: usize = 5 << 20;
 const FIRST_ROOM: usize = 16 << 10;
 
 /// Output buffers, each reused once no slice of it remains.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
     kept: Vec<Bytes>,
+    kept_bytes: usize,
 }
 
 impl Pool {
     pub(super) fn take(&mut self) -> BytesMut {
         // the one used last is the warmest in the caches
         let free = self.kept.iter().rposition(Bytes::is_unique);
-        let buffer = free.map(|index| self.kept.remove(index).try_into_mut());
+        let buffer = free.map(|index| self.remove(index).try_into_mut());
         buffer.and_then(Result::ok).unwrap_or_default()
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.kept.len()
+    }
+
+    fn remove(&mut self, index: usize) -> Bytes {
+        self.kept_bytes -= self.kept[index].len();
+        self.kept.remove(index)
     }
 
     /// Pools the buffer at its full initialised length, to avoid zeroing it again, and returns the filled part.
@@ -27,9 +40,10 @@ impl Pool {
         let whole = output.buffer.freeze();
         let slice = whole.slice(..filled);
         if whole.len() <= KEPT_SIZE {
-            if self.kept.len() == KEPT_BUFFERS {
-                self.kept.remove(0);
+            while self.kept.len() == KEPT_BUFFERS || self.kept_bytes + whole.len() > KEPT_BYTES {
+                self.remove(0);
             }
+            self.kept_bytes += whole.len();
             self.kept.push(whole);
         }
         slice

@@ -50,6 +50,15 @@ fn a_buffer_is_reused_once_its_batch_is_dropped() {
     }
 }
 
+#[test]
+fn the_buffers_of_a_whole_batch_of_records_are_reused() {
+    let mut decompressor = Decompressor::default();
+    let compressed = Bytes::from(compress(Compression::Lz4, &[3; 5000]));
+    let next = |_| decompressor.decompress(Compression::Lz4, &compressed, Lz4Header::Standard).unwrap();
+    drop((0..40).map(next).collect::<Vec<_>>());
+    assert_eq!(decompressor.pool.len(), 40);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(512) })]
 
