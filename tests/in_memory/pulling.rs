@@ -158,6 +158,26 @@ fn alternating_batches_and_single_records_delivers_each_record_once() {
     });
 }
 
+#[test]
+fn single_records_and_batches_can_alternate_within_a_producer_batch() {
+    run(async |cluster| {
+        let (handle, mut stream) = pull(cluster, &[]).await;
+        let values: Vec<_> = (0..1_000).map(|it| it.to_string()).collect();
+        produce_batch(cluster, &values.iter().map(String::as_str).collect::<Vec<_>>());
+        let mut given = 0;
+        for singles in [1, 2, 0, 300] {
+            assert_eq!(take(&mut stream, singles).await, values[given..given + singles]);
+            given += singles;
+            let batch = stream.next_batch(5).await;
+            assert_eq!(batch.as_ref().unwrap().as_ref().unwrap().first_offset(), given as i64);
+            given += check(batch, given as u32, 5) as usize;
+        }
+        assert_eq!(take(&mut stream, 1_000 - given).await, values[given..]);
+        stream.ack();
+        assert_eq!(shut_down(cluster, &handle).await, Some(1_000));
+    });
+}
+
 /// Checks that a batch counts up from `first`, and returns its length.
 fn check(batch: Option<Result<RecordBatch, ConsumeError>>, first: u32, most: usize) -> u32 {
     let batch = batch.unwrap().unwrap();

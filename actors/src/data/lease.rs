@@ -150,6 +150,16 @@ impl Lease {
         self.holder.load(Ordering::Acquire) == session.0
     }
 
+    /// Whether [`is_still_live_in`](Self::is_still_live_in) would return `true` without reading the precise clock.
+    #[inline(always)]
+    pub(crate) fn is_unchanged(&self, session: SessionEpoch, last: &LeaseCheck) -> bool {
+        let deadline = self.deadline.load(Ordering::Acquire);
+        deadline != 0
+            && deadline == last.deadline
+            && self.holder.load(Ordering::Acquire) == session.0
+            && clock::tick() == last.tick
+    }
+
     /// Returns the time left, or zero if the lease is closed or expired. A bridge's second lease is not considered.
     pub fn remaining(&self) -> Duration {
         BootInstant(lock(&self.writer).own).since(BootInstant::now())

@@ -45,8 +45,16 @@ impl Hold {
     }
 
     /// Checks whether the next record may be delivered. The previous record must have finished.
-    #[inline]
+    #[inline(always)]
     pub(super) fn open(&mut self) -> Gate {
+        if self.held && self.partition.gate.is_unchanged(self.round, &self.checked) {
+            return Gate::Open;
+        }
+        self.check()
+    }
+
+    #[inline(never)]
+    fn check(&mut self) -> Gate {
         if !self.held {
             let gate = self.partition.gate.enter(self.round);
             if gate != Gate::Open {

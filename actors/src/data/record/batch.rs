@@ -134,9 +134,22 @@ impl<T: 'static> RecordBatch<T> {
     /// # Errors
     /// Returns the first error from `each` or the decoder, with the location of its record.
     pub fn try_for_each(&self, mut each: impl FnMut(&Record<T>) -> HandlerResult) -> HandlerResult {
-        for record in self {
-            let record = record?;
-            each(&record).map_err(|error| error.at_record(&record))?;
+        // the records of a producer batch pass on one reference to it, which saves two atomic operations each
+        for Segment { batch, cursor, records } in &self.portion.segments {
+            let (mut batch, mut cursor) = (Arc::clone(batch), cursor.clone());
+            for _ in 0..*records {
+                let raw = match cursor.next_usual() {
+                    Some(raw) => raw,
+                    None => match next_unusual(&mut cursor, &self.portion.fault) {
+                        Ok(Some(raw)) => raw,
+                        Ok(None) => break,
+                        Err(Unreadable) => return Ok(()),
+                    },
+                };
+                let record = Record::new(batch, raw).decode_with(&*self.decoder)?;
+                each(&record).map_err(|error| error.at_record(&record))?;
+                batch = record.batch;
+            }
         }
         Ok(())
     }
@@ -230,19 +243,28 @@ impl<I: Iterator<Item = Segment>> Walk<I> {
         segment.cursor.next_usual().or_else(|| self.unusual())
     }
 
-    /// The slow path, for legacy formats and malformed records.
     #[inline(never)]
     fn unusual(&mut self) -> Option<RawRecord> {
-        match self.current.as_mut()?.cursor.next()? {
-            Ok(raw) => Some(raw),
-            Err(error) => {
-                // nothing after the unreadable record may be delivered
-                self.segments.by_ref().for_each(drop);
-                let _ = self.fault.set(error);
-                None
-            }
-        }
+        next_unusual(&mut self.current.as_mut()?.cursor, &self.fault).unwrap_or_else(|Unreadable| {
+            self.segments.by_ref().for_each(drop);
+            None
+        })
     }
+}
+
+/// A record is malformed. Nothing after it may be delivered.
+struct Unreadable;
+
+/// The slow path, for legacy formats and malformed records. Reports an unreadable record through `fault`.
+#[inline(never)]
+fn next_unusual(
+    cursor: &mut RecordCursor,
+    fault: &OnceLock<RecordsError>,
+) -> Result<Option<RawRecord>, Unreadable> {
+    cursor.next().transpose().map_err(|error| {
+        let _ = fault.set(error);
+        Unreadable
+    })
 }
 
 impl<I: Iterator<Item = Segment>> Iterator for Walk<I> {

@@ -223,7 +223,7 @@ impl ChunkReader {
     }
 
     /// Acknowledges the delivered record; returns whether there was one.
-    #[inline]
+    #[inline(always)]
     pub(super) fn handled(&mut self) -> bool {
         let Some(record) = self.held.take() else { return false };
         self.chunk.partition.positions.ack(record.offset + 1);

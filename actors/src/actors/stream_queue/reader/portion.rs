@@ -50,6 +50,8 @@ impl ChunkReader {
             Gate::Fenced => return Step::Fenced,
             Gate::Closed | Gate::Halted => return Step::Closed,
         }
+        // single records may have been pulled since the last portion
+        self.from = self.from.max(self.chunk.partition.positions.acked());
         let first = self.from;
         let most = if first == self.known_batch.0 { most.min(self.known_batch.1) } else { most };
         let Gathered { segments, next, records, bytes } = self.gather(decompressor, most);

@@ -95,6 +95,12 @@ impl DeliveryGate {
         self.check_with(round, || self.is_leased())
     }
 
+    /// Whether a [`recheck`](Self::recheck) that found the gate open still holds: same round, lease and clock tick.
+    #[inline(always)]
+    pub(crate) fn is_unchanged(&self, round: Round, checked: &LeaseCheck) -> bool {
+        self.word() == round.0 && self.lease.is_unchanged(self.membership, checked)
+    }
+
     /// A cheaper [`check`](Self::check) for each further record before the stream leaves.
     #[inline]
     pub(crate) fn recheck(&self, round: Round, checked: &mut LeaseCheck) -> Gate {
