@@ -114,9 +114,9 @@ pub use kafka_troupe_actors::rebalance_listener::{
     BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason,
 };
 pub use kafka_troupe_actors::{
-    BlockingStream, ConsumeError, ConsumerHandle, ConsumerSystem, DecodeError, HandlerError, HandlerResult,
-    Header, KafkaStream, PullError, Record, RecordBatch, ShutdownOutcome, StartError, Subscription,
-    TimestampType,
+    Attach, BlockingStream, ConsumeError, ConsumerHandle, ConsumerSystem, DecodeError, HandlerError,
+    HandlerResult, Header, KafkaStream, PullError, Record, RecordBatch, ShutdownOutcome, StartError,
+    Subscription, TimestampType,
 };
 pub use kafka_troupe_proto::TopicPartition;
 pub use kafka_troupe_proto::config::{

@@ -46,5 +46,5 @@ pub use consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, ShutdownOutco
 pub use data::record::{ConsumeError, HandlerError, HandlerResult, Header, Record, TimestampType};
 pub use decoder::{DecodeError, Decoder};
 pub use record_batch::RecordBatch;
-pub use stream_queue::{BlockingStream, KafkaStream, PullError};
+pub use stream_queue::{Attach, BlockingStream, KafkaStream, PullError};
 pub use subscription::Subscription;

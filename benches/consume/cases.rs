@@ -189,7 +189,9 @@ fn cost(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
             let mut workload = base.clone();
             workload.topic = Topic { size, codec, records: (bytes / size.max(100)) as i64, ..base.topic };
             if codec == Codec::None {
-                workload.contenders.extend([SendTo, Rdkafka, Rskafka, Krafka, FranzGo, Java, Scala]);
+                workload
+                    .contenders
+                    .extend([AttachTo, SendTo, Rdkafka, Rskafka, Krafka, FranzGo, Java, Scala]);
             }
             all.push(workload);
         }

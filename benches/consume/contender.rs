@@ -21,6 +21,8 @@ pub enum Contender {
     Batches,
     Handler,
     Pull,
+    #[value(name = "attach_to")]
+    AttachTo,
     #[value(name = "send_to")]
     SendTo,
     Classic,
@@ -40,6 +42,7 @@ impl Contender {
             Self::Batches => "Troupe, batches",
             Self::Handler => "Troupe, handler",
             Self::Pull => "Troupe, pulled",
+            Self::AttachTo => "Troupe, `attach_to` another thread",
             Self::SendTo => "Troupe, `send_to` another thread",
             Self::Classic => "Troupe, handler, classic protocol",
             Self::Kip848 => "Troupe, handler, KIP-848",

@@ -12,13 +12,14 @@ enum Way {
     Records,
     Batches,
     Mailbox,
+    Attached,
     Window,
     ByKey,
     Pulled,
     PulledBatches,
 }
 
-const HANDLERS: [Way; 5] = [Way::Records, Way::Batches, Way::Mailbox, Way::Window, Way::ByKey];
+const HANDLERS: [Way; 6] = [Way::Records, Way::Batches, Way::Mailbox, Way::Attached, Way::Window, Way::ByKey];
 
 fn every_way() -> impl Iterator<Item = Way> {
     HANDLERS.into_iter().chain([Way::Pulled, Way::PulledBatches])
@@ -61,6 +62,7 @@ impl Work {
             Way::Records => topic.handle(one),
             Way::Batches => topic.handle_batches(5, many),
             Way::Mailbox => topic.send_to(one().start().recipient()),
+            Way::Attached => topic.attach_to(one().start()),
             Way::Window => topic.in_flight(InFlight::window(4)).handle(one),
             Way::ByKey => topic.in_flight(InFlight::by_key(2)).send_to(one().start().recipient()),
             Way::Pulled | Way::PulledBatches => topic.pull(),

@@ -1,4 +1,4 @@
-//! Delivery to the mailbox of an existing actor.
+//! Delivery to an existing actor, through its mailbox or attached to its context.
 
 use super::*;
 
@@ -15,6 +15,10 @@ impl Handler<End> for Script {
         ctx.stop();
     }
 }
+
+type Way = fn(Subscription, Addr<Script>) -> Subscribed;
+
+const BOTH_WAYS: [Way; 2] = [|topic, actor| topic.send_to(actor.recipient()), Subscription::attach_to];
 
 fn numbers(count: u32) -> Vec<String> {
     (0..count).map(|number| number.to_string()).collect()
@@ -56,15 +60,17 @@ fn batches_can_be_sent_to_an_actor() {
 
 #[test]
 fn a_closed_mailbox_stops_the_stream_and_skips_nothing() {
-    for policy in [retry(3), retry(0).then(Then::Skip)] {
+    let policies = |way| [(way, retry(3)), (way, retry(0).then(Then::Skip))];
+    for (way, policy) in BOTH_WAYS.into_iter().flat_map(policies) {
         run(async |cluster| {
             cluster.create_topic("orders", 2);
             let script = Script::always(Action::Sleep(millis(1)));
             let (seen, existing) = (script.seen.clone(), script.start());
             produce(cluster, &["0"]);
             let subscription = topic().on_failure(policy);
-            let handle = start(cluster, &[], subscription.send_to(existing.clone().recipient())).await;
+            let handle = start(cluster, &[], way(subscription, existing.clone())).await;
             assert_eq!(seen.next().await, "0");
+            sleep(secs(1)).await;
             existing.send(End).await.unwrap();
             produce(cluster, &["1"]);
             produce_to(cluster, 1, &["other"]);
@@ -83,16 +89,89 @@ fn a_closed_mailbox_stops_the_stream_and_skips_nothing() {
 
 #[test]
 fn a_panic_of_a_supervised_actor_skips_nothing() {
+    for way in BOTH_WAYS {
+        run(async |cluster| {
+            let script = Script::on("panic", Action::Panic);
+            let (seen, existing) = (script.seen.clone(), Supervisor::start(move |_| script));
+            produce_batch(cluster, &["0", "panic", "2"]);
+            let subscription = topic().on_failure(retry(0).then(Then::Skip));
+            let handle = start(cluster, &[], way(subscription, existing)).await;
+            // a panic unwinds the supervisor too, so its mailbox is closed then
+            assert_eq!(seen.take(2).await, ["0", "panic"]);
+            sleep(secs(20)).await;
+            assert_eq!(status(&handle).await.streams[0].skipped, 0);
+            assert_eq!(shut_down(cluster, &handle).await, Some(1));
+        });
+    }
+}
+
+#[test]
+fn an_attached_actor_gets_retries_in_order_and_outlives_the_member() {
     run(async |cluster| {
-        let script = Script::on("panic", Action::Panic);
+        let script = Script::on("1", Action::Fail);
+        let existing = script.clone().start();
+        produce_batch(cluster, &["0", "1", "2"]);
+        let subscription = topic().on_failure(retry(2).then(Then::Skip));
+        let handle = start(cluster, &[], subscription.attach_to(existing.clone())).await;
+        assert_eq!(script.seen.take(5).await, ["0", "1", "1", "1", "2"]);
+        assert_eq!(shut_down(cluster, &handle).await, Some(3));
+        sleep(secs(1)).await;
+        assert!(existing.connected() && script.stopped.count() == 0);
+    });
+}
+
+#[test]
+fn an_actor_that_its_supervisor_restarts_is_attached_again() {
+    run(async |cluster| {
+        let script = Script::default();
         let (seen, existing) = (script.seen.clone(), Supervisor::start(move |_| script));
-        produce_batch(cluster, &["0", "panic", "2"]);
-        let subscription = topic().on_failure(retry(1).then(Then::Skip));
-        let handle = start(cluster, &[], subscription.send_to(existing.recipient())).await;
-        // a panic unwinds the supervisor too, so its mailbox is closed then
-        assert_eq!(seen.take(2).await, ["0", "panic"]);
-        sleep(secs(20)).await;
-        assert_eq!(status(&handle).await.streams[0].skipped, 0);
-        assert_eq!(shut_down(cluster, &handle).await, Some(1));
+        let handle = start(cluster, &[], topic().attach_to(existing.clone())).await;
+        for value in ["0", "1", "2"] {
+            produce(cluster, &[value]);
+            assert_eq!(seen.next().await, value);
+            existing.send(End).await.unwrap();
+        }
+        assert_eq!(shut_down(cluster, &handle).await, Some(3));
+    });
+}
+
+#[test]
+fn an_actor_that_ignores_the_attach_message_is_reported() {
+    struct Deaf;
+
+    impl Actor for Deaf {
+        type Context = Context<Self>;
+    }
+
+    impl Handler<Attach<Self>> for Deaf {
+        type Result = ();
+
+        fn handle(&mut self, _: Attach<Self>, _: &mut Context<Self>) {}
+    }
+
+    impl Handler<Record> for Deaf {
+        type Result = HandlerResult;
+
+        fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+            panic!("{record:?} was delivered")
+        }
+    }
+
+    run(async |cluster| {
+        produce(cluster, &["0"]);
+        let handle = start(cluster, &[], topic().attach_to(Deaf.start())).await;
+        sleep(secs(60)).await;
+        assert!(status(&handle).await.streams[0].handler_restarts > 1);
+        assert!(!handle.health().await.is_ready());
+        assert_eq!(shut_down(cluster, &handle).await, Some(0));
+    });
+}
+
+#[test]
+fn an_attached_actor_cannot_have_several_records_in_flight() {
+    run(async |cluster| {
+        let subscribed = topic().in_flight(InFlight::window(2)).attach_to(Script::default().start());
+        let error = builder(cluster, "a", &[]).subscription(subscribed).start().await.err().unwrap();
+        assert_mentions(&error.to_string(), &["topic orders", "attach_to", "remove in_flight"]);
     });
 }

@@ -68,6 +68,14 @@ impl Actor for Script {
     }
 }
 
+impl Handler<Attach<Self>> for Script {
+    type Result = ();
+
+    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
+        attach.to(ctx);
+    }
+}
+
 impl Handler<Record> for Script {
     type Result = ResponseFuture<HandlerResult>;
 
@@ -118,6 +126,14 @@ impl<M> Actor for SyncHandler<M> {
 
     fn started(&mut self, ctx: &mut Context<Self>) {
         self.0(ctx);
+    }
+}
+
+impl Handler<Attach<Self>> for SyncHandler<Record> {
+    type Result = ();
+
+    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
+        attach.to(ctx);
     }
 }
 

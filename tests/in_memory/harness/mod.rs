@@ -17,8 +17,8 @@ pub use kafka_troupe::proto::kafka::frame::ApiKey;
 use kafka_troupe::proto::schemas::status::v1::{ActorStatus, HaltedPartition};
 pub use kafka_troupe::testkit::{ErrorCode, Generation, TestCluster, TestGroup, until, until_async};
 pub use kafka_troupe::{
-    Builder, CommitError, ConsumerHandle, FailurePolicy, HandlerError, HandlerResult, Health, InFlight,
-    KafkaStream, Record, RecordBatch, StatusSnapshot, Subscribed, Subscription, Then, TopicFilter,
+    Attach, Builder, CommitError, ConsumerHandle, FailurePolicy, HandlerError, HandlerResult, Health,
+    InFlight, KafkaStream, Record, RecordBatch, StatusSnapshot, Subscribed, Subscription, Then, TopicFilter,
     TopicPartition,
 };
 pub use tokio::time::{Instant, sleep, timeout};

@@ -61,7 +61,7 @@ pub use crate::data::registry::{Credit, CreditGranted, FetchedChunk};
 pub use blocking::{BlockingStream, PullError};
 pub use commit_after::CommitAfter;
 pub(crate) use commit_after::{CommitDue, Tally};
-pub use driver::HandlerFactory;
+pub use driver::{Attach, HandlerFactory};
 pub use ending::HandlerEnding;
 pub use failing::{DeadLettered, Failure, HaltsChanged, PartitionFailed, PassedOver, Skipped, StreamFailed};
 use failing::{FailedWith, KnownFailures};

@@ -20,6 +20,8 @@ pub(crate) struct Handling {
     pub(crate) on_failure: FailurePolicy,
     pub(crate) in_flight: InFlight,
     pub(crate) batched: bool,
+    /// The handler is an existing actor, which may run on another thread than its stream.
+    pub(crate) attached: bool,
 }
 
 /// What a driver must do with a failed record.

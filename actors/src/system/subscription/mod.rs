@@ -50,7 +50,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::group::{FailurePolicy, InFlight};
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
-use crate::actors::stream_queue::{HandlerFactory, Handling};
+use crate::actors::stream_queue::{Attach, HandlerFactory, Handling};
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{HandlerError, Record};
@@ -195,9 +195,58 @@ impl<D: Decoder> Subscription<D> {
         self.handle_batches(most, move || Function(Arc::clone(&handler)))
     }
 
+    /// Delivers records to an existing actor, which may run on any thread and serve other senders. Records bypass the
+    /// mailbox and cost as little as with [`handle`](Self::handle), under the same ordering and failure policy. Each
+    /// stream sends the actor one [`Attach`] message, and another after a restart by an actix `Supervisor`.
+    ///
+    /// Troupe neither stops nor restarts the actor. If it ends, its streams stop, no further record is acknowledged,
+    /// and the partitions are reported as failed. `start` rejects an [in-flight](Self::in_flight) limit above one.
+    ///
+    /// ```
+    /// use actix::prelude::*;
+    /// use kafka_troupe_actors::{Attach, HandlerResult, Record, Subscription};
+    ///
+    /// struct Counter(u64);
+    ///
+    /// impl Actor for Counter {
+    ///     type Context = Context<Self>;
+    /// }
+    ///
+    /// impl Handler<Attach<Self>> for Counter {
+    ///     type Result = ();
+    ///
+    ///     fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
+    ///         attach.to(ctx);
+    ///     }
+    /// }
+    ///
+    /// impl Handler<Record> for Counter {
+    ///     type Result = HandlerResult;
+    ///
+    ///     fn handle(&mut self, _: Record, _: &mut Context<Self>) -> HandlerResult {
+    ///         self.0 += 1;
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// # System::new().block_on(async {
+    /// let counter = Counter(0).start();
+    /// let orders = Subscription::topic("orders").attach_to(counter.clone());
+    /// # });
+    /// ```
+    pub fn attach_to<A>(self, actor: Addr<A>) -> Subscribed
+    where
+        A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
+        <A as Handler<Record<D::Output>>>::Result: 'static,
+    {
+        let Self { topics, streams, decoder, handling } = self;
+        let handler = Some(HandlerFactory::attached(decoder, handling, actor));
+        Subscribed { topics, streams, handler }
+    }
+
     /// Sends each record to the mailbox of an existing actor, which may run on any thread and serve other senders. A
     /// record is acknowledged when the actor replies `Ok`. With the default of one record [in flight](Self::in_flight),
-    /// each record costs a round trip between threads: 10 to 40 us of CPU time.
+    /// each record costs a round trip between threads: 10 to 40 us of CPU time. [`attach_to`](Self::attach_to) avoids it.
     ///
     /// Troupe cannot restart this actor. If it ends, its streams stop, no further record is acknowledged, and the
     /// partitions are reported as failed. An actix `Supervisor` restarts an actor after `ctx.stop()`, but not after a

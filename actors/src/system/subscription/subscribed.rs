@@ -64,6 +64,11 @@ pub(crate) fn check(all: &[Subscribed]) -> Result<(), String> {
                 "{topics}: a batch handler cannot have several batches in flight; remove in_flight"
             ));
         }
+        if handling.is_some_and(|handling| handling.attached && !handling.in_flight.is_one()) {
+            return Err(format!(
+                "{topics}: attach_to delivers one record at a time; remove in_flight, or use send_to"
+            ));
+        }
         if *streams == 0 {
             return Err(format!("{topics}: at least one stream is needed"));
         }

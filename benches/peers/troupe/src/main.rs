@@ -7,7 +7,7 @@ mod link;
 use actix::prelude::*;
 use futures_util::StreamExt;
 use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, HandlerResult, KafkaStream, Record, RecordBatch, Subscription,
+    Attach, ConsumerConfig, ConsumerSystem, HandlerResult, KafkaStream, Record, RecordBatch, Subscription,
 };
 use tally::{Counter, Course, Job, Task};
 
@@ -32,6 +32,9 @@ async fn consume(course: &'static Course) -> Result {
         "batches" => subscription.handle_batches(BATCH, make),
         "handler" | "classic" | "kip848" => subscription.handle(make),
         "pull" => subscription.pull(),
+        "attach_to" => {
+            subscription.attach_to(Reader::start_in_arbiter(&Arbiter::new().handle(), move |_| make()))
+        }
         "send_to" => {
             let actor = Reader::start_in_arbiter(&Arbiter::new().handle(), move |_| make());
             subscription.send_to(actor.recipient())
@@ -74,6 +77,14 @@ struct Reader(Counter);
 
 impl Actor for Reader {
     type Context = Context<Self>;
+}
+
+impl Handler<Attach<Self>> for Reader {
+    type Result = ();
+
+    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
+        attach.to(ctx);
+    }
 }
 
 impl Handler<Record> for Reader {

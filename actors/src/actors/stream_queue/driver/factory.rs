@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU32;
 use actix::prelude::*;
 
 use super::Driver;
+use super::attach::{Attach, attach};
 use super::feed::{Feed, InBatches, OneByOne};
 use crate::actors::stream_queue::in_flight::InFlightDriver;
 use crate::actors::stream_queue::{Handling, KnownFailures, StreamParts, StreamQueue, Tally};
@@ -73,6 +74,15 @@ impl HandlerFactory {
         Self::feeding(InBatches::new(decoder, most), Handling { batched: true, ..handling }, make)
     }
 
+    pub(crate) fn attached<D: Decoder, A>(decoder: D, handling: Handling, actor: Addr<A>) -> Self
+    where
+        A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
+        <A as Handler<Record<D::Output>>>::Result: 'static,
+    {
+        let (feed, handling) = (OneByOne::new(decoder), Arc::new(Handling { attached: true, ..handling }));
+        Self { launch: Arc::new(move |parts| attach(&actor, feed.clone(), parts)), handling }
+    }
+
     fn feeding<F, H>(feed: F, handling: Handling, make: impl Fn() -> H + Send + Sync + 'static) -> Self
     where
         F: Feed + Send + Sync,
@@ -93,7 +103,7 @@ impl HandlerFactory {
     {
         let launch = move |parts: DriverParts| {
             H::create(|ctx| {
-                ctx.spawn(drive(parts));
+                ctx.spawn(drive(parts).map(|(), _, ctx: &mut Context<H>| ctx.stop()));
                 make()
             });
         };

@@ -1,6 +1,7 @@
 //! Drives a handler from inside its own context, without a message per record. Each record or batch is delivered after
 //! the previous one has finished, which keeps acknowledgements and retries in order.
 
+mod attach;
 mod dead_lettering;
 mod factory;
 mod failed;
@@ -33,6 +34,7 @@ use super::{
 use crate::data::record::HandlerResult;
 use crate::data::record::decoder::DecodeError;
 use crate::services::dead_letters::DeadLetters;
+pub use attach::Attach;
 pub(super) use factory::DriverParts;
 pub use factory::HandlerFactory;
 use feed::Feed;
@@ -123,7 +125,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         self.resume_failure();
     }
 
-    #[inline]
+    #[inline(always)]
     fn answered(&mut self, result: HandlerResult) {
         match result {
             Ok(()) => {
@@ -131,11 +133,16 @@ impl<H: Actor, F: Feed> Driver<H, F> {
                     F::handled(reader, &mut self.tally);
                 }
                 if self.failing.is_some() {
-                    self.failing = None;
+                    self.forget_failure();
                 }
             }
             Err(error) => self.failed(&error),
         }
+    }
+
+    #[cold]
+    fn forget_failure(&mut self) {
+        self.failing = None;
     }
 }
 
@@ -191,10 +198,19 @@ where
     }
 
     /// Runs one step of the state machine.
-    #[inline]
+    #[inline(always)]
     fn advance(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
+        if !matches!(self.state, State::Reading) {
+            return self.wait(act, ctx, task);
+        }
+        self.read(act, ctx);
+        Poll::Ready(Flow::GoOn)
+    }
+
+    #[inline(never)]
+    fn wait(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
         match &mut self.state {
-            State::Reading => self.read(act, ctx),
+            State::Reading => {}
             State::Asking(request) => match ready!(request.as_mut().poll(task)) {
                 Ok(Some(chunk)) => self.begin(chunk),
                 _ => return Poll::Ready(Flow::End),
@@ -245,7 +261,6 @@ where
                 Poll::Ready(Flow::GoOn) => {}
                 Poll::Ready(Flow::End) => {
                     this.ended = true;
-                    ctx.stop();
                     return Poll::Ready(());
                 }
                 Poll::Pending => return this.rest(task),

@@ -362,7 +362,6 @@ where
                 Poll::Ready(Flow::GoOn) => {}
                 Poll::Ready(Flow::End) => {
                     this.ended = true;
-                    ctx.stop();
                     return Poll::Ready(());
                 }
                 Poll::Pending => return this.rest(),
