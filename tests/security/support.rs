@@ -3,10 +3,13 @@
 use futures_util::{StreamExt, TryStreamExt};
 use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, StartError};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use troupe_cluster::{Cluster, PATIENCE, ProduceRecord};
+use std::time::{Duration, Instant};
+use troupe_cluster::{Cluster, PATIENCE, ProduceRecord, until_async};
 
 /// The number of records that [`topic`] produces.
 pub const RECORDS: usize = 100;
+/// The check of the security settings gives up on a slower broker, so an attempt that takes this long is repeated.
+pub const CHECK_LIMIT: Duration = Duration::from_millis(3500);
 
 /// Values are long enough for a fetch response to span several TLS records.
 fn values() -> impl Iterator<Item = String> {
@@ -48,6 +51,16 @@ pub async fn read_all(cluster: &Cluster, topic: &str, file: &str) {
 
 /// Returns the error with which a member fails to start.
 pub async fn refusal(cluster: &Cluster, file: &str) -> String {
-    let Err(error) = start(cluster, "refused", file).await else { panic!("the member started with\n{file}") };
-    error.to_string()
+    until_async("a refusal", async || {
+        let begun = Instant::now();
+        match start(cluster, "refused", file).await {
+            Err(error) => Ok(error.to_string()),
+            Ok(member) => {
+                assert!(begun.elapsed() >= CHECK_LIMIT, "the member started with\n{file}");
+                member.shutdown().await;
+                Err(file)
+            }
+        }
+    })
+    .await
 }

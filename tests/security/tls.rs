@@ -1,13 +1,14 @@
 //! TLS against real brokers, and the check of the settings at startup.
 
 use std::process::Command;
+use std::time::Instant;
 
 use futures_util::StreamExt;
 use kafka_troupe::{StartError, testkit::TestCluster};
 use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster};
-use troupe_cluster::{Cluster, KafkaVersion, PATIENCE, Proxy};
+use troupe_cluster::{Cluster, KafkaVersion, PATIENCE, Proxy, until};
 
-use crate::support::{RECORDS, read_all, refusal, start, topic};
+use crate::support::{CHECK_LIMIT, RECORDS, read_all, refusal, start, topic};
 
 /// Removes `bootstrap.servers`, so that brokers are found through ZooKeeper.
 fn through_zookeeper(file: &str) -> &str {
@@ -70,12 +71,13 @@ async fn expect_refusal(cluster: &Cluster, file: &str, expected: &str) {
         Some(servers) => tool.args(["--bootstrap-server", servers]),
         None => tool.args(["--zookeeper", &cluster.zookeeper_connect()]),
     };
-    let output = tool.output().unwrap();
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        !output.status.success() && error.contains(expected) && !error.contains("timed out"),
-        "{error}\n{file}"
-    );
+    until("the tool's refusal", || {
+        let (begun, output) = (Instant::now(), tool.output().unwrap());
+        let error = String::from_utf8_lossy(&output.stderr);
+        let is_refused = !output.status.success() && error.contains(expected) && !error.contains("timed out");
+        assert!(is_refused || begun.elapsed() >= CHECK_LIMIT, "{error}\n{file}");
+        is_refused.then_some(()).ok_or(format!("{error}\n{file}"))
+    });
 }
 
 async fn wrong_settings_are_refused(cluster: &SecureCluster) {

@@ -2,6 +2,9 @@
 
 use super::*;
 
+/// The shortest classic session that brokers accept by default.
+const BRIEF_SESSION: &str = "session.timeout.ms=6000";
+
 on_versions!([V4_1_1], long [V3_9_1]: a_member_of_an_isolated_coordinator_stops_before_it_is_replaced);
 
 fn a_member_of_an_isolated_coordinator_stops_before_it_is_replaced(version: KafkaVersion) {

@@ -12,6 +12,9 @@ on_versions!([V3_9_1, V4_1_1], long [V0_9_0_1, V0_10_2_2, V0_11_0_3, V1_1_1, V2_
     mixed_groups_lose_nothing);
 on_versions!([V4_1_1], long [V4_4_0]: a_classic_member_reads_on_while_its_group_is_converted_and_converted_back);
 
+/// The session of the classic members that are killed or paused. It equals that of KIP-848 in [`two_brokers`].
+const SESSION: &str = "session.timeout.ms=10000";
+
 /// The leader and protocol of each group. The versions together cover every pair.
 fn groups_of(version: KafkaVersion) -> &'static [(&'static str, &'static str)] {
     match version {
@@ -29,6 +32,7 @@ fn groups_of(version: KafkaVersion) -> &'static [(&'static str, &'static str)] {
 fn mixed_groups_lose_nothing(version: KafkaVersion) {
     let cluster = two_brokers(version).start().unwrap();
     let source = replicated(&cluster, 8);
+    source.prepare_clients();
     source.start_light_load();
     let mut groups: Vec<_> = groups_of(version).iter().map(|it| Mixed::new(&source, *it)).collect();
     let mut step = |name: &str, act: &dyn Fn(&mut Mixed<'_>)| {
@@ -110,7 +114,7 @@ impl<'a> Mixed<'a> {
                 "java" => self.java = Some(self.group.join_java(name)),
                 "blocking" => self.blocking = Some(self.group.start_blocking(name, &[])),
                 _ => {
-                    let session = (self.is_classic && name != "leaving").then_some(BRIEF_SESSION);
+                    let session = (self.is_classic && name != "leaving").then_some(SESSION);
                     self.processes.insert(name, self.group.spawn(name, 2, session.as_slice()));
                 }
             }
@@ -164,6 +168,7 @@ impl<'a> Mixed<'a> {
 
 fn a_classic_member_reads_on_while_its_group_is_converted_and_converted_back(version: KafkaVersion) {
     let group = Group::shared(version, "converted", 6).on_brokers(&[STICKY]);
+    group.prepare_clients();
     group.start_light_load();
     let classic = group.start_blocking("classic", &[FINAL_COMMIT_ONLY]);
     group.wait_for_readers(&["classic"]);

@@ -8,8 +8,6 @@ mod static_members;
 
 use crate::support::*;
 
-/// The shortest classic session that brokers accept by default.
-const BRIEF_SESSION: &str = "session.timeout.ms=6000";
 /// The broker that coordinates each [`coordinated`] group. It is never the KRaft controller.
 const COORDINATOR: i32 = 1;
 

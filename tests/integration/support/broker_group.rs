@@ -55,8 +55,20 @@ impl Group<'_> {
         self.builder(member, more).handle(&*self.topic, 1, move || Recorder(Arc::clone(&act))).started()
     }
 
+    /// Downloads, compiles and installs the other clients. Call this before a load starts: it can take minutes.
+    pub fn prepare_clients(&self) {
+        debian_program("kcat", "kcat").unwrap();
+        drop(self.on(&self.topic).on_brokers(&[]).java_member("unused"));
+    }
+
     /// Joins a Java consumer with [`Self::properties`]. Its release is the newest that suits the brokers.
     pub fn join_java(&self, member: &str) -> JavaMember {
+        let mut java = self.java_member(member);
+        java.join().unwrap();
+        java
+    }
+
+    fn java_member(&self, member: &str) -> JavaMember {
         let version = match self.cluster.broker(0).version() {
             V0_9_0_1 => V0_9_0_1,
             version => version.max(V3_9_1),
@@ -64,15 +76,11 @@ impl Group<'_> {
         let lines: Vec<_> =
             self.properties(member, &[]).iter().map(|(key, value)| format!("{key}={value}")).collect();
         let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-        let mut java =
-            self.cluster.group_member(version, &self.topic, (&self.output(), member), &lines).unwrap();
-        java.join().unwrap();
-        java
+        self.cluster.group_member(version, &self.topic, (&self.output(), member), &lines).unwrap()
     }
 
-    /// Joins a librdkafka consumer named `kcat` with [`Self::properties`].
+    /// Joins a librdkafka consumer named `kcat` with [`Self::properties`], after [`Self::prepare_clients`].
     pub fn join_kcat(&self) -> Kcat {
-        debian_program("kcat", "kcat").unwrap();
         let mut more = vec![
             "topic.metadata.refresh.interval.ms=2000",
             "metadata.max.age.ms=60000",

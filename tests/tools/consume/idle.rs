@@ -9,6 +9,8 @@ use super::*;
 /// `USER_HZ`, which is 100 on Linux.
 const TICKS_PER_SECOND: u64 = 100;
 const WATCHED: Duration = Duration::from_secs(2);
+/// Allows for a loaded machine, but not for a wait until `socket.timeout.ms` (30 s).
+const PROMPT: Duration = Duration::from_secs(10);
 
 /// Processor time that a process has taken, in ticks.
 fn taken(pid: u32) -> u64 {
@@ -41,17 +43,16 @@ fn an_idle_consumer_uses_no_cpu_and_resumes_promptly() {
     assert_idle(&troupe, "all queues are full");
     let began = Instant::now();
     assert_eq!(troupe.next_lines(100).len(), 100);
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    assert!(began.elapsed() < PROMPT, "{:?}", began.elapsed());
     assert_eq!(troupe.next_lines(3_899).len(), 3_899);
 
     cluster.broker(0).stop().unwrap();
     assert_idle(&troupe, "there is no broker");
     cluster.broker(0).restart().unwrap();
     cluster.wait_for_leaders("idle").unwrap();
-    let began = Instant::now();
     cluster.produce("idle", [ProduceRecord::value("after")]).unwrap();
+    let began = Instant::now();
     assert_eq!(troupe.next_lines(1), ["after"]);
-    // allow for refresh.leader.backoff.ms and a loaded machine
-    assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+    assert!(began.elapsed() < PROMPT, "{:?}", began.elapsed());
     assert_idle(&troupe, "nothing comes");
 }

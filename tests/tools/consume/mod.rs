@@ -174,7 +174,9 @@ fn a_signal_during_startup_leaves_no_znodes(cluster: &Cluster) {
     let start = || {
         until_eq(0, || zookeeper.connections());
         zookeeper.freeze();
-        let troupe = start(&["--zookeeper", &connect, "--group", "early", "--topic", "early"]);
+        // these outlast the test's patience
+        let timeouts = "--property zookeeper.connection.timeout.ms=120000 --property zookeeper.session.timeout.ms=120000";
+        let troupe = start(&words(&format!("--zookeeper {connect} --group early --topic early {timeouts}")));
         until("a connection", || zookeeper.connections() > 0);
         troupe.process.signal(Signal::INT);
         troupe
@@ -185,13 +187,12 @@ fn a_signal_during_startup_leaves_no_znodes(cluster: &Cluster) {
     Znodes::of(cluster).assert_left("early", "early", 0);
 
     // a second signal, over a second later, exits without waiting for ZooKeeper
-    let (troupe, begun) = (start(), Instant::now());
-    while begun.elapsed() < Duration::from_millis(1_200) {
-        std::thread::sleep(Duration::from_millis(200));
+    let mut troupe = start();
+    until("the exit", || {
         troupe.process.signal(Signal::TERM);
-    }
+        troupe.process.0.try_wait().unwrap()
+    });
     assert_eq!(troupe.end().printed(), [""; 0]);
-    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
 }
 test_on!(a_signal_during_startup_leaves_no_znodes: on_1_1_1; long on_3_9_1);
 

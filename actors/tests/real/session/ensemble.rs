@@ -28,11 +28,8 @@ async fn the_lease_ends_behind_a_cut_off_follower(version: ZooKeeperVersion) {
     let (mut session, epoch) = Session::with_timeout(&server.connect(), SESSION_TIMEOUT).await;
     let registered = session.ask(register(IDS)).await.unwrap();
     let witness = reader(&server.connect()).await;
-    let cut = Instant::now();
     ensemble.cut_off(follower);
-    until_async("the lease ends", async || !session.lease.is_live()).await;
-    let margin = Duration::from_millis(250);
-    assert!(cut.elapsed() <= SESSION_TIMEOUT * 2 / 3 + margin, "{:?}", cut.elapsed());
+    lease_ends_within(&session, SESSION_TIMEOUT * 2 / 3).await;
     assert_eq!(server.mode().as_deref(), Some("follower"), "it knows of nothing");
     // on 3.4, all clients' reads queue behind the heartbeat, which is a write
     if version == ZooKeeperVersion::V3_8_4 {

@@ -36,14 +36,13 @@ async fn a_change_during_a_zookeeper_restart_is_reported() {
 #[actix::test]
 async fn the_lease_lapses_during_a_short_outage_but_the_session_survives() {
     let server = own_zookeeper();
-    let (session, epoch) = Session::connected(&server.zookeeper_connect()).await;
+    // the server must resume within the last third
+    let timeout = Duration::from_secs(9);
+    let (session, epoch) = Session::with_timeout(&server.zookeeper_connect(), timeout).await;
     assert!(session.lease.is_live());
     server.zookeeper().pause().unwrap();
-    let paused = Instant::now();
-    until_async("the lease ends", async || !session.lease.is_live()).await;
     // every answered heartbeat was sent before the pause
-    let margin = Duration::from_millis(200);
-    assert!(paused.elapsed() <= session_timeout() * 2 / 3 + margin, "{:?}", paused.elapsed());
+    lease_ends_within(&session, timeout * 2 / 3).await;
     assert_eq!(session.lease.remaining(), Duration::ZERO);
     server.zookeeper().resume().unwrap();
     until_async("the lease lives", async || session.lease.is_live()).await;
@@ -180,15 +179,15 @@ async fn an_id_is_refused_while_its_holder_lives_and_free_when_it_is_dead() {
 
 #[actix::test]
 async fn shutdown_removes_our_nodes_at_once() {
-    let connect = chroot().await;
-    let (session, _) = Session::connected(&connect).await;
+    let (connect, timeout) = (chroot().await, Duration::from_secs(20));
+    let (session, _) = Session::with_timeout(&connect, timeout).await;
     session.ask(register(IDS)).await.unwrap();
     let (observer, _) = Session::connected(&connect).await;
     session.actor.send(Shutdown).await.unwrap();
     let begun = Instant::now();
     until_async("the node is gone", async || !observer.exists(IDS).await).await;
     let took = begun.elapsed();
-    assert!(took < session_timeout() / 3, "{took:?}: closed, not expired");
+    assert!(took < timeout / 2, "{took:?}: closed, not expired");
     assert!(!session.lease.is_live());
     until_async("the actor stops", async || !session.actor.connected()).await;
 }

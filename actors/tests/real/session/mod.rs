@@ -19,6 +19,17 @@ fn data_changed(path: &str) -> SessionEvent {
     SessionEvent::DataChanged { path: path.to_owned() }
 }
 
+/// Waits for the end of the lease, and asserts that it is never live after `limit`. A late poll cannot fail.
+async fn lease_ends_within(session: &Session, limit: Duration) {
+    let begun = Instant::now();
+    until_async("the lease ends", async || {
+        let (elapsed, is_live) = (begun.elapsed(), session.lease.is_live());
+        assert!(!is_live || elapsed <= limit, "the lease is live after {elapsed:?}");
+        !is_live
+    })
+    .await;
+}
+
 #[actix::test]
 async fn persistent_nodes_are_created_with_parents_and_set_by_version() {
     let connect = chroot().await;

@@ -7,8 +7,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The limit for an exit, which is shorter than the session timeout.
+/// The limit for an exit, which is shorter than the session timeout and than a long drain.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
 /// Killed when dropped.
@@ -36,17 +38,15 @@ impl Process {
         Self { child: RefCell::new(child), output: told, lines: RefCell::default() }
     }
 
-    pub fn signal(&self, name: &str) {
-        let process = self.child.borrow().id().to_string();
-        let kill = Command::new("kill").args([&format!("-{name}"), &process]).status();
-        assert!(kill.expect("kill runs").success());
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child.borrow()), signal).expect("it exists");
     }
 
     #[track_caller]
-    pub fn signal_until_it_ends(&self, name: &str) {
+    pub fn signal_until_it_ends(&self, signal: Signal) {
         let begun = Instant::now();
         loop {
-            self.signal(name);
+            self.signal(signal);
             match self.output.recv_timeout(Duration::from_millis(100)) {
                 Ok(line) => self.lines.borrow_mut().push(line),
                 Err(RecvTimeoutError::Disconnected) => break,

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
+use rustix::process::{Pid, Signal, kill_process};
+
 /// A running member; killed when dropped.
 pub struct Member {
     /// Of this life only.
@@ -42,8 +44,7 @@ impl Member {
     #[track_caller]
     pub fn leave(mut self) {
         self.check_that_it_runs();
-        let kill = Command::new("kill").args(["-TERM", &self.child.id().to_string()]).status();
-        assert!(kill.expect("kill runs").success());
+        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("it runs");
         let status = self.child.wait().expect("it ends");
         assert!(status.success(), "{} ended by {status}", self.name);
     }
