@@ -186,7 +186,11 @@ impl History {
         let mut firsts: Vec<&Delivery> = self.of(partition).collect();
         firsts.dedup_by(|next, last| next.member == last.member);
         let mut tenures = zookeeper.tenures_of(&self.topic, partition);
-        let turn = |first: &'a Delivery| match tenures.find(|it| it.member() == first.member) {
+        // a member can release a partition before its first record arrives
+        let may_hold = |first: &Delivery, it: &Tenure| {
+            it.member() == first.member && first.at.zip(it.to).is_none_or(|(at, to)| at <= to)
+        };
+        let turn = |first: &'a Delivery| match tenures.find(|it| may_hold(first, it)) {
             Some(tenure) => (first, tenure),
             None => panic!("{first:?} is out of turn: {firsts:?}; owners: {:?}", zookeeper.tenures),
         };
