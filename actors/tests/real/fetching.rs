@@ -7,6 +7,7 @@ use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use super::*;
 
 on_versions!(api_versions_are_negotiated_once: V0_8_2_2 V0_9_0_1 V0_10_2_2 V3_9_1; V0_11_0_3 V2_8_2 V4_1_1);
+on_versions!(kafka_0_9_gets_api_versions_once_and_its_upgrade_is_detected: V0_10_2_2; V1_1_1);
 on_versions!(a_leader_lookup_creates_no_topic: V3_9_1; V0_11_0_3 V2_8_2);
 on_versions!(a_deleted_topic_is_awaited_and_not_recreated: V0_8_2_2 V3_9_1; V0_10_2_2);
 on_versions!(fetching_survives_broker_restarts: V1_1_1; V3_9_1);
@@ -32,6 +33,26 @@ async fn api_versions_are_negotiated_once(version: KafkaVersion) {
         assert!(began.elapsed() < Duration::from_secs(limit), "{:?}", began.elapsed());
         assert_eq!(connection.version_of::<FetchRequest>().unwrap(), fetch_version);
     }
+}
+
+/// Each ApiVersions request throws in a network thread of Kafka 0.9, which can stall other clients.
+async fn kafka_0_9_gets_api_versions_once_and_its_upgrade_is_detected(upgrade: KafkaVersion) {
+    let cluster = Cluster::start(KafkaVersion::V0_9_0_1, 1).unwrap();
+    let (broker, options) = (cluster.broker(0), cluster.options());
+    let connect = async || BrokerConnection::connect(broker.host(), broker.port(), options.clone()).await;
+    let fetch_version = async || connect().await.unwrap().version_of::<FetchRequest>().unwrap();
+    let restart_as = async |version| {
+        broker.stop().unwrap();
+        connect().await.unwrap_err();
+        broker.restart_as(version).unwrap();
+    };
+    assert_eq!(fetch_version().await, 0);
+    restart_as(KafkaVersion::V0_9_0_1).await;
+    assert_eq!(fetch_version().await, 0);
+    let log = std::fs::read_to_string(cluster.folder().join("broker-0/server.log")).unwrap();
+    assert_eq!(log.matches("Processor got uncaught exception").count(), 1, "{log}");
+    restart_as(upgrade).await;
+    assert!(fetch_version().await >= 3);
 }
 
 /// From 0.11, a request can forbid auto-creation. Older brokers are asked only for topics that ZooKeeper lists.

@@ -30,7 +30,12 @@ fn groups_of(version: KafkaVersion) -> &'static [(&'static str, &'static str)] {
 }
 
 fn mixed_groups_lose_nothing(version: KafkaVersion) {
-    let cluster = two_brokers(version).start().unwrap();
+    let mut cluster = two_brokers(version);
+    if version == V0_9_0_1 {
+        // a starting member's ApiVersions request can stall the other connections of its network thread
+        cluster = cluster.broker_property("num.network.threads", "200");
+    }
+    let cluster = cluster.start().unwrap();
     let source = replicated(&cluster, 8);
     source.prepare_clients();
     source.start_light_load();

@@ -46,6 +46,7 @@ impl MemoryBrokers {
         let header = header(&mut request).map_err(|error| failed(error.to_string()))?;
         let (api, version) = (header.request_api_key, header.request_api_version);
         let generation = self.saw(RequestSeen { broker, api, version, bytes });
+        let version = generation.read_as(api, version);
         let api = match generation.reaction(api, version) {
             Reaction::Answer(api) => api,
             Reaction::Ignore => return Ok(None),

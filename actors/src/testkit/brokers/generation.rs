@@ -160,6 +160,11 @@ impl Generation {
         }
     }
 
+    /// The version as which a request is read: Kafka 0.9 ignores that of ListOffsets.
+    pub(super) fn read_as(self, api: i16, version: i16) -> i16 {
+        if self == Self::Kafka0_9 && api == ApiKey::ListOffsets.code() { 0 } else { version }
+    }
+
     pub(super) fn reaction(self, api: i16, version: i16) -> Reaction {
         let is_it = |(supported, low, high): &&(ApiKey, i16, i16)| {
             supported.code() == api && (*low..=*high).contains(&version)

@@ -3,7 +3,7 @@
 //! | Broker | Reaction to ApiVersions |
 //! |---|---|
 //! | 0.10 and later | responds |
-//! | 0.9 | ignores the request; the connection remains usable |
+//! | 0.9 | never responds; the connection remains usable, but others may stall (see below) |
 //! | 0.8 | closes the connection |
 //!
 //! A slow or stopping broker looks the same at first. Mistaking it for an old one does silent harm: old request
@@ -16,8 +16,11 @@
 //!   if it responds and then closes on ApiVersions again. The caller gets a third connection.
 //!
 //! The result is cached by address and shared between clones of the options. It is trusted for [`FRESH`], or until a
-//! connection to the address fails, which may indicate an upgrade. After that, the next connection repeats the matching
-//! check without the initial wait.
+//! connection to the address fails, which may indicate an upgrade. After that, the next connection checks again: for
+//! 0.8 as above, and for 0.9 with the probe alone.
+//!
+//! A 0.9 broker gets ApiVersions only until it is detected. The request throws in a network thread (KAFKA-3547), which
+//! then drops the events of its current poll. The other connections among them hang until their clients time out.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -137,15 +140,19 @@ impl Dialling<'_> {
     /// Opens a connection whose versions are known.
     pub(super) async fn connect(self) -> Result<BrokerConnection, ConnectionError> {
         let address = ServerAddress::new(self.host, self.port).to_string();
-        let connected = match self.options.old_brokers.recall(&address) {
+        let known = self.options.old_brokers.recall(&address);
+        let connected = match known {
             Some(old) if old.is_fresh() => self.dial_old(old.manner).await,
             Some(Old { manner: Reaction::Closes, .. }) => self.detect_0_8().await,
-            Some(Old { manner: Reaction::Swallows, .. }) => self.ask(Duration::ZERO).await,
-            None => self.ask(PROBE_DELAY).await,
+            Some(Old { manner: Reaction::Swallows, .. }) => self.confirm_0_9().await,
+            None => self.ask().await,
         };
         if connected.is_err() {
-            // the next attempt detects from scratch, because the broker may have been replaced
-            self.options.old_brokers.forget(&address);
+            // the broker may have been replaced, and the check for 0.8 fails on Kafka 4
+            match known.map(|old| old.manner) {
+                Some(Reaction::Swallows) => self.options.old_brokers.expire(&address),
+                _ => self.options.old_brokers.forget(&address),
+            }
         }
         connected
     }
@@ -158,9 +165,9 @@ impl Dialling<'_> {
         Ok(self.dial().await?.with(manner.versions()))
     }
 
-    async fn ask(&self, patience: Duration) -> Result<BrokerConnection, ConnectionError> {
+    async fn ask(&self) -> Result<BrokerConnection, ConnectionError> {
         let mut connection = self.dial().await?;
-        match connection.negotiate(patience).await? {
+        match connection.negotiate().await? {
             Negotiated::Closed => self.detect_0_8().await,
             outcome => self.finish(connection, outcome).await,
         }
@@ -171,8 +178,18 @@ impl Dialling<'_> {
         let mut connection = self.dial().await?;
         let probed = connection.exchange(&probe(), FIRST).await;
         probed.map_err(|problem| connection.error(problem))?;
-        let outcome = connection.negotiate(PROBE_DELAY).await?;
+        let outcome = connection.negotiate().await?;
         self.finish(connection, outcome).await
+    }
+
+    /// Checks without ApiVersions that a broker still runs 0.9, and detects from scratch if it does not.
+    async fn confirm_0_9(&self) -> Result<BrokerConnection, ConnectionError> {
+        let mut connection = self.dial().await?;
+        match connection.responds_like_0_9().await {
+            Ok(true) => self.finish(connection, Negotiated::Swallowed).await,
+            Err(problem) if !problem.is_hang_up() => Err(connection.error(problem)),
+            _ => self.ask().await,
+        }
     }
 
     async fn finish(
@@ -207,11 +224,19 @@ impl BrokerConnection {
         Self { versions, ..self }
     }
 
-    async fn negotiate(&mut self, patience: Duration) -> Result<Negotiated, ConnectionError> {
-        match self.ask_versions(patience.min(self.options.socket_timeout / 2)).await {
+    async fn negotiate(&mut self) -> Result<Negotiated, ConnectionError> {
+        match self.ask_versions(PROBE_DELAY.min(self.options.socket_timeout / 2)).await {
             Err(problem) if problem.is_hang_up() => Ok(Negotiated::Closed),
             outcome => outcome.map_err(|problem| self.error(problem)),
         }
+    }
+
+    /// Sends the probe as v2. Kafka 0.9 reads it as v0 and responds with only an empty array, 0.10 closes the connection,
+    /// and later versions add a throttle time. A rollback to 0.8 goes unnoticed, but only the group APIs differ.
+    async fn responds_like_0_9(&mut self) -> Result<bool, ConnectionProblem> {
+        let id = self.send(&probe(), 2).await?;
+        let size = self.read_head(id, MAX_RESPONSE_BYTES).await?;
+        Ok(self.read_body(size).await?.len() == size_of::<i32>())
     }
 
     async fn ask_versions(&mut self, patience: Duration) -> Result<Negotiated, ConnectionProblem> {

@@ -85,7 +85,13 @@ async fn kafka_0_9_is_detected_after_a_single_wait() {
     tokio::time::advance(FRESH).await;
     let (version, took) = bench.metadata().await;
     assert!(version == 0 && took < Duration::from_millis(10), "{took:?}");
-    assert_eq!(bench.asked_versions(), 1, "asked again, without a wait");
+    assert_eq!(bench.asked_versions(), 0, "the request can stall other clients");
+    // nor is it sent after an outage
+    bench.brokers.set_generation(0, Generation::Silent);
+    tokio::time::advance(FRESH).await;
+    bench.dial().await.expect_err("it is away");
+    bench.brokers.set_generation(0, Generation::Kafka0_9);
+    assert_eq!((bench.metadata().await.0, bench.asked_versions()), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -121,11 +127,13 @@ async fn an_upgrade_in_place_is_noticed_by_the_next_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn an_upgrade_between_connections_is_detected() {
-    let bench = bench(Generation::Kafka0_8_2);
-    bench.metadata().await;
-    bench.brokers.set_generation(0, Generation::Latest);
-    tokio::time::advance(FRESH).await;
-    assert_eq!(bench.metadata().await.0, 12);
+    for before in [Generation::Kafka0_8_2, Generation::Kafka0_9] {
+        let bench = bench(before);
+        bench.metadata().await;
+        bench.brokers.set_generation(0, Generation::Latest);
+        tokio::time::advance(FRESH).await;
+        assert_eq!(bench.metadata().await.0, 12);
+    }
 }
 
 #[tokio::test(start_paused = true)]
