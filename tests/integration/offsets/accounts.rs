@@ -22,7 +22,7 @@ pub fn side(member: &str) -> Side {
         "java" => Side::Java,
         "scala" => Side::Scala(V1_1_1),
         "scala8" => Side::Scala(V0_8_2_2),
-        "cooperative-java" => Side::CooperativeJava,
+        "cooperative-java" | "java-848" => Side::CooperativeJava,
         _ if member.starts_with("kafka-") => Side::OursOnBrokers,
         _ => Side::Ours,
     }

@@ -36,6 +36,32 @@ fn a_running_group_moves_to_the_brokers_and_back() {
     assert_eq!(check(&group), 0, "tombstones");
 }
 
+/// The broker converts the bridges' classic group when the first KIP-848 member joins, and back when the last one leaves.
+#[test]
+#[ignore = "long run"]
+fn bridges_share_a_group_with_kip_848_members() {
+    let cluster = Cluster::like_shared(V4_1_1)
+        .broker_property("group.consumer.min.heartbeat.interval.ms", "500")
+        .broker_property("group.consumer.heartbeat.interval.ms", "500");
+    let cluster = cluster.start().unwrap();
+    let group = Group::new(&cluster, "journey", 4);
+    group.start_load_every(Duration::from_millis(750), 15);
+    let mut journey = Journey { group: &group, storage: BOTH, members: Vec::new() };
+    journey.roll(&["bridge-1", "bridge-2"]);
+    journey.switch("kafka");
+    for name in ["kafka-848", "bridge-3", "java-848", "bridge-4"] {
+        journey.roll(&[name]);
+        assert_contains(&journey.run_move(&["--to", "kafka"]), &["switched"]);
+    }
+    journey.roll(&["bridge-5"]);
+    journey.switch("zookeeper");
+    group.stop_load();
+    group.wait_for_ends(Group::in_zookeeper);
+    group.wait_for_ends(Group::in_kafka);
+    journey.members.into_iter().for_each(|(_, leave)| leave());
+    assert_eq!(check(&group), 0, "tombstones");
+}
+
 /// Gives the group a ZooKeeper that the broker does not need. Scala members find the broker and the topic only there.
 fn with_own_zookeeper<'a>(group: Group<'a>, home: &'a Cluster) -> Group<'a> {
     let kafka = ZkClient::of(&group);
@@ -71,7 +97,8 @@ impl Journey<'_> {
 
     fn start(&self, name: &str) -> Running {
         let (group, servers) = (self.group, format!("bootstrap.servers={}", self.group.cluster.bootstrap()));
-        let on_brokers = group.on(&group.topic).on_brokers(&[STICKY]);
+        let protocol = if name.ends_with("-848") { KIP_848 } else { STICKY };
+        let on_brokers = group.on(&group.topic).on_brokers(&[protocol]);
         let ours = |member: Local| -> Running { Box::new(|| drop(member.leave())) };
         let foreign = |member: JavaMember| -> Running { Box::new(|| member.leave().unwrap()) };
         match side(name) {
@@ -94,19 +121,20 @@ impl Journey<'_> {
         self.group.wait_for_readers(&self.members.iter().map(|(name, _)| *name).collect::<Vec<_>>())
     }
 
-    /// Runs `troupe groups move`. The brokers keep the assignment, whereas ZooKeeper's depends only on the members' ids.
+    /// Runs `troupe groups move`, and returns its output.
+    fn run_move(&self, arguments: &[&str]) -> String {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_troupe"));
+        command.args(["groups", "move", "--group", &self.group.name]).args(arguments);
+        command.args(["--zookeeper", &self.group.home.zookeeper_connect()]);
+        let output = command.args(["--bootstrap-server", &self.group.cluster.bootstrap()]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// The brokers keep the assignment, whereas ZooKeeper's depends only on the members' ids.
     fn switch(&self, to: &str) {
         let (group, claims) = (self.group, self.group.zookeeper().tenures.len());
-        let mut command = Command::new(env!("CARGO_BIN_EXE_troupe"));
-        command.args(["groups", "move", "--group", &group.name, "--to", to, "--execute"]);
-        command.args([
-            "--zookeeper",
-            &group.home.zookeeper_connect(),
-            "--bootstrap-server",
-            &group.cluster.bootstrap(),
-        ]);
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        self.run_move(&["--to", to, "--execute"]);
         self.settle();
         assert_eq!(group.zookeeper().node("ids/moved-to-kafka").is_some(), to == "kafka");
         if to == "kafka" {
