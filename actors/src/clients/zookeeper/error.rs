@@ -60,7 +60,7 @@ pub enum ZkError {
     #[error("{0}: the session has expired")]
     SessionExpired(ZkCall),
     /// The operation timed out. It may still run in this session.
-    #[error("{call}: no answer within {after:?}; it may still run in this session")]
+    #[error("{call}: timed out after {after:?}; it may still run in this session")]
     Timeout {
         /// The operation that timed out.
         call: ZkCall,

@@ -22,7 +22,7 @@ use super::transport::Transport;
 pub(super) const LONGEST_PROBE: Duration = Duration::from_secs(2);
 /// How long the other names or servers may take once one is usable.
 const GRACE: Duration = Duration::from_millis(200);
-/// Least time between two resolutions, so that an outage does not flood the name service.
+/// Least time between two resolutions, so that an outage does not flood DNS.
 const RESOLVE_PAUSE: Duration = Duration::from_millis(500);
 
 type Resolved = io::Result<Vec<SocketAddr>>;
@@ -101,7 +101,7 @@ impl Servers {
             }
         }
         let slow = self.names.iter().filter(|name| name.is_resolving);
-        failed.extend(slow.map(|name| format!("{}: no name service answered in time", name.host)));
+        failed.extend(slow.map(|name| format!("{}: DNS lookup timed out", name.host)));
         // new addresses come first, in random order, so that members spread over the servers
         let mut all: Vec<_> = self.names.iter().flat_map(|name| &name.addresses).copied().collect();
         let random = RandomState::new();
@@ -142,7 +142,7 @@ impl Servers {
             match timeout(patience, self.transport.probe(&host, address, wanted)).await {
                 Ok(Ok(granted)) => return Ok(Probed { address, granted }),
                 Ok(Err(error)) => last = format!("{address}: {}", probe::describe(&error)),
-                Err(_) => last = format!("{address}: no answer"),
+                Err(_) => last = format!("{address}: timed out"),
             }
         }
         Err(last)
