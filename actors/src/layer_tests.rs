@@ -39,6 +39,23 @@ fn users_of(text: &str) -> String {
 }
 
 #[test]
+fn every_module_has_a_rank() {
+    let children = |folder: &Path| fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
+    let name = |path: &Path| path.file_stem().unwrap().to_string_lossy().into_owned();
+    let is_listed = |module: &str| ORDER.split_whitespace().any(|it| it == module);
+    for layer in children(Path::new("src")) {
+        if is_listed(&name(&layer)) || ["lib", "layer_tests"].contains(&&*name(&layer)) {
+            continue;
+        }
+        assert!(layer.is_dir(), "add {} to ORDER", name(&layer));
+        for child in children(&layer).filter(|it| name(it) != "mod") {
+            let module = format!("{}::{}", name(&layer), name(&child));
+            assert!(is_listed(&module), "add {module} to ORDER");
+        }
+    }
+}
+
+#[test]
 fn modules_import_only_downwards() {
     for (rank, (module, code)) in modules().enumerate() {
         for import in code.split("crate::").skip(1) {
