@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use rusqlite::{Connection, TransactionBehavior};
 use tempfile::TempDir;
-use troupe_cluster::ProduceRecord;
+use troupe_cluster::{ProduceRecord, until};
 use zookeeper_async::{ZkError, ZooKeeper};
 
-use crate::process::{Example, cluster, until};
+use crate::process::{Example, cluster};
 
 /// A temporary folder and the path of a new database in it.
 fn folder() -> (TempDir, String) {

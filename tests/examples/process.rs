@@ -6,12 +6,9 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use troupe_cluster::{Cluster, KafkaVersion, Running};
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use troupe_cluster::{Cluster, KafkaVersion, Running, until};
 
 static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| {
     let cluster = Cluster::start(KafkaVersion::V3_9_1, 1).unwrap();
@@ -127,13 +124,4 @@ pub fn program(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let folder = test.ancestors().nth(2).unwrap();
     folder.join("examples").join(name)
-}
-
-/// Polls `look` every 5 ms until it succeeds.
-pub fn until<E: Display>(what: &str, mut look: impl FnMut() -> Result<(), E>) {
-    let began = Instant::now();
-    while let Err(seen) = look() {
-        assert!(began.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}; last seen: {seen}");
-        thread::sleep(Duration::from_millis(5));
-    }
 }

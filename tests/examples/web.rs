@@ -3,7 +3,9 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-use crate::process::{Example, cluster, until};
+use troupe_cluster::until;
+
+use crate::process::{Example, cluster};
 
 /// Returns the raw HTTP response to a GET request.
 fn get(server: &str, path: &str) -> String {
