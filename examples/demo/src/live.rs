@@ -210,7 +210,11 @@ fn summary(members: &[Member]) -> String {
         text.push_str(owner(members, partition).map_or("-", |(member, _)| &member.name));
     }
     for member in members.iter().filter(|member| member.state != State::Left) {
-        let state = if member.state == State::Running { &member.snapshot.phase } else { "killed" };
+        let state = match member.snapshot.phase.as_str() {
+            _ if member.state != State::Running => "killed",
+            "" => "starting",
+            phase => phase,
+        };
         let _ = write!(text, "; {} {state}, {} rebalances", member.name, member.rebalances());
     }
     text
