@@ -61,7 +61,7 @@ impl ScriptedZooKeeper {
         self.script().after.insert(step, Box::new(act));
     }
 
-    /// Awaits `act` before the next read of the topic's node.
+    /// Awaits `act` before the next read of the topic node's stat.
     pub fn before_topic(&self, act: impl Future<Output = ()> + Send + 'static) {
         self.script().before_topic = Some(Box::pin(act));
     }
@@ -115,19 +115,17 @@ impl ZkClient for ScriptedClient {
     }
 
     fn data(&self, path: &str, watch: bool) -> ZkFuture<(Vec<u8>, Stat)> {
-        let before = if path == TOPIC { self.script.script().before_topic.take() } else { None };
-        let Some(before) = before else {
-            return self.script.run("read", path, || self.client.data(path, watch));
-        };
-        let client = self.client.clone();
-        Box::pin(async move {
-            before.await;
-            client.data(TOPIC, watch).await
-        })
+        self.script.run("read", path, || self.client.data(path, watch))
     }
 
     fn exists(&self, path: &str, watch: bool) -> ZkFuture<Option<Stat>> {
-        self.client.exists(path, watch)
+        let before = if path == TOPIC { self.script.script().before_topic.take() } else { None };
+        let Some(before) = before else { return self.client.exists(path, watch) };
+        let client = self.client.clone();
+        Box::pin(async move {
+            before.await;
+            client.exists(TOPIC, watch).await
+        })
     }
 
     fn create(&self, path: &str, data: Vec<u8>, mode: NodeMode) -> ZkFuture<()> {

@@ -7,7 +7,7 @@ use kafka_troupe_proto::zk::{offset, paths, paths::GroupPaths, topic_ids};
 
 use super::stores::Purpose;
 use super::{CommitError, CommitReset, Stored, TopicNodes};
-use crate::actors::zk_session::{CreatePersistent, ReadData, SetData, ZkSession};
+use crate::actors::zk_session::{CreatePersistent, ReadData, ReadStat, SetData, ZkSession};
 use crate::base::supervise::Slot;
 use crate::clients::zookeeper::{ZkError, port::Stat};
 use crate::data::lease::SessionEpoch;
@@ -58,11 +58,13 @@ impl ZookeeperStore {
             TopicNodes::Kafka => paths::topic(&partition.topic),
             TopicNodes::Group => self.paths.topic(&partition.topic),
         };
-        match (self.data(path).await, nodes) {
-            (Ok((_, stat)), TopicNodes::Kafka) => Ok(stat.czxid),
-            (Ok((_, stat)), TopicNodes::Group) => Ok(topic_ids::since(stat.version, stat.mzxid)),
+        // Kafka's node lists all partitions, so reading its data for each of them would take quadratic time
+        let stat = self.session.send(ReadStat { path: path.clone() }).await;
+        match (stat.unwrap_or_else(|_| Err(gone(&path))), nodes) {
+            (Ok(Some(stat)), TopicNodes::Kafka) => Ok(stat.czxid),
+            (Ok(Some(stat)), TopicNodes::Group) => Ok(topic_ids::since(stat.version, stat.mzxid)),
             // just deleted or never recorded: any future topic is newer
-            (Err(ZkError::NoNode(_)), _) => Ok(0),
+            (Ok(None), _) => Ok(0),
             (Err(error), _) => {
                 Err(CommitError::Store { partition: partition.clone(), why: error.to_string() })
             }

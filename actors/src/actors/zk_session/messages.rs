@@ -30,6 +30,13 @@ pub struct ReadData {
     pub watch: bool,
 }
 
+/// Reads a node's stat without its data. Returns `None` if the node is missing.
+#[derive(Message)]
+#[rtype(result = "Result<Option<Stat>, ZkError>")]
+pub(crate) struct ReadStat {
+    pub(crate) path: String,
+}
+
 /// Creates an ephemeral node and any missing persistent parents. A conflicting node is watched, as by [`ReadData`].
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<Claim, ZkError>")]

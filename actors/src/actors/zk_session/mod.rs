@@ -4,9 +4,9 @@
 //! session ends, the client is replaced. Subscribers receive `Expired`, then `Connected` with a higher
 //! [`SessionEpoch`].
 //!
-//! - *Mailbox*: requests [`ReadChildren`], [`ReadData`], [`CreateEphemeral`], [`CreatePersistent`], [`SetData`],
-//!   [`Delete`], [`Register`], [`Unwatch`], [`Subscribe`], [`WaitConnected`], [`Describe`], [`Shutdown`]. Internal:
-//!   `Opened`, `SessionNews`, `Closed`.
+//! - *Mailbox*: requests [`ReadChildren`], [`ReadData`], `ReadStat`, [`CreateEphemeral`], [`CreatePersistent`],
+//!   [`SetData`], [`Delete`], [`Register`], [`Unwatch`], [`Subscribe`], [`WaitConnected`], [`Describe`], [`Shutdown`].
+//!   Internal: `Opened`, `SessionNews`, `Closed`.
 //! - *State*: subscribers, callers waiting for a session, and the reported state. The client, the requested watches and
 //!   the session counter are in a [`ClientHolder`], which outlives the actor.
 //! - *Supervision*: a restarted actor takes over the client, so the session, its ephemeral nodes and the lease survive.

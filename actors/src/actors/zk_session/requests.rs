@@ -11,8 +11,9 @@ use tokio::time::timeout;
 
 use super::holder::Live;
 use super::messages::{
-    Claim, CreateEphemeral, CreatePersistent, Delete, Describe, ReadChildren, ReadData, Register, Registered,
-    SessionEvent, SessionState, SessionStatus, SetData, Shutdown, Subscribe, Unwatch, WaitConnected,
+    Claim, CreateEphemeral, CreatePersistent, Delete, Describe, ReadChildren, ReadData, ReadStat, Register,
+    Registered, SessionEvent, SessionState, SessionStatus, SetData, Shutdown, Subscribe, Unwatch,
+    WaitConnected,
 };
 use super::watches::{Seen, WatchKey, WatchKind};
 use super::{CLOSE_TIMEOUT, Closed, ZkSession, operations, watches};
@@ -58,6 +59,17 @@ impl Handler<ReadData> for ZkSession {
             let read = read.await;
             Seen::data(&read).filter(|_| watch).map(|seen| holder.watches.saw(&key, seen));
             read
+        })
+    }
+}
+
+impl Handler<ReadStat> for ZkSession {
+    type Result = ResponseFuture<Result<Option<Stat>, ZkError>>;
+
+    fn handle(&mut self, ReadStat { path }: ReadStat, _: &mut Self::Context) -> Self::Result {
+        self.messages += 1;
+        self.run(ZkCall::new("stat", &path), Duration::ZERO, |live| async move {
+            live.client.exists(&path, false).await
         })
     }
 }
