@@ -35,6 +35,8 @@ pub(super) struct Topic {
     pub(super) exists: bool,
     /// In ascending order; empty if the topic does not exist.
     pub(super) partitions: Vec<i32>,
+    /// The data of the topic's node, from which `partitions` was parsed. Empty if metadata comes from brokers.
+    pub(super) node: Arc<[u8]>,
     /// `None` if the topic does not exist, or if metadata comes from brokers before 2.8.
     pub(super) incarnation: Option<Incarnation>,
     /// Known whenever the incarnation is, but independent of the group's own nodes.
@@ -139,7 +141,7 @@ impl Reading {
         match self {
             Self::ZooKeeper(znodes, _) => {
                 let reads = wanted.into_iter().map(async |name| {
-                    let topic = read_topic(znodes, &name).await?;
+                    let topic = read_topic(znodes, &name, before.get(&name)).await?;
                     Ok::<_, String>((name, topic))
                 });
                 Ok(try_join_all(reads).await?.into_iter().collect())
@@ -164,15 +166,19 @@ impl Reading {
 }
 
 /// Reads and watches a topic's node. An invalid node yields no partitions, so that other topics are not affected.
-async fn read_topic(znodes: &Znodes, name: &Arc<str>) -> Result<Topic, String> {
+async fn read_topic(znodes: &Znodes, name: &Arc<str>, before: Option<&Topic>) -> Result<Topic, String> {
     match znodes.data(&paths::topic(name), true).await {
         Ok((data, stat)) => {
-            let partitions = topic::partition_ids(name, &data);
+            // parsing a large topic takes longer than computing its assignment
+            let same = before.filter(|it| !it.partitions.is_empty() && *it.node == *data);
+            let partitions =
+                same.map_or_else(|| topic::partition_ids(name, &data), |it| Ok(it.partitions.clone()));
             let unreadable = |error: &topic::TopicError| tracing::warn!(topic = %name, %error, "cannot parse the topic's partitions; waiting for its node to change");
             let partitions = partitions.inspect_err(unreadable).unwrap_or_default();
             Ok(Topic {
                 exists: true,
                 partitions,
+                node: data.into(),
                 incarnation: Some(Incarnation(stat.czxid)),
                 identity: Some(TopicIdentity::Node(stat.czxid)),
                 ..Topic::default()

@@ -38,6 +38,9 @@ pub enum Strategy {
 /// The thread that each partition is assigned to.
 pub type Plan = BTreeMap<TopicPartition, ConsumerThreadId>;
 
+/// The entries of a [`Plan`], in any order. Collecting them is much faster than inserting each.
+type Pairs = Vec<(TopicPartition, ConsumerThreadId)>;
+
 impl Strategy {
     /// Returns the strategy that `config` selects.
     pub fn configured(config: &ConsumerConfig) -> Self {
@@ -50,23 +53,25 @@ impl Strategy {
 
     /// Computes the assignment of the whole group.
     pub fn assign(self, snapshot: &GroupSnapshot) -> Plan {
+        self.pairs(snapshot).into_iter().collect()
+    }
+
+    /// Computes one member's share of the assignment.
+    pub fn assign_to(self, snapshot: &GroupSnapshot, consumer_id: &str) -> Plan {
+        self.pairs(snapshot).into_iter().filter(|(_, thread)| thread.consumer() == consumer_id).collect()
+    }
+
+    fn pairs(self, snapshot: &GroupSnapshot) -> Pairs {
         match self {
             Self::Range => range(snapshot),
             Self::RoundRobinBefore1 => round_robin(snapshot, |tp| format!("[{},{}]", tp.topic, tp.partition)),
             Self::RoundRobin => round_robin(snapshot, |tp| format!("{}-{}", tp.topic, tp.partition)),
         }
     }
-
-    /// Computes one member's share of the assignment.
-    pub fn assign_to(self, snapshot: &GroupSnapshot, consumer_id: &str) -> Plan {
-        let mut plan = self.assign(snapshot);
-        plan.retain(|_, thread| thread.consumer() == consumer_id);
-        plan
-    }
 }
 
-fn range(snapshot: &GroupSnapshot) -> Plan {
-    let mut plan = Plan::new();
+fn range(snapshot: &GroupSnapshot) -> Pairs {
+    let mut pairs = Pairs::new();
     for topic in snapshot.subscribed_topics() {
         let partitions = snapshot.partitions_of(&topic);
         let threads = snapshot.threads(&topic);
@@ -74,15 +79,15 @@ fn range(snapshot: &GroupSnapshot) -> Plan {
         let mut rest = partitions.iter();
         for (index, thread) in threads.into_iter().enumerate() {
             for partition in rest.by_ref().take(run + usize::from(index < extra)) {
-                plan.insert(TopicPartition::new(topic.clone(), *partition), thread.clone());
+                pairs.push((TopicPartition::new(topic.clone(), *partition), thread.clone()));
             }
         }
     }
-    plan
+    pairs
 }
 
 /// The relaxed rule of 0.10.2 and later: cycles through all threads, skipping those not subscribed to the topic.
-fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String) -> Plan {
+fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String) -> Pairs {
     let topics = snapshot.subscribed_topics();
     let subscribed: BTreeMap<_, _> = topics.iter().map(|topic| (topic, snapshot.threads(topic))).collect();
     let mut threads: Vec<_> = subscribed.values().flatten().collect();
@@ -95,7 +100,7 @@ fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String
             numbers.map(move |partition| TopicPartition::new(topic.clone(), *partition))
         })
         .collect();
-    partitions.sort_by_key(|tp| java_hash(&key(tp)));
+    partitions.sort_by_cached_key(|tp| java_hash(&key(tp)));
 
     let mut circle = threads.iter().cycle();
     partitions
@@ -105,7 +110,7 @@ fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String
             // every topic here has a subscriber, so the search ends
             let thread = circle
                 .by_ref()
-                .find(|thread| mine.contains(**thread))
+                .find(|thread| mine.len() == threads.len() || mine.contains(**thread))
                 .expect("a subscribed topic has threads");
             (tp, (*thread).clone())
         })

@@ -239,7 +239,7 @@ impl Machine {
         if self.phase == Phase::Reading {
             return self.plan_when_settled(now, out);
         }
-        if self.phase != Phase::Claiming || self.held.values().any(Holding::is_unsettled) {
+        if self.phase != Phase::Claiming || self.has_unsettled() {
             return;
         }
         let generation = self.generation;

@@ -203,6 +203,7 @@ impl Machine {
     /// Applies an input and returns the effects to perform. `now` is the driver's monotonic time in milliseconds.
     pub fn step(&mut self, now: u64, input: Input) -> Vec<Effect> {
         let mut out = Vec::new();
+        let is_read = matches!(input, Input::OwnerRead { .. });
         match input {
             Input::SessionStarted => self.register(&mut out),
             Input::Reconnected => self.trigger(now, Reason::Reconnected, &mut out),
@@ -245,7 +246,8 @@ impl Machine {
             | Input::TimerRang { .. } => {}
         }
         self.report_revoked(&mut out);
-        debug_assert!(self.is_sound(), "{self:?}");
+        // a read without effects follows each start, and checking every node after each would take quadratic time
+        debug_assert!((is_read && out.is_empty()) || self.is_sound(), "{self:?}");
         out
     }
 

@@ -53,9 +53,14 @@ impl Machine {
         }
     }
 
+    /// Whether the outcome of any claim is unknown. Claims are answered in order, so the search begins at the end.
+    pub(super) fn has_unsettled(&self) -> bool {
+        self.held.values().rev().any(Holding::is_unsettled)
+    }
+
     /// Acts on the snapshot once no claim is in flight; reads again first if anything changed meanwhile.
     pub(super) fn plan_when_settled(&mut self, now: u64, out: &mut Vec<Effect>) {
-        if self.phase != Phase::Reading || self.held.values().any(Holding::is_unsettled) {
+        if self.phase != Phase::Reading || self.has_unsettled() {
             return;
         }
         let Some(snapshot) = self.snapshot.take() else { return };
@@ -145,7 +150,7 @@ impl Machine {
 }
 
 impl Holding {
-    pub(super) fn is_unsettled(&self) -> bool {
+    fn is_unsettled(&self) -> bool {
         matches!(self, Self::Unsettled { .. })
     }
 
