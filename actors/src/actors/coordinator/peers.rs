@@ -3,8 +3,13 @@
 //! A Scala member that has exhausted its rebalance retries stays registered and owns nothing, so it causes no conflict
 //! and fires no watch. Only comparing owner nodes with the plan reveals it, after a grace period. That period restarts
 //! when the group changes, not at each rebalance: members with filters also rebalance for irrelevant topics.
+//!
+//! If every member read every owner node, each change would cost members x partitions requests. So a member lists the
+//! nodes, and reads the first and the last of each other member's share. It reads all if a node is missing, unplanned or
+//! wrongly owned, or if it lacks a partition itself. A foreign node in the middle of a share is thus reported only by the
+//! Troupe member that waits for it. A Scala member in that position releases its whole share, which all members notice.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +18,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::assignor::Plan;
 use kafka_troupe_proto::group::peers::{Look, Owners, PeerFault};
-use kafka_troupe_proto::group::{GroupSnapshot, PeerCheck, Settings};
+use kafka_troupe_proto::group::{GroupSnapshot, Owner, PeerCheck, SessionNumber, Settings};
+use kafka_troupe_proto::zk::ConsumerId;
 
 use super::topics::metadata_delay;
 use super::{RebalanceCoordinator, Znodes, settings};
@@ -73,7 +79,8 @@ impl RebalanceCoordinator {
         let Some((asked, look)) = self.peers.check.look(self.now()) else { return };
         // the owner nodes of our running partitions are already watched
         let ours = self.machine.running().map(|(tp, _)| tp.clone()).collect();
-        let io = owners(self.znodes.clone(), self.peers.check.clone(), look, ours);
+        let io =
+            owners(self.znodes.clone(), self.peers.check.clone(), look, self.parts.consumer_id.clone(), ours);
         ctx.spawn(io.into_actor(self).map(move |outcome, this, ctx| {
             let outcome = outcome.inspect_err(
                 |error| tracing::debug!(%error, "failed to read the owner nodes of other members"),
@@ -101,14 +108,44 @@ async fn owners(
     znodes: Znodes,
     check: PeerCheck,
     look: Look,
+    own: ConsumerId,
     ours: BTreeSet<TopicPartition>,
 ) -> Result<Owners, ZkError> {
     let mut wanted = match look {
         Look::These(partitions) => partitions,
-        Look::All => znodes.owned(|topic| check.concerns(topic)).await?,
+        Look::All => {
+            let (listed, plan) = (znodes.owned(|topic| check.concerns(topic)).await?, check.plan());
+            let share = plan.iter().filter(|(_, thread)| thread.consumer() == own.as_str());
+            let is_whole = listed.iter().eq(plan.keys()) && share.map(|(tp, _)| tp).eq(&ours);
+            if is_whole && check.faults().is_empty() && sample_matches(&znodes, plan, &own).await? {
+                return Ok(as_planned(plan));
+            }
+            listed
+        }
     };
     wanted.retain(|tp| !ours.contains(tp));
-    let znodes = &znodes;
+    read(&znodes, wanted).await
+}
+
+/// Whether each other member owns the first and the last partition of its share.
+async fn sample_matches(znodes: &Znodes, plan: &Plan, own: &ConsumerId) -> Result<bool, ZkError> {
+    let mut ends = BTreeMap::new();
+    for (tp, thread) in plan {
+        ends.entry(thread.consumer()).or_insert([tp; 2])[1] = tp;
+    }
+    ends.remove(own.as_str());
+    let sample: BTreeSet<_> = ends.into_values().flatten().cloned().collect();
+    let owners = read(znodes, sample.clone()).await?;
+    Ok(sample.iter().all(|tp| owners.get(tp).is_some_and(|owner| owner.thread == plan[tp].as_str())))
+}
+
+/// The owners of a group that follows `plan`. The check does not compare sessions.
+fn as_planned(plan: &Plan) -> Owners {
+    let owners = plan.values().map(|thread| Owner { session: SessionNumber(0), thread: thread.to_string() });
+    plan.keys().cloned().zip(owners).collect()
+}
+
+async fn read(znodes: &Znodes, wanted: BTreeSet<TopicPartition>) -> Result<Owners, ZkError> {
     let reads = wanted.into_iter().map(async |tp| {
         let owner = znodes.owner(&tp, false).await?;
         Ok(owner.map(|owner| (tp, owner)))
