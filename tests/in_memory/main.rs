@@ -19,6 +19,7 @@ mod pausing;
 mod pulling;
 mod recreated_topics;
 mod restarts;
+mod scale;
 mod seeking;
 mod shutdown;
 mod spans;

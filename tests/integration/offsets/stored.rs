@@ -5,6 +5,7 @@ use crate::support::*;
 
 on_versions!([V0_8_2_2, V4_1_1], long [V1_1_1, V3_9_1, V4_4_0]: unchanged_offsets_are_rewritten_in_kafka_only);
 on_versions!([V3_9_1], long [V1_1_1]: a_recreated_topic_does_not_inherit_an_offset);
+on_versions!([V3_9_1], long [V0_8_2_2, V1_1_1, V4_1_1]: a_large_commit_fits_the_offsets_topic);
 
 fn unchanged_offsets_are_rewritten_in_kafka_only(version: KafkaVersion) {
     for (name, storage) in [("kafka-only", KAFKA), ("both", BOTH)] {
@@ -80,4 +81,18 @@ fn a_recreated_topic_does_not_inherit_an_offset(version: KafkaVersion) {
             until("the offset's deletion", || client.committed_offsets_of(name, name, 1).unwrap().is_empty());
         }
     }
+}
+
+/// Each record of the offsets topic repeats the group's name, so these 60 are as large as 20,000 ordinary ones. In one
+/// request they would exceed the broker's `message.max.bytes`.
+fn a_large_commit_fits_the_offsets_topic(version: KafkaVersion) {
+    let (group, name) = (Group::shared(version, "large-commit", 60), "g".repeat(20_000));
+    let id = format!("group.id={name}");
+    let member = group.start("m", 1, &[&KAFKA[..], &[&id, "client.id=large-commit"]].concat());
+    until("the first offsets", || {
+        group.cluster.client().committed_offsets(&name, &group.topic).unwrap() == group.ends()
+    });
+    until_value("a commit of all partitions", || member.commit_all().unwrap(), |written| *written == 60);
+    assert_eq!(member.status().commits.unwrap().failures, 0);
+    member.leave();
 }
