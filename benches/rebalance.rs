@@ -7,6 +7,7 @@
 //! and by the members' output. Machines are noisy: only ratios of one run count. Results are in `benches/RESULTS.md`.
 //!
 //! `--scenario join` and `--scenario switch` measure groups that brokers coordinate; see the modules of those names.
+//! `--scenario scale` measures a large ZooKeeper group.
 
 #[path = "rebalance/flow.rs"]
 mod flow;
@@ -24,6 +25,8 @@ mod member;
 mod ownership;
 #[path = "consume/produce_request.rs"]
 mod produce_request;
+#[path = "rebalance/scale.rs"]
+mod scale;
 #[path = "rebalance/switch.rs"]
 mod switch;
 #[path = "rebalance/table.rs"]
@@ -52,6 +55,8 @@ enum Scenario {
     Join,
     /// The switch of a running group from ZooKeeper to the brokers and back
     Switch,
+    /// A join in a large ZooKeeper group, and a single member that commits all its partitions to Kafka
+    Scale,
 }
 
 #[derive(Parser)]
@@ -65,9 +70,12 @@ struct Arguments {
     /// The heartbeat interval of the join scenario; with a long one, the phase of the heartbeats decides the result
     #[arg(long, default_value_t = 100)]
     heartbeat_ms: u32,
-    /// Numbers of partitions
-    #[arg(long, value_delimiter = ',', default_values_t = [64, 1000])]
+    /// Numbers of partitions; 10000 in the scale scenario
+    #[arg(long, value_delimiter = ',', default_values_t = [64, 1000], default_value_if("scenario", "scale", "10000"))]
     partitions: Vec<usize>,
+    /// The size of the group before the join in the scale scenario
+    #[arg(long, default_value_t = 100)]
+    members: usize,
     /// How often each kind of group goes through all events
     #[arg(long, default_value_t = 3)]
     rounds: usize,
@@ -115,6 +123,7 @@ fn main() -> Result {
         Scenario::Zookeeper => table::print(&for_each_size(&arguments, measure)?),
         Scenario::Join => join::print(&for_each_size(&arguments, join::measure)?),
         Scenario::Switch => switch::print(&for_each_size(&arguments, switch::measure)?),
+        Scenario::Scale => scale::print(arguments.members, &for_each_size(&arguments, scale::measure)?),
     }
     Ok(())
 }
@@ -126,14 +135,20 @@ fn for_each_size<T>(
     arguments.partitions.iter().map(|&partitions| Ok((partitions, measure(arguments, partitions)?))).collect()
 }
 
-/// Starts the servers, creates the topic and starts the producer.
-fn set_up(builder: ClusterBuilder, arguments: &Arguments, partitions: usize) -> Result<(Cluster, Load)> {
+/// Starts the servers and creates the topic.
+fn start_cluster(builder: ClusterBuilder, partitions: usize) -> Result<Cluster> {
     let cluster = builder.start()?;
     match cluster.create_topic(TOPIC, i32::try_from(partitions)?, 1) {
         // so many partitions may take longer than one attempt
         Ok(()) | Err(ClusterError::Kafka { code: EXISTS, .. }) => cluster.wait_for_leaders(TOPIC)?,
         Err(error) => return Err(error.into()),
     }
+    Ok(cluster)
+}
+
+/// Starts the cluster and the producer.
+fn set_up(builder: ClusterBuilder, arguments: &Arguments, partitions: usize) -> Result<(Cluster, Load)> {
+    let cluster = start_cluster(builder, partitions)?;
     // a KRaft broker lists itself as the leader before it accepts records
     cluster.log_end_offsets(TOPIC)?;
     let rate = arguments.rate.unwrap_or(if partitions <= 100 { 20 } else { 1 });

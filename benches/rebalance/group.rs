@@ -12,7 +12,7 @@ use crate::ownership::Ownership;
 use crate::{Arguments, Event, Result};
 
 /// Nothing has changed for so long: the rebalance is over.
-const QUIET: Duration = Duration::from_secs(1);
+pub const QUIET: Duration = Duration::from_secs(1);
 /// How often the log is read: it takes no time that counts, for what counts is in the log.
 const LOOK: Duration = Duration::from_millis(50);
 pub const LIMIT: Duration = Duration::from_secs(90);
@@ -120,7 +120,7 @@ impl<'a> Group<'a> {
     fn go_through(&mut self, event: Event) -> Result<Outcome> {
         self.ownership.begin();
         self.load.begin();
-        self.requests = self.requests_so_far()?;
+        self.requests = requests_so_far(self.cluster)?;
         self.begun = now();
         let begun = self.begun;
         match event {
@@ -145,12 +145,6 @@ impl<'a> Group<'a> {
                 Ok(Outcome { gone, ..outcome })
             }
         }
-    }
-
-    fn requests_so_far(&self) -> Result<u64> {
-        let status = self.cluster.zookeeper().command("srvr")?;
-        let count = status.lines().find_map(|line| line.strip_prefix("Received: "));
-        Ok(count.ok_or("ZooKeeper's status has no count of requests")?.parse()?)
     }
 
     /// Waits until time zero has come, all partitions are owned evenly and flow, and nothing changes any more.
@@ -199,10 +193,17 @@ impl<'a> Group<'a> {
             held_up: self.load.longest().as_secs_f64() * 1000.0,
             without_owner: millis(without_owner),
             let_go,
-            requests: self.requests_so_far().unwrap_or_default().saturating_sub(self.requests),
+            requests: requests_so_far(self.cluster).unwrap_or_default().saturating_sub(self.requests),
             gone: None,
         })
     }
+}
+
+/// The number of requests that ZooKeeper has received, including reads, which its log omits.
+pub fn requests_so_far(cluster: &Cluster) -> Result<u64> {
+    let status = cluster.zookeeper().command("srvr")?;
+    let count = status.lines().find_map(|line| line.strip_prefix("Received: "));
+    Ok(count.ok_or("ZooKeeper's status has no count of requests")?.parse()?)
 }
 
 /// By partition, of each record when it came and when it was produced, the last first.
