@@ -92,7 +92,9 @@ impl Seen<'_> {
     fn expected(&self) -> Expected {
         let Self { owned, status, .. } = self;
         let is_leased = status.session.as_ref().is_some_and(|session| session.lease_remaining_ms > 0);
-        if owned.acked >= self.end || !owned.halted.is_empty() || !is_leased || self.is_failing(owned) {
+        // after a lost session, a partition without a stored offset waits 30 s by design, and reports that
+        let is_halted = !owned.halted.is_empty() || owned.unfetched.contains("waiting for the last owner");
+        if owned.acked >= self.end || is_halted || !is_leased || self.is_failing(owned) {
             Expected::Nothing
         } else if self.is_withheld() && owned.acked == owned.fetched {
             Expected::StallReport
