@@ -6,7 +6,6 @@
 
 mod job;
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -22,8 +21,8 @@ const STRIDE: u64 = 256;
 /// The state of a run, shared by its streams.
 pub struct Course {
     pub job: Job,
-    records: AtomicU64,
-    bytes: AtomicU64,
+    /// The records and their bytes, which a report must read together.
+    counted: Mutex<(u64, u64)>,
     first: OnceLock<Instant>,
     /// Records per second, set when the topic or the time has ended.
     rate: OnceLock<f64>,
@@ -35,8 +34,8 @@ pub struct Figures(Vec<(&'static str, f64)>);
 
 impl Course {
     pub fn from_arguments() -> Result<&'static Self> {
-        let (records, bytes, first, rate, ages) = Default::default();
-        Ok(Box::leak(Box::new(Self { job: Job::from_arguments()?, records, bytes, first, rate, ages })))
+        let (counted, first, rate, ages) = Default::default();
+        Ok(Box::leak(Box::new(Self { job: Job::from_arguments()?, counted, first, rate, ages })))
     }
 
     pub fn counter(&'static self) -> Counter {
@@ -72,12 +71,12 @@ impl Course {
 
     /// Prints the report and exits. For [`Task::Read`], `cpu` covers the whole process up to here.
     pub fn finish(&self, Figures(mut figures): Figures) -> ! {
-        let records = self.records.load(Relaxed);
+        let (records, bytes) = *self.counted.lock().unwrap();
         if self.job.task == Task::Read {
             figures.push(("cpu", cpu() * 1e6 / records as f64));
         }
         let figures: String = figures.iter().map(|(key, value)| format!(" {key}={value:.4}")).collect();
-        println!("records={records} bytes={} rss={:.1}{figures}", self.bytes.load(Relaxed), peak_rss());
+        println!("records={records} bytes={bytes} rss={:.1}{figures}", peak_rss());
         std::process::exit(0)
     }
 
@@ -111,8 +110,11 @@ impl Counter {
     fn publish(&mut self, value: &[u8]) {
         let (course, job) = (self.course, &self.course.job);
         let elapsed = course.first.get_or_init(Instant::now).elapsed();
-        course.bytes.fetch_add(self.bytes, Relaxed);
-        let records = course.records.fetch_add(self.records, Relaxed) + self.records;
+        let records = {
+            let mut counted = course.counted.lock().unwrap();
+            *counted = (counted.0 + self.records, counted.1 + self.bytes);
+            counted.0
+        };
         (self.records, self.bytes) = (0, 0);
         match job.task {
             Task::Read | Task::Idle => {
