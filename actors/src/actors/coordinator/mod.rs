@@ -7,7 +7,7 @@
 //!   [`SessionEvent`](zk_session::SessionEvent) (session state and watches), `MembershipEvent` (grants and losses),
 //!   [`Changes`](crate::topic_metadata::Changes) of topics and brokers,
 //!   [`PartitionsLost`](crate::offset_committer::PartitionsLost), [`ActorRestarted`]. Internal: `AskListener`,
-//!   `OperationDone`.
+//!   `OperationDone`, `PositionRead`.
 //! - *State*: the machine; partitions that are starting or waiting for the listener; a lock per owner node; traces of
 //!   past rebalances; other members that do not follow the assignment; a bridge's stage in a move.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new instance stops all delivery, reads which
@@ -185,7 +185,7 @@ pub struct RebalanceCoordinator {
     filtered: bool,
     /// Serializes the operations on each owner node.
     node_locks: BTreeMap<TopicPartition, Arc<Mutex<()>>>,
-    /// Operations on owner nodes. They are separate tasks, because a context polls all its futures on every wake-up.
+    /// Operations on owner nodes and reads of positions. As futures of the context, all would be polled at every wake-up.
     operations: JoinSet<()>,
     /// Set while the machine handles a conflicting claim for this partition. That claim has read and watched the node,
     /// so the resulting `ReadOwner` is skipped.

@@ -35,6 +35,17 @@ pub(super) struct Ready {
     incarnation: Option<Incarnation>,
 }
 
+/// The result of reading a starting partition's position.
+#[derive(Message)]
+#[rtype(result = "()")]
+struct PositionRead {
+    start: Start,
+    partition: TopicPartition,
+    /// The topic incarnation when the read began.
+    known: Option<Incarnation>,
+    stored: Result<Stored, String>,
+}
+
 /// Calls the listener for all partitions that are ready.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -50,22 +61,15 @@ impl RebalanceCoordinator {
             true => Either::Left(self.parts.committer.send(ReadGrantedPosition(read))),
             false => Either::Right(self.parts.committer.send(read)),
         };
-        ctx.spawn(read.into_actor(self).map(move |answer, this, ctx| {
-            if !this.is_starting(&start, &partition) {
-                return;
-            }
-            match answer {
-                Ok(Ok(Stored { position, since })) => {
-                    let incarnation = if this.has_zookeeper() { since.map(Incarnation) } else { known };
-                    this.ready(Ready { start, partition, position, incarnation }, ctx);
-                }
-                Ok(Err(error)) => this.start_failed(&start, partition, error.to_string(), ctx),
-                Err(_) => {
-                    let why = "the offset committer is not running".to_owned();
-                    this.start_failed(&start, partition, why, ctx);
-                }
-            }
-        }));
+        while self.operations.try_join_next().is_some() {}
+        let actor = ctx.address();
+        self.operations.spawn_local(async move {
+            let stored = match read.await {
+                Ok(stored) => stored.map_err(|error| error.to_string()),
+                Err(_) => Err("the offset committer is not running".to_owned()),
+            };
+            actor.do_send(PositionRead { start, partition, known, stored });
+        });
     }
 
     /// Whether this start has not been cancelled.
@@ -187,6 +191,27 @@ impl RebalanceCoordinator {
             Input::StartFailed { generation, partition, why }
         };
         self.spawn_input(io, ctx);
+    }
+}
+
+impl Handler<PositionRead> for RebalanceCoordinator {
+    type Result = ();
+
+    fn handle(
+        &mut self,
+        PositionRead { start, partition, known, stored }: PositionRead,
+        ctx: &mut Context<Self>,
+    ) {
+        if !self.is_starting(&start, &partition) {
+            return;
+        }
+        match stored {
+            Ok(Stored { position, since }) => {
+                let incarnation = if self.has_zookeeper() { since.map(Incarnation) } else { known };
+                self.ready(Ready { start, partition, position, incarnation }, ctx);
+            }
+            Err(why) => self.start_failed(&start, partition, why, ctx),
+        }
     }
 }
 

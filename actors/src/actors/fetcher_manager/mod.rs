@@ -65,6 +65,10 @@ use placements::{Place, Placements, Reported};
 pub use positions::ResetStore;
 use sharing::FetcherId;
 
+/// How long a member with 500 partitions or more gathers starting partitions, for each 100 that it has. Placing them
+/// visits all partitions and may open a connection, which is too much work for each of thousands of starts.
+const GATHERING: Duration = Duration::from_millis(1);
+
 /// Starts fetching partitions, or restarts them after a rewind. Replaces any earlier claim of the same partition.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -201,7 +205,10 @@ impl Handler<StartFetching> for FetcherManager {
             }
         }
         if !std::mem::replace(&mut self.driving, true) {
-            ctx.notify(Drive);
+            match u32::try_from(self.placements.len() / 100).unwrap_or(u32::MAX) {
+                0..5 => ctx.notify(Drive),
+                hundreds => drop(ctx.notify_later(Drive, GATHERING * hundreds)),
+            }
         }
     }
 }

@@ -147,6 +147,10 @@ impl Placements {
         (deposed, found)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     /// The earliest time at which a lookup is due or a partition must return to its leader.
     pub(super) fn next_due(&self) -> Option<Instant> {
         let due = |placed: &Placed| match placed.place {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use actix::dev::ToEnvelope;
 use actix::{Actor, Handler};
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesOrdered, StreamExt};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::OffsetReset;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
@@ -130,7 +131,10 @@ pub(super) async fn resolve(
     }
     match ask(&broker, &settings, &open).await {
         Ok(answers) => {
-            done.extend(join_all(open.into_iter().map(|open| settle(&store, open, &answers))).await);
+            // unlike `join_all`, this polls only the resets that have progressed
+            let resets: FuturesOrdered<_> =
+                open.into_iter().map(|open| settle(&store, open, &answers)).collect();
+            done.extend(resets.collect::<Vec<_>>().await);
         }
         Err(error) => done.extend(open.into_iter().map(|open| Resolution {
             outcome: Err((Disposition::FindLeader, error.to_string())),
