@@ -142,7 +142,7 @@ impl TopicRegistry {
 
     /// The revoked claims whose final commit is outstanding.
     pub fn unflushed(&self) -> Vec<Arc<OwnedPartition>> {
-        let mut unflushed = in_order(&[&self.retired]);
+        let mut unflushed = in_order(&[&self.retired], |_| true);
         unflushed.extend(self.flushed.iter().filter_map(|partition| partition.upgrade()));
         unflushed
     }
@@ -166,12 +166,17 @@ impl TopicRegistry {
 
     /// All partitions owned now, in order.
     pub fn all(&self) -> Vec<Arc<OwnedPartition>> {
-        in_order(&[&self.partitions])
+        self.matching(|_| true)
+    }
+
+    /// The owned partitions that pass `test`, in order. Periodic checks use this to avoid sorting all partitions.
+    pub(crate) fn matching(&self, test: impl Fn(&OwnedPartition) -> bool) -> Vec<Arc<OwnedPartition>> {
+        in_order(&[&self.partitions], test)
     }
 
     /// The owned partitions and the revoked ones that are not yet settled, in order.
     pub fn committable(&self) -> Vec<Arc<OwnedPartition>> {
-        in_order(&[&self.partitions, &self.retired])
+        in_order(&[&self.partitions, &self.retired], |_| true)
     }
 }
 
@@ -179,8 +184,11 @@ fn added((records, bytes): (u64, u64), (more_records, more_bytes): (u64, u64)) -
     (records + more_records, bytes + more_bytes)
 }
 
-fn in_order(maps: &[&DashMap<TopicPartition, Arc<OwnedPartition>>]) -> Vec<Arc<OwnedPartition>> {
-    let entries = maps.iter().flat_map(|map| map.iter());
+fn in_order(
+    maps: &[&DashMap<TopicPartition, Arc<OwnedPartition>>],
+    test: impl Fn(&OwnedPartition) -> bool,
+) -> Vec<Arc<OwnedPartition>> {
+    let entries = maps.iter().flat_map(|map| map.iter()).filter(|entry| test(entry));
     let mut all: Vec<_> = entries.map(|entry| Arc::clone(&entry)).collect();
     all.sort_by(|a, b| a.topic_partition.cmp(&b.topic_partition));
     all

@@ -57,7 +57,8 @@ impl ConsumerSystem {
     pub(super) fn keep_lag_fresh(ctx: &mut Context<Self>) {
         ctx.run_interval(CHECK, |this, ctx| {
             this.lag.idle.retain(|_, (_, used)| used.elapsed() < MAX_IDLE);
-            if !this.stopping {
+            let is_due = |claim: &OwnedPartition| claim.log.high_watermark_age() >= REFRESH_AFTER;
+            if !this.stopping && !this.parts.registry.matching(is_due).is_empty() {
                 this.refresh_leaders(ctx);
                 this.refresh_ends(ctx);
             }

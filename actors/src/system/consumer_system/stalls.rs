@@ -49,10 +49,12 @@ struct Waiting {
 
 /// The position of a partition that has records to fetch and nothing left to handle.
 fn waits_at(claim: &OwnedPartition) -> Option<i64> {
+    let position = claim.positions.fetched();
+    if !(0..claim.log.high_watermark()).contains(&position) {
+        return None;
+    }
     let has_room = !claim.positions.has_unhandled() && claim.queue.is_idle() && claim.credit.free_bytes() > 0;
-    let is_ready = has_room && claim.gate.may_open() && claim.gate.is_leased();
-    Some(claim.positions.fetched())
-        .filter(|position| is_ready && (0..claim.log.high_watermark()).contains(position))
+    (has_room && claim.gate.may_open() && claim.gate.is_leased()).then_some(position)
 }
 
 impl Waiting {
@@ -134,7 +136,9 @@ impl ConsumerSystem {
             continues
         });
         let mut asked = BTreeSet::new();
-        for waiting in self.parts.registry.all().into_iter().filter_map(Waiting::of) {
+        for waiting in
+            self.parts.registry.matching(|it| waits_at(it).is_some()).into_iter().filter_map(Waiting::of)
+        {
             let key = waiting.claim.topic_partition.clone();
             let waiting = self.stalls.0.entry(key.clone()).or_insert(waiting);
             if waiting.is_compacted.is_none() && waiting.began.elapsed() >= GRACE / 2 {

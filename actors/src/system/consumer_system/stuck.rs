@@ -33,7 +33,7 @@ impl StuckHandlers {
         let now = (Instant::now(), clock::now());
         // keep claims that have left the registry (after a seek or a loss): their handler still blocks its stream
         self.0.retain_mut(|waiting| waiting.is_with_handler(now));
-        for claim in registry.all().into_iter().chain(registry.unflushed()) {
+        for claim in registry.matching(is_with_handler).into_iter().chain(registry.unflushed()) {
             let is_known = self.0.iter().any(|waiting| Arc::ptr_eq(&waiting.claim, &claim));
             if !is_known && is_with_handler(&claim) {
                 self.0.push(Waiting::new(claim, now));

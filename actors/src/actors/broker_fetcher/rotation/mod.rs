@@ -35,7 +35,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(10);
 /// The interval between reviews for each partition, which keeps their cost per second constant.
 const REVIEW_PER_PARTITION: Duration = Duration::from_micros(200);
 /// The longest interval between reviews. The log ends of quiet partitions are confirmed as often.
-const LONGEST_REVIEW: Duration = Duration::from_millis(500);
+const LONGEST_REVIEW: Duration = Duration::from_secs(1);
 
 /// The partitions of one fetcher.
 #[derive(Default)]
