@@ -14,6 +14,7 @@ mod error;
 mod fetch;
 #[cfg(feature = "testkit")]
 pub(crate) mod memory;
+mod options;
 mod record_buffers;
 #[cfg(feature = "sasl")]
 mod sasl;
@@ -21,12 +22,10 @@ mod security;
 mod transport;
 mod versions;
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_troupe_proto::config::{ConsumerConfig, SecurityConfig, ServerAddress};
+use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::api_versions::ApiVersions;
 use kafka_troupe_proto::kafka::frame::{self, ApiKey, Request, Response};
 use tokio::io::AsyncReadExt;
@@ -36,16 +35,10 @@ pub(crate) use cluster::ExpectedCluster;
 pub use error::{ConnectionError, ConnectionProblem};
 pub use fetch::FetchAnswer;
 pub(crate) use fetch::FetchReader;
-use record_buffers::RecordBuffers;
+pub use options::ConnectOptions;
 use transport::Socket;
 pub use transport::Transport;
-use versions::{Dialling, OldBrokers};
-
-use crate::base::sync::lock;
-#[cfg(feature = "sasl")]
-use crate::clients::sasl::SaslClient;
-#[cfg(feature = "tls")]
-use crate::clients::tls::TlsClient;
+use versions::Dialling;
 
 /// The largest response that is read, in bytes; a fetch response may be larger by the size that was requested. The
 /// reply of a port that speaks TLS or HTTP looks like a larger response.
@@ -61,80 +54,6 @@ const MUTES_FROM_FETCH: i16 = 8;
 /// The longest wait of a throttled connection. Quota windows last seconds, so a longer throttle time is implausible.
 /// Sending early is harmless: the broker delays the request itself.
 const MAX_THROTTLE: Duration = Duration::from_secs(60);
-
-/// Options for connecting to brokers. Clones share a cache of detected 0.8 and 0.9 brokers, so only the first
-/// connection pays for the detection.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct ConnectOptions {
-    /// `client.id`: identifies this client in the broker's logs, quotas and metrics.
-    pub client_id: String,
-    /// `socket.timeout.ms` (30 s): longest wait for the connection, and for the next bytes of a response.
-    pub socket_timeout: Duration,
-    /// How brokers are reached; TCP by default.
-    pub transport: Transport,
-    /// Brokers that are known not to support ApiVersions.
-    old_brokers: OldBrokers,
-    /// Addresses that have answered more than ApiVersions, and so require neither TLS nor SASL.
-    served_by: Arc<Mutex<BTreeSet<String>>>,
-    /// One pool for all connections, so that its memory does not grow with their number.
-    record_buffers: Arc<Mutex<RecordBuffers>>,
-    /// Connections to brokers of any other cluster are refused.
-    pub(crate) cluster: ExpectedCluster,
-    pub(crate) security: Arc<SecurityConfig>,
-    #[cfg(feature = "tls")]
-    tls: Option<TlsClient>,
-    /// The shared SASL state, or why the settings cannot be honoured.
-    #[cfg(feature = "sasl")]
-    sasl: Option<Result<Arc<SaslClient>, String>>,
-}
-
-/// Every broker connection of a consumer takes its settings from this conversion.
-impl From<&ConsumerConfig> for ConnectOptions {
-    fn from(config: &ConsumerConfig) -> Self {
-        Self::new(&config.client_id, config.socket_timeout).with_security(&config.security)
-    }
-}
-
-impl ConnectOptions {
-    /// Creates options for TCP connections with the given `client.id` and `socket.timeout.ms`.
-    pub fn new(client_id: impl Into<String>, socket_timeout: Duration) -> Self {
-        Self {
-            client_id: client_id.into(),
-            socket_timeout,
-            transport: Transport::default(),
-            old_brokers: OldBrokers::default(),
-            served_by: Arc::default(),
-            record_buffers: Arc::default(),
-            cluster: ExpectedCluster::default(),
-            security: Arc::default(),
-            #[cfg(feature = "tls")]
-            tls: None,
-            #[cfg(feature = "sasl")]
-            sasl: None,
-        }
-    }
-
-    /// Applies the TLS and SASL settings of `security` to every connection.
-    pub fn with_security(self, security: &SecurityConfig) -> Self {
-        Self {
-            security: Arc::new(security.clone()),
-            #[cfg(feature = "tls")]
-            tls: security.tls.as_ref().map(TlsClient::new),
-            #[cfg(feature = "sasl")]
-            sasl: security.sasl.as_ref().map(|config| SaslClient::new(config).map(Arc::new)),
-            ..self
-        }
-    }
-
-    pub(crate) fn with_timeout(self, socket_timeout: Duration) -> Self {
-        Self { socket_timeout, ..self }
-    }
-
-    fn served_by(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        lock(&self.served_by)
-    }
-}
 
 /// An open connection to a broker whose supported API versions are known.
 #[derive(Debug)]
