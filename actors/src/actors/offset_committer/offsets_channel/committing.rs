@@ -115,8 +115,10 @@ impl Task {
                 }
                 if left().is_zero() {
                     break match self.member {
-                        None => "no answer before the lease ended (zookeeper.session.timeout.ms)".to_owned(),
-                        Some(_) => "no answer before the session or its lease ended".to_owned(),
+                        None => {
+                            "no response before the lease ended (zookeeper.session.timeout.ms)".to_owned()
+                        }
+                        Some(_) => "no response before the session or its lease ended".to_owned(),
                     };
                 }
             }

@@ -210,7 +210,7 @@ impl Task {
 }
 
 pub(super) fn no_answer_in(limit: Duration) -> String {
-    format!("no answer in {limit:?} (offsets.channel.socket.timeout.ms)")
+    format!("no response in {limit:?} (offsets.channel.socket.timeout.ms)")
 }
 
 /// Waits until the identity changes, which never happens in a ZooKeeper group.
