@@ -18,6 +18,8 @@ pub fn read(
     let group = Group::without_topic(cluster, &format!("{}-{level}", cluster.broker(0).version()));
     let (handles, note) = (level == "read_committed", group.recorder("m")().0);
     let size = format!("fetch.message.max.bytes={}", if handles { 16_384 } else { 1 << 20 });
+    // fetches that grow are split into chunks, also inside aborted transactions
+    let grows = "troupe.fetch.adaptive.max.bytes=200000";
     let is_at_end = |status: StatusSnapshot| {
         let fetched = status.partitions.iter().filter(|it| {
             ends.iter().any(|(at, end)| *at == (&*it.topic, it.partition) && it.fetched >= *end)
@@ -26,7 +28,8 @@ pub fn read(
     };
     let delivered = || topics.iter().map(|topic| group.on(topic).delivered()).sum::<usize>();
     for limit in [half, usize::MAX] {
-        let builder = group.builder("m", &[&format!("isolation.level={level}"), &size, FINAL_COMMIT_ONLY]);
+        let builder =
+            group.builder("m", &[&format!("isolation.level={level}"), &size, grows, FINAL_COMMIT_ONLY]);
         let builder = topics.iter().fold(builder, |builder, topic| match handles {
             true => builder.handle(*topic, 2, group.recorder("m")),
             false => builder.pull(*topic, 2),
