@@ -63,6 +63,9 @@ impl Course {
                 vec![("idle", 100.0 * cpu_during(millis) / millis.as_secs_f64())]
             }
             Task::Stall => {
+                if !self.job.latest {
+                    self.first.wait();
+                }
                 thread::sleep(millis);
                 Vec::new()
             }
