@@ -236,10 +236,10 @@ impl Rotation {
     fn sort_active(&mut self, settings: &FetchSettings) -> Sorted {
         let mut sorted = Sorted { streams: vec![Counts::default(); self.streams.len()], ..Sorted::default() };
         for key in &self.active {
-            let entry = self.entries.get_mut(key).map(|entry| {
+            let mut entry = self.entries.get_mut(key);
+            if let Some(entry) = &mut entry {
                 entry.request = Request::None;
-                entry
-            });
+            }
             match entry.filter(|entry| entry.is_deliverable()) {
                 Some(entry) if entry.has_room(settings) => {
                     sorted.ready.push((entry.order, key.clone()));
@@ -285,16 +285,38 @@ impl Rotation {
         let max_bytes =
             grown.min(usize::try_from(settings.adaptive_max_bytes).unwrap_or_default()).max(asked.bytes);
 
-        let (all, mut partitions, mut room) = (ready.len(), Vec::new(), i64::from(asked.max_bytes()));
+        let (all, room) = (ready.len(), i64::from(asked.max_bytes()));
+        let partitions = self.ask_for(ready, may_grow.then_some(&counts), room, support, settings);
+        let rounds = all.div_ceil(partitions.len().max(1)).max(1);
+        if rounds > 1 {
+            partitions.iter().for_each(|(key, _)| self.move_to_back(key));
+        }
+        for removed in left_out.iter().filter(|key| !self.entries.contains_key(key)) {
+            self.active.remove(removed);
+        }
+        // divide the wait, so that a full rotation takes as long as one request for all partitions
+        let round = (settings.wait_max / u32::try_from(rounds).unwrap_or(u32::MAX)).max(SHORT_WAIT);
+        let wait = self.full.wait(full).min(round).min(settings.wait_max);
+        Plan::Ask(Wanted { wait, asked, max_bytes, partitions, left_out })
+    }
+
+    /// Marks the `ready` partitions as requested; before Fetch 3, only those that fit in `room` bytes. If `growing`,
+    /// the partitions with lag divide their stream's grown size.
+    fn ask_for(
+        &mut self,
+        ready: Vec<(u64, TopicPartition)>,
+        growing: Option<&[Counts]>,
+        mut room: i64,
+        support: Support,
+        settings: &FetchSettings,
+    ) -> Vec<(TopicPartition, FetchPartition)> {
+        let mut partitions = Vec::new();
         for (_, key) in ready {
             let Some(entry) = self.entries.get_mut(&key) else { continue };
             let stream = &mut self.streams[entry.stream];
             let is_idle = entry.is_idle();
-            let grown = if may_grow && !is_idle {
-                stream.growth.bytes / counts[entry.stream].behind.max(1)
-            } else {
-                0
-            };
+            let behind = growing.filter(|_| !is_idle).map(|counts| counts[entry.stream].behind.max(1));
+            let grown = behind.map_or(0, |behind| stream.growth.bytes / behind);
             entry.size = grown.max(settings.chunk_bytes()).min(stream.share);
             room -= i64::from(entry.max_bytes());
             if support == Support::PartitionLimits && room < 0 && !partitions.is_empty() {
@@ -307,17 +329,7 @@ impl Rotation {
             }
             partitions.push((key, asked));
         }
-        let rounds = all.div_ceil(partitions.len().max(1)).max(1);
-        if rounds > 1 {
-            partitions.iter().for_each(|(key, _)| self.move_to_back(key));
-        }
-        for removed in left_out.iter().filter(|key| !self.entries.contains_key(key)) {
-            self.active.remove(removed);
-        }
-        // divide the wait, so that a full rotation takes as long as one request for all partitions
-        let round = (settings.wait_max / u32::try_from(rounds).unwrap_or(u32::MAX)).max(SHORT_WAIT);
-        let wait = self.full.wait(full).min(round).min(settings.wait_max);
-        Plan::Ask(Wanted { wait, asked, max_bytes, partitions, left_out })
+        partitions
     }
 
     fn move_to_back(&mut self, key: &TopicPartition) {
