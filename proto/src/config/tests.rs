@@ -322,9 +322,13 @@ fn literal_defaults_are_valid_values() {
     for property in properties().filter(|property| {
         !property.default.contains([' ', '.']) && !["required", "none"].contains(&property.default)
     }) {
-        let config =
-            ConsumerConfig::builder().properties(BASE).property(property.key, property.default).build();
-        assert_eq!(config, ConsumerConfig::builder().properties(BASE).build(), "{}", property.key);
+        // these two defaults depend on whether other properties are set at all
+        let base = ConsumerConfig::builder()
+            .properties(BASE)
+            .fetch_adaptive_max_bytes(0)
+            .fetch_adaptive_connection(false);
+        let config = base.clone().property(property.key, property.default).build();
+        assert_eq!(config, base.build(), "{}", property.key);
     }
 }
 
