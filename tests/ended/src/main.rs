@@ -98,6 +98,7 @@ impl Handler<Record> for Worker {
         let told = self.told.clone();
         Box::pin(async move {
             if told.hangs && *told.enough.borrow() {
+                say("hangs");
                 std::future::pending::<()>().await;
             }
             if told.blocks {

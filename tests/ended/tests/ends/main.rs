@@ -82,7 +82,7 @@ fn sigint_commits_and_leaves() {
 #[test]
 fn a_hung_handler_is_cut_off_at_the_deadline() {
     let process = start_with("hung", "hung", &[LONG_DRAIN, &["troupe.shutdown.timeout.ms=6000"]].concat());
-    process.wait_for_handled(40);
+    process.wait_for("hangs");
     process.signal(Signal::TERM);
     process.wait();
     check("hung", &process);
@@ -96,7 +96,7 @@ fn a_repeated_sigterm_cuts_the_shutdown_short() {
     let hurry = |attempt| {
         let name = format!("hurried{attempt}");
         let process = start_with("hung", &name, LONG_DRAIN);
-        process.wait_for_handled(40);
+        process.wait_for("hangs");
         let begun = Instant::now();
         process.signal_until_it_ends(Signal::TERM);
         assert!(begun.elapsed() > Duration::from_secs(1), "{:?}", begun.elapsed());
