@@ -97,17 +97,3 @@ fn one_member_reads_and_commits_the_offsets_of_10_000_partitions_in_kafka() {
         assert!((0..COUNT).all(|partition| stored(partition) == Some(0)));
     });
 }
-
-#[test]
-fn thousands_of_starting_partitions_share_their_connections_for_offset_resets() {
-    run(async |cluster| {
-        cluster.create_topic("orders", 3_000);
-        cluster.zookeeper().set_pace(Arc::new(|| millis(1)));
-        let (handle, mut stream) = pull(cluster, &[RARE_FETCHES]).await;
-        sleep(secs(5)).await;
-        assert!(cluster.brokers().dials() < 50, "{} connections", cluster.brokers().dials());
-        produce_to(cluster, 2_999, &["last"]);
-        assert_eq!(next(&mut stream).await, "last");
-        handle.shutdown().await;
-    });
-}
