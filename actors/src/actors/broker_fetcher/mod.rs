@@ -6,7 +6,8 @@
 //! records are decoded later, on the handler's thread.
 //!
 //! - *Mailbox*: requests [`AddPartitions`], [`NameNoReplica`], [`RemovePartitions`], [`Stop`]; event [`CreditGranted`].
-//! - *State*: the partitions (`rotation`), the fetch session (`session`), the idle connection, reserved bytes
+//! - *State*: for each of two lanes,
+//!   the partitions (`rotation`), the fetch session (`session`), the idle connection, reserved bytes
 //!   (`budget.rs`), a response that waits for room (`receiving.rs`), a longer wait for tiered storage (`slow_reads.rs`), and counters.
 //! - *Supervision*: a failed partition returns to the manager, as do all partitions when a request fails. The manager
 //!   backs off, finds the leader and assigns them again. A panic reaches the manager as `ChildExited`.

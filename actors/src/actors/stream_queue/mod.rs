@@ -2,7 +2,8 @@
 //!
 //! Several partitions may share one stream. Fetchers send chunks while the stream has [`Credit`], and the queue passes
 //! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler actor, which is driven
-//! sequentially (`driver`) or with several records in flight (`in_flight`).
+//! sequentially (`driver`) or with several records in flight (`in_flight`). An existing actor runs its driver on its own
+//! thread ([`Attach`]), and is neither stopped nor recreated by the stream.
 //!
 //! - *Mailbox*: requests [`NextChunk`], [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
 //!   [`HandlerGone`], [`HaltsChanged`], `TurnEnded`, `WaitEnded`; decisions of the failure policy ([`PartitionFailed`],
@@ -25,7 +26,8 @@
 //! - **Memory.** Each partition queues up to `queued.max.message.chunks`, and all share `troupe.queued.max.bytes`. When
 //!   slow or waiting partitions hold all those bytes while another has nothing, the stream lowers the fetch size to a
 //!   share per partition and evicts the largest queue, which is fetched again. Eviction averages at most 1 MiB a
-//!   second. The fetch size grows back whenever the consumer runs out of records.
+//!   second. The fetch size grows back whenever the consumer runs out of records. A fetch that has grown for a distant
+//!   broker raises the number of chunks in proportion, but not the bytes.
 
 mod answer;
 mod blocking;
