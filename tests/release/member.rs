@@ -1,7 +1,7 @@
-//! A program for the API of 0.1.0. `.ci/release` builds it against that release and against the current tree.
+//! A program for the API of the first release. `.ci/release` builds it against each release and the current tree.
 //!
-//! `member ZOOKEEPER GROUP STORAGE TOPIC` prints each record until it is terminated. It dead-letters the records whose
-//! value ends in 7 to the topic `letters`, and decodes the records of that topic.
+//! `member TOPIC KEY=VALUE...` prints each record until it is terminated. It dead-letters the records whose value ends
+//! in 7 to the topic `TOPIC.letters`, and decodes the records of such a topic.
 
 use actix::prelude::*;
 use kafka_troupe::{
@@ -40,20 +40,15 @@ impl Handler<Record<DeadLetter>> for Printer {
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [zookeeper, group, storage, topic] = arguments.as_slice() else {
-        anyhow::bail!("usage: member ZOOKEEPER GROUP STORAGE TOPIC");
+    let [topic, properties @ ..] = arguments.as_slice() else {
+        anyhow::bail!("usage: member TOPIC KEY=VALUE...");
     };
-    let config = ConsumerConfig::builder()
-        .zookeeper_connect(zookeeper.as_str())
-        .group_id(group)
-        .property("auto.offset.reset", "smallest")
-        .property("offsets.storage", storage)
-        .property("dual.commit.enabled", "false")
-        .build()?;
-    let subscription = if topic == "letters" {
+    let properties = format!("auto.offset.reset=smallest\n{}", properties.join("\n"));
+    let config = ConsumerConfig::from_properties(&properties)?.config;
+    let subscription = if topic.ends_with(".letters") {
         Subscription::topic(topic).decoder(Protobuf::<DeadLetter>::new()).handle(|| Printer)
     } else {
-        let policy = FailurePolicy::retry(1).then(Then::DeadLetter("letters".into()));
+        let policy = FailurePolicy::retry(1).then(Then::DeadLetter(format!("{topic}.letters").into()));
         Subscription::topic(topic).on_failure(policy).handle(|| Printer)
     };
     ConsumerSystem::builder(config).subscription(subscription).start().await?.run_until_terminated().await?;
