@@ -1,6 +1,6 @@
 //! The README's program: prints the topic `events` until Ctrl-C.
 //!
-//! `ZOOKEEPER=host:2181/kafka cargo run --example quickstart`
+//! `BROKERS=host:9092 cargo run --example quickstart`
 
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
 
@@ -8,9 +8,9 @@ use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init(); // problems are reported through tracing
     let config = ConsumerConfig::builder()
-        .zookeeper_connect(std::env::var("ZOOKEEPER").as_deref().unwrap_or("localhost:2181"))
+        .bootstrap_servers(std::env::var("BROKERS").as_deref().unwrap_or("localhost:9092"))
         .group_id("quickstart")
-        .property("auto.offset.reset", "smallest") // by default, a new group starts at the end
+        .property("auto.offset.reset", "earliest") // by default, a new group starts at the end
         .build()?;
     let events = Subscription::topic("events").streams(4).handle_async(async |record| {
         println!("{}-{}@{}: {}", record.topic(), record.partition(), record.offset(), record.text());
