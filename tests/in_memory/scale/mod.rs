@@ -54,6 +54,24 @@ fn the_requests_of_a_join_grow_with_the_partitions_that_move() {
     );
 }
 
+#[test]
+fn members_without_a_topic_a_partition_or_a_readable_peer_do_not_poll_zookeeper() {
+    run(async |cluster| {
+        cluster.zookeeper().put("/consumers/g/ids/g_unreadable", b"not-json");
+        let (requests, mut members) = (Recorder::default(), Vec::new());
+        for (id, topic) in [("owner", "orders"), ("spare", "orders"), ("waiting", "missing")] {
+            let connector = Arc::new(Counting(cluster.zookeeper().clone(), requests.clone()));
+            let member = builder(cluster, id, &[RARE_FETCHES]).connector(connector).pull(topic, 1);
+            members.push(member.start().await.unwrap());
+        }
+        sleep(AFTERMATH).await;
+        assert!(!requests.unread().is_empty() && owner(cluster, 0).is_some());
+        sleep(secs(60)).await;
+        let later = requests.unread();
+        assert!(later.len() <= 30, "{later:#?}");
+    });
+}
+
 /// Members `b` and `c` are only nodes, and every partition has an owner. The shares are 0-4, 5-9 and 10-14.
 #[test]
 fn a_wrong_owner_at_the_end_of_any_share_or_anywhere_in_our_own_is_reported() {

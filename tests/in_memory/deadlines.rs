@@ -1,0 +1,100 @@
+//! How soon a partition moves when its owner is blocked, silent or dead.
+
+use kafka_troupe::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
+
+use super::*;
+
+const DRAIN: Property = ("troupe.drain.timeout.ms", "3000");
+
+/// A rebalance listener that never replies.
+struct Silent;
+
+impl Actor for Silent {
+    type Context = Context<Self>;
+}
+
+impl Handler<BeforeStartingPartitions> for Silent {
+    type Result = ResponseFuture<()>;
+
+    fn handle(&mut self, _: BeforeStartingPartitions, _: &mut Context<Self>) -> Self::Result {
+        Box::pin(std::future::pending())
+    }
+}
+
+impl Handler<BeforeReleasingPartitions> for Silent {
+    type Result = ResponseFuture<()>;
+
+    fn handle(&mut self, _: BeforeReleasingPartitions, _: &mut Context<Self>) -> Self::Result {
+        Box::pin(std::future::pending())
+    }
+}
+
+impl Handler<OwnershipLost> for Silent {
+    type Result = ();
+
+    fn handle(&mut self, _: OwnershipLost, _: &mut Context<Self>) {}
+}
+
+/// Starts member `a`, which takes the partition from `b`, and returns the time until it has a record.
+async fn take_over(cluster: &TestCluster) -> Duration {
+    let begun = Instant::now();
+    let (_member, mut stream) = pull(cluster, &[]).await;
+    next(&mut stream).await;
+    begun.elapsed()
+}
+
+#[track_caller]
+fn assert_between(took: Duration, least: Duration, most: Duration) {
+    assert!((least..=most).contains(&took), "{took:?} is not between {least:?} and {most:?}");
+}
+
+#[test]
+fn a_silent_listener_delays_a_start_by_its_timeout_and_a_release_by_the_drain_timeout() {
+    run(async |cluster| {
+        produce(cluster, &["first"]);
+        let (begun, script) = (Instant::now(), Script::default());
+        let member = builder(cluster, "b", &[DRAIN]).subscription(topic().handle(script.factory()));
+        let member = member.rebalance_listener(Silent.start()).rebalance_listener_timeout(secs(7));
+        let _member = member.start().await.unwrap();
+        script.done.reaches(1).await;
+        assert_between(begun.elapsed(), secs(7), secs(8));
+        let producing = async {
+            sleep(secs(1)).await;
+            produce(cluster, &["second"]);
+        };
+        assert_between(tokio::join!(take_over(cluster), producing).0, secs(2), secs(4));
+    });
+}
+
+#[test]
+fn a_blocked_handler_keeps_its_partition_only_for_the_drain_timeout() {
+    run(async |cluster| {
+        produce(cluster, &["held"]);
+        let subscription = topic().handle(Script::always(Action::Block).factory());
+        let _member = builder(cluster, "b", &[DRAIN]).subscription(subscription).start().await.unwrap();
+        sleep(secs(5)).await;
+        assert_between(take_over(cluster).await, secs(2), secs(4));
+    });
+}
+
+#[test]
+fn an_unread_stream_releases_its_partition_at_once() {
+    run(async |cluster| {
+        produce(cluster, &["queued"]);
+        let _unread = pull_from(builder(cluster, "b", &[DRAIN]), "orders").await;
+        sleep(secs(5)).await;
+        assert_between(take_over(cluster).await, secs(0), secs(1));
+    });
+}
+
+#[test]
+fn a_killed_member_is_replaced_when_its_session_expires() {
+    run(async |cluster| {
+        produce(cluster, &["unread"]);
+        let member = builder(cluster, "b", &[("zookeeper.session.timeout.ms", "6000")]);
+        let (member, _stream) = pull_from(member, "orders").await;
+        sleep(secs(5)).await;
+        cluster.kill(&member).await;
+        assert_between(take_over(cluster).await, secs(4), secs(7));
+    });
+}
