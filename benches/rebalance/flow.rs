@@ -18,7 +18,7 @@ pub fn settle(members: &mut [Member], partitions: usize) -> Result<Readers> {
         sleep(Duration::from_millis(400));
         let mut readers = Readers::new();
         for (index, member) in members.iter_mut().enumerate() {
-            if member.has_ended()? {
+            if member.process.ended()?.is_some() {
                 return Err("a member has exited; run with --log warn".into());
             }
             let delivered = member.delivered();

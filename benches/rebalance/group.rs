@@ -100,10 +100,10 @@ impl<'a> Group<'a> {
             outcomes.push((event, self.go_through(event)?));
         }
         for member in self.members.values() {
-            member.term()?;
+            member.process.terminate()?;
         }
         for member in self.members.values_mut() {
-            member.wait()?;
+            member.process.wait()?;
         }
         match (lost(self.members.values().chain(&self.past)), self.kind) {
             (0, _) => {}
@@ -130,7 +130,7 @@ impl<'a> Group<'a> {
             }
             Event::Leave => {
                 let leaving = self.members.remove(THIRD).ok_or("nobody to leave")?;
-                leaving.term()?;
+                leaving.process.terminate()?;
                 self.past.push(leaving);
                 let outcome = self.settle(|ownership| ownership.gone(THIRD).map(|_| begun))?;
                 let gone = self.ownership.gone(THIRD).map(|at| millis(at - begun));
@@ -138,7 +138,7 @@ impl<'a> Group<'a> {
             }
             Event::Kill => {
                 let mut killed = self.members.remove(THIRD).ok_or("nobody to kill")?;
-                killed.kill()?;
+                killed.process.kill()?;
                 self.past.push(killed);
                 let outcome = self.settle(|ownership| ownership.gone(THIRD))?;
                 let gone = self.ownership.gone(THIRD).map(|at| millis(at - begun));
@@ -163,7 +163,7 @@ impl<'a> Group<'a> {
                 return Ok(outcome);
             }
             for (name, member) in &mut self.members {
-                if member.has_ended()? {
+                if member.process.ended()?.is_some() {
                     return Err(format!("{name} of {} has ended", self.name).into());
                 }
             }

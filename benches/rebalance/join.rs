@@ -69,8 +69,8 @@ pub fn measure(arguments: &Arguments, partitions: usize) -> Result<Outcomes> {
             eprintln!("{partitions} partitions, round {round}, {kind:?}: {outcome:?}");
             outcomes.entry(kind).or_default().push(outcome);
             let mut third = members.remove(2);
-            third.term()?;
-            third.wait()?;
+            third.process.terminate()?;
+            third.process.wait()?;
             past.push(third);
         }
         if kind.1 == Client::Troupe && lost(members.iter().chain(&past)) > 0 {

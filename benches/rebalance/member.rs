@@ -1,16 +1,14 @@
 //! A member as a process of its own, and when it delivered what.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rustix::process::{Pid, Signal, kill_process};
-use troupe_cluster::{Cluster, KafkaVersion, cache_root};
+use troupe_cluster::audit::Audit;
+use troupe_cluster::{Cluster, KafkaVersion, Process, cache_root};
 
 use crate::{Arguments, Result, TOPIC};
 
@@ -54,17 +52,13 @@ pub fn millis(micros: i64) -> f64 {
 
 /// Counts the records that no member delivered, although earlier and later ones were delivered.
 pub fn lost<'a>(members: impl Iterator<Item = &'a Member>) -> u64 {
-    let mut numbers: BTreeMap<i32, BTreeSet<u64>> = BTreeMap::new();
+    let mut audit = Audit::default();
     for member in members {
         for delivery in member.delivered().iter() {
-            numbers.entry(delivery.partition).or_default().insert(delivery.number);
+            audit.handled(&delivery.partition, delivery.number.cast_signed());
         }
     }
-    let missing = |numbers: &BTreeSet<u64>| {
-        let ends = numbers.first().zip(numbers.last());
-        ends.map_or(0, |(first, last)| last - first + 1 - numbers.len() as u64)
-    };
-    numbers.values().map(missing).sum()
+    audit.gaps()
 }
 
 /// A record that came out of a member.
@@ -80,7 +74,7 @@ type Delivered = Vec<Delivery>;
 
 /// Killed when dropped.
 pub struct Member {
-    child: Child,
+    pub process: Process,
     delivered: Arc<Mutex<Delivered>>,
 }
 
@@ -108,60 +102,24 @@ impl Member {
     /// Starts a consumer that prints the value of each record.
     pub fn spawn(mut command: Command, arguments: &Arguments) -> Result<Self> {
         let errors = if arguments.log.is_some() { Stdio::inherit() } else { Stdio::null() };
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors).spawn()?;
         let delivered = Arc::default();
-        if let Some(output) = child.stdout.take() {
-            let delivered = Arc::clone(&delivered);
-            std::thread::spawn(move || note(BufReader::new(output), &delivered));
-        }
-        Ok(Self { child, delivered })
+        let all = Arc::clone(&delivered);
+        // a tool's other output is not a record
+        let note = move |line: String| {
+            let delivery = parse(&line, now());
+            lock(&all).extend(delivery);
+        };
+        Ok(Self { process: Process::on_each_line(command.stderr(errors), note)?, delivered })
     }
 
     /// All that has come out of it, in order.
     pub fn delivered(&self) -> MutexGuard<'_, Delivered> {
         lock(&self.delivered)
     }
-
-    /// On TERM it leaves its group.
-    pub fn term(&self) -> Result {
-        let pid = Pid::from_raw(i32::try_from(self.child.id())?).ok_or("no process id")?;
-        Ok(kill_process(pid, Signal::TERM)?)
-    }
-
-    pub fn kill(&mut self) -> Result {
-        Ok(self.child.kill()?)
-    }
-
-    pub fn wait(&mut self) -> Result {
-        self.child.wait()?;
-        Ok(())
-    }
-
-    pub fn has_ended(&mut self) -> Result<bool> {
-        Ok(self.child.try_wait()?.is_some())
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        // an error: it has ended
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 fn lock(delivered: &Mutex<Delivered>) -> MutexGuard<'_, Delivered> {
     delivered.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn note(mut output: impl BufRead, delivered: &Mutex<Delivered>) {
-    let mut line = String::new();
-    while output.read_line(&mut line).is_ok_and(|count| count > 0) {
-        let at = now();
-        // what else a tool prints is no record
-        lock(delivered).extend(parse(&line, at));
-        line.clear();
-    }
 }
 
 /// A value as the producer makes them.

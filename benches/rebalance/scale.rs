@@ -73,7 +73,7 @@ impl<'a> Group<'a> {
                 return Ok(());
             }
             for (name, member) in &mut self.members {
-                if member.has_ended()? {
+                if member.process.ended()?.is_some() {
                     return Err(format!("{name} has ended").into());
                 }
             }
@@ -118,8 +118,8 @@ impl<'a> Group<'a> {
         self.settle()?;
         let (zero, moves) = self.moves(NEWCOMER)?;
         let (_, mut newcomer) = self.members.pop().ok_or("nobody to leave")?;
-        newcomer.term()?;
-        newcomer.wait()?;
+        newcomer.process.terminate()?;
+        newcomer.process.wait()?;
         let owned = millis(moves.iter().max().map_or(0, |last| last - zero));
         Ok(Join { owned, moved: moves.len(), requests: settled - before, afterwards })
     }
@@ -149,8 +149,8 @@ pub fn measure(arguments: &Arguments, partitions: usize) -> Result<Outcome> {
         eprintln!("{partitions} partitions, round {round}: {join:?}");
         joins.push(join);
     }
-    group.members.iter().try_for_each(|(_, member)| member.term())?;
-    group.members.iter_mut().try_for_each(|(_, member)| member.wait())?;
+    group.members.iter().try_for_each(|(_, member)| member.process.terminate())?;
+    group.members.iter_mut().try_for_each(|(_, member)| member.process.wait().map(drop))?;
     // with so long a name, 10,000 offsets exceed the broker's `message.max.bytes`
     let alone = Group::new(&cluster, arguments, &"alone".repeat(20), partitions).alone()?;
     Ok(Outcome { joins, alone })

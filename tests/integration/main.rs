@@ -4,12 +4,17 @@
 //! what members report: deliveries come from their output, and ownership from ZooKeeper's transaction log.
 //!
 //! Tests that leave the servers alone share one cluster per version, so their topic and group names must be unique.
+//! Each module is an area of the long run.
 
 mod broker_groups;
 mod brokers;
 mod consuming;
+mod dashboard;
 mod differential;
+mod examples;
 mod groups;
 mod monitoring;
 mod offsets;
+mod security;
 mod support;
+mod tools;

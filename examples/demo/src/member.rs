@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use kafka_troupe::{
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
 use tracing_subscriber::EnvFilter;
+use troupe_cluster::{ClusterError, Process};
 
 use crate::board::{Board, State};
 use crate::handled_log::{Entry, HandledLog, now_micros};
@@ -99,7 +100,7 @@ pub async fn watch(consumer: ConsumerHandle, name: String, board: Arc<Board>) {
 }
 
 /// Runs a child process's member, which writes its status to standard output. The member leaves when standard input
-/// closes, which happens however the demo exits.
+/// closes.
 pub async fn serve(args: MemberArgs) -> Result<(), Box<dyn Error>> {
     log_to(&args.folder.join(format!("{}.log", args.name)))?;
     let consumer = join(&args, ConsumerSystem::builder).await?;
@@ -129,20 +130,20 @@ fn send(snapshot: &StatusSnapshot) -> io::Result<()> {
 /// A member that runs in a child process.
 pub struct MemberProcess {
     name: String,
-    child: Child,
+    child: Process,
     reader: Option<JoinHandle<io::Result<()>>>,
     board: Arc<Board>,
 }
 
 impl MemberProcess {
     /// Runs this program again as a member.
-    pub fn start(args: &MemberArgs, board: &Arc<Board>) -> io::Result<Self> {
+    pub fn start(args: &MemberArgs, board: &Arc<Board>) -> Result<Self, Box<dyn Error>> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("member").args(["--name", &args.name, "--properties", &args.properties]);
         command.arg("--folder").arg(&args.folder);
-        let errors = File::create(args.folder.join(format!("{}.stderr", args.name)))?;
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors).spawn()?;
-        board.add(&args.name, child.id());
+        let errors = args.folder.join(format!("{}.stderr", args.name));
+        let mut child = Process::with_log(command.stdin(Stdio::piped()).stdout(Stdio::piped()), &errors)?;
+        board.add(&args.name, child.pid());
         let reader = child.stdout.take().map(|mut status| {
             let (name, board) = (args.name.clone(), Arc::clone(board));
             std::thread::spawn(move || {
@@ -155,26 +156,26 @@ impl MemberProcess {
     }
 
     /// Kills the process with SIGKILL.
-    pub fn kill(mut self) -> io::Result<()> {
+    pub fn kill(mut self) -> Result<(), ClusterError> {
         self.child.kill()?;
         self.ended(State::Killed)
     }
 
     /// Asks the member to leave the group, and waits for the process to exit.
-    pub fn leave(mut self) -> io::Result<()> {
+    pub fn leave(mut self) -> Result<(), ClusterError> {
         drop(self.child.stdin.take());
         self.ended(State::Left)
     }
 
     /// Returns the member's name if the process has exited unexpectedly.
     pub fn died(&mut self) -> Option<String> {
-        self.child.try_wait().ok()??;
+        self.child.ended().ok()??;
         self.board.set_state(&self.name, State::Killed);
         Some(self.name.clone())
     }
 
     /// Waits for the process to exit and for its last status report.
-    fn ended(&mut self, state: State) -> io::Result<()> {
+    fn ended(&mut self, state: State) -> Result<(), ClusterError> {
         self.child.wait()?;
         if let Some(reader) = self.reader.take() {
             // the reader always ends with an end-of-file error

@@ -110,16 +110,10 @@ impl Keeper {
             .map_err(|e| ClusterError::io(format!("signal {signal:?} to {}", self.name))(e.into()))
     }
 
-    /// Stops the process's world by SIGSTOP and waits until each of its threads stands still, which takes a while
-    /// on a busy machine: the signal is first taken by one thread, which stops the others.
+    /// Sends SIGSTOP, and waits until all threads have stopped.
     pub(crate) fn pause(&mut self) -> Result<(), ClusterError> {
         self.signal(Signal::STOP)?;
-        let tasks = format!("/proc/{}/task", self.pid());
-        until(&format!("stop of {}", self.name), || {
-            let tasks = fs::read_dir(&tasks).map_err(ClusterError::io(format!("list {tasks}")))?;
-            let running = tasks.flatten().any(|task| !stands_still(&task.path()));
-            Ok(if running { Look::NotYet("a thread runs".to_owned()) } else { Look::Done(()) })
-        })
+        until_stopped(&self.name, self.pid())
     }
 
     /// Lets the process run again.
@@ -139,6 +133,16 @@ impl Drop for Keeper {
         // nothing more can be done here if the wait fails: the closed lifeline ends the process all the same
         let _ = self.kill();
     }
+}
+
+/// Waits for the effect of SIGSTOP, which takes a while on a busy machine: one thread takes it and stops the others.
+pub(crate) fn until_stopped(name: &str, pid: u32) -> Result<(), ClusterError> {
+    let tasks = format!("/proc/{pid}/task");
+    until(&format!("stop of {name}"), || {
+        let tasks = fs::read_dir(&tasks).map_err(ClusterError::io(format!("list {tasks}")))?;
+        let running = tasks.flatten().any(|task| !stands_still(&task.path()));
+        Ok(if running { Look::NotYet("a thread runs".to_owned()) } else { Look::Done(()) })
+    })
 }
 
 /// Whether a thread is stopped or gone: its state follows its name, which is in parentheses.

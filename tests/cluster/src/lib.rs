@@ -20,7 +20,8 @@
 //! - `jars`: fetches a generation's jars once, into a cache under the target folder.
 //! - `debian`: programs that are installed where they are missing.
 //! - `keeper`: one process and the shell that ends it when we end, however we end.
-//! - [`ZooKeeper`], [`Broker`], [`JavaChild`], [`Program`]: what runs in a keeper.
+//! - [`ZooKeeper`], [`Broker`], [`JavaChild`]: what runs in a keeper.
+//! - [`Process`]: any other child process, such as a member. [`audit`]: the checks of what members deliver.
 //! - [`Ensemble`]: one ZooKeeper, or several with a leader, and the links between them.
 //! - [`Proxy`]: a network between a client and a server that fails on purpose.
 //! - `golden/regenerate` (a script): asks the real assignors of three generations, for proto's tests of ours.
@@ -51,6 +52,7 @@
 
 mod acls;
 mod admin;
+pub mod audit;
 mod batch;
 mod broker;
 mod client;
@@ -69,14 +71,15 @@ mod keeper;
 mod metadata;
 mod poll;
 mod port;
+mod process;
 mod produce;
-mod program;
 mod properties;
 mod proxy;
 mod running;
 mod samples;
 mod scratch;
 pub mod secure;
+mod seed;
 mod segment;
 mod server;
 mod stored_offsets;
@@ -100,10 +103,12 @@ pub use java_clients::{JavaMember, JavaProducer, JavaRecord};
 pub use metadata::PartitionMetadata;
 pub use poll::PATIENCE;
 pub use port::free_port;
+pub use process::Process;
 pub use produce::ProduceRecord;
-pub use program::Program;
 pub use proxy::Proxy;
 pub use running::Running;
+pub use rustix::process::Signal;
+pub use seed::seed;
 pub use segment::entries;
 pub use stored_offsets::StoredOffset;
 pub use transaction_log::{Change, Transaction, TransactionLog};

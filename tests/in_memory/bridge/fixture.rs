@@ -1,6 +1,7 @@
 //! A group with slow handlers and a backlog, whose calls are recorded.
 
 use kafka_troupe::proto::group::bridge::{MARKER_DATA, Marker, TAG, acknowledged};
+use troupe_cluster::audit::Audit;
 
 use super::*;
 
@@ -56,12 +57,12 @@ pub fn moving(test: impl AsyncFnOnce(&Moving)) {
         cluster.zookeeper().set_pace(Arc::new(|| millis(2)));
         let it = Moving { cluster, calls: Recorder::default() };
         test(&it).await;
-        let mut due = [0; PARTITIONS as usize];
-        for call in it.calls.all() {
-            let due = &mut due[call.partition as usize];
-            assert!(call.offset <= *due, "{call:?} skipped {due}");
-            *due = (call.offset + 1).max(*due);
-        }
+        let mut audit = Audit::default();
+        it.calls
+            .all()
+            .iter()
+            .try_for_each(|call| audit.handled_in_order(&call.partition, call.offset))
+            .unwrap();
     });
 }
 

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
+use troupe_cluster::audit::Audit;
+
 use super::*;
 
 pub const PARTITIONS: usize = 4;
@@ -117,19 +119,19 @@ impl Workload {
         for topic in self.cluster.brokers().topics().keys() {
             group(&self.cluster).until_committed(topic).await;
         }
-        let (mut ends, mut repeated) = (BTreeMap::new(), 0);
-        for delivery in self.journal.all() {
-            let end = ends.entry(delivery.partition.clone()).or_insert(0);
-            assert!(delivery.offset <= *end, "{delivery:?} skips offset {end}");
-            if delivery.offset == *end { *end += 1 } else { repeated += 1 }
-        }
+        let mut audit = Audit::default();
+        self.journal
+            .all()
+            .iter()
+            .try_for_each(|it| audit.handled_in_order(&it.partition, it.offset))
+            .unwrap();
         for (topic, count) in self.cluster.brokers().topics() {
             for partition in (0..count as i32).map(|it| TopicPartition::new(topic.clone(), it)) {
                 let end = self.cluster.brokers().range(&partition).map(|(_, end)| end);
-                assert_eq!(ends.get(&partition).copied(), end, "the deliveries of {partition}");
+                assert_eq!(Some(audit.next(&partition)), end, "the deliveries of {partition}");
             }
         }
-        repeated
+        audit.repeated() as usize
     }
 }
 

@@ -1,11 +1,12 @@
 //! Records what handlers do, and checks limits, key order and commits as they happen.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kafka_troupe_actors::Record;
 use kafka_troupe_proto::group::InFlight;
 use tokio::time::{Duration, Instant};
+use troupe_cluster::audit::{Audit, Order};
 
 type Place = (i32, i64);
 
@@ -19,11 +20,7 @@ struct Inner {
     running: BTreeMap<String, BTreeMap<Place, Option<String>>>,
     /// How often each record began.
     begun: BTreeMap<Place, u32>,
-    done: BTreeSet<Place>,
-    /// The keys of records that began and were never done.
-    unfinished: BTreeMap<Place, Option<String>>,
-    /// The first offset of each partition that was never done.
-    handled: BTreeMap<i32, i64>,
+    audit: Audit,
     most: usize,
     /// In which order records were done.
     order: Vec<Place>,
@@ -42,18 +39,15 @@ impl Journal {
         let place = (record.partition(), record.offset());
         let key = record.key().map(|key| String::from_utf8_lossy(key).into_owned());
         let mut inner = self.inner();
-        inner.check_key(member, limit, place, key.as_ref());
+        inner.check_order(member, limit, place, key.as_ref());
         let running = inner.running.entry(member.to_owned()).or_default();
-        running.insert(place, key.clone());
+        running.insert(place, key);
         let count = running.len();
         if count > limit.most() {
             inner.wrong.push(format!("{count} in flight at {member}, with {limit:?}"));
         }
         inner.most = inner.most.max(count);
         *inner.begun.entry(place).or_default() += 1;
-        if !inner.done.contains(&place) {
-            inner.unfinished.insert(place, key);
-        }
         inner.first.get_or_insert_with(Instant::now);
         Running { journal: self.clone(), member: member.to_owned(), place }
     }
@@ -61,15 +55,13 @@ impl Journal {
     /// An offset node was written.
     pub fn committed(&self, partition: i32, offset: i64) {
         let mut inner = self.inner();
-        let handled = inner.handled(partition);
-        if offset > handled {
-            inner.wrong.push(format!("{partition}: committed {offset}, but handled up to {handled} only"));
-        }
+        let checked = inner.audit.committed(&partition, offset);
+        inner.wrong.extend(checked.err());
     }
 
     /// The first offset of a partition that was never done.
     pub fn handled(&self, partition: i32) -> i64 {
-        self.inner().handled(partition)
+        self.inner().audit.next(&partition)
     }
 
     /// Records in the order in which they were done, with repetitions.
@@ -106,13 +98,12 @@ impl Journal {
 }
 
 impl Inner {
-    fn handled(&self, partition: i32) -> i64 {
-        self.handled.get(&partition).copied().unwrap_or_default()
-    }
-
-    /// Earlier records with the same key must be done, and none may be in flight at this member.
-    fn check_key(&mut self, member: &str, limit: InFlight, place: Place, key: Option<&String>) {
-        if key.is_none() || !(limit.is_by_key() || limit.is_one()) {
+    /// The record must keep the order of its limit, and no other with its key may be in flight at this member.
+    fn check_order(&mut self, member: &str, limit: InFlight, place: Place, key: Option<&String>) {
+        let order = if limit.is_by_key() || limit.is_one() { Order::ByKey } else { Order::Window };
+        key.inspect(|key| self.audit.set_key(&place.0, place.1, key));
+        self.wrong.extend(self.audit.delivered(&place.0, place.1, order).err());
+        if key.is_none() || order == Order::Window {
             return;
         }
         let same =
@@ -120,11 +111,6 @@ impl Inner {
         let beside = self.running.get(member).into_iter().flatten().find(|(at, key)| same(at, key));
         if let Some((at, _)) = beside {
             self.wrong.push(format!("{place:?} of {key:?} began at {member} while {at:?} was in flight"));
-        }
-        let early = self.unfinished.iter().filter(|(at, key)| at.1 < place.1 && same(at, key));
-        let early: Vec<_> = early.map(|(at, _)| *at).collect();
-        if !early.is_empty() {
-            self.wrong.push(format!("{place:?} of {key:?} began before {early:?}"));
         }
     }
 }
@@ -139,12 +125,7 @@ pub struct Running {
 impl Running {
     pub fn done(self) {
         let mut inner = self.journal.inner();
-        inner.done.insert(self.place);
-        inner.unfinished.remove(&self.place);
-        let partition = self.place.0;
-        while inner.done.contains(&(partition, inner.handled(partition))) {
-            *inner.handled.entry(partition).or_default() += 1;
-        }
+        inner.audit.handled(&self.place.0, self.place.1);
         inner.order.push(self.place);
         inner.last = Some(Instant::now());
     }

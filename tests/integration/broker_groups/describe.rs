@@ -2,7 +2,7 @@
 
 use super::*;
 
-on_versions!([V3_9_1, V4_1_1], long [V1_1_1, V2_8_2, V4_4_0]: kafka_consumer_groups_shows_members_and_lag);
+on_versions!([V4_1_1], long [V1_1_1, V2_8_2, V3_9_1, V4_4_0]: kafka_consumer_groups_shows_members_and_lag);
 
 fn kafka_consumer_groups_shows_members_and_lag(version: KafkaVersion) {
     let group = Group::shared(version, "shown-by-kafka", 4)

@@ -3,14 +3,13 @@
 //! The groups of a version run side by side on one cluster, so they share their topic and the death of their coordinator. Troupe's member
 //! `blocking` has a backlog throughout; `leaving`, `killed` and `paused` are processes.
 
-use rustix::process::Signal;
 use troupe_cluster::JavaMember;
 
 use super::*;
 
-on_versions!([V3_9_1, V4_1_1], long [V0_9_0_1, V0_10_2_2, V0_11_0_3, V1_1_1, V2_8_2, V4_4_0]:
+on_versions!([V4_1_1], long [V0_10_2_2, V0_11_0_3, V0_9_0_1, V1_1_1, V2_8_2, V3_9_1, V4_4_0]:
     mixed_groups_lose_nothing);
-on_versions!([V4_1_1], long [V4_4_0]: a_classic_member_reads_on_while_its_group_is_converted_and_converted_back);
+on_versions!([], long [V4_1_1, V4_4_0]: a_classic_member_reads_on_while_its_group_is_converted_and_converted_back);
 
 /// The session of the classic members that are killed or paused. It equals that of KIP-848 in [`two_brokers`].
 const SESSION: &str = "session.timeout.ms=10000";
@@ -58,13 +57,13 @@ fn mixed_groups_lose_nothing(version: KafkaVersion) {
     step("two members join", &|it| it.join(&["killed", "paused"]));
     step("one is killed and one is paused", &|it| {
         it.check_leader();
-        it.remove("killed").kill();
-        it.processes["paused"].signal(Signal::STOP);
+        it.remove("killed").kill().unwrap();
+        it.processes["paused"].pause().unwrap();
         it.readers.retain(|name| *name != "paused");
     });
     step("the paused member resumes", &|it| {
         it.wait_for_commits_beyond("paused");
-        it.processes["paused"].signal(Signal::CONT);
+        it.processes["paused"].resume().unwrap();
         it.readers.push("paused");
     });
     step("the coordinator is killed", &|it| {

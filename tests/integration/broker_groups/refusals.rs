@@ -2,12 +2,12 @@
 
 use super::*;
 
-on_versions!([V3_9_1, V4_1_1], long [V0_9_0_1, V1_1_1, V4_4_0]: a_refused_setting_is_named_and_the_group_reads_on);
+on_versions!([V4_1_1], long [V0_9_0_1, V1_1_1, V3_9_1, V4_4_0]: a_refused_setting_is_named_and_the_group_reads_on);
 
 /// Asserts that the member fails, and that its last line names `setting`.
 #[track_caller]
 pub fn check_refused(member: &mut Process, setting: &str) {
-    assert!(!member.wait().success(), "{setting}");
+    assert!(!member.wait().unwrap().success(), "{setting}");
     assert_contains(member.log().lines().last().unwrap(), &[setting]);
 }
 

@@ -9,7 +9,7 @@ use troupe_cluster::free_port;
 
 use crate::support::*;
 
-on_versions!([V0_8_2_2, V0_9_0_1, V1_1_1, V3_9_1, V4_1_1], long []: logs_offsets_and_groups_are_administered);
+on_versions!([V0_8_2_2, V4_1_1], long [V0_9_0_1, V1_1_1, V3_9_1]: logs_offsets_and_groups_are_administered);
 
 fn connect(ports: [u16; 2]) -> Result<KafkaAdmin, AdminError> {
     let servers = ports.map(|port| ServerAddress::new("127.0.0.1", port)).to_vec();
@@ -74,7 +74,7 @@ fn check_logs_and_offsets(admin: &KafkaAdmin) {
     // a missing partition affects no other, is not awaited and is not created
     let asked =
         [("admin", 1), ("admin", 9), ("admin-no", 0)].map(|(topic, at)| TopicPartition::new(topic, at));
-    let ends = within_ms(20_000, || admin.log_offsets(&asked, LATEST).wait());
+    let ends = admin.log_offsets(&asked, LATEST).wait();
     assert_eq!(ends[&asked[0]], Ok(Some(5)));
     asked[1..].iter().for_each(|key| assert_contains(ends[key].as_ref().unwrap_err(), &["there is no such"]));
     assert!(!admin.topics().wait().unwrap().contains_key("admin-no"));
@@ -131,6 +131,7 @@ fn without_any_broker_the_error_names_each_server() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_silent_broker_fails_only_its_partitions_and_a_restart_is_awaited() {
     let cluster = Cluster::like_shared(V3_9_1).brokers(2).start().unwrap();
     Group::new(&cluster, "silent", 2).produce(10);

@@ -17,6 +17,7 @@ fn wait_for_connections(cluster: &Cluster, count: usize) {
 }
 
 #[test]
+#[ignore = "long run"]
 fn three_fetchers_use_one_connection_each_and_lose_nothing() {
     let cluster = impatient_broker(V3_9_1);
     let group = Group::new(&cluster, "shared", 12).with_records(6_000);
@@ -42,6 +43,7 @@ fn three_fetchers_use_one_connection_each_and_lose_nothing() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn an_idle_connection_that_the_broker_closes_is_not_a_failure() {
     let cluster = impatient_broker(V1_1_1);
     let group = Group::new(&cluster, "resting", 1);
@@ -65,6 +67,7 @@ fn an_idle_connection_that_the_broker_closes_is_not_a_failure() {
 
 /// The broker mutes the connection for longer than `socket.timeout.ms`, so a request sent then would time out.
 #[test]
+#[ignore = "long run"]
 fn a_throttled_member_sends_nothing_while_its_connection_is_muted() {
     // a batch above the quota of one window would never be sent
     let cluster = Cluster::like_shared(V3_9_1).broker_property("quota.window.num", "2");

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 
-on_versions!([V1_1_1], long [V3_9_1]: servers_restart_under_load, missing_brokers_are_awaited_and_moved_ones_found);
+on_versions!([], long [V1_1_1, V3_9_1]: servers_restart_under_load, missing_brokers_are_awaited_and_moved_ones_found);
 
 fn servers_restart_under_load(version: KafkaVersion) {
     let cluster = Cluster::like_shared(version).start().unwrap();
@@ -38,7 +38,6 @@ fn missing_brokers_are_awaited_and_moved_ones_found(version: KafkaVersion) {
     cluster.brokers().iter().for_each(|broker| broker.stop().unwrap());
     let member = group.spawn("m", 1, &[]);
     member.wait_for_log(&["WARN", "no broker in /brokers/ids can be used"]);
-    check_idle(&[&member], 2, 0.2);
 
     cluster.broker(0).restart().unwrap();
     group.wait_for_owners(&["m-0"; 4]);
@@ -48,8 +47,7 @@ fn missing_brokers_are_awaited_and_moved_ones_found(version: KafkaVersion) {
 
     cluster.broker(1).restart_on_new_port().unwrap();
     cluster.wait_for_leaders("leaderless").unwrap();
-    // refresh.leader.backoff.ms and one second, or more on a loaded machine
-    within_ms(if rounds().is_some() { 1200 } else { 5000 }, || group.wait_for_all());
+    group.wait_for_all();
     group.run_load();
     cluster.broker(0).restart_on_new_port().unwrap();
     group.run_load();

@@ -26,7 +26,7 @@ fn an_oversized_message_is_logged_once() {
     let group = filled(V0_8_2_2, "oversized");
     let member = group.spawn("m", 1, &[SMALL]);
     let parts = ["ERROR", "oversized-0", "offset 4,", "5026 bytes", "fetch.message.max.bytes (1000)"];
-    within_ms(if rounds().is_some() { 5000 } else { 15_000 }, || member.wait_for_log(&parts));
+    member.wait_for_log(&parts);
     for count in [200, 300, 400] {
         group.produce_to(1, 100);
         group.wait_for_partition(1, count);

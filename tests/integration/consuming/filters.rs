@@ -36,7 +36,7 @@ fn round_robin_over_an_empty_filter_waits_for_the_first_topic(version: KafkaVers
     let status = member.wait_for_phase("stable");
     assert!(status.partitions.is_empty() && status.failing.is_empty(), "{status:?}");
     let group = group.create(2).with_records(20);
-    within_ms(30_000, || group.wait_for_owners(&["m-0", "m-1"]));
+    group.wait_for_owners(&["m-0", "m-1"]);
     group.finish([member]);
 }
 

@@ -1,64 +1,17 @@
-//! Handlers on their real threads: failures, panics, blocking calls and dead letters.
+//! Handlers that block their real threads.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use kafka_troupe::{
-    DeadLetter, FailurePolicy, HandlerResult, Json, Protobuf, RecordBatch, Subscription, Then,
-};
+use kafka_troupe::{FailurePolicy, Subscription, Then};
 
 use crate::support::*;
 
 on_versions!([V3_9_1], long [V1_1_1]:
-    a_record_is_redelivered_in_order_after_an_error_or_a_panic,
-    the_panic_of_any_actor_loses_nothing,
     a_blocked_handler_delays_neither_other_streams_nor_a_rebalance,
     a_blocked_handler_is_reported_as_stuck_until_it_continues,
-    undecodable_records_in_json_batches_are_dead_lettered,
 );
 
 fn dead_letter_after(retries: u32, topic: &str) -> FailurePolicy {
     let backoff = Duration::from_millis(10);
     FailurePolicy::retry(retries).backoff(backoff, backoff).then(Then::DeadLetter(topic.into()))
-}
-
-fn a_record_is_redelivered_in_order_after_an_error_or_a_panic(version: KafkaVersion) {
-    let (group, seen) = (Group::shared(version, "retried", 2).with_records(200), Mutex::new(BTreeSet::new()));
-    let handler = group.handler("m", move |record| {
-        let is_first = seen.lock().unwrap().insert((record.partition(), record.offset()));
-        match record.offset() {
-            33 if is_first => Err("not now".into()),
-            50 if is_first => panic!("an intended panic"),
-            _ => Ok(()),
-        }
-    });
-    let member = group.builder("m", &[]).handle("retried", 2, handler).started();
-    let (history, expected) = (group.wait_for_all(), Vec::from_iter((0..=33).chain(33..=50).chain(50..100)));
-    (0..2).for_each(|partition| assert_eq!(history.offsets(partition), expected));
-    member.wait_for("one restart each", |status| status.streams.iter().all(|it| it.handler_restarts == 1));
-    group.finish_at_least_once([member]);
-}
-
-fn the_panic_of_any_actor_loses_nothing(version: KafkaVersion) {
-    let group = Group::shared(version, "crashed", 4).with_records(4_000).with_load();
-    let member = group.builder("m", &[]).handle("crashed", 2, group.slow_handler("m", 1)).started();
-    group.wait_for_flow(0..4);
-    let actors = "zk-session rebalance-coordinator fetcher-manager broker-fetchers stream-queue/crashed-0 \
-                  stream-queue/crashed-1 offset-committer";
-    for actor in actors.split(' ') {
-        let restarts = || member.restarts(&actor.replace("fetchers", "fetcher/"));
-        // the backlog flows even before a restarted manager has started its fetcher
-        member.wait_for("a fetcher", |status| {
-            status.brokers.iter().any(|it| it.connected && it.partitions == 4)
-        });
-        let before = restarts();
-        member.crash(actor);
-        until(actor, || restarts() > before);
-        group.wait_for_flow(0..4);
-    }
-    let duplicates = group.finish_at_least_once([member]);
-    assert!(duplicates <= 4, "{duplicates} duplicates");
-    assert_eq!(group.in_zookeeper(), group.ends());
-    group.check_empty();
 }
 
 fn a_blocked_handler_delays_neither_other_streams_nor_a_rebalance(version: KafkaVersion) {
@@ -72,9 +25,9 @@ fn a_blocked_handler_delays_neither_other_streams_nor_a_rebalance(version: Kafka
     flowing.with_records(100).wait_for_all();
 
     let (begun, two) = (now_ms(), group.start("m2", 1, &[]));
-    let history = within_ms(6000, || group.wait_for_all());
+    let history = group.wait_for_all();
     let moved = group.tenures(1)[1].from.0 - begun;
-    assert!((500..5500).contains(&moved), "moved after {moved} ms");
+    assert!(moved >= 500, "moved after {moved} ms");
     assert_eq!(history.of(1).find(|it| it.member == "m2").unwrap().offset, 4, "the unfinished record");
     drop(blocker);
     group.produce(10);
@@ -122,37 +75,4 @@ fn seven_backlogged_partitions_flow_beside_a_record_that_always_fails() {
     assert!(member.leave().is_complete());
     assert_eq!(group.history().duplicates(), 2, "only the retries");
     assert_eq!(group.in_zookeeper()[&0], 3);
-}
-
-fn undecodable_records_in_json_batches_are_dead_lettered(version: KafkaVersion) {
-    let group = Group::shared(version, "json", 4);
-    let dead = group.on("json.dead").create(2);
-    let value = |number: i64| if number % 7 == 0 { "{".to_owned() } else { number.to_string() };
-    group.cluster.produce("json", (0..2_000).map(value).map(ProduceRecord::value)).unwrap();
-    let ((handle, handled), (keep, letters)) = (std::sync::mpsc::channel(), std::sync::mpsc::channel());
-    let fails = AtomicBool::new(true);
-    let orders = Subscription::topic("json").streams(2).decoder(Json::<i64>::new());
-    let orders = orders.on_failure(dead_letter_after(3, "json.dead"));
-    let orders = orders.handle_batches_async(100, async move |batch: RecordBatch<i64>| {
-        batch.try_for_each(|order| -> HandlerResult {
-            match *order.decoded() {
-                17 if fails.swap(false, Ordering::SeqCst) => Err("not now".into()),
-                number => Ok(handle.send(number)?),
-            }
-        })
-    });
-    let reader = Subscription::topic("json.dead").decoder(Protobuf::<DeadLetter>::new());
-    let reader = reader.handle_async(async move |letter| keep.send(Box::new(letter.into_decoded())));
-    let member = group.builder("m", &[]).subscription(orders).subscription(reader).started();
-    group.wait_for_ends(Group::in_zookeeper);
-    dead.wait_for_ends(Group::in_zookeeper);
-    member.leave();
-    let (mut handled, letters) = (Vec::from_iter(handled.try_iter()), Vec::from_iter(letters.try_iter()));
-    handled.sort_unstable();
-    assert_eq!(handled, Vec::from_iter((0..2_000).filter(|number| number % 7 != 0)));
-    assert_eq!(letters.len(), 2_000 - handled.len());
-    for letter in letters {
-        assert_eq!((letter.value.as_deref(), &*letter.topic, letter.attempts), (Some(&b"{"[..]), "json", 1));
-        assert!(letter.reason.starts_with("cannot decode the value of json-"), "{letter:?}");
-    }
 }

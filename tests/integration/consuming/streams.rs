@@ -1,13 +1,12 @@
-//! Pull streams: which partitions they get, and when a record is acknowledged.
+//! Pull streams: which partitions they get, and the blocking iterator.
 
-use futures_util::{FutureExt, StreamExt};
+use futures_util::StreamExt;
 use kafka_troupe::PullError;
 
 use crate::support::*;
 
 on_versions!([V3_9_1], long [V1_1_1]:
     each_topic_is_split_among_its_own_streams,
-    polling_for_the_next_record_acknowledges_the_previous_one,
     a_blocking_iterator_times_out_and_continues,
 );
 
@@ -36,21 +35,6 @@ fn each_topic_is_split_among_its_own_streams(version: KafkaVersion) {
     assert_eq!(group.owners(), ["m-0", "m-0", "m-0", "m-1", "m-1"]);
     member.leave();
     assert!(streams.iter_mut().all(|stream| stream.next().wait().is_none()));
-}
-
-fn polling_for_the_next_record_acknowledges_the_previous_one(version: KafkaVersion) {
-    let group = Group::shared(version, "pulled", 1).with_records(10);
-    let (member, mut stream) = group.pull("m", &[MANUAL_COMMITS]);
-    let commit = || member.commit_all().map(|_| group.in_zookeeper()[&0]).unwrap();
-    (0..10).for_each(|offset| assert_eq!(next(&mut stream).offset(), offset));
-    assert_eq!(commit(), 9);
-    assert!(async { stream.next().now_or_never() }.wait().is_none());
-    assert_eq!(commit(), 10);
-    group.produce(1);
-    assert_eq!((next(&mut stream).offset(), commit()), (10, 10));
-    stream.ack();
-    assert_eq!(commit(), 11);
-    member.leave();
 }
 
 fn a_blocking_iterator_times_out_and_continues(version: KafkaVersion) {

@@ -22,8 +22,7 @@ use writing::{Writing, has_transactions};
 const RECORDS: usize = 5_000;
 const SEED: u64 = 5;
 
-// the normal run has every format and codec
-on_versions!([V0_8_2_2, V1_1_1, V4_4_0], long [V0_10_2_2, V3_9_1]: records_match_those_of_the_java_consumer);
+on_versions!([V1_1_1], long [V0_10_2_2, V0_8_2_2, V3_9_1, V4_4_0]: records_match_those_of_the_java_consumer);
 
 /// The log of 1.1.1 is read again after an upgrade to 3.9.1.
 fn records_match_those_of_the_java_consumer(version: KafkaVersion) {
@@ -33,7 +32,7 @@ fn records_match_those_of_the_java_consumer(version: KafkaVersion) {
         _ => 20,
     };
     let count = number("TROUPE_DIFFERENTIAL").map_or(RECORDS, |count| count as usize) * percent / 100;
-    let seed = number("TROUPE_SEED").unwrap_or(SEED);
+    let seed = troupe_cluster::seed(SEED);
     println!("{version}: {count} records, TROUPE_SEED={seed}");
     // 4.x takes no timestamps of more than an hour ahead by default
     let ahead = ("log.message.timestamp.after.max.ms", i64::MAX.to_string());

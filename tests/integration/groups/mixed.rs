@@ -24,7 +24,7 @@ fn a_mixed_group_handles_every_record(version: KafkaVersion) {
         group.cluster.add_partitions(&group.topic, 6).unwrap();
         group.start_load();
         settle(&group, &["b-0", "b-0", "c-0", "c-0", "d-0", "d-1"]);
-        two.kill();
+        two.kill().unwrap();
         settle(&group, &["b-0", "b-0", "b-0", "c-0", "c-0", "c-0"]);
         let older = group.scala(V0_8_2_2, "a", &[]);
         settle(&group, &["a-0", "a-0", "b-0", "b-0", "c-0", "c-0"]);
@@ -47,6 +47,7 @@ fn a_mixed_group_handles_every_record(version: KafkaVersion) {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_mixed_group_on_brokers_of_0_8_handles_every_record() {
     let group = Group::shared(V0_8_2_2, "mixed-old", 4).with_load();
     let one = group.spawn("b", 1, &[]);
@@ -97,6 +98,7 @@ fn both_kinds_of_member_agree_on_added_partitions() {
 
 /// By default a Scala member gives up after four attempts, 2 s apart. Troupe releases the partition before that.
 #[test]
+#[ignore = "long run"]
 fn a_scala_member_gets_its_share_although_a_handler_blocks() {
     let group = Group::shared(V1_1_1, "waited", 2);
     group.produce_placed();

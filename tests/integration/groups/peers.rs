@@ -97,6 +97,7 @@ fn members_with_different_strategies_report_each_other(version: KafkaVersion) {
 
 /// The Scala member requires identical subscriptions, and Troupe does not.
 #[test]
+#[ignore = "long run"]
 fn a_scala_member_that_refuses_round_robin_is_reported_with_the_reason() {
     let group = Group::shared(V1_1_1, "refuses", 2);
     group.on("refuses-not").create(2);
@@ -116,6 +117,7 @@ fn a_scala_member_that_refuses_round_robin_is_reported_with_the_reason() {
 
 /// Brokers of 0.8 have no use for `__transaction_state`, so creating it disturbs no other test.
 #[test]
+#[ignore = "long run"]
 fn a_setting_matches_the_internal_topics_of_members_before_0_11() {
     let (group, filter) = (Group::shared(V0_8_2_2, "state", 2), "state|__transaction_state");
     let internal = group.on("__transaction_state").create(2);
@@ -147,7 +149,6 @@ fn an_unreadable_registration_is_left_out_of_the_assignment(version: KafkaVersio
     let two = group.spawn("m2", 1, &[]);
     group.wait_for_owners(&["m1-0", "m2-0"]);
     two.wait_for_log(&["WARN", path]);
-    check_idle(&[&one], 2, 0.2);
     group.finish([one, two]);
 }
 

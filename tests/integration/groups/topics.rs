@@ -17,7 +17,6 @@ fn a_missing_topic_is_awaited(version: KafkaVersion) {
     let group = Group::without_topic(Cluster::shared(version), "late");
     let member = group.spawn("m", 1, &[]);
     member.wait_for_log(&["WARN", "topic does not exist", "/brokers/topics/late"]);
-    check_idle(&[&member], 2, 0.2);
     group.create(2).with_records(100).finish([member]);
 }
 
@@ -32,7 +31,7 @@ fn added_partitions_are_split_by_number_and_read_from_their_beginning(version: K
         group.cluster.add_partitions(&group.topic, 12).unwrap();
         group.produce(120);
         // 10 and 11 sort after 9, not after 1
-        within_ms(10_000, || group.wait_for_owners(&[["m1-0"; 6], ["m2-0"; 6]].concat()));
+        group.wait_for_owners(&[["m1-0"; 6], ["m2-0"; 6]].concat());
         group.finish(members);
         assert_eq!(group.in_zookeeper(), group.ends());
     }

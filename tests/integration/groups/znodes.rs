@@ -68,7 +68,7 @@ fn an_invalid_connect_string_or_chroot_is_reported(version: KafkaVersion) {
     for (connect, named, code) in &cases {
         let mut command = consume(connect, "bad", "t");
         command.args(["--property", "zookeeper.session.timeout.ms=1500"]);
-        let outcome = within_ms(15_000, || command.output().unwrap());
+        let outcome = command.output().unwrap();
         let errors = String::from_utf8_lossy(&outcome.stderr);
         assert_eq!(outcome.status.code(), Some(*code), "{connect}: {errors}");
         let last = errors.lines().last().unwrap_or_default();

@@ -6,7 +6,8 @@ use kafka_troupe::metrics::scrape;
 use super::exposition::Exposition;
 use crate::support::*;
 
-on_versions!([V1_1_1], long [V3_9_1]: series_have_exact_labels_and_move_with_their_partitions, health_reports_missing_servers);
+on_versions!([V1_1_1], long [V3_9_1]: series_have_exact_labels_and_move_with_their_partitions);
+on_versions!([], long [V1_1_1, V3_9_1]: health_reports_missing_servers);
 
 /// Kafka's own metrics cannot tell these apart.
 const TOPICS: [&str; 2] = ["my.topic", "my_topic"];

@@ -6,8 +6,8 @@ use super::accounts;
 use super::rollout::{BOTH, KAFKA, Rollout, ZOOKEEPER, scala_member};
 use crate::support::*;
 
-on_versions!([V1_1_1], long [V3_9_1]: a_group_with_scala_members_moves_its_offsets_to_kafka_and_back);
-on_versions!([V3_9_1], long [V1_1_1, V4_1_1]: the_java_consumer_takes_over_and_hands_back_at_the_exact_offset);
+on_versions!([], long [V1_1_1, V3_9_1]: a_group_with_scala_members_moves_its_offsets_to_kafka_and_back);
+on_versions!([], long [V1_1_1, V3_9_1, V4_1_1]: the_java_consumer_takes_over_and_hands_back_at_the_exact_offset);
 
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const ACTIVE: &str = "are active under this group.id";
@@ -106,6 +106,7 @@ fn a_member_that_joins_a_java_consumer_logs_why_it_cannot_commit() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_java_consumer_that_joins_blocks_commits_but_not_delivery() {
     let group = Group::shared(V4_1_1, "joined", 2).with_records(100);
     let ours = group.start("ours", 2, &KAFKA);

@@ -9,7 +9,7 @@ use kafka_troupe::proto::kafka::offsets_topic::{
 use super::rollout::KAFKA;
 use crate::support::*;
 
-on_versions!([V3_9_1], long [V1_1_1]: the_offsets_topic_is_read_on_request_and_decoded);
+on_versions!([], long [V1_1_1, V3_9_1]: the_offsets_topic_is_read_on_request_and_decoded);
 
 const PARTITIONS: NonZeroU32 = NonZeroU32::new(7).unwrap();
 

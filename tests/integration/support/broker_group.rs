@@ -2,10 +2,8 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::Path;
 
-use rustix::process::{Pid, Signal, kill_process};
-use troupe_cluster::{JavaMember, Program, debian_program};
+use troupe_cluster::{JavaMember, debian_program};
 
 use super::local::{Act, Recorder};
 use super::*;
@@ -104,7 +102,7 @@ impl Group<'_> {
         let script = r#"exec stdbuf -oL kcat -E -f 'Partition:%p\tOffset:%o\t%s\tkcat\n' "$@" >>"$0""#;
         let [output, file] = [self.output(), file].map(|path| path.display().to_string());
         let command = ["sh", "-c", script, &output, "-F", &file, "-G", &self.name, &self.topic];
-        Kcat(Program::start("kcat", command, &self.output().with_extension("kcat.log")).unwrap())
+        Kcat(Process::start(command, &self.output().with_extension("kcat.log")).unwrap())
     }
 
     /// Waits until every partition flows and these members read equal shares. Returns the reader of each partition.
@@ -133,15 +131,14 @@ impl Group<'_> {
 }
 
 /// A running kcat, which is killed when dropped.
-pub struct Kcat(Program);
+pub struct Kcat(Process);
 
 impl Leave for Kcat {
     type Report = ();
 
     /// Call this only while no records arrive: librdkafka stores an offset before kcat prints the record.
-    fn leave(self) {
-        let pid = self.0.pid();
-        kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::TERM).unwrap();
-        until("the exit of kcat", || !Path::new(&format!("/proc/{pid}")).exists());
+    fn leave(mut self) {
+        self.0.terminate().unwrap();
+        self.0.wait().unwrap();
     }
 }

@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{Seek, SeekFrom, read_to_string};
 use std::path::Path;
 
+use troupe_cluster::audit::{Audit, Readers};
+
 use super::*;
 
 #[derive(Debug)]
@@ -64,22 +66,23 @@ pub struct History {
 }
 
 impl History {
+    /// An audit that has seen every delivery, in any order.
+    fn audit(&self) -> Audit {
+        let mut audit = Audit::default();
+        for delivery in &self.deliveries {
+            audit.handled(&delivery.partition, delivery.offset);
+        }
+        audit
+    }
+
     /// Fails with the first record below `ends` that was not delivered.
     pub fn covers(&self, ends: &Offsets) -> Result<(), String> {
-        for (partition, end) in ends {
-            let mut seen = vec![false; *end as usize];
-            self.of(*partition).filter(|it| it.offset < *end).for_each(|it| seen[it.offset as usize] = true);
-            if let Some(offset) = seen.iter().position(|seen| !seen) {
-                return Err(format!("{}-{partition}@{offset} is missing of {ends:?}", self.topic));
-            }
-        }
-        Ok(())
+        self.audit().check_reached(ends.clone()).map_err(|why| format!("{}: {why}", self.topic))
     }
 
     /// Deliveries beyond the first of each record.
     pub fn duplicates(&self) -> usize {
-        let distinct: BTreeSet<_> = self.deliveries.iter().map(|it| (it.partition, it.offset)).collect();
-        self.deliveries.len() - distinct.len()
+        self.audit().repeated() as usize
     }
 
     pub fn of(&self, partition: i32) -> impl DoubleEndedIterator<Item = &Delivery> {
@@ -106,19 +109,12 @@ impl History {
     /// Removes and counts the records that a member printed after the next owner had started, and that directly follow
     /// its previous one. No lease can recall a record that the application already has.
     pub fn remove_in_flight(&mut self, member: &str) -> usize {
-        // by partition: who delivered last, and the next offset of `member`
-        let mut last: BTreeMap<i32, (String, i64)> = BTreeMap::new();
-        let before = self.deliveries.len();
-        self.deliveries.retain(|delivery| {
-            let (holder, next) = last.entry(delivery.partition).or_insert((String::new(), -1));
-            let late = delivery.member == member && *holder != member && delivery.offset == *next;
-            if !late {
-                holder.clone_from(&delivery.member);
+        let (mut readers, before) = (Readers::default(), self.deliveries.len());
+        self.deliveries.retain(|it| {
+            if it.member != member {
+                readers.claimed(&it.member, it.partition);
             }
-            if delivery.member == member {
-                *next = delivery.offset + 1;
-            }
-            !late
+            readers.delivered(&it.member, it.partition, it.offset) == Ok(false)
         });
         before - self.deliveries.len()
     }
@@ -166,11 +162,12 @@ impl History {
     /// Asserts that no partition has a gap after its first delivery.
     #[track_caller]
     pub fn check_nothing_is_skipped(&self) {
-        let mut next = BTreeMap::new();
-        for delivery in &self.deliveries {
-            let next = next.entry(delivery.partition).or_insert(delivery.offset);
-            assert!(delivery.offset <= *next, "{delivery:?} was delivered before offset {next}");
-            *next = (*next).max(delivery.offset + 1);
+        let mut audit = Audit::default();
+        for partition in self.partitions() {
+            audit.start_at(&partition, self.of(partition).next().unwrap().offset);
+        }
+        for it in &self.deliveries {
+            audit.handled_in_order(&it.partition, it.offset).unwrap_or_else(|why| panic!("{why}: {it:?}"));
         }
     }
 

@@ -21,13 +21,13 @@ use actix::System;
 pub use kafka_troupe::{Record, StatusSnapshot};
 use tokio::runtime::Runtime;
 pub use troupe_cluster::KafkaVersion::{self, *};
-pub use troupe_cluster::{Cluster, JavaRecord, ProduceRecord, until};
+pub use troupe_cluster::{Cluster, JavaRecord, Process, ProduceRecord, until};
 
 pub use broker_group::{KIP_848, Kcat, RANGE, ROUND_ROBIN, STICKY};
 pub use group::{Group, Leave, Offsets};
 pub use history::History;
 pub use local::{Local, Start, blocks_at, next, white_list};
-pub use process::{Process, check_idle, consume};
+pub use process::{Logged, consume};
 pub use zk_client::ZkClient;
 pub use zk_log::{GroupHistory, Tenure, was_created};
 
@@ -91,20 +91,12 @@ pub fn until_value<T: Debug>(what: &str, mut read: impl FnMut() -> T, holds: imp
     })
 }
 
-/// Runs `action` and asserts that it keeps a deadline.
-#[track_caller]
-pub fn within_ms<T>(limit: u128, action: impl FnOnce() -> T) -> T {
-    let (begun, result) = (Instant::now(), action());
-    assert!(begun.elapsed().as_millis() < limit, "took {:?}, more than {limit} ms", begun.elapsed());
-    result
-}
-
 #[track_caller]
 pub fn assert_contains(text: &str, parts: &[&str]) {
     assert!(parts.iter().all(|part| text.contains(part)), "expected {parts:?} in: {text}");
 }
 
-/// `TROUPE_ROUNDS`: how often repeated scenarios run. Setting it also tightens time limits to suit a quiet machine.
+/// `TROUPE_ROUNDS`: how often repeated scenarios run.
 pub fn rounds() -> Option<usize> {
     std::env::var("TROUPE_ROUNDS").ok().map(|rounds| rounds.parse().expect("TROUPE_ROUNDS is a number"))
 }

@@ -1,18 +1,9 @@
 //! Members that run as `troupe consume` processes, and so can be killed.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-
-use rustix::process::{Pid, Signal, kill_process};
+use std::fs::File;
+use std::process::{Command, Stdio};
 
 use super::*;
-
-/// A running `troupe consume`, which is killed when dropped.
-pub struct Process {
-    child: Child,
-    log: PathBuf,
-}
 
 pub fn consume(zookeeper: &str, group: &str, topic: &str) -> Command {
     consume_from(["--zookeeper", zookeeper], group, topic)
@@ -34,8 +25,7 @@ impl Group<'_> {
             None => ("--zookeeper", take("zookeeper.connect")),
         };
         let mut command = consume_from([flag, &address], &take("group.id"), &self.topic);
-        // the timeout ends a member that outlives the test process
-        command.args(["--threads", &threads.to_string(), "--timeout-ms", "120000"]);
+        command.args(["--threads", &threads.to_string()]);
         // each line ends with the member's name and is written at once, so the shared file has the true order
         for output in ["print.partition=true", "print.offset=true", &format!("line.separator=\t{member}\n")] {
             command.args(["--property", output]);
@@ -44,41 +34,22 @@ impl Group<'_> {
             command.args(["--property", &format!("{key}={value}")]);
         }
         let log = self.output().with_extension(format!("{member}.log"));
-        let append = |path: &Path| fs::OpenOptions::new().create(true).append(true).open(path).unwrap();
-        command.env("RUST_LOG", "info").env("NO_COLOR", "1").stdin(Stdio::null());
-        Process { child: command.stdout(append(&self.output())).stderr(append(&log)).spawn().unwrap(), log }
+        let output = File::options().create(true).append(true).open(self.output()).unwrap();
+        command.env("RUST_LOG", "info").env("NO_COLOR", "1").stdin(Stdio::null()).stdout(output);
+        Process::with_log(&mut command, &log).unwrap()
     }
 }
 
-impl Process {
-    pub fn kill(&mut self) {
-        self.signal(Signal::KILL);
-        self.wait();
-    }
-
-    pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
-    }
-
-    pub fn wait(&mut self) -> ExitStatus {
-        until("the member's exit", || self.child.try_wait().unwrap())
-    }
-
-    pub fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap()
-    }
-
+pub trait Logged {
     /// Waits for a log line that contains all parts.
+    fn wait_for_log(&self, parts: &[&str]);
+}
+
+impl Logged for Process {
     #[track_caller]
-    pub fn wait_for_log(&self, parts: &[&str]) {
+    fn wait_for_log(&self, parts: &[&str]) {
         let matches = |line: &str| parts.iter().all(|part| line.contains(part));
         until(&format!("a log line with {parts:?}"), || self.log().lines().any(matches));
-    }
-
-    fn cpu_time(&self) -> Duration {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap();
-        let ticks = stat.rsplit_once(')').unwrap().1.split_whitespace().skip(11).take(2);
-        Duration::from_millis(ticks.map(|ticks| 10 * ticks.parse::<u64>().unwrap()).sum())
     }
 }
 
@@ -87,30 +58,9 @@ impl Leave for Process {
     type Report = String;
 
     fn leave(mut self) -> String {
-        self.signal(Signal::TERM);
-        let (status, log) = (self.wait(), self.log());
+        self.terminate().unwrap();
+        let (status, log) = (self.wait().unwrap(), self.log());
         assert!(status.success() && !log.contains("panicked"), "{status}");
         log
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        if std::thread::panicking() {
-            eprintln!("--- {}\n{}", self.log.display(), self.log());
-        }
-    }
-}
-
-/// Asserts that no member spins: each uses less than `limit` of a core over so many seconds.
-#[track_caller]
-pub fn check_idle(members: &[&Process], seconds: u64, limit: f64) {
-    let (before, begun) = (members.iter().map(|it| it.cpu_time()).collect::<Vec<_>>(), Instant::now());
-    std::thread::sleep(Duration::from_secs(seconds));
-    for (member, before) in members.iter().zip(before) {
-        let used = (member.cpu_time() - before).div_duration_f64(begun.elapsed());
-        assert!(used < limit, "{used:.3} of a core");
     }
 }

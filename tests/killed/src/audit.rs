@@ -1,8 +1,9 @@
-//! The checks of `cargo chaos`. Those of deliveries use only the order of a journal's lines, so that neither load nor a
-//! paused process can distort them.
+//! Applies the delivery checker to a journal, and checks stored offsets and memory.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+
+use troupe_cluster::audit::{self, Readers};
 
 use crate::journal::Entry;
 use crate::storage::Commit;
@@ -11,99 +12,53 @@ use crate::storage::Commit;
 pub const MEMORY_GROWTH_KIB: u64 = 8 * 1024;
 
 /// The running audit of one group's journal. Each record's key must be its offset.
-#[derive(Default)]
 pub struct Audit {
-    partitions: BTreeMap<i32, Partition>,
+    pub records: audit::Audit,
+    pub readers: Readers,
     /// The line of each member's last handled record.
     last_handled: BTreeMap<String, u64>,
     pub lines: u64,
-    pub records: u64,
-    pub repeated: u64,
-    pub hand_overs: u64,
     /// Deliveries that were in flight when their partition moved.
     pub late: u64,
     pub panics: u64,
 }
 
-#[derive(Default)]
-struct Partition {
-    /// The first offset that nobody has handled.
-    next: i64,
-    /// The latest claim of each member.
-    claims: BTreeMap<String, Claim>,
-    /// The start and the member of the newest claim that has delivered.
-    reader: Option<(u64, String)>,
-}
-
-/// Claims are ordered by their `started` lines. A claim that delivers has a live lease after that line, so the line
-/// precedes its successor's.
-struct Claim {
-    started: u64,
-    was_late: bool,
+impl Default for Audit {
+    fn default() -> Self {
+        let (records, last_handled, lines, late, panics) = Default::default();
+        Self { records, readers: Readers::with_reported_claims(), last_handled, lines, late, panics }
+    }
 }
 
 impl Audit {
-    /// Adds the next line. Fails for a skipped or wrong record, and for two readers.
+    /// Adds the next line. Fails for a skipped or wrong record, an early commit, and two readers.
     pub fn add(&mut self, member: &str, entry: &Entry) -> Result<(), String> {
         self.lines += 1;
+        let by_member = |why| format!("{why}, at {member}");
         match *entry {
-            Entry::Started { partition } => {
-                let claim = Claim { started: self.lines, was_late: false };
-                self.partitions.entry(partition).or_default().claims.insert(member.to_owned(), claim);
+            Entry::Started { partition } => self.readers.claimed(member, partition),
+            Entry::Delivered { partition, offset } => {
+                self.late += u64::from(self.readers.delivered(member, partition, offset)?);
             }
-            Entry::Delivered { partition, offset } => self.delivered(member, partition, offset)?,
             Entry::Handled { partition, offset, ref key } => {
-                let next = &mut self.partitions.entry(partition).or_default().next;
                 if key.parse() != Ok(offset) {
                     return Err(format!("wrong record: {member} got number {key} at {partition}@{offset}"));
-                } else if offset > *next {
-                    return Err(format!(
-                        "loss: {member} handled {partition}@{offset}, but nobody handled {next}"
-                    ));
-                } else if offset == *next {
-                    *next += 1;
-                    self.records += 1;
-                } else {
-                    self.repeated += 1;
                 }
+                self.records.handled_in_order(&partition, offset).map_err(by_member)?;
                 self.last_handled.insert(member.to_owned(), self.lines);
             }
+            Entry::Committed { partition, offset } => {
+                self.records.committed(&partition, offset).map_err(by_member)?
+            }
             Entry::Panicked => self.panics += 1,
-            Entry::Committing | Entry::Committed { .. } | Entry::Failed(_) => {}
-        }
-        Ok(())
-    }
-
-    /// A process can stop between the lease check and its handler's first instruction, so one delivery of a replaced
-    /// claim may be journaled late. A second one was checked after the first was written, which proves two readers.
-    fn delivered(&mut self, member: &str, partition: i32, offset: i64) -> Result<(), String> {
-        let Partition { claims, reader, .. } = self.partitions.entry(partition).or_default();
-        let Some(claim) = claims.get_mut(member) else {
-            return Err(format!("{member} got {partition}@{offset} without starting the partition"));
-        };
-        match reader {
-            Some((started, successor)) if *started > claim.started => {
-                if std::mem::replace(&mut claim.was_late, true) {
-                    return Err(format!(
-                        "two readers: {member} got {partition}@{offset} after {successor} took over"
-                    ));
-                }
-                self.late += 1;
-            }
-            _ => {
-                let before = reader.replace((claim.started, member.to_owned()));
-                self.hand_overs += u64::from(before.is_some_and(|(_, before)| before != member));
-            }
+            Entry::Committing | Entry::Failed(_) => {}
         }
         Ok(())
     }
 
     /// Checks that each partition is handled up to its entry in `ends`.
     pub fn check_reached(&self, ends: &[i64]) -> Result<(), String> {
-        (0..).zip(ends).try_for_each(|(partition, end)| {
-            let next = self.partitions.get(&partition).map_or(0, |it| it.next);
-            if next < *end { Err(format!("partition {partition} is at {next} of {end}")) } else { Ok(()) }
-        })
+        self.records.check_reached((0..).zip(ends.iter().copied()))
     }
 
     /// Checks that a member whose name starts with `prefix` has handled a record after `line`.
@@ -114,7 +69,7 @@ impl Audit {
 
     /// Checks that the journal has a hand-over, without which the other checks prove nothing.
     pub fn check_exercised(&self) -> Result<(), String> {
-        if self.hand_overs == 0 {
+        if self.readers.hand_overs() == 0 {
             Err("nothing was exercised: no partition moved".to_owned())
         } else {
             Ok(())

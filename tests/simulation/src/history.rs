@@ -8,7 +8,7 @@
 //!   the lowest unfenced commit since.
 //! - No record below the floor of its owner's store is delivered. With dual commit, the larger floor applies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use kafka_troupe_proto::group::InFlight;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 
 use tokio::time::Instant;
+use troupe_cluster::audit::{Audit, Order};
 
 use crate::offsets_faults::LATEST;
 use crate::storage::Storage;
@@ -43,6 +44,7 @@ pub struct History {
 
 #[derive(Default)]
 struct Inner {
+    audit: Audit<TopicPartition>,
     partitions: BTreeMap<TopicPartition, Past>,
     counts: Counts,
     violation: Option<String>,
@@ -50,10 +52,6 @@ struct Inner {
 
 #[derive(Default)]
 struct Past {
-    /// The first offset that has not been handled.
-    handled: i64,
-    /// Offsets above `handled` that were handled out of order.
-    ahead: BTreeSet<i64>,
     committed: i64,
     kafka_floor: i64,
     /// The member that received the latest record.
@@ -62,10 +60,6 @@ struct Past {
     begun: Option<Instant>,
     /// After another client deleted the owner node, the time by which the owner must have noticed.
     robbed_until: Option<Instant>,
-    /// Offsets from `handled` on that have been delivered.
-    given: BTreeSet<i64>,
-    /// The key of each record from `handled` on.
-    keys: BTreeMap<i64, Option<&'static str>>,
 }
 
 /// The receiver of a record.
@@ -78,24 +72,6 @@ pub struct Taker<'a> {
 }
 
 impl Past {
-    fn is_done(&self, offset: i64) -> bool {
-        offset < self.handled || self.ahead.contains(&offset)
-    }
-
-    /// Finds a record in `from..offset` that forbids delivering `offset`: an unfinished one, an undelivered one (with a
-    /// window), or an unfinished one with the same key (by key).
-    fn first_before(&self, offset: i64, from: i64, in_flight: InFlight) -> Option<i64> {
-        let key = self.keys.get(&offset).copied().flatten();
-        let is_early = |at: &i64| match () {
-            () if in_flight.is_one() => !self.is_done(*at),
-            () if in_flight.is_by_key() => {
-                key.is_some() && self.keys.get(at).copied().flatten() == key && !self.is_done(*at)
-            }
-            () => !self.is_done(*at) && !self.given.contains(at),
-        };
-        (from..offset).find(is_early)
-    }
-
     /// The lowest offset at which a reader of `storage` may start.
     fn floor(&self, storage: Storage) -> i64 {
         match storage {
@@ -117,17 +93,6 @@ impl Past {
 
     fn is_robbed(&self) -> bool {
         self.robbed_until.is_some_and(|until| Instant::now() < until)
-    }
-
-    fn handled(&mut self, offset: i64, log_start: i64) {
-        self.ahead.insert(offset);
-        self.handled = self.handled.max(log_start);
-        self.ahead.retain(|ahead| *ahead >= self.handled);
-        while self.ahead.remove(&self.handled) {
-            self.handled += 1;
-        }
-        self.given = self.given.split_off(&self.handled);
-        self.keys = self.keys.split_off(&self.handled);
     }
 }
 
@@ -182,8 +147,15 @@ impl History {
 
     /// The first offset that is not handled.
     pub fn handled(&self, partition: &TopicPartition) -> i64 {
-        let start = self.log_start(partition);
-        self.inner().partitions.get(partition).map_or(0, |past| past.handled).max(start)
+        self.audit(partition, |audit| audit.next(partition))
+    }
+
+    /// Applies `act` to the audit, from which the records that retention has deleted are exempt.
+    fn audit<T>(&self, partition: &TopicPartition, act: impl FnOnce(&mut Audit<TopicPartition>) -> T) -> T {
+        let start = self.brokers.range(partition).map_or(0, |(start, _)| start);
+        let audit = &mut self.inner().audit;
+        audit.start_at(partition, start);
+        act(audit)
     }
 
     pub fn committed(&self, partition: &TopicPartition) -> i64 {
@@ -194,10 +166,6 @@ impl History {
     pub fn in_zookeeper(&self, partition: &TopicPartition) -> Option<i64> {
         let node = self.zookeeper.node(&self.paths.offset(partition))?;
         String::from_utf8_lossy(&node.data).parse().ok()
-    }
-
-    fn log_start(&self, partition: &TopicPartition) -> i64 {
-        self.brokers.range(partition).map_or(0, |(start, _)| start)
     }
 
     /// Deletes any owner node, as a tool or a Scala member might. The owner has `notice` to stop delivering.
@@ -242,22 +210,21 @@ impl History {
             let owner = self.owners(partition);
             self.violated(format!("INV-1: {member} got {partition}@{offset}, whose owner is {owner:?}"));
         }
-        let handled = self.handled(partition);
-        let early = |past: &Past| past.first_before(offset, handled, in_flight);
-        let early = self.inner().partitions.get(partition).map_or(Some(handled), early);
-        if let Some(early) = early.filter(|early| *early < offset) {
-            self.violated(format!(
-                "INV-6: {member} got {partition}@{offset} before {early}, with {in_flight:?}; {handled} were handled"
-            ));
+        let order = match () {
+            () if in_flight.is_one() => Order::Sequential,
+            () if in_flight.is_by_key() => Order::ByKey,
+            () => Order::Window,
+        };
+        if let Err(why) = self.audit(partition, |audit| audit.delivered(partition, offset, order)) {
+            self.violated(format!("INV-6: {why}, at {member} with {in_flight:?}"));
         }
         if offset < floor && !is_robbed {
             self.violated(format!("{member} got {partition}@{offset} again, although {floor} was stored"));
         }
         let mut inner = self.inner();
+        let again = inner.audit.is_handled(partition, offset);
         let past = inner.partitions.entry(partition.clone()).or_default();
         past.begin();
-        past.given.insert(offset);
-        let again = offset < past.handled || past.ahead.contains(&offset);
         let moved = !past.last.is_empty() && past.last != member;
         past.last = member.to_owned();
         for (what, happened) in [("records", true), ("redelivered", again), ("moved", moved)] {
@@ -274,8 +241,8 @@ impl History {
     ) {
         let first = end - keys.len() as i64;
         let mut inner = self.inner();
-        let past = inner.partitions.entry(partition.clone()).or_default();
-        past.keys.extend((first..).zip(keys));
+        let keys = (first..).zip(keys).filter_map(|(offset, key)| Some((offset, key?)));
+        keys.for_each(|(offset, key)| inner.audit.set_key(partition, offset, key));
     }
 
     /// Marks a record as handled.
@@ -287,11 +254,7 @@ impl History {
     /// Marks a record as dead-lettered, which counts as handled.
     pub fn dead_lettered(&self, partition: &TopicPartition, offset: i64) {
         self.trace.log(format_args!("{partition}@{offset} is dead-lettered"));
-        let inner = self.inner();
-        let past = inner.partitions.get(partition);
-        let was_given = past.is_some_and(|past| past.given.contains(&offset) || past.is_done(offset));
-        drop(inner);
-        if !was_given {
+        if !self.audit(partition, |audit| audit.is_delivered(partition, offset)) {
             self.violated(format!("{partition}@{offset} was dead-lettered but never delivered"));
         }
         self.count("dead letters");
@@ -299,8 +262,7 @@ impl History {
     }
 
     fn finished(&self, partition: &TopicPartition, offset: i64) {
-        let start = self.log_start(partition);
-        self.inner().partitions.entry(partition.clone()).or_default().handled(offset, start);
+        self.audit(partition, |audit| audit.handled(partition, offset));
     }
 
     /// Observes a change of a znode.
@@ -354,18 +316,12 @@ impl History {
 
     /// Checks INV-4: a stored offset covers only handled records, and is not below `least`.
     fn judge(&self, partition: &TopicPartition, offset: i64, least: i64, late: bool) {
-        if self.largest {
-            let mut inner = self.inner();
-            let past = inner.partitions.entry(partition.clone()).or_default();
-            if past.is_first_position(late) {
-                past.handled = past.handled.max(offset);
-            }
+        if self.largest && self.inner().partitions.get(partition).is_none_or(|it| it.is_first_position(late))
+        {
+            self.audit(partition, |audit| audit.start_at(partition, offset));
         }
-        let handled = self.handled(partition);
-        if offset > handled {
-            self.violated(format!(
-                "INV-4: {partition} committed at {offset}, but only {handled} were handled"
-            ));
+        if let Err(why) = self.audit(partition, |audit| audit.committed(partition, offset)) {
+            self.violated(format!("INV-4: {why}"));
         }
         if offset < least {
             self.violated(format!("INV-4: {partition} committed at {offset} after {least}"));

@@ -1,6 +1,6 @@
-//! Runs the simulation on fixed seeds and on new ones.
+//! Runs the simulation on fixed seeds. The long run adds seeds from `TROUPE_SEED` on.
 
-use troupe_simulation::{BROKER_SEEDS, Counts, Report, fresh_seed, replay, run};
+use troupe_simulation::{BROKER_SEEDS, Counts, Report, replay, run};
 
 /// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
 /// `cargo sim --from 1`, which prints the counts of each seed.
@@ -123,16 +123,9 @@ fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
 }
 
 #[test]
-fn fresh_seeds_pass() {
-    for seed in (fresh_seed()..).take(3) {
-        check(seed);
-    }
-}
-
-#[test]
 #[ignore = "long run"]
 fn many_more_seeds_pass() {
-    for seed in (1..=30).filter(|seed| !FIXED.contains(seed)).chain((fresh_seed()..).take(30)) {
+    for seed in (1..=30).filter(|seed| !FIXED.contains(seed)).chain((troupe_cluster::seed(31)..).take(30)) {
         check(seed);
         check(BROKER_SEEDS + seed);
     }

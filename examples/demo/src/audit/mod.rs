@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use troupe_cluster::audit::{self, Readers};
+
 use crate::handled_log::Entry;
 use crate::producing::{PARTITIONS, sequence_at, share};
 
@@ -65,8 +67,7 @@ impl Audit {
                 .iter()
                 .map(|(member, log)| (*member, log.iter().filter(of_partition).copied().collect()))
                 .collect();
-            audit.count(partition, &logs, share(records, partition));
-            audit.find_overlaps(partition, &logs, kill);
+            audit.check(partition, &logs, share(records, partition), kill);
             audit.judge_kill(partition, &logs, kill);
         }
         audit.pace(logs.iter().flat_map(|(_, log)| log));
@@ -77,39 +78,31 @@ impl Audit {
         self.partitions.iter().map(what).sum()
     }
 
-    fn count(&mut self, partition: i32, logs: &[(&str, Vec<Entry>)], produced: i64) {
-        let audit = &mut self.partitions[partition as usize];
-        let mut times = vec![0_u32; produced as usize];
-        for (member, log) in logs {
-            audit.by_member.insert((*member).to_owned(), log.len() as u64);
-            for entry in log {
-                match times.get_mut(entry.offset as usize) {
-                    Some(times) if entry.sequence == sequence_at(partition, entry.offset) => *times += 1,
-                    _ => audit.wrong += 1,
-                }
+    /// Passes a partition's deliveries to the delivery checker, in the order of their times.
+    fn check(&mut self, partition: i32, logs: &[(&str, Vec<Entry>)], produced: i64, kill: &Kill) {
+        let result = &mut self.partitions[partition as usize];
+        result.by_member =
+            logs.iter().map(|(member, log)| ((*member).to_owned(), log.len() as u64)).collect();
+        let mut all: Vec<_> =
+            logs.iter().flat_map(|(member, log)| log.iter().map(|it| (*member, it))).collect();
+        all.sort_by_key(|(_, entry)| entry.micros);
+        let (mut records, mut readers) = (audit::Audit::default(), Readers::default());
+        let mut killed = Some(&kill.member);
+        for (member, entry) in all {
+            killed.take_if(|_| entry.micros > kill.at_micros).inspect(|killed| readers.ended(killed));
+            // no process is paused here, so even the first late delivery is a failure
+            if readers.delivered(member, partition, entry.offset) == Ok(true) {
+                self.overlaps
+                    .push(format!("partition {partition}: {member} handled records beside its successor"));
+            }
+            if (0..produced).contains(&entry.offset) && entry.sequence == sequence_at(partition, entry.offset)
+            {
+                records.handled(&partition, entry.offset);
+            } else {
+                result.wrong += 1;
             }
         }
-        audit.missing = times.iter().filter(|times| **times == 0).count() as u64;
-        audit.duplicates = times.iter().map(|times| u64::from(times.saturating_sub(1))).sum();
-    }
-
-    /// A stint is a run of consecutive offsets handled by one member. Stints of different members must not overlap.
-    /// The kill also ends a stint: if the killed member committed nothing, the previous owner resumes where it stopped.
-    fn find_overlaps(&mut self, partition: i32, logs: &[(&str, Vec<Entry>)], kill: &Kill) {
-        let goes_on = |one: &Entry, next: &Entry| {
-            next.offset == one.offset + 1 && (one.micros > kill.at_micros || next.micros <= kill.at_micros)
-        };
-        let mut stints: Vec<(i64, i64, &str)> = Vec::new();
-        for (member, log) in logs {
-            for stint in log.chunk_by(goes_on) {
-                stints.push((stint[0].micros, stint[stint.len() - 1].micros, member));
-            }
-        }
-        stints.sort_unstable();
-        let overlapping = stints.windows(2).filter(|pair| pair[0].2 != pair[1].2 && pair[1].0 <= pair[0].1);
-        self.overlaps.extend(overlapping.map(|pair| {
-            format!("partition {partition}: {} handled records while {} did", pair[1].2, pair[0].2)
-        }));
+        (result.missing, result.duplicates) = (produced as u64 - records.distinct(), records.repeated());
     }
 
     /// Only the records that the killed member handled after its last commit may be redelivered.

@@ -68,7 +68,7 @@ fn two_members_that_take_turns_without_a_hand_over_overlap() {
         logs[0].1[4..6].iter().map(|entry| Entry { micros: entry.micros + 1, ..*entry }).collect();
     logs[1].1.extend(twice);
     let audit = Audit::of(&logs, RECORDS, &kill());
-    assert_eq!(audit.overlaps, ["partition 0: b handled records while a did"]);
+    assert_eq!(audit.overlaps, ["partition 0: a handled records beside its successor"]);
 }
 
 #[test]

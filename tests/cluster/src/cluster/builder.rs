@@ -59,7 +59,7 @@ impl ClusterBuilder {
     }
 
     /// The least and the greatest session timeout that ZooKeeper grants (`minSessionTimeout`,
-    /// `maxSessionTimeout`); 500 ms and 60 s if not set. A session expires in whole ticks of 500 ms.
+    /// `maxSessionTimeout`); 500 ms and 120 s if not set. A session expires in whole ticks of 500 ms.
     #[must_use]
     pub fn session_timeouts(mut self, min: Duration, max: Duration) -> Self {
         self.sessions = (min, max);

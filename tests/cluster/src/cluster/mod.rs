@@ -25,6 +25,17 @@ use std::{
     time::Duration,
 };
 
+/// Lets one KRaft broker coordinate share and streams groups, and rebalance KIP-848 groups quickly.
+const ALL_GROUP_TYPES: &[(&str, &str)] = &[
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
+    ("share.coordinator.state.topic.num.partitions", "2"),
+    ("unstable.feature.versions.enable", "true"),
+    ("unstable.api.versions.enable", "true"),
+    ("group.consumer.heartbeat.interval.ms", "500"),
+    ("group.consumer.min.heartbeat.interval.ms", "500"),
+];
+
 /// Running servers, which end when this is dropped or the process ends in any way.
 #[derive(Debug)]
 pub struct Cluster {
@@ -62,6 +73,8 @@ impl Cluster {
             let session = if version.is_kraft() { "broker" } else { "zookeeper" };
             let builder =
                 Self::like_shared(version).broker_property(format!("{session}.session.timeout.ms"), "40000");
+            let more = ALL_GROUP_TYPES.iter().filter(|_| version.is_kraft());
+            let builder = more.fold(builder, |builder, (key, value)| builder.broker_property(*key, *value));
             builder.start().unwrap_or_else(|error| panic!("Kafka {version} did not start: {error}"))
         })
     }
@@ -84,7 +97,7 @@ impl Cluster {
             zookeepers: 1,
             zookeeper_properties: Vec::new(),
             brokers: 1,
-            sessions: (Duration::from_millis(500), Duration::from_secs(60)),
+            sessions: (Duration::from_millis(500), Duration::from_secs(120)),
             properties: Vec::new(),
             own_properties: Vec::new(),
             listeners: vec![DEFAULT_LISTENER.to_owned()],

@@ -4,14 +4,14 @@ use std::{fs, net::TcpStream, process::Command};
 
 use super::{LISTENERS, jaas};
 use crate::properties::NAMED_LISTENER;
-use crate::{ClusterBuilder, Program, debian_program, free_port, scratch::Scratch, until};
+use crate::{ClusterBuilder, Process, debian_program, free_port, scratch::Scratch, until};
 
 /// A KDC for the realm `TROUPE.TEST`, with the principals `alice`, `bob` and `kafka/localhost`.
 ///
 /// The keytabs are `alice.keytab`, `bob.keytab` and `kafka.keytab`. The configuration, `krb5.conf`, disables DNS.
 #[derive(Debug)]
 pub struct Kdc {
-    server: Option<Program>,
+    server: Option<Process>,
     folder: Scratch,
 }
 
@@ -43,9 +43,8 @@ impl Kdc {
             kdc.run("kadmin.local", &format!("ktadd -k {name}.keytab {principal}"));
         }
         let variables = kdc.environment("admin.cache").map(|(name, value)| format!("{name}={value}"));
-        let command =
-            ["env"].into_iter().chain(variables.iter().map(String::as_str)).chain(["krb5kdc", "-n"]);
-        kdc.server = Some(Program::start("kdc", command, kdc.path("kdc.log").as_ref()).unwrap());
+        let command = variables.iter().map(String::as_str).chain(["krb5kdc", "-n"]);
+        kdc.server = Some(Process::start(command, kdc.path("kdc.log").as_ref()).unwrap());
         until("the KDC listens", || TcpStream::connect(&address).map_err(|_| kdc.log()));
         kdc
     }

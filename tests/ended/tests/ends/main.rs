@@ -9,40 +9,39 @@ use std::time::{Duration, Instant};
 
 use group::Group;
 use page::Page;
-use process::Process;
-use rustix::process::Signal;
-use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
+use process::Member;
+use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, Signal};
 
 const RECORDS: u32 = 4_000;
 const PARTITIONS: i32 = 2;
-/// Gives handlers more time than a [`Process`] has to exit.
-const LONG_DRAIN: &[&str] = &["troupe.drain.timeout.ms=20000", "rebalance.max.retries=30"];
+/// Gives handlers more time than a [`Member`] has to exit.
+const LONG_DRAIN: &[&str] = &["troupe.drain.timeout.ms=120000", "rebalance.max.retries=200"];
 
 fn cluster() -> &'static Cluster {
     Cluster::shared(KafkaVersion::V3_9_1)
 }
 
 /// Starts a process that ends in this way, in a group of this name, on a topic of its own.
-fn start(how: &str, name: &str) -> Process {
+fn start(how: &str, name: &str) -> Member {
     start_with(how, name, &[])
 }
 
-fn start_with(how: &str, name: &str, more: &[&str]) -> Process {
+fn start_with(how: &str, name: &str, more: &[&str]) -> Member {
     let cluster = cluster();
     cluster.create_topic(name, PARTITIONS, 1).expect("a topic is made");
     cluster
         .produce(name, (0..RECORDS).map(|number| ProduceRecord::value(number.to_string())))
         .expect("it is written");
-    Process::start(how, name, &cluster.zookeeper_connect(), more)
+    Member::start(how, name, &cluster.zookeeper_connect(), more)
 }
 
 /// Checks that exactly the handled records are committed, the member has left, and nothing has leaked.
-fn check(name: &str, process: &Process) {
+fn check(name: &str, process: &Member) {
     check_group(name, process);
     assert_eq!(process.last_line(), "left threads [] sockets 0", "{name}");
 }
 
-fn check_group(name: &str, process: &Process) {
+fn check_group(name: &str, process: &Member) {
     let (mut group, handled) = (Group::of(cluster(), name), process.next_offsets());
     // initial positions are committed too
     group.committed.retain(|_, offset| *offset > 0);
@@ -50,8 +49,8 @@ fn check_group(name: &str, process: &Process) {
     assert_eq!(group.ephemeral.keys().collect::<Vec<_>>(), [""; 0], "{name}");
 }
 
-fn ends_by_itself(how: &str) -> Process {
-    let process = start(how, how);
+fn ends_by_itself(how: &str) -> Member {
+    let mut process = start(how, how);
     process.wait();
     check(how, &process);
     assert!(!process.has_start_of("ERROR kafka_troupe"), "{how}");
@@ -60,7 +59,7 @@ fn ends_by_itself(how: &str) -> Process {
 
 #[test]
 fn sigterm_commits_and_leaves() {
-    let process = start("terminated", "sigterm");
+    let mut process = start("terminated", "sigterm");
     process.wait_for_handled(40);
     process.signal(Signal::TERM);
     process.wait();
@@ -70,7 +69,7 @@ fn sigterm_commits_and_leaves() {
 
 #[test]
 fn sigint_commits_and_leaves() {
-    let process = start("terminated", "sigint");
+    let mut process = start("terminated", "sigint");
     process.wait_for_handled(40);
     process.signal(Signal::INT);
     process.wait();
@@ -81,7 +80,8 @@ fn sigint_commits_and_leaves() {
 /// Handlers get at most half of the deadline.
 #[test]
 fn a_hung_handler_is_cut_off_at_the_deadline() {
-    let process = start_with("hung", "hung", &[LONG_DRAIN, &["troupe.shutdown.timeout.ms=6000"]].concat());
+    let mut process =
+        start_with("hung", "hung", &[LONG_DRAIN, &["troupe.shutdown.timeout.ms=6000"]].concat());
     process.wait_for("hangs");
     process.signal(Signal::TERM);
     process.wait();
@@ -92,10 +92,11 @@ fn a_hung_handler_is_cut_off_at_the_deadline() {
 
 /// Signals within the first second count as one.
 #[test]
+#[ignore = "long run"]
 fn a_repeated_sigterm_cuts_the_shutdown_short() {
     let hurry = |attempt| {
         let name = format!("hurried{attempt}");
-        let process = start_with("hung", &name, LONG_DRAIN);
+        let mut process = start_with("hung", &name, LONG_DRAIN);
         process.wait_for("hangs");
         let begun = Instant::now();
         process.signal_until_it_ends(Signal::TERM);
@@ -115,7 +116,7 @@ fn a_repeated_sigterm_cuts_the_shutdown_short() {
 /// The web server waits for open connections, and a dashboard's event stream never ends by itself.
 #[test]
 fn an_open_dashboard_page_does_not_delay_sigterm() {
-    let process = start("served", "served");
+    let mut process = start("served", "served");
     let page = Page::open(&process.wait_for("serving "));
     process.wait_for_handled(40);
     process.signal(Signal::TERM);
@@ -130,14 +131,14 @@ fn a_member_leaves_when_its_system_stops() {
     assert!(ends_by_itself("stopped").has("returned"));
 }
 
-/// The backlog is 80 s of work, far more than the process is given to end.
+/// The backlog is 80 s of work, more than the process is given to end.
 #[test]
 fn a_backlogged_blocking_handler_finishes_its_last_record() {
     let ways = ["slow-terminated", "slow-arbiter", "slow-stopped", "slow-returned", "slow-shutdown"];
-    let processes = ways.map(|how| start(how, how));
+    let mut processes = ways.map(|how| start(how, how));
     processes[0].wait_for_handled(40);
     processes[0].signal(Signal::TERM);
-    for (how, process) in ways.iter().zip(&processes) {
+    for (how, process) in ways.iter().zip(&mut processes) {
         process.wait();
         assert!(process.has("flushed") && !process.has("complete false"), "{how}");
         assert!(!process.has_start_of("ERROR kafka_troupe"), "{how}");
@@ -152,7 +153,7 @@ fn a_member_leaves_when_main_returns() {
 
 #[test]
 fn a_member_leaves_before_the_process_exits() {
-    let process = start("exits", "exits");
+    let mut process = start("exits", "exits");
     process.wait();
     check_group("exits", &process);
 }
@@ -168,6 +169,7 @@ fn a_task_that_pulls_ends_with_its_system() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn tasks_of_two_members_are_waited_for_at_once() {
     assert!(ends_by_itself("both").has("at once true"));
 }
@@ -203,7 +205,7 @@ fn repeated_shutdowns_have_the_same_outcome() {
 fn a_member_leaves_when_its_tokio_runtime_ends() {
     assert!(ends_by_itself("slow-tokio-returned").has("flushed"));
     ends_by_itself("tokio-pulled");
-    let process = start("tokio-terminated", "tokio");
+    let mut process = start("tokio-terminated", "tokio");
     process.wait_for_handled(40);
     process.signal(Signal::TERM);
     process.wait();
@@ -213,7 +215,7 @@ fn a_member_leaves_when_its_tokio_runtime_ends() {
 
 #[test]
 fn a_member_does_not_start_without_a_runtime() {
-    let process = Process::start("without", "without", &cluster().zookeeper_connect(), &[]);
+    let mut process = Member::start("without", "without", &cluster().zookeeper_connect(), &[]);
     process.wait();
     assert!(process.has_start_of("refused no actix System runs on this thread"));
     assert_eq!(process.last_line(), "left threads [] sockets 0");

@@ -48,7 +48,12 @@ pub fn finish(world: &World<'_>) -> Result {
         println!(
             "{}: {} records, {} repeated; {} hand-overs, {} with a delivery in flight; {} panics; \
              {commits} commits, {lower} lower without a fence",
-            group.name, audit.records, audit.repeated, audit.hand_overs, audit.late, audit.panics
+            group.name,
+            audit.records.distinct(),
+            audit.records.repeated(),
+            audit.readers.hand_overs(),
+            audit.late,
+            audit.panics
         );
     }
     let Tally { faults, recoveries, memory_growth, switches, .. } = &*lock(&world.tally);

@@ -11,7 +11,7 @@ use troupe_cluster::ProduceRecord;
 use troupe_killed::audit::Audit;
 use troupe_killed::journal::Reader;
 
-use crate::process::Process;
+use crate::process::Slot;
 use crate::servers::{PARTITIONS, Servers};
 use crate::verdict::Tally;
 use crate::{Args, MEMBERS, RECOVERY, Result, TOPIC, lock};
@@ -24,7 +24,7 @@ pub struct World<'a> {
     pub args: &'a Args,
     pub folder: &'a Path,
     /// A fault holds its victim's lock while a restart would undo the fault.
-    pub members: [Mutex<Process>; MEMBERS],
+    pub members: [Mutex<Slot>; MEMBERS],
     pub servers: Servers,
     /// The acknowledged end of each partition.
     pub ends: Mutex<Vec<i64>>,
@@ -43,7 +43,7 @@ impl<'a> World<'a> {
         let world = Self {
             args,
             folder,
-            members: std::array::from_fn(|index| Mutex::new(Process::new(index, args.coordination))),
+            members: std::array::from_fn(|index| Mutex::new(Slot::new(index, args.coordination))),
             audits: Mutex::new(audits.collect::<Result<_>>()?),
             servers,
             ends: Mutex::new(vec![0; PARTITIONS]),

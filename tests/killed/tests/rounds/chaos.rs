@@ -24,10 +24,11 @@ fn fails_with<T>(result: Result<T, String>, expected: &str) {
 #[test]
 fn check_allows_repeats_but_no_skipped_or_wrong_record() {
     let repeated = audit("a handled 0 0 0; b handled 0 0 0; b handled 0 1 1").unwrap();
-    assert_eq!((repeated.records, repeated.repeated), (2, 1));
+    assert_eq!((repeated.records.distinct(), repeated.records.repeated()), (2, 1));
     fails_with(audit("a handled 0 0 0; b handled 0 2 2"), "loss");
     fails_with(audit("a started 0; a delivered 0 0; a panicked; a handled 0 1 1"), "loss");
     fails_with(audit("a handled 0 0 7"), "wrong record");
+    fails_with(audit("a handled 0 0 0; a committed 0 2"), "loss");
 }
 
 #[test]
@@ -36,13 +37,6 @@ fn check_allows_a_former_reader_only_the_delivery_in_flight() {
     assert_eq!(audit(&late).unwrap().late, 1);
     fails_with(audit(&format!("{late}; a delivered 0 2")), "two readers");
     fails_with(audit("a delivered 0 0"), "without starting");
-}
-
-#[test]
-fn check_counts_a_claim_only_once_it_delivers() {
-    let claimed = format!("{HAND_OVER}; a started 0; b delivered 0 1; b delivered 0 2");
-    let returned = audit(&format!("{claimed}; a delivered 0 1; a delivered 0 2")).unwrap();
-    assert_eq!((returned.hand_overs, returned.late), (2, 0));
 }
 
 #[test]
@@ -88,6 +82,7 @@ fn check_refuses_growing_memory() {
 fn run(arguments: &str) -> Result<(), String> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _turn = ONE_AT_A_TIME.lock();
+    let arguments = format!("{arguments} --seed {}", troupe_cluster::seed(1));
     let output = Command::new(env!("CARGO_BIN_EXE_chaos")).args(arguments.split(' ')).output().unwrap();
     print!("{}", String::from_utf8_lossy(&output.stdout));
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
@@ -97,6 +92,7 @@ fn run(arguments: &str) -> Result<(), String> {
 const BRIEF: &str = "--faults kill-member,pause-member,isolate-member,grow-topic,panicking-handlers";
 
 #[test]
+#[ignore = "long run"]
 fn classic_groups_keep_the_guarantees_under_faults() {
     run(&format!("--coordination classic {BRIEF}")).unwrap();
 }

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use troupe_killed::audit::Audit;
 use troupe_killed::journal::{Entry, Reader};
 
 /// All lines, in the order in which they were written, each with the member that wrote it.
 pub struct Journal {
     reader: Reader,
     entries: Vec<(String, Entry)>,
-    keys: BTreeSet<String>,
+    audit: Audit,
     handled: BTreeMap<String, usize>,
     commits: BTreeMap<String, usize>,
 }
@@ -20,13 +21,13 @@ impl Journal {
         Self {
             reader: Reader::create(path).expect("a file can be made"),
             entries: Vec::new(),
-            keys: BTreeSet::new(),
+            audit: Audit::default(),
             handled: BTreeMap::new(),
             commits: BTreeMap::new(),
         }
     }
 
-    /// Reads the new lines.
+    /// Reads and audits the new lines.
     pub fn read_on(&mut self) -> &Self {
         for line in self.reader.more().expect("the journal can be read") {
             self.add(line);
@@ -35,11 +36,10 @@ impl Journal {
     }
 
     fn add(&mut self, (member, entry): (String, Entry)) {
+        self.audit.add(&member, &entry).unwrap();
         match &entry {
-            Entry::Handled { key, .. } => {
-                self.keys.insert(key.clone());
-                *self.handled.entry(member.clone()).or_default() += 1;
-            }
+            Entry::Handled { .. } => *self.handled.entry(member.clone()).or_default() += 1,
+            Entry::Failed(why) => panic!("a commit of {member} failed: {why}"),
             Entry::Committing => *self.commits.entry(member.clone()).or_default() += 1,
             _ => {}
         }
@@ -58,7 +58,7 @@ impl Journal {
 
     /// How many records were handled, each counted once.
     pub fn distinct(&self) -> usize {
-        self.keys.len()
+        self.audit.records.distinct() as usize
     }
 
     fn handled(&self) -> impl Iterator<Item = (&str, (i32, i64))> {
@@ -72,9 +72,6 @@ impl Journal {
     #[track_caller]
     pub fn check(&self, killed: &BTreeSet<String>, streams: usize) -> BTreeMap<String, usize> {
         self.check_order_in_each_life();
-        self.check_nothing_is_skipped();
-        self.check_where_each_begins();
-        self.check_commits();
         self.handled_again(killed, streams)
     }
 
@@ -86,45 +83,6 @@ impl Journal {
             let before = last.insert((member, partition), offset).unwrap_or(-1);
             assert!(offset > before, "{member} handled {partition}@{offset} after {before}");
         }
-    }
-
-    /// No record is handled before all that come before it in its partition were.
-    #[track_caller]
-    pub fn check_nothing_is_skipped(&self) {
-        let mut next = BTreeMap::new();
-        for (member, (partition, offset)) in self.handled() {
-            let next = next.entry(partition).or_insert(0);
-            assert!(offset <= *next, "{member} handled {partition}@{offset} before {next}");
-            *next = (*next).max(offset + 1);
-        }
-    }
-
-    /// Whoever takes a partition over begins at or after what was stored of it before.
-    #[track_caller]
-    fn check_where_each_begins(&self) {
-        let (mut stored, mut holder) = (BTreeMap::new(), BTreeMap::new());
-        for (member, entry) in &self.entries {
-            match entry {
-                Entry::Committed { partition, offset } => {
-                    let stored = stored.entry(*partition).or_insert(0);
-                    *stored = (*offset).max(*stored);
-                }
-                Entry::Handled { partition, offset, .. } => {
-                    let before = holder.insert(*partition, member);
-                    let stored = stored.get(partition).copied().unwrap_or(0);
-                    let goes_on = before == Some(member) || *offset >= stored;
-                    assert!(goes_on, "{member} began {partition} at {offset}, and {stored} was stored");
-                }
-                _ => {}
-            }
-        }
-    }
-
-    #[track_caller]
-    fn check_commits(&self) {
-        let failed: Vec<_> =
-            self.entries.iter().filter(|(_, entry)| matches!(entry, Entry::Failed(_))).collect();
-        assert!(failed.is_empty(), "commits that failed: {failed:?}");
     }
 
     /// Checks that only records which a kill left uncommitted are redelivered: those handled or in flight since the

@@ -7,7 +7,6 @@
 mod chaos;
 mod journal;
 mod kills;
-mod member;
 mod round;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,11 +20,13 @@ use troupe_killed::storage::{Storage, Store};
 const AT_ONCE: u64 = 5;
 
 #[test]
+#[ignore = "long run"]
 fn every_record_is_handled_at_least_once_with_offsets_in_zookeeper() {
     rounds(Storage::ZooKeeper, KafkaVersion::V1_1_1, 1, 2);
 }
 
 #[test]
+#[ignore = "long run"]
 fn every_record_is_handled_at_least_once_with_offsets_in_kafka() {
     rounds(Storage::Kafka, KafkaVersion::V3_9_1, 3, 2);
 }
@@ -44,7 +45,7 @@ fn every_record_is_handled_at_least_once_with_further_seeds() {
 }
 
 fn rounds(storage: Storage, kafka: KafkaVersion, first: u64, count: u64) {
-    let (count, first) = (number("TROUPE_ROUNDS").unwrap_or(count), number("TROUPE_SEED").unwrap_or(first));
+    let (count, first) = (number("TROUPE_ROUNDS").unwrap_or(count), troupe_cluster::seed(first));
     let cluster = Cluster::shared(kafka);
     let (begun, next) = (Instant::now(), AtomicU64::new(0));
     let run_some = || {

@@ -5,12 +5,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-use troupe_cluster::{Cluster, ProduceRecord};
+use troupe_cluster::{Cluster, PATIENCE, Process, ProduceRecord};
 use troupe_killed::storage::Storage;
 
 use crate::journal::Journal;
 use crate::kills::{Kill, Moment};
-use crate::member::Member;
 
 const RECORDS: usize = 10_000;
 const PARTITIONS: i32 = 8;
@@ -21,7 +20,13 @@ const STREAMS: usize = 4;
 const BOUND: usize = 2 * 100 + STREAMS;
 /// The journal is polled faster than `troupe_cluster::until` would, so that a kill can land inside a commit.
 const PAUSE: Duration = Duration::from_millis(1);
-const PATIENCE: Duration = Duration::from_secs(60);
+
+/// One life of a member.
+struct Member {
+    name: String,
+    begun: Instant,
+    process: Process,
+}
 
 /// One round, of a topic and a group of one name.
 pub struct Round<'a> {
@@ -63,7 +68,10 @@ impl<'a> Round<'a> {
         self.produce(RECORDS - self.produced);
         self.start_up_to(1);
         self.wait_for("all that is left", |_| false);
-        self.members.drain(..).for_each(Member::leave);
+        for Member { name, mut process, .. } in self.members.drain(..) {
+            process.terminate().unwrap();
+            assert!(process.wait().unwrap().success(), "{name}");
+        }
         let again = self.journal.read_on().check(&self.killed, STREAMS);
         let most = again.values().copied().max().unwrap_or_default();
         assert!(most <= BOUND, "{}: more than {BOUND} for one kill: {again:?}", self.name);
@@ -71,11 +79,11 @@ impl<'a> Round<'a> {
         self.name
     }
 
-    /// Each with a key of its own.
+    /// Each record's key is its offset.
     fn produce(&mut self, count: usize) {
         let numbers = self.produced..self.produced + count;
         let records = numbers.map(|number| ProduceRecord {
-            key: Some(number.to_string().into()),
+            key: Some((number as i32 / PARTITIONS).to_string().into()),
             partition: Some(number as i32 % PARTITIONS),
             ..ProduceRecord::value("x")
         });
@@ -86,8 +94,13 @@ impl<'a> Round<'a> {
     fn start_up_to(&mut self, count: usize) {
         while self.members.len() < count {
             self.started += 1;
-            let member = Member::start(&self.folder, format!("m{}", self.started), &self.arguments());
-            self.members.push(member);
+            let name = format!("m{}", self.started);
+            let journal = self.folder.join("journal").display().to_string();
+            let head =
+                ["RUST_LOG=info", env!("CARGO_BIN_EXE_troupe-killed"), &journal, &name].map(str::to_owned);
+            let log = self.folder.join(format!("{name}.log"));
+            let process = Process::start(head.into_iter().chain(self.arguments()), &log).unwrap();
+            self.members.push(Member { name, begun: Instant::now(), process });
         }
     }
 
@@ -125,7 +138,7 @@ impl<'a> Round<'a> {
                 self.wait_for("commits", |journal| journal.commits_of(&name) >= number);
             }
         }
-        self.members.remove(victim).kill();
+        self.members.remove(victim).process.kill().unwrap();
         self.killed.insert(name);
     }
 
@@ -139,12 +152,12 @@ impl<'a> Round<'a> {
                 return;
             }
             if begun.elapsed() > PATIENCE {
-                // says more, if it fails
-                journal.check_nothing_is_skipped();
                 let handled = journal.distinct();
                 panic!("{}: {what}: {handled} of {} handled", self.name, self.produced);
             }
-            self.members.iter_mut().for_each(Member::check_that_it_runs);
+            self.members
+                .iter_mut()
+                .for_each(|it| assert_eq!(it.process.ended().unwrap(), None, "{}", it.name));
             std::thread::sleep(PAUSE);
         }
     }

@@ -1,9 +1,0 @@
-//! Runs each example against one shared real cluster, and checks what it prints, writes and commits.
-//!
-//! `cargo test` builds the examples. Before `cargo test --test examples`, run `cargo build --examples`.
-
-mod databases;
-mod manual;
-mod printing;
-mod process;
-mod web;

@@ -1,0 +1,112 @@
+//! The page while members join and leave.
+
+use actix::prelude::*;
+use kafka_troupe::testkit::TestCluster;
+use kafka_troupe::web::Dashboard;
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record};
+use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
+
+use crate::dashboard::browser::Browser;
+use crate::dashboard::server::Server;
+
+struct Reads;
+
+impl Actor for Reads {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Reads {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Record, _: &mut Context<Self>) -> HandlerResult {
+        Ok(())
+    }
+}
+
+async fn join(cluster: &Cluster, name: &str) -> ConsumerHandle {
+    let config = ConsumerConfig::builder()
+        .zookeeper_connect(cluster.zookeeper_connect().as_str())
+        .group_id("billing")
+        .property("consumer.id", name)
+        .property("auto.offset.reset", "smallest")
+        .build()
+        .unwrap();
+    ConsumerSystem::builder(config).handle("orders", 2, || Reads).start().await.unwrap()
+}
+
+#[actix::test]
+#[ignore = "long run"]
+async fn a_rebalance_is_seen_as_it_happens_with_its_reason_and_its_new_owners() {
+    let cluster = Cluster::start(KafkaVersion::V3_9_1, 1).unwrap();
+    cluster.create_topic("orders", 12, 1).unwrap();
+    cluster.produce("orders", (0..6000).map(|n| ProduceRecord::value(format!("order {n}")))).unwrap();
+    let one = join(&cluster, "one").await;
+    let server = Server::start(Dashboard::new([one.clone()]), None);
+    let browser = Browser::start().await;
+    browser.screen(1280, 900, false).await;
+    browser.open(&server.page()).await;
+    browser.until_text("#tiles", &["healthy", "12 of 12"]).await;
+    browser.until_text("#legend", &["billing_one", "12"]).await;
+
+    // a member of another process, as far as this page can tell
+    let two = join(&cluster, "two").await;
+    browser.until_text("#timeline", &["consumers changed", "released 6", "billing_two joined"]).await;
+    browser.shoot("rebalance").await;
+    browser.until_text("#legend", &["billing_one", "billing_two", "6"]).await;
+    browser.tab_to("#find").await;
+    browser.type_keys("orders 7\u{e007}").await;
+    browser.until_text("#detail", &["orders 7", "billing_two", "Since", "Committed"]).await;
+    browser.until_text("#member-table", &["billing_two", "in another process", "connected"]).await;
+    browser.shoot("rebalanced-light").await;
+
+    two.shutdown().await;
+    browser.until_text("#detail", &["orders 7", "billing_one", "active"]).await;
+    browser.until_text("#timeline", &["billing_two left"]).await;
+    browser.until_text("#tiles", &["healthy", "12 of 12"]).await;
+    browser.prefer(&[("prefers-color-scheme", "dark")]).await;
+    browser.shoot("rebalanced-dark").await;
+    one.shutdown().await;
+    browser.until_text("#banner", &["have shut down at"]).await;
+    browser.check_requests().await;
+    browser.end().await;
+    server.stop().await;
+}
+
+#[actix::test]
+async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() {
+    let cluster =
+        TestCluster::without_zookeeper(1).topic("orders", 2).property("heartbeat.interval.ms", "200");
+    for number in 0..84 {
+        cluster.produce("orders", format!("order {number}"));
+    }
+    let mut members = Vec::new();
+    for client in ["here", "<b>elsewhere</b>", "spare"] {
+        let config = cluster.config("billing").property("client.id", client).build().unwrap();
+        members.push(cluster.builder(config).pull("orders", 1).start().await.unwrap());
+        cluster.group("billing").until_settled("orders", members.len()).await;
+    }
+    let server = Server::start(Dashboard::new([members[0].clone(), members[2].clone()]), None);
+    let browser = Browser::start().await;
+    browser.screen(1280, 900, false).await;
+    browser.open(&server.page()).await;
+    browser.until_text("#tiles", &["healthy", "2 of 2", "2 in this process"]).await;
+    let local = "classic protocol, cooperative-sticky, coordinator broker-0:9092";
+    browser
+        .until_text(
+            "#member-table",
+            &[local, "generation", "leader", "member id here-", "without partitions"],
+        )
+        .await;
+    browser.until_text("#member-table", &["orders (client <b>elsewhere</b> at 127.0.0.1)", "≤ 42"]).await;
+    browser.until_text("#attention", &["No problems"]).await;
+    browser.shoot("broker-group").await;
+    assert_eq!(browser.eval("return document.querySelectorAll('#member-table tbody tr').length").await, 3);
+    let page = browser.text("body").await.to_lowercase();
+    assert!(!page.contains("zookeeper") && !page.contains("registered"), "{page}");
+    for member in members {
+        member.shutdown().await;
+    }
+    browser.check_requests().await;
+    browser.end().await;
+    server.stop().await;
+}

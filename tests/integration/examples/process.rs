@@ -1,0 +1,73 @@
+//! Runs examples as child processes.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Once;
+
+use troupe_cluster::{Cluster, KafkaVersion, Process, Running, Signal};
+
+/// The shared cluster, with the topics of `cargo cluster samples`. Each example has its own topics and group.
+pub fn cluster() -> Running {
+    static SAMPLES: Once = Once::new();
+    let running = Running::at(&Cluster::shared(KafkaVersion::V3_9_1).zookeeper_connect()).unwrap();
+    SAMPLES.call_once(|| running.create_samples().unwrap());
+    running
+}
+
+pub struct Example(Process);
+
+impl Example {
+    /// Starts an example with the shared cluster's address and the given environment variables.
+    pub fn start(name: &str, environment: &[(&str, &str)]) -> Self {
+        let mut command = Command::new(program(name));
+        command.env("ZOOKEEPER", cluster().zookeeper()).envs(environment.iter().copied());
+        Self(Process::with_lines(&mut command).expect("run `cargo build --examples` first"))
+    }
+
+    /// The lines printed so far.
+    pub fn lines(&self) -> Vec<String> {
+        self.0.lines()
+    }
+
+    /// Waits for a matching line and returns it.
+    pub fn wait_for_line(&mut self, what: &str, is: impl Fn(&str) -> bool) -> String {
+        self.0.until(what, |it| {
+            it.lines().into_iter().find(|line| is(line)).ok_or_else(|| it.lines().join("\n"))
+        })
+    }
+
+    /// Waits until `look` accepts the output, and panics if the example exits first.
+    pub fn wait_until<E: Display>(&mut self, what: &str, mut look: impl FnMut(&[String]) -> Result<(), E>) {
+        self.0.until(what, |it| look(&it.lines()));
+    }
+
+    /// Sends SIGTERM once the example handles it, and asserts a successful exit.
+    pub fn terminate(mut self) {
+        self.0.until("a handler of SIGTERM", |it| {
+            let caught = it.status_field("SigCgt").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
+            caught.is_some_and(|mask| mask & 1 << (Signal::TERM.as_raw() - 1) != 0)
+        });
+        self.0.terminate().unwrap();
+        self.succeeds();
+    }
+
+    /// Waits for a successful exit and returns the output.
+    pub fn succeeds(&mut self) -> Vec<String> {
+        let status = self.0.wait().unwrap();
+        assert!(status.success(), "{status}: {:?}", self.lines());
+        self.lines()
+    }
+
+    /// Kills the example with SIGKILL.
+    pub fn kill(mut self) {
+        self.0.kill().unwrap();
+    }
+}
+
+/// The path of an example's executable.
+pub fn program(name: &str) -> PathBuf {
+    let test = std::env::current_exe().unwrap();
+    let folder = test.ancestors().nth(2).unwrap();
+    folder.join("examples").join(name)
+}

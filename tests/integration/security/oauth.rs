@@ -1,0 +1,136 @@
+//! OAUTHBEARER with signed tokens from an endpoint, a file and a callback.
+
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use kafka_troupe::proto::config::{OAuthConfig, OAuthToken};
+use kafka_troupe::proto::kafka::metadata::MetadataRequest;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
+use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster, TOKEN_KEY};
+
+use crate::security::observe::tool_command;
+use crate::security::sasl::connect;
+use crate::security::support::{RECORDS, config, read_all, refusal, topic};
+
+const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+
+/// Returns a token for `alice` that is signed with `key`. `name` must be unique.
+fn token(name: &str, key: &str) -> String {
+    let (keys, now) = (Keys::shared(), UNIX_EPOCH.elapsed().unwrap().as_secs());
+    let claims =
+        serde_json::json!({ "sub": "alice", "jti": name, "iat": now, "exp": now + 3600 }).to_string();
+    let signed = [r#"{"alg":"HS256"}"#, &claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part)).join(".");
+    keys.write(&format!("{name}.jwt"), &signed);
+    keys.openssl(&format!("dgst -sha256 -hmac {key} -binary -out {name}.mac {name}.jwt"));
+    format!(
+        "{signed}.{}",
+        BASE64_URL_SAFE_NO_PAD.encode(std::fs::read(keys.path(&format!("{name}.mac"))).unwrap())
+    )
+}
+
+fn basic_credentials() -> String {
+    BASE64_STANDARD.encode(format!("billing:{PASSWORD}"))
+}
+
+/// Starts an HTTPS token endpoint. Returns its URL and the number of requests.
+fn endpoint(token: String) -> (String, Arc<AtomicUsize>) {
+    let certificate = CertificateDer::from_pem_file(Keys::shared().path("server.pem")).unwrap();
+    let key = PrivateKeyDer::from_pem_file(Keys::shared().path("server.key")).unwrap();
+    let tls = ServerConfig::builder_with_provider(rustls_graviola::default_provider().into());
+    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let tls = Arc::new(tls.with_single_cert(vec![certificate], key).unwrap());
+    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<AtomicUsize>::default());
+    let started = (format!("https://{}/token", listener.local_addr().unwrap()), Arc::clone(&requests));
+    let serve = move |socket: TcpStream| -> io::Result<()> {
+        let mut stream = StreamOwned::new(ServerConnection::new(Arc::clone(&tls)).unwrap(), socket);
+        let (mut request, mut byte) = (String::new(), [0]);
+        while !request.ends_with("grant_type=client_credentials&scope=kafka") {
+            stream.read_exact(&mut byte)?;
+            request.push(byte[0].into());
+        }
+        requests.fetch_add(1, Relaxed);
+        let (status, body) = match request.contains(&format!("Basic {}\r\n", basic_credentials())) {
+            true => ("200 OK", format!(r#"{{"access_token":"{token}"}}"#)),
+            false => ("401 Unauthorized", r#"{"error":"invalid_client"}"#.to_owned()),
+        };
+        write!(
+            stream,
+            "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        )
+    };
+    // a client that distrusts the certificate disconnects
+    std::thread::spawn(move || listener.incoming().for_each(|socket| drop(socket.and_then(&serve))));
+    started
+}
+
+fn client_file(url: &str, options: &str) -> String {
+    let package = "org.apache.kafka.common.security.oauthbearer";
+    format!(
+        "{}sasl.mechanism=OAUTHBEARER\n{URL}={url}\n\
+         sasl.login.callback.handler.class={package}.OAuthBearerLoginCallbackHandler\n\
+         sasl.jaas.config={package}.OAuthBearerLoginModule required {options};\n",
+        SecureCluster::shared().client_file(Listener::Reauth)
+    )
+}
+
+#[actix::test]
+async fn a_member_requests_one_token_from_an_https_endpoint() {
+    let (cluster, token) = (SecureCluster::shared(), token("endpoint", TOKEN_KEY));
+    let (topic, (url, requests)) = (topic(cluster, "token-endpoint"), endpoint(token.clone()));
+    let file = |secret: &str, ca: &str| {
+        let trust =
+            format!(r#"ssl.truststore.type=PEM ssl.truststore.location="{}""#, Keys::shared().path(ca));
+        client_file(
+            &url,
+            &format!(r#"clientId=billing clientSecret="{secret}" scope=kafka extension_pool=p1 {trust}"#),
+        )
+    };
+    let good = file(PASSWORD, "ca.pem");
+    read_all(cluster, topic, &format!("{good}offsets.storage=kafka\n")).await;
+    let error = refusal(cluster, &file(PASSWORD, "other-ca.pem")).await;
+    assert!(error.contains(URL) && error.contains("ssl.truststore.location"), "{error}");
+    assert_eq!(requests.load(Relaxed), 1);
+    let error = refusal(cluster, &file("hunter2", "ca.pem")).await;
+    assert!(error.contains(URL) && error.contains("invalid_client"), "{error}");
+    assert_eq!(cluster.java_reads(&good, topic), Ok(RECORDS));
+
+    let log = tool_command(&good, "groups list").env("RUST_LOG", "trace").output().unwrap().stderr;
+    let log = String::from_utf8(log).unwrap();
+    assert!(log.contains("obtained an OAuth token"), "{log}");
+    assert!(![PASSWORD, &token, &basic_credentials()].iter().any(|secret| log.contains(secret)), "{log}");
+}
+
+#[actix::test]
+async fn a_token_file_must_exist_and_hold_a_valid_token() {
+    let (cluster, keys) = (SecureCluster::shared(), Keys::shared());
+    let file = client_file(&format!("file:{}", keys.path("token")), "");
+    let error = refusal(cluster, &file).await;
+    assert!(error.contains(URL) && error.contains("cannot read"), "{error}");
+    keys.write("token", token("other-key", "other"));
+    let error = refusal(cluster, &file).await;
+    assert!(error.contains(URL) && error.contains("invalid_token"), "{error}");
+    keys.write("token", format!("\u{feff}{}\r\n", token("file", TOKEN_KEY)));
+    read_all(cluster, topic(cluster, "token-file"), &file).await;
+}
+
+#[actix::test]
+async fn a_reauthentication_asks_the_callback_for_the_next_token() {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let (cluster, lifetime) = (SecureCluster::shared(), Duration::from_millis(2200));
+    let mut config = config(cluster, "unused", &cluster.client_file(Listener::Reauth));
+    config.security = config.security.sasl(OAuthConfig::callback(move || async move {
+        let name = format!("callback-{}", CALLS.fetch_add(1, Relaxed));
+        Ok(OAuthToken::new(token(&name, TOKEN_KEY), SystemTime::now() + lifetime))
+    }));
+    let mut connection = connect(&config).await;
+    tokio::time::sleep(lifetime).await;
+    connection.call(&MetadataRequest { topics: None }).await.unwrap();
+    assert_eq!(CALLS.load(Relaxed), 2);
+}

@@ -1,0 +1,208 @@
+//! Consuming without a group, compared with Kafka's `SimpleConsumerShell`.
+
+use super::*;
+
+const SHELL: &str = "kafka.tools.SimpleConsumerShell";
+
+/// A topic of two partitions, `0-0` to `0-19` in the first.
+fn topic(cluster: &Cluster, name: &str) {
+    cluster.create_topic(name, 2, 1).unwrap();
+    let records = (0..20).flat_map(|n| {
+        (0..2).map(move |partition| ProduceRecord {
+            partition: Some(partition),
+            key: (n % 2 == 0).then(|| format!("k{n}").into_bytes()),
+            value: format!("{partition}-{n}").into_bytes(),
+        })
+    });
+    cluster.produce(name, records).unwrap();
+}
+
+fn output_matches_the_simple_consumer_shell(cluster: &Cluster) {
+    let (name, servers) = ("shelled", cluster.bootstrap());
+    topic(cluster, name);
+    let base = ["--broker-list", &servers, "--topic", name, "--no-wait-at-logend"];
+    // 0.8.2.2 requires --partition, although its help shows a default
+    let partition = if version_of(cluster) == V1_1_1 { &[][..] } else { &["--partition", "0"] };
+    for more in [
+        partition,
+        &["--partition", "1", "--print-offsets"],
+        &["--partition", "0", "--offset", "-2", "--max-messages", "3", "--print-offsets"],
+        &["--partition", "0", "--offset", "-1"],
+        &["--partition", "1", "--offset", "17"],
+        &["--partition", "0", "--offset", "5", "--property", "print.key=true"],
+        &words("--partition 1 --offset 18 --fetchsize 1000 --clientId me --max-wait-ms 500 --replica -1"),
+    ] {
+        let line = [&base[..], more].concat();
+        let said = old_tool(cluster, SHELL, &line).printed();
+        assert!(!said.is_empty(), "{more:?}");
+        let ours = troupe(&[&["kafka-simple-consumer-shell.sh"], &line[..]].concat()).printed();
+        assert_eq!(ours, said, "{more:?}");
+    }
+}
+test_on!(output_matches_the_simple_consumer_shell: on_1_1_1; long on_0_8_2_2);
+
+#[test]
+fn a_partition_is_read_from_named_offsets_with_brokers_from_zookeeper() {
+    let (cluster, name) = (on_1_1_1(), "by-zookeeper");
+    topic(cluster, name);
+    let zookeeper = cluster.zookeeper_connect();
+    let base =
+        ["consume", "--zookeeper", &zookeeper, "--topic", name, "--partition", "1", "--no-wait-at-logend"];
+    let end = format!("Terminating. Reached the end of partition ({name}, 1) at offset 20");
+    for (offset, first) in [("latest-2", 18), ("earliest", 0), ("19", 19), ("latest", 20)] {
+        let mut expected: Vec<_> = (first..20).map(|n| format!("1-{n}")).collect();
+        expected.push(end.clone());
+        assert_eq!(troupe(&[&base[..], &["--offset", offset]].concat()).printed(), expected, "{offset}");
+    }
+}
+
+#[test]
+fn consumer_properties_apply_without_a_group() {
+    let (cluster, name) = (on_1_1_1(), "without-group");
+    topic(cluster, name);
+    let servers = cluster.bootstrap();
+    let base = ["consume", "--bootstrap-server", &servers, "--topic", name, "--partition", "1"];
+    let quiet = ["--offset", "latest", "--consumer-property", "consumer.timeout.ms=300"];
+    troupe(&[&base[..], &quiet].concat()).assert(0, "No record for 300ms.").and_no_output();
+    let secret = write_file(cluster, "without-group.command", "security.protocol=TLS\n");
+    let quiet = write_file(cluster, "without-group.consumer", "consumer.timeout.ms=300\nno.such.key=1\n");
+    for (more, code, says) in [
+        (&["--consumer-property", "security.protocol=TLS"][..], 2, "`security.protocol`"),
+        (&["--consumer-config", &secret], 2, "`security.protocol`"),
+        (&["--command-config", &secret, "--consumer-config", &quiet], 2, "`security.protocol`"),
+        (&["--consumer-property", "socket.timeout.ms=soon"], 2, "socket.timeout.ms"),
+        (&["--consumer-property", "isolation.level=some"], 2, "isolation.level"),
+        (&["--consumer-config", &quiet, "--max-messages", "1"], 0, "Property no.such.key is not valid"),
+    ] {
+        troupe(&[&base[..], more].concat()).assert(code, says);
+    }
+}
+
+#[test]
+fn json_output_keeps_notes_off_stdout() {
+    let (cluster, name) = (on_1_1_1(), "json-alone");
+    topic(cluster, name);
+    let servers = cluster.bootstrap();
+    let base = ["consume", "--bootstrap-server", &servers, "--topic", name, "--partition", "1"];
+    for more in [["--output", "json"], ["--formatter", "json"]] {
+        let end = ["--offset", "18", "--print-offsets", "--no-wait-at-logend"];
+        let ended = troupe(&[&base[..], &end, &more].concat());
+        let json = ended.lines.iter().filter(|line| serde_json::from_str::<Value>(line).is_ok());
+        assert_eq!((ended.code, json.count(), ended.lines.len()), (0, 2, 2), "{more:?} {ended:#?}");
+        let end = format!("Terminating. Reached the end of partition ({name}, 1) at offset 20\n");
+        for says in ["next offset = 19\n", "next offset = 20\n", &end] {
+            assert!(ended.errors.contains(says), "{more:?} {ended:#?}");
+        }
+    }
+}
+
+fn the_start_offset_matches_the_console_consumer(cluster: &Cluster) {
+    let class = if version_of(cluster) == V1_1_1 { SCALA_CONSOLE } else { JAVA_CONSOLE };
+    let (name, servers) = ("console-begins", cluster.bootstrap());
+    topic(cluster, name);
+    let base = ["--bootstrap-server", &servers, "--topic", name, "--partition", "1"];
+    for (more, expected) in [
+        (&["--from-beginning", "--max-messages", "20"][..], 20),
+        (&["--offset", "earliest", "--max-messages", "20"], 20),
+        (&["--offset", "15", "--max-messages", "5"], 5),
+        (&["--timeout-ms", "1500"], 0),
+    ] {
+        let line = [&base[..], more].concat();
+        let said = old_tool(cluster, class, &line).lines;
+        assert_eq!(said.len(), expected, "{more:?}");
+        assert_eq!(troupe(&[&["kafka-console-consumer.sh"], &line[..]].concat()).printed(), said, "{more:?}");
+        assert_eq!(troupe(&[&[class], &line[..]].concat()).printed(), said, "{more:?}");
+    }
+    // under its own name, `troupe consume` starts at the earliest offset
+    let line = [&["consume"], &base[..], &["--max-messages", "20"]].concat();
+    assert_eq!(troupe(&line).printed().len(), 20);
+}
+test_on!(the_start_offset_matches_the_console_consumer: on_1_1_1; long on_4_1_1);
+
+#[test]
+fn invalid_partitions_offsets_and_flags_are_reported() {
+    let (cluster, name) = (on_1_1_1(), "cannot-be");
+    topic(cluster, name);
+    let servers = cluster.bootstrap();
+    let base = ["consume", "--bootstrap-server", &servers, "--topic", name];
+    for (more, code, says) in [
+        (
+            &["--partition", "7"][..],
+            3,
+            "cannot-be-7: there is no such partition: the topic has partitions 0 to 1",
+        ),
+        (&["--partition", "0", "--offset", "21"], 3, "has no offset 21: its log goes from 0 to 20"),
+        (
+            &["--partition", "0", "--offset", "x"],
+            2,
+            "must be earliest, latest, latest-N, or a non-negative offset",
+        ),
+        (&["--offset", "3"], 2, "--partition"),
+        (&["--partition", "0", "--group", "g"], 2, "cannot be used with"),
+    ] {
+        troupe(&[&base[..], more].concat()).assert(code, says);
+    }
+    let absent =
+        troupe(&["consume", "--bootstrap-server", &servers, "--topic", "absent", "--from-beginning"]);
+    absent.assert(3, "the topic absent does not exist");
+}
+
+fn a_whole_topic_is_read_without_a_group(cluster: &Cluster) {
+    let (name, servers) = ("whole", cluster.bootstrap());
+    topic(cluster, name);
+    let base = ["consume", "--bootstrap-server", &servers, "--topic", name];
+    let more = ["--from-beginning", "--max-messages", "40"];
+    let mut read = troupe(&[&base[..], &more].concat()).printed();
+    read.sort();
+    let mut expected: Vec<_> = (0..20).flat_map(|n| [format!("0-{n}"), format!("1-{n}")]).collect();
+    expected.sort();
+    assert_eq!(read, expected);
+    // the default start is the log end
+    let nothing = troupe(&[&base[..], &["--timeout-ms", "1500"]].concat());
+    assert_eq!((nothing.code, nothing.lines.len()), (0, 0), "{nothing:#?}");
+    let both = troupe(&[&base[..], &["--from-beginning", "--no-wait-at-logend"]].concat()).printed();
+    let ends =
+        both.iter().filter(|line| line.starts_with("Terminating. Reached the end of partition (whole, "));
+    assert_eq!((ends.count(), both.len()), (2, 42));
+}
+test_on!(a_whole_topic_is_read_without_a_group: on_4_1_1; long on_3_9_1);
+
+#[test]
+#[ignore = "long run"]
+fn a_lost_broker_stops_only_its_own_partition_which_is_named() {
+    let cluster = Cluster::builder().kafka(V0_8_2_2).brokers(2).proxied_brokers().start().unwrap();
+    topic(&cluster, "half");
+    let (good, zookeeper) = (cluster.broker(1).address(), cluster.zookeeper_connect());
+    let consume =
+        |more: &[&str]| troupe(&[&["consume", "--topic", "half", "--from-beginning"], more].concat());
+    let network = cluster.broker(0).proxy().unwrap();
+    until("a warning about a broker that falls silent after its last record", || {
+        network.heal();
+        let member = temporary(&cluster, "half", &["--timeout-ms=3500"]);
+        member.skip_lines(40);
+        network.freeze();
+        let errors = member.end().errors;
+        if errors.matches("its leader has stopped responding").count() == 1 { Ok(()) } else { Err(errors) }
+    });
+
+    let ended = consume(&["--bootstrap-server", &good, "--max-messages", "20"]);
+    assert_eq!((ended.code, ended.lines.len()), (0, 20), "{ended:#?}");
+    let (read, lost) = if ended.lines[0] == "0-0" { ("half-0", "half-1") } else { ("half-1", "half-0") };
+    assert!(ended.errors.contains(&format!("{lost} is unavailable and will be retried")), "{ended:#?}");
+
+    // on a loaded machine the timeout may strike before the other partition is read
+    let until_timeout = |servers: [&str; 2], millis| {
+        until("the records of one partition", || {
+            let ended = consume(&[&servers[..], &["--timeout-ms", millis]].concat());
+            let is_read =
+                ended.lines.len() == 20 && !ended.errors.contains(&format!("could not read {read}"));
+            if is_read { Ok(ended) } else { Err(format!("{ended:#?}")) }
+        })
+    };
+    let in_group = until_timeout(["--zookeeper", &zookeeper], "5000");
+    network.cut();
+    let alone = until_timeout(["--bootstrap-server", &good], "1000");
+    for (ended, code) in [(in_group, 0), (alone, 3)] {
+        ended.assert(code, &format!("could not read {lost}"));
+    }
+}
