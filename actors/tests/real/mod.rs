@@ -9,7 +9,7 @@ macro_rules! on_versions {
                 pub use troupe_cluster::{KafkaVersion::*, ZooKeeperVersion::*};
             }
             $(#[actix::test] pub async fn $version() { super::$test(version::$version).await })*
-            $(#[actix::test] #[ignore = "long run"] async fn $long() { super::$test(version::$long).await })*
+            $(#[actix::test] #[ignore = "long run"] pub async fn $long() { super::$test(version::$long).await })*
         }
     };
 }

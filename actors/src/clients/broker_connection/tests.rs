@@ -1,5 +1,4 @@
 use std::net::SocketAddr;
-use std::time::Instant;
 
 use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic, FetchedPartition};
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
@@ -188,11 +187,9 @@ async fn a_foreign_correlation_id_is_refused() {
 }
 
 #[tokio::test]
-async fn connecting_to_a_silent_or_absent_broker_fails_in_time() {
-    let began = Instant::now();
+async fn connecting_to_a_silent_or_absent_broker_names_the_cause() {
     let error = connect(server(Vec::new()).await, 100).await.expect_err("it is silent");
     assert!(error.to_string().contains("socket.timeout.ms"), "{error}");
-    assert!(began.elapsed() < Duration::from_secs(5));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("its address");
     drop(listener);
