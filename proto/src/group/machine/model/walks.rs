@@ -80,6 +80,13 @@ fn walk(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     ))
 }
 
+/// The seeds of the long run, from `TROUPE_SEED` on.
+pub(super) fn long_run_seeds() -> Range<u64> {
+    let first =
+        std::env::var("TROUPE_SEED").map_or(2_000, |text| text.parse().expect("TROUPE_SEED is a number"));
+    first..first + 18_000
+}
+
 fn check(seeds: Range<u64>) {
     let shortest = seeds.filter_map(|seed| walk(seed, None).err()).min_by_key(String::len);
     if let Some(failure) = shortest {
@@ -95,7 +102,7 @@ fn random_groups_converge_after_faults() {
 #[test]
 #[ignore = "long run"]
 fn many_more_random_groups_converge_after_faults() {
-    check(2_000..20_000);
+    check(long_run_seeds());
 }
 
 #[test]
