@@ -1,5 +1,6 @@
-//! An actor-model Kafka consumer framework. Its groups are coordinated through ZooKeeper, beside members of Kafka's old
-//! Scala consumer (0.8.2 to 1.1), or by brokers, beside Java and librdkafka members.
+//! An actor-model Kafka consumer framework, with retries, dead letters, ordered concurrency, probes and tests without a
+//! broker. Its groups are coordinated by brokers, beside Java and librdkafka members, or through ZooKeeper, beside
+//! members of Kafka's old Scala consumer (0.8.2 to 1.1).
 //!
 //! ```no_run
 //! use actix::prelude::*;
@@ -23,9 +24,9 @@
 //! #[actix::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let config = ConsumerConfig::builder()
-//!         .zookeeper_connect("localhost:2181/kafka")
+//!         .bootstrap_servers("localhost:9092") // or, for a ZooKeeper group: .zookeeper_connect("localhost:2181")
 //!         .group_id("billing")
-//!         .property("auto.offset.reset", "smallest") // by default, a new group starts at the end
+//!         .property("auto.offset.reset", "earliest") // by default, a new group starts at the end
 //!         .build()?;
 //!     // four streams share the partitions; each has its own thread and handler
 //!     let system = ConsumerSystem::builder(config).handle("orders", 4, || Orders).start().await?;
@@ -70,10 +71,10 @@
 //! # Design and stability
 //!
 //! This crate is a facade over [`actors`] (mailboxes, sockets, timers and supervision) and [`proto`] (wire codecs,
-//! znode formats and the group protocol, without I/O). One pure [state machine](proto::group::Machine) decides every
-//! rebalance, and a model checker, a simulation and production all run it.
+//! znode formats and the group protocol, without I/O). Pure state machines in [`proto::group`] decide every
+//! rebalance, and a model checker runs the same ones as production.
 //!
-//! Programs written for 0.1.0 keep working, including those that use the lower-level crates [`actors`] and [`proto`].
+//! Programs written for any 0.1 release keep working, including those that use the lower-level crates [`actors`] and [`proto`].
 #![deny(missing_docs)]
 
 pub mod broker_groups;

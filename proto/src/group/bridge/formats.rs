@@ -5,7 +5,7 @@ use crate::zk::paths::GroupPaths;
 /// The name of the marker: a persistent child of `ids` that exists while brokers assign the group's partitions.
 pub const MARKER: &str = "moved-to-kafka";
 
-/// The marker's data: a registration whose filter neither Scala members nor Troupe 0.1 can evaluate, which keeps them
+/// The marker's data: a registration whose filter neither Scala members nor Troupe's first release can evaluate, which keeps them
 /// from joining.
 pub const MARKER_DATA: &str =
     r#"{"version":1,"subscription":{"(?=moved-to-kafka":1},"pattern":"white_list","timestamp":"0"}"#;
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_marker_is_a_registration_whose_filter_cannot_be_evaluated() {
-        // Troupe 0.1 would ignore an unreadable registration
+        // Troupe's first release would ignore an unreadable registration
         let marker = Registration::parse(MARKER, MARKER_DATA.as_bytes()).unwrap();
         assert_eq!(marker.to_json(), MARKER_DATA);
         assert!(marker.subscription.topic_filter().unwrap().is_err());
