@@ -2,7 +2,7 @@
 
 use super::*;
 
-on_versions!([V3_9_1, V4_1_1], long [V2_8_2, V4_4_0]: a_restarted_static_member_gets_its_partitions_back);
+on_versions!([V3_9_1], long [V2_8_2, V4_1_1, V4_4_0]: a_restarted_static_member_gets_its_partitions_back);
 
 const INSTANCE: &str = "group.instance.id=one";
 

@@ -94,6 +94,7 @@ fn a_throttled_member_sends_nothing_while_its_connection_is_muted() {
 
 /// KIP-392.
 #[test]
+#[ignore = "long run"]
 fn a_member_fetches_from_the_follower_in_its_rack_while_that_runs() {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
     let cluster = Cluster::like_shared(V3_9_1).brokers(2).broker_property("replica.selector.class", selector);

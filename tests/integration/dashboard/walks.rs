@@ -117,6 +117,7 @@ async fn the_five_tasks_are_done_by_keys() {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn figures_show_their_scope_and_age_and_nothing_is_cut_off_or_empty() {
     let running = Running::new();
     let server = serve([billing().source(&running.0)]);
@@ -139,6 +140,7 @@ async fn figures_show_their_scope_and_age_and_nothing_is_cut_off_or_empty() {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn what_is_stuck_halted_unowned_or_about_to_lose_its_session_comes_first() {
     let running = Running::new();
     let server = serve([billing().changed(ill).source(&running.0)]);

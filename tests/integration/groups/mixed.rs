@@ -79,6 +79,7 @@ fn a_mixed_group_on_brokers_of_0_8_handles_every_record() {
 
 /// Both sides must sort partitions 10 and 11 by number, not as text.
 #[test]
+#[ignore = "long run"]
 fn both_kinds_of_member_agree_on_added_partitions() {
     let group = Group::shared(V1_1_1, "grows", 8);
     group.produce_placed();

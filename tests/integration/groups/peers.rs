@@ -5,11 +5,11 @@ use kafka_troupe::proto::schemas::status::v1::PeerFault;
 use crate::support::*;
 
 on_versions!([V1_1_1], long [V3_9_1]:
-    a_scala_member_that_gave_up_is_reported_until_it_leaves,
     members_with_different_strategies_report_each_other,
     an_unreadable_registration_is_left_out_of_the_assignment,
     a_peer_with_an_unsupported_filter_freezes_the_assignment,
 );
+on_versions!([], long [V1_1_1, V3_9_1]: a_scala_member_that_gave_up_is_reported_until_it_leaves);
 
 const FOUR_ATTEMPTS: &str = "auto.offset.reset=smallest\nrebalance.max.retries=4\nrebalance.backoff.ms=500";
 const ROUND_ROBIN: &str = "partition.assignment.strategy=roundrobin";

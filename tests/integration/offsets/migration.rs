@@ -54,6 +54,7 @@ fn the_java_consumer_takes_over_and_hands_back_at_the_exact_offset(version: Kafk
 
 /// A Scala member assumes that ZooKeeper holds the offset that it read, which is the larger one.
 #[test]
+#[ignore = "long run"]
 fn dual_commit_raises_an_idle_offset_that_a_scala_member_leaves_behind() {
     let group = Group::shared(V1_1_1, "behind", 1).with_records(10);
     group.cluster.client().commit_offset("behind", "behind", 0, 10).unwrap();

@@ -3,7 +3,7 @@
 use super::rollout::{BOTH, KAFKA};
 use crate::support::*;
 
-on_versions!([V0_8_2_2, V4_1_1], long [V1_1_1, V3_9_1, V4_4_0]: unchanged_offsets_are_rewritten_in_kafka_only);
+on_versions!([V4_1_1], long [V0_8_2_2, V1_1_1, V3_9_1, V4_4_0]: unchanged_offsets_are_rewritten_in_kafka_only);
 on_versions!([V3_9_1], long [V1_1_1]: a_recreated_topic_does_not_inherit_an_offset);
 on_versions!([V3_9_1], long [V0_8_2_2, V1_1_1, V4_1_1]: a_large_commit_fits_the_offsets_topic);
 

@@ -99,11 +99,13 @@ async fn a_topic_that_an_acl_hides_does_not_count_as_deleted() {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn a_member_without_bootstrap_servers_resumes_after_a_denial() {
     check_revocation(SecureCluster::shared(), "revoked-zookeeper", false).await;
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn a_filter_commits_and_skips_a_hidden_topic_without_failing() {
     let (cluster, name) = (SecureCluster::shared(), "filtered");
     let config = config(cluster, name, &(set_up(cluster, name) + "auto.commit.interval.ms=3600000\n"));

@@ -110,7 +110,7 @@ fn json_matches_kafkas_formatters(cluster: &Cluster) {
     let deleted = json_lines(cluster, group, "OffsetsMessageFormatter", offsets.len() + 2);
     assert!(deleted.iter().any(|line| line["value"].is_null()), "{deleted:#?}");
 }
-test_on!(json_matches_kafkas_formatters: on_3_9_1; long on_4_1_1);
+test_on!(json_matches_kafkas_formatters: ; long on_3_9_1 on_4_1_1);
 
 #[test]
 #[ignore = "long run"]

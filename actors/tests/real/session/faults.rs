@@ -68,6 +68,7 @@ async fn the_session_expires_when_the_server_is_silent_for_its_timeout() {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn a_new_session_starts_after_the_server_loses_its_data() {
     let server = own_zookeeper();
     let (mut session, epoch) = Session::connected(&server.zookeeper_connect()).await;

@@ -33,7 +33,7 @@ fn partitions_are_handed_over_without_loss_or_duplicate(cluster: &Cluster) {
     assert_eq!(set(all), set(lines));
     Znodes::of(cluster).assert_left("shifts", "shifts", 60);
 }
-test_on!(partitions_are_handed_over_without_loss_or_duplicate: on_1_1_1; long on_3_9_1);
+test_on!(partitions_are_handed_over_without_loss_or_duplicate: ; long on_1_1_1 on_3_9_1);
 
 const PARTITIONS: i32 = 4;
 
@@ -90,7 +90,7 @@ fn we_join_a_scala_consumer_and_leave(cluster: &Cluster) {
     assert!(set(numbered(0, 40)).is_disjoint(&set(ours)), "handed over at what it had committed");
     znodes.assert_left(group, group, 100);
 }
-test_on!(we_join_a_scala_consumer_and_leave: on_1_1_1; long on_3_9_1);
+test_on!(we_join_a_scala_consumer_and_leave: ; long on_1_1_1 on_3_9_1);
 
 fn a_scala_consumer_joins_us_and_leaves(cluster: &Cluster) {
     let group = "joining";
@@ -116,4 +116,4 @@ fn a_scala_consumer_joins_us_and_leaves(cluster: &Cluster) {
     assert_eq!(set(ours.clone()).len(), ours.len(), "nothing is printed twice by us");
     znodes.assert_left(group, group, 100);
 }
-test_on!(a_scala_consumer_joins_us_and_leaves: on_1_1_1; long on_3_9_1);
+test_on!(a_scala_consumer_joins_us_and_leaves: ; long on_1_1_1 on_3_9_1);

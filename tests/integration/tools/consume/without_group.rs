@@ -39,7 +39,7 @@ fn output_matches_the_simple_consumer_shell(cluster: &Cluster) {
         assert_eq!(ours, said, "{more:?}");
     }
 }
-test_on!(output_matches_the_simple_consumer_shell: on_1_1_1; long on_0_8_2_2);
+test_on!(output_matches_the_simple_consumer_shell: ; long on_1_1_1 on_0_8_2_2);
 
 #[test]
 fn a_partition_is_read_from_named_offsets_with_brokers_from_zookeeper() {

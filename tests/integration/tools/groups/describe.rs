@@ -137,6 +137,7 @@ fn without_members_the_offsets_stay(cluster: &Cluster, group: &str) {
 }
 
 #[test]
+#[ignore = "long run"]
 fn offsets_in_kafka_match_kafkas_tool() {
     let (cluster, group) = (on_1_1_1(), "described-stored");
     topic(cluster, group, 2, 20);

@@ -77,6 +77,7 @@ fn a_name_in_both_places_is_listed_twice() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn groups_of_the_new_protocol_are_listed_with_their_type() {
     let cluster = on_4_1_1();
     topic(cluster, "listed-topic", 2, 4);

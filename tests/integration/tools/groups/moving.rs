@@ -11,6 +11,7 @@ fn run_on(cluster: &Cluster, group: &str, command: &str) -> Ended {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_stopped_group_moves_with_its_offsets_and_the_tools_follow_it() {
     let cluster = on_3_9_1();
     topic(cluster, "emigrant", 1, 20);

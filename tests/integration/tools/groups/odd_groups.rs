@@ -108,6 +108,7 @@ fn an_empty_kafka_group_shows_all_its_offsets() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn spare_members_of_a_group_of_kafka_are_shown() {
     let (cluster, group) = (on_3_9_1(), "odd-java-spare");
     topic(cluster, group, 1, 0);
