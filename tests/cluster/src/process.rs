@@ -68,7 +68,7 @@ impl Process {
         let lines = Arc::<Mutex<Vec<String>>>::default();
         let all = Arc::clone(&lines);
         let mut process = Self::on_each_line(command, move |line| {
-            all.lock().unwrap_or_else(PoisonError::into_inner).push(line)
+            all.lock().unwrap_or_else(PoisonError::into_inner).push(line);
         })?;
         process.lines = lines;
         Ok(process)
