@@ -194,3 +194,27 @@ fn append(path: &Path) -> Result<File, ClusterError> {
     let file = File::options().create(true).append(true).open(path);
     file.map_err(ClusterError::io(format!("open {}", path.display())))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
+    use super::*;
+
+    #[test]
+    fn a_process_is_killed_when_its_parent_ends() {
+        let mut process = Process::spawn(Command::new("sleep").arg("600")).unwrap();
+        // the end of the parent closes this pipe
+        process.watcher.stdin = None;
+        assert_eq!(process.wait().unwrap().signal(), Some(Signal::KILL.as_raw()));
+        assert!(process.terminate().is_err());
+    }
+
+    #[test]
+    #[should_panic(expected = "before a second line")]
+    fn a_wait_ends_when_the_process_exits() {
+        let mut process = Process::with_lines(Command::new("echo").arg("one")).unwrap();
+        process.until("the first line", |it| it.lines() == ["one"]);
+        process.until("a second line", |it| it.lines().len() == 2);
+    }
+}

@@ -48,7 +48,7 @@ impl Audit {
                 self.last_handled.insert(member.to_owned(), self.lines);
             }
             Entry::Committed { partition, offset } => {
-                self.records.committed(&partition, offset).map_err(by_member)?
+                self.records.committed(&partition, offset).map_err(by_member)?;
             }
             Entry::Panicked => self.panics += 1,
             Entry::Committing | Entry::Failed(_) => {}
