@@ -82,7 +82,10 @@ fn an_invalid_znode_name_matches_no_group() {
 fn consume_refuses_an_invalid_group_name_and_creates_nothing() {
     let cluster = on_1_1_1();
     let znodes = Znodes::of(cluster);
-    let (before, connect) = (znodes.children("/consumers"), cluster.zookeeper_connect());
+    // a tree of its own, because other tests create groups with these names
+    let root = "/consumers/names-refused/root";
+    znodes.put(root, "");
+    let connect = cluster.zookeeper_connect() + root;
     let long = "x".repeat(5000) + "/";
     for group in ["a/b", "..", ".", "a b", "", "data/x:y", "<img src=x onerror=1>", "two\nlines", &long] {
         let ended = troupe(&["consume", "--zookeeper", &connect, "--topic", "names", "--group", group]);
@@ -93,10 +96,5 @@ fn consume_refuses_an_invalid_group_name_and_creates_nothing() {
         );
         assert!(ended.lines.is_empty(), "{ended:#?}");
     }
-    let made: Vec<_> =
-        znodes.children("/consumers").into_iter().filter(|name| !before.contains(name)).collect();
-    let odd = |name: &String| {
-        name.contains(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter))
-    };
-    assert!(!made.iter().any(odd), "{made:?}");
+    assert_eq!(znodes.children(root), [""; 0]);
 }
