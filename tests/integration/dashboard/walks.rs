@@ -66,7 +66,7 @@ async fn open(browser: &Browser, server: &Server) {
 
 #[actix::test]
 async fn the_five_tasks_are_done_by_keys() {
-    let (running, fixture) = (Running::new(), billing());
+    let (begun, running, fixture) = (std::time::Instant::now(), Running::new(), billing());
     let rebalanced = fixture.rebalances[1].started_ms;
     let server = serve([fixture.source(&running.0)]);
     let browser = Browser::start().await;
@@ -76,7 +76,10 @@ async fn the_five_tasks_are_done_by_keys() {
     let presses = browser.tab_to("#find").await;
     assert!(presses <= 12, "{presses} times Tab to find a partition");
     browser.type_keys("7\u{e007}").await;
-    let detail = browser.until_text("#detail", &["orders 7", MEMBERS[0], "for 12 min"]).await;
+    let detail = browser.until_text("#detail", &["orders 7", MEMBERS[0], " min"]).await;
+    // the partition had been owned for 747 s when the test began
+    let mut minutes = 12..=(748 + begun.elapsed().as_secs()) / 60;
+    assert!(minutes.any(|it| detail.contains(&format!("for {it} min"))), "{detail}");
     assert!(detail.contains("active") && detail.contains("Lag"), "{detail}");
     assert_eq!(
         browser.eval("return document.activeElement.getAttribute('aria-label')").await,

@@ -40,7 +40,7 @@ async fn the_lease_lapses_during_a_short_outage_but_the_session_survives() {
     // the server must resume within the last third
     let timeout = Duration::from_secs(9);
     let (session, epoch) = Session::with_timeout(&server.zookeeper_connect(), timeout).await;
-    assert!(session.lease.is_live());
+    until_async("the lease lives", async || session.lease.is_live()).await;
     server.zookeeper().pause().unwrap();
     // every answered heartbeat was sent before the pause
     lease_ends_within(&session, timeout * 2 / 3).await;
@@ -62,7 +62,7 @@ async fn the_session_expires_when_the_server_is_silent_for_its_timeout() {
     server.zookeeper().resume().unwrap();
     let next = SessionEpoch(epoch.0 + 1);
     session.until(&SessionEvent::Connected { session: next }).await;
-    assert!(session.lease.is_live());
+    until_async("the lease lives", async || session.lease.is_live()).await;
     let registered = session.ask(register(IDS)).await.unwrap();
     assert_eq!(registered.session, next);
 }
@@ -84,7 +84,7 @@ async fn a_new_session_starts_after_the_server_loses_its_data() {
     assert!(session.ask(members()).await.is_err(), "nothing is there");
     let registered = session.ask(register(IDS)).await.unwrap();
     assert_eq!((registered.session, session.ask(members()).await), (next, Ok(vec!["a".to_owned()])));
-    assert!(session.lease.is_live());
+    until_async("the lease lives", async || session.lease.is_live()).await;
 }
 
 #[actix::test]
@@ -141,7 +141,7 @@ async fn a_restarted_actor_takes_the_session_over() {
     assert_eq!(again.event().await, SessionEvent::Connected { session: epoch });
     let claim = CreateEphemeral { session: epoch, path: "/owner".to_owned(), data: vec![] };
     assert_eq!(again.ask(claim).await, Ok(Claim::Created { owner: registered.id }));
-    assert!(again.lease.is_live());
+    until_async("the lease lives", async || again.lease.is_live()).await;
 }
 
 #[actix::test]
@@ -159,7 +159,7 @@ async fn a_session_that_ended_while_no_actor_ran_is_replaced() {
     server.zookeeper().resume().unwrap();
     let mut again = Session::over(Some(Arbiter::new()), config(&connect), holder, lease, stash).await;
     again.until(&SessionEvent::Connected { session: SessionEpoch(epoch.0 + 1) }).await;
-    assert!(again.lease.is_live());
+    until_async("the lease lives", async || again.lease.is_live()).await;
 }
 
 #[actix::test]

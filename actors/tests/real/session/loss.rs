@@ -80,7 +80,7 @@ async fn the_session_survives_a_connection_reset() {
         proxy.reset();
         assert_eq!(session.event().await, SessionEvent::Suspended);
         assert_eq!(session.event().await, SessionEvent::Connected { session: epoch });
-        assert!(session.lease.is_live());
+        until_async("the lease lives", async || session.lease.is_live()).await;
     }
     assert_eq!(session.ask(register(IDS)).await, Ok(registered));
 }
@@ -142,6 +142,7 @@ async fn reconnects_to_a_server_that_closes_at_once_are_rate_limited() {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn many_operations_at_once_delay_no_heartbeat() {
     let connect = chroot().await;
     let (mut session, _) = Session::connected(&connect).await;

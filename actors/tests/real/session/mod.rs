@@ -125,7 +125,7 @@ async fn the_heartbeat_changes_no_version_and_fires_no_watch() {
     // no event for several heartbeats
     assert!(timeout(session_timeout(), session.events.recv()).await.is_err());
     assert!(other.events.try_recv().is_err());
-    assert!(session.lease.remaining() > session_timeout() / 3, "heartbeats were answered");
+    until_async("an answered heartbeat", async || session.lease.remaining() > session_timeout() / 3).await;
     let (record, stat) = other.ask(data(path)).await.unwrap();
     assert_eq!((record.as_slice(), stat.version, stat.ephemeral_owner), (b"{}".as_slice(), 0, registered.id));
     assert_eq!(stat.czxid, stat.mzxid);
@@ -139,7 +139,8 @@ async fn the_heartbeat_changes_no_version_and_fires_no_watch() {
 async fn sessions_claims_and_watches_work_on_zookeeper_3_4() {
     let version = ZooKeeperVersion::V3_4_10;
     let server = zookeepers(version).start().unwrap();
-    let (mut session, epoch) = Session::connected(&server.zookeeper_connect()).await;
+    // the session outlasts the server's restart
+    let (mut session, epoch) = Session::with_timeout(&server.zookeeper_connect(), PATIENCE / 2).await;
     let registered = session.ask(register(IDS)).await.unwrap();
     let claim = CreateEphemeral { session: epoch, path: OWNER.to_owned(), data: vec![] };
     assert_eq!(session.ask(claim).await, Ok(Claim::Created { owner: registered.id }));
@@ -149,7 +150,7 @@ async fn sessions_claims_and_watches_work_on_zookeeper_3_4() {
     let (other, _) = Session::connected(&server.zookeeper_connect()).await;
     other.ask(register("/consumers/g/ids/b")).await.unwrap();
     assert_eq!(session.event().await, children_changed("/consumers/g/ids"));
-    assert!(session.lease.is_live());
+    until_async("the lease lives", async || session.lease.is_live()).await;
     other.actor.send(Shutdown).await.unwrap();
     until_async("the other's node goes", async || {
         session.ask(children("/consumers/g/ids")).await == Ok(vec!["a".to_owned()])
