@@ -192,7 +192,8 @@ impl Fixture {
 /// End and lag of a partition after so many milliseconds: every seventh falls behind.
 fn position(partition: i32, ms: i64) -> (i64, i64) {
     let end = 100_000 + ms * 6;
-    let lag = if partition % 7 == 3 { 900 + ms / 9 } else { (i64::from(partition) * 37 + ms / 500) % 90 };
+    // the small lags change together, so that the list of laggards keeps its order
+    let lag = if partition % 7 == 3 { 900 + ms / 9 } else { i64::from(partition) * 37 % 90 + ms / 500 % 10 };
     (end, lag)
 }
 
