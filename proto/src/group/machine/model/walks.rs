@@ -80,11 +80,11 @@ fn walk(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     ))
 }
 
-/// The seeds of the long run, from `TROUPE_SEED` on.
-pub(super) fn long_run_seeds() -> Range<u64> {
+/// Returns `count` seeds for the long run, from `TROUPE_SEED` on.
+pub(super) fn long_run_seeds(count: u64) -> Range<u64> {
     let first =
         std::env::var("TROUPE_SEED").map_or(2_000, |text| text.parse().expect("TROUPE_SEED is a number"));
-    first..first + 18_000
+    first..first + count
 }
 
 fn check(seeds: Range<u64>) {
@@ -102,7 +102,7 @@ fn random_groups_converge_after_faults() {
 #[test]
 #[ignore = "long run"]
 fn many_more_random_groups_converge_after_faults() {
-    check(long_run_seeds());
+    check(long_run_seeds(18_000));
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub enum Step {
     Read,
     /// The result of the read arrives.
     Plan,
+    /// The backoff after a blocked read ends. While the cause lasts, a retry changes nothing and is left out.
+    Retry,
     NoticeExpiry,
     NoticeRelease(TopicPartition),
     Record(TopicPartition),
@@ -141,6 +143,9 @@ impl State {
         offer(it.is_notified, Step::Notice);
         offer(it.is_registered && it.machine.phase() == Phase::Reading && it.read.is_none(), Step::Read);
         offer(it.read.is_some(), Step::Plan);
+        let is_blocked = self.marker.is_none() && self.outsider().is_some();
+        let is_backing_off = it.kind == Kind::Bridge && it.machine.phase() == Phase::BackingOff;
+        offer(it.is_registered && is_backing_off && !is_blocked, Step::Retry);
         offer(!it.is_registered && it.kind != Kind::Outsider, Step::NoticeExpiry);
         offer(it.committing.is_some(), Step::Committed);
         offer(it.is_registered && it.acknowledging != it.acknowledged, Step::Acknowledge);
@@ -175,6 +180,7 @@ impl State {
             }
             Step::Read => self.read(scenario, name),
             Step::Plan => self.plan(scenario, name),
+            Step::Retry => feed(self, Input::TimerRang { generation: GENERATION }),
             Step::NoticeExpiry => {
                 feed(self, Input::SessionExpired);
                 self.members[name].acknowledging = None;

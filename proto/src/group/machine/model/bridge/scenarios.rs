@@ -3,6 +3,7 @@
 use stateright::{Checker, HasDiscoveries, Model};
 
 use super::super::shared::Mixer;
+use super::super::walks::long_run_seeds;
 use super::Task::{StartOutsider, StopOutsider, ToKafka, ToZookeeper};
 use super::{Action, Command, Fault, Kind, Mutation, NO_SKIP, ONE_READER, Scenario};
 use crate::group::Phase;
@@ -72,7 +73,7 @@ const SEEK: Scenario = Scenario {
 };
 const WIPE: Scenario = Scenario {
     done: &[ToKafka, StartOutsider],
-    tasks: &[],
+    tasks: &[StopOutsider],
     faults: &[Fault::Wipe],
     wanted: &[("the bridge refuses to plan", |_, it| it.members[0].machine.phase() == Phase::BackingOff)],
     ..SINGLE
@@ -175,5 +176,5 @@ tests! {
     the_check_for_outsiders_is_needed: violates(WIPE, Some(Mutation::NoOutsiderCheck), ONE_READER);
 
     #[ignore = "long run"]
-    a_larger_group_survives_mixed_faults_with_more_seeds: walk(60..2000);
+    a_larger_group_survives_mixed_faults_with_more_seeds: walk(long_run_seeds(2_000));
 }

@@ -96,7 +96,7 @@ fn random_groups_settle_after_faults() {
 #[test]
 #[ignore = "long run"]
 fn many_more_random_groups_settle_after_faults() {
-    walks(super::super::walks::long_run_seeds());
+    walks(super::super::walks::long_run_seeds(18_000));
 }
 
 #[test]
