@@ -1,7 +1,6 @@
 //! Every way to end.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::{Duration, Instant};
 
 use actix::prelude::*;
 use actix_web::{App, HttpServer};
@@ -19,7 +18,7 @@ pub fn end(how: &str, told: &Told) {
         "exits" => exits(told),
         "panicked" => panicked(told),
         "pulled" => System::new().block_on(pulled(told, &["m"])),
-        "both" => both(told),
+        "both" => System::new().block_on(pulled(told, &["one", "two"])),
         "blocking" => blocking(told),
         "two" => System::new().block_on(two(told)),
         "apart" => apart(told),
@@ -93,15 +92,6 @@ async fn pulled(told: &Told, members: &[&str]) {
         };
     }
     told.wait_for_enough().await;
-}
-
-/// Two pulling members wait for their unacknowledged records concurrently.
-fn both(told: &Told) {
-    let begun = System::new().block_on(async {
-        pulled(told, &["one", "two"]).await;
-        Instant::now()
-    });
-    say(&format!("at once {}", begun.elapsed() < Duration::from_secs(4)));
 }
 
 /// A thread pulls, and ends by the end of its stream.

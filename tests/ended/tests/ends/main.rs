@@ -169,9 +169,8 @@ fn a_task_that_pulls_ends_with_its_system() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn tasks_of_two_members_are_waited_for_at_once() {
-    assert!(ends_by_itself("both").has("at once true"));
+    assert_eq!(ends_by_itself("both").shutdown_steps(), ["leaving", "leaving", "left", "left"]);
 }
 
 #[test]

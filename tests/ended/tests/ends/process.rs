@@ -12,6 +12,7 @@ impl Member {
     pub fn start(how: &str, name: &str, zookeeper: &str, more: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_troupe-ended"));
         command
+            .env("RUST_LOG", "error,kafka_troupe_actors::system::consumer_system::shutdown=info")
             .args([how, name, "auto.offset.reset=smallest", "rebalance.backoff.ms=1000"])
             // no commit but the last, and a session that outlasts the test
             .args(["auto.commit.interval.ms=3600000", "zookeeper.session.timeout.ms=40000"])
@@ -51,6 +52,14 @@ impl Member {
             .unwrap();
         assert_eq!(audit.repeated(), 0);
         handled(&self.0).map(|(partition, _)| (partition, audit.next(&partition))).collect()
+    }
+
+    /// The begin and the end of each member's shutdown, in the order of the log.
+    pub fn shutdown_steps(&self) -> Vec<&'static str> {
+        let step = |line: String| {
+            ["leaving", "left"].into_iter().find(|it| line.contains(&format!("{it} the group")))
+        };
+        self.0.lines().into_iter().filter_map(step).collect()
     }
 
     pub fn has(&self, line: &str) -> bool {
