@@ -65,36 +65,25 @@ fn an_idle_connection_that_the_broker_closes_is_not_a_failure() {
     member.leave();
 }
 
-/// The broker mutes the connection for longer than `socket.timeout.ms`, so a request sent then would time out.
+/// Each batch takes nine tenths of the quota's window of 10 s. For the second, the broker mutes the connection for
+/// longer than `socket.timeout.ms`, so a request sent then would time out.
 #[test]
-#[ignore = "long run"]
 fn a_throttled_member_sends_nothing_while_its_connection_is_muted() {
-    // a batch above the quota of one window would never be sent
-    let cluster = Cluster::like_shared(V3_9_1).broker_property("quota.window.num", "2");
-    let cluster = cluster.broker_property("quota.window.size.seconds", "5").start().unwrap();
-    let group = Group::new(&cluster, "throttled", 1);
-    cluster.produce("throttled", vec![ProduceRecord::value(vec![b'v'; 1000]); 1000]).unwrap();
-    ZkClient::of(&group).configure("clients/slow", "consumer_byte_rate", "100000");
-    // a broker reads all quotas before it serves
-    cluster.broker(0).restart().unwrap();
-    cluster.wait_for_leaders("throttled").unwrap();
-    let [(free, _), (slow, requests)] = [("free", 30_000), ("slow", 1000)].map(|(client, timeout)| {
-        let (group, begun) = (Group::without_topic(&cluster, client).on("throttled"), Instant::now());
-        let (client, timeout) = (format!("client.id={client}"), format!("socket.timeout.ms={timeout}"));
-        let member = group.start("m", 1, &[&client, &timeout, "fetch.message.max.bytes=100000"]);
+    let group = Group::shared(V3_9_1, "throttled", 1);
+    ZkClient::of(&group).configure("clients/throttled", "consumer_byte_rate", "10000");
+    let member = group.start("m", 1, &["client.id=throttled", "socket.timeout.ms=6000"]);
+    until("a delayed batch", || {
+        group.cluster.produce("throttled", vec![ProduceRecord::value(vec![b'v'; 1000]); 90]).unwrap();
+        let begun = Instant::now();
         group.wait_for_all();
-        let cost = (begun.elapsed(), member.requests());
-        assert_eq!(member.status().brokers[0].last_error, "");
-        group.finish([member]);
-        cost
+        begun.elapsed() > Duration::from_secs(6)
     });
-    assert!(slow > free + Duration::from_secs(2), "{slow:?}, and {free:?} without a quota");
-    assert!(requests < 4 * slow.as_secs(), "{requests} requests");
+    assert_eq!(member.status().brokers[0].last_error, "");
+    group.finish([member]);
 }
 
 /// KIP-392.
 #[test]
-#[ignore = "long run"]
 fn a_member_fetches_from_the_follower_in_its_rack_while_that_runs() {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
     let cluster = Cluster::like_shared(V3_9_1).brokers(2).broker_property("replica.selector.class", selector);

@@ -12,6 +12,18 @@ on_versions!([], long [V1_1_1, V3_9_1, V4_1_1]: the_java_consumer_takes_over_and
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const ACTIVE: &str = "are active under this group.id";
 
+#[test]
+fn a_group_with_a_scala_member_moves_its_offsets_to_kafka() {
+    let group = Group::shared(V1_1_1, "rolled", 4);
+    group.start_light_load();
+    let mut rollout = Rollout::begin(&group, ZOOKEEPER, &["a", "scala"]);
+    [BOTH, KAFKA].into_iter().for_each(|storage| rollout.switch_to(storage));
+    group.stop_load();
+    group.wait_for_ends(Group::in_kafka);
+    rollout.leave();
+    assert_eq!(accounts::check(&group), 0);
+}
+
 fn a_group_with_scala_members_moves_its_offsets_to_kafka_and_back(version: KafkaVersion) {
     for round in 0..rounds().unwrap_or(1) {
         let group = Group::shared(version, &format!("rolled-{round}"), 8).with_load();
