@@ -54,7 +54,7 @@ impl Member {
         handled(&self.0).map(|(partition, _)| (partition, audit.next(&partition))).collect()
     }
 
-    /// The begin and the end of each member's shutdown, in the order of the log.
+    /// The start and the end of each member's shutdown, in the order of the log.
     pub fn shutdown_steps(&self) -> Vec<&'static str> {
         let step = |line: String| {
             ["leaving", "left"].into_iter().find(|it| line.contains(&format!("{it} the group")))
