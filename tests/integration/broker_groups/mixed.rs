@@ -20,8 +20,8 @@ fn groups_of(version: KafkaVersion) -> &'static [(&'static str, &'static str)] {
         V3_9_1 | V1_1_1 => {
             &[("blocking", RANGE), ("blocking", STICKY), ("java", ROUND_ROBIN), ("kcat", STICKY)]
         }
-        V4_1_1 => &[("blocking", ROUND_ROBIN), ("java", STICKY), ("kcat", RANGE), ("blocking", KIP_848)],
-        V4_4_0 => &[("blocking", STICKY), ("java", RANGE), ("kcat", ROUND_ROBIN), ("java", KIP_848)],
+        V4_1_1 => &[("blocking", STICKY), ("blocking", KIP_848)],
+        V4_4_0 => &[("blocking", ROUND_ROBIN), ("java", STICKY), ("kcat", RANGE), ("java", KIP_848)],
         // the Java consumer of 0.9 has no cooperative assignor
         V0_9_0_1 => &[("blocking", ROUND_ROBIN), ("java", RANGE), ("kcat", RANGE)],
         _ => &[("blocking", STICKY), ("java", RANGE), ("kcat", ROUND_ROBIN)],

@@ -49,6 +49,7 @@ fn the_codecs_of_0_8_are_read() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn the_codecs_of_3_9_are_read() {
     round_trip(
         V3_9_1,

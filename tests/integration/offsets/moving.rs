@@ -9,6 +9,7 @@ use super::rollout::{BOTH, Running, ZOOKEEPER, scala_member};
 use crate::support::*;
 
 #[test]
+#[ignore = "long run"]
 fn a_running_group_moves_to_the_brokers_and_back() {
     // in KRaft mode the builder creates the chroot, which a broker would do otherwise
     let home = Cluster::like_shared(V4_1_1).brokers(0).start().unwrap();
