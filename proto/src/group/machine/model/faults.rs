@@ -231,6 +231,7 @@ impl State {
             }
             Fault::Timeout(name, executed) => {
                 self.budget.timeouts -= 1;
+                let executed = executed || undoes_late_create(&self.processes[name]);
                 let call = self.processes[name].calls.pop_front().expect("a pending request");
                 if executed {
                     self.execute(group, name, call.clone());
@@ -254,6 +255,7 @@ impl State {
     /// Executes `executed` requests, loses all responses and watches, and resumes the session. The new server is up to
     /// date, because the first request is a heartbeat. The driver rereads the owner nodes and the group.
     fn reconnect(&mut self, group: &Group, name: usize, executed: usize) {
+        let executed = executed.max(undoes_late_create(&self.processes[name]).into());
         let calls = std::mem::take(&mut self.processes[name].calls);
         for call in calls.iter().take(executed) {
             let _ = self.execute(group, name, call.clone());
@@ -330,6 +332,14 @@ fn late_write(process: &Process) -> Option<Effect> {
         matches!(call, Effect::Claim { .. } | Effect::Release { .. } | Effect::Rethread { .. })
     };
     sent.find(is_write).cloned()
+}
+
+/// Whether the next request deletes a node that was created in the wrong session. A real client abandons such a session,
+/// so the server deletes the node, and no fault can lose that delete.
+fn undoes_late_create(process: &Process) -> bool {
+    let is_unknown = process.orphans == 0 && process.machine.session() != Some(process.session);
+    is_unknown
+        && matches!(process.calls.front(), Some(Effect::Release { session, .. }) if *session == process.session)
 }
 
 fn is_answer(input: &Input) -> bool {

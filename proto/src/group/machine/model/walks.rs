@@ -100,6 +100,11 @@ fn random_groups_converge_after_faults() {
 }
 
 #[test]
+fn a_timeout_does_not_keep_a_node_of_the_wrong_session() {
+    walk(985_288_211, None).unwrap();
+}
+
+#[test]
 #[ignore = "long run"]
 fn many_more_random_groups_converge_after_faults() {
     check(long_run_seeds(18_000));
