@@ -329,8 +329,11 @@ fn check_random_faults(seed: u64, limit: InFlight) {
         let began = Instant::now();
         until("every record is handled", is_done).await;
         assert!(began.elapsed() < PATIENCE);
+        // after an expiry, the owner may still be repeating records that are already handled
+        let is_committed = || (0..3).all(|partition| committed(cluster, partition) == Some(RECORDS as i64));
+        until("every record is committed", is_committed).await;
         first.shutdown().await;
-        assert!((0..3).all(|partition| committed(cluster, partition) == Some(RECORDS as i64)));
+        assert!(is_committed());
         assert!(journal.again() > 0, "nothing went wrong");
         journal.check();
     });
