@@ -117,8 +117,7 @@ async fn the_lease_follows_the_timeout_in_a_connect_reply() {
     let server = server();
     let (_balancer, address) = Balancer::start(&server).await;
     let (mut session, epoch) = registered(&address, LONG).await;
-    session.stash.last().leave_server(true);
-    session.until(&SessionEvent::Connected { session: epoch }).await;
+    session.reconnect(epoch).await;
     assert!(session.lease.remaining() <= SHORT * 2 / 3, "{:?}", session.lease.remaining());
     assert_eq!(session.stash.last().session_timeout(), SHORT);
 }
@@ -163,8 +162,7 @@ async fn a_hard_quota_fails_one_operation_and_the_connection_limit_is_named() {
     assert!(refused.contains("quota") && refused.contains("throttl"), "{refused}");
 
     // one connection is enough to reconnect, despite the throw-away session
-    session.stash.last().leave_server(true);
-    session.until(&SessionEvent::Connected { session: epoch }).await;
+    session.reconnect(epoch).await;
     let mut config = config(&connect);
     config.connection_timeout = Duration::from_secs(2);
     let refused = Session::start(config).await.ask(WaitConnected).await.unwrap_err().to_string();

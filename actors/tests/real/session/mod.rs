@@ -19,6 +19,15 @@ fn data_changed(path: &str) -> SessionEvent {
     SessionEvent::DataChanged { path: path.to_owned() }
 }
 
+impl Session {
+    /// Replaces the connection. The old one may have been reported twice, so only an event after the loss counts.
+    async fn reconnect(&mut self, epoch: SessionEpoch) {
+        self.stash.last().leave_server(true);
+        self.until(&SessionEvent::Suspended).await;
+        self.until(&SessionEvent::Connected { session: epoch }).await;
+    }
+}
+
 /// Waits for the end of the lease, and asserts that it is never live after `limit`. A late poll cannot fail.
 async fn lease_ends_within(session: &Session, limit: Duration) {
     let begun = Instant::now();

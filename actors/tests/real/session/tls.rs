@@ -58,8 +58,7 @@ async fn a_reconnect_restores_all_identities_and_uses_a_renewed_certificate() {
     let (mut session, epoch) = open(&connect, &file).await.unwrap();
     session.ask(create(epoch, "/old", b"")).await.unwrap();
     install("new");
-    session.stash.last().leave_server(true);
-    session.until(&SessionEvent::Connected { session: epoch }).await;
+    session.reconnect(epoch).await;
     session.ask(create(epoch, "/new", b"")).await.unwrap();
     let operator = Operator::connect(&connect).await;
     for name in ["old", "new"] {
