@@ -1,5 +1,7 @@
 //! The session actor and lagging servers, on the in-memory ZooKeeper.
 
+use std::task::Poll;
+
 use kafka_troupe_actors::lease::Lease;
 use kafka_troupe_actors::zk_session::port::{NodeChange, ZkEvent};
 use kafka_troupe_actors::zk_session::{Claim, ClientHolder, Register, SetData};
@@ -133,6 +135,35 @@ async fn a_change_while_suspended_is_reported_after_reconnecting() {
     other.actor.send(Shutdown).await.unwrap();
     assert_eq!(ensemble.sessions(), [registered.id]);
     assert_eq!(session.event().await, children_changed("/consumers/g/ids"));
+}
+
+/// The connection is lost after each step that carries a heartbeat's reply from the server to the lease.
+#[actix_macros::test(system = "Paused")]
+async fn a_reply_on_a_lost_connection_does_not_report_the_session_as_connected() {
+    for steps in 0..6 {
+        let ensemble = MemoryZooKeeper::default();
+        let mut session = over(&ensemble).await;
+        let (server, id) = (ensemble.clone(), ensemble.sessions()[0]);
+        server.lag(id);
+        sleep(SESSION_TIMEOUT / 5).await;
+        tokio::spawn(async move {
+            server.catch_up(id);
+            let mut left = 0..steps;
+            // unlike `yield_now`, this lets each other task run only once
+            std::future::poll_fn(|cx| {
+                cx.waker().wake_by_ref();
+                if left.next().is_some() { Poll::Pending } else { Poll::Ready(()) }
+            })
+            .await;
+            server.suspend(id);
+        });
+        assert_eq!(session.event().await, SessionEvent::Suspended);
+        sleep(SESSION_TIMEOUT / 5).await;
+        assert_eq!(session.events.try_recv().ok(), None, "after {steps} steps");
+        assert!(!session.is_connected().await);
+        ensemble.reconnect(id);
+        assert!(matches!(session.event().await, SessionEvent::Connected { .. }));
+    }
 }
 
 #[actix_macros::test(system = "Paused")]

@@ -142,8 +142,6 @@ impl Drop for ClientHolder {
 pub(super) struct Live {
     pub(super) session: SessionEpoch,
     pub(super) client: Arc<dyn ZkClient>,
-    /// Whether a heartbeat has been answered on the current connection.
-    verified: AtomicBool,
     /// Set when the session ends, so that a restarted actor notices.
     pub(super) over: AtomicBool,
     /// Requests an immediate heartbeat.
@@ -155,8 +153,20 @@ pub(super) struct Live {
     facts: Mutex<Facts>,
 }
 
+/// The state of a session's latest connection.
+#[derive(Default, PartialEq, Eq)]
+enum Connection {
+    /// No heartbeat has been answered on this connection yet.
+    #[default]
+    Unverified,
+    Verified,
+    /// The client is reconnecting. A reply that it received before the loss may still reach the heartbeat.
+    Lost,
+}
+
 #[derive(Default)]
 struct Facts {
+    connection: Connection,
     /// The session's id, once it has been read from one of our ephemeral nodes.
     id: Option<i64>,
     /// Our ids node, once registered.
@@ -171,7 +181,6 @@ impl Live {
         Self {
             session,
             client,
-            verified: AtomicBool::new(false),
             over: AtomicBool::new(false),
             wake: Notify::new(),
             retry_registration: Notify::new(),
@@ -199,12 +208,12 @@ impl Live {
     fn note(&self, event: &ZkEvent) -> bool {
         match event {
             ZkEvent::Connected => {
-                self.verified.store(false, Ordering::Release);
+                self.facts().connection = Connection::Unverified;
                 self.wake.notify_one();
                 self.retry_registration.notify_one();
             }
             ZkEvent::Suspended | ZkEvent::Expired | ZkEvent::Broken { .. } => {
-                self.verified.store(false, Ordering::Release);
+                self.facts().connection = Connection::Lost;
             }
             ZkEvent::Fired { change: NodeChange::Deleted, path } => {
                 self.retry_registration.notify_one();
@@ -215,13 +224,18 @@ impl Live {
         false
     }
 
-    /// Marks the connection as verified. Returns whether it was unverified before.
+    /// Marks an unverified connection as verified, and returns whether there was one.
     pub(super) fn verify(&self) -> bool {
-        !self.verified.swap(true, Ordering::AcqRel)
+        let connection = &mut self.facts().connection;
+        let is_first_reply = *connection == Connection::Unverified;
+        if is_first_reply {
+            *connection = Connection::Verified;
+        }
+        is_first_reply
     }
 
     pub(super) fn is_verified(&self) -> bool {
-        self.verified.load(Ordering::Acquire)
+        self.facts().connection == Connection::Verified
     }
 
     pub(super) fn id(&self) -> Option<i64> {

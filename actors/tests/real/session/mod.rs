@@ -20,7 +20,7 @@ fn data_changed(path: &str) -> SessionEvent {
 }
 
 impl Session {
-    /// Replaces the connection. The old one may have been reported twice, so only an event after the loss counts.
+    /// Drops the connection, and waits until the session has a new one.
     async fn reconnect(&mut self, epoch: SessionEpoch) {
         self.stash.last().leave_server(true);
         self.until(&SessionEvent::Suspended).await;
