@@ -39,8 +39,12 @@ pub struct Browser {
 impl Browser {
     /// Starts the browser and its driver, installing them from Debian if needed.
     pub async fn start() -> Self {
-        debian_program("chromium", "chromium").expect("Chromium");
-        debian_program("chromedriver", "chromium-driver").expect("Chromium's driver");
+        // an installation can outlast the sessions of members that run on this thread
+        let installed = tokio::task::spawn_blocking(|| {
+            debian_program("chromium", "chromium").expect("Chromium");
+            debian_program("chromedriver", "chromium-driver").expect("Chromium's driver");
+        });
+        installed.await.unwrap();
         let profile = profile();
         let (port, driver_port) = (free_port().unwrap(), free_port().unwrap());
         let folder = format!("--user-data-dir={}", profile.display());
