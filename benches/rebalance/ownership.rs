@@ -70,7 +70,7 @@ impl Ownership {
         let at = time * 1000;
         match change {
             Change::Create { path, data, .. } => self.set(&path, data, session, at),
-            Change::SetData { path, data } => {
+            Change::SetData { path, data, .. } => {
                 if let Some(owned) = self.partition(&path).and_then(|partition| self.owners.get(&partition)) {
                     self.set(&path, data, owned.session, at);
                 }

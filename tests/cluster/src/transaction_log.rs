@@ -39,6 +39,8 @@ pub enum Change {
         path: String,
         /// None is null, which is not the same as empty.
         data: Option<Vec<u8>>,
+        /// The node's version after the write.
+        version: i32,
     },
     /// A node was deleted by a client.
     Delete {
@@ -141,7 +143,7 @@ fn next(log: &mut Bytes<'_>) -> Option<Option<Transaction>> {
             ephemeral: body.take(1)? == [1],
         }),
         2 => Some(Change::Delete { path: body.text()? }),
-        5 => Some(Change::SetData { path: body.text()?, data: body.buffer()? }),
+        5 => Some(Change::SetData { path: body.text()?, data: body.buffer()?, version: body.int()? }),
         -11 => Some(Change::CloseSession),
         _ => None,
     };

@@ -133,7 +133,12 @@ fn a_member_behind_a_paused_leader_stops_before_another_claims(version: KafkaVer
     let leader = servers.leader().unwrap();
     let members = start_apart(&group, leader);
     let old = group.session("m1");
+    // the leader stops between proposing the next commit of `m1` and confirming it
+    let followers = [1, 2].map(|step| &servers.servers()[(leader + step) % 3]);
+    followers.iter().for_each(|it| it.pause().unwrap());
+    std::thread::sleep(Duration::from_millis(400));
     servers.servers()[leader].pause().unwrap();
+    followers.iter().for_each(|it| it.resume().unwrap());
     let cut = now_ms();
     group.wait_for_owners(&["m2-0"; 4]);
     group.wait_for_more(400);

@@ -109,11 +109,17 @@ impl GroupHistory {
                 let (text, session) = (self.write(&path, data, (time, zxid)), ephemeral.then_some(session));
                 self.nodes.insert(path, Node { text, acl, session, created: (time, zxid), version: 0 });
             }
-            Change::SetData { path, data } if self.concerns(&path) => {
+            Change::SetData { path, data, version } if self.concerns(&path) => {
+                let version = usize::try_from(version).unwrap();
+                // In an election, ZooKeeper 3.4.10 can discard a write that every log keeps (ZOOKEEPER-2845). The next
+                // write then gets the same version.
+                if self.nodes.get(&path).is_some_and(|node| node.version == version)
+                    && let Some(key) = self.partition_of(&path, "offsets")
+                {
+                    self.commits.entry(key).or_default().pop();
+                }
                 let text = self.write(&path, data, (time, zxid));
-                self.nodes
-                    .entry(path)
-                    .and_modify(|node| (node.text, node.version) = (text, node.version + 1));
+                self.nodes.entry(path).and_modify(|node| (node.text, node.version) = (text, version));
             }
             Change::Delete { path } => self.remove(&path, time),
             Change::CloseSession => {

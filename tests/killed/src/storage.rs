@@ -83,7 +83,9 @@ impl Store {
 
 /// `/consumers/GROUP/offsets/TOPIC/PARTITION`.
 fn in_zookeeper(change: &Change) -> Option<(String, i32, i64)> {
-    let (Change::Create { path, data, .. } | Change::SetData { path, data }) = change else { return None };
+    let (Change::Create { path, data, .. } | Change::SetData { path, data, .. }) = change else {
+        return None;
+    };
     let (group, rest) =
         path.strip_prefix(Cluster::CHROOT)?.strip_prefix("/consumers/")?.split_once("/offsets/")?;
     let (_, partition) = rest.split_once('/')?;

@@ -29,7 +29,7 @@ impl Group {
                 }
                 self.set(&path[root.len()..], data.as_deref());
             }
-            Change::SetData { path, data } if path.starts_with(root) => {
+            Change::SetData { path, data, .. } if path.starts_with(root) => {
                 self.set(&path[root.len()..], data.as_deref());
             }
             Change::Delete { path } => drop(self.ephemeral.remove(path)),
