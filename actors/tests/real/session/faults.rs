@@ -9,7 +9,8 @@ use super::*;
 async fn a_change_during_a_zookeeper_restart_is_reported() {
     let server = own_zookeeper();
     let connect = server.zookeeper_connect();
-    let (mut watcher, epoch) = Session::connected(&connect).await;
+    // the session must outlast the restart: a heartbeat that is in flight at the freeze stays unanswered until then
+    let (mut watcher, epoch) = Session::with_timeout(&connect, PATIENCE).await;
     let registered = watcher.ask(register(IDS)).await.unwrap();
     for path in ["/still", "/grows"] {
         watcher.ask(create(epoch, path, b"")).await.unwrap();
