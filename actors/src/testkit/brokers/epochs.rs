@@ -11,12 +11,31 @@ const UNKNOWN_LEADER_EPOCH: i16 = 75;
 impl MemoryBrokers {
     /// Sets a partition's leader epoch, which new batches carry. By default, epochs are neither reported nor checked.
     pub fn set_leader_epoch(&self, partition: &TopicPartition, epoch: i32) {
-        self.with(partition, |it| it.epoch = Some(epoch));
+        self.with(partition, |it| it.begin_epoch(epoch));
         self.shared().changed.notify_waiters();
+    }
+
+    /// Keeps only the batches that lie entirely before `offset`, as an unclean leader election does, and raises the
+    /// leader epoch if the partition has one. Returns the new log end offset, or `None` if the partition does not exist.
+    pub fn truncate(&self, partition: &TopicPartition, offset: i64) -> Option<i64> {
+        let end = self.with(partition, |it| {
+            it.log.truncate(offset);
+            if let Some(epoch) = it.epoch {
+                it.begin_epoch(epoch + 1);
+            }
+            it.log.end()
+        });
+        self.shared().changed.notify_waiters();
+        end
     }
 }
 
 impl Partition {
+    fn begin_epoch(&mut self, epoch: i32) {
+        self.epoch = Some(epoch);
+        self.log.begin_epoch(epoch);
+    }
+
     /// Rejects a request that names another leader epoch.
     pub(super) fn check_epoch(&self, asked: i32) -> Result<(), i16> {
         match self.epoch {
@@ -28,7 +47,7 @@ impl Partition {
 }
 
 impl State {
-    /// Responds to OffsetForLeaderEpoch as if the whole log belonged to the requested epoch.
+    /// Responds to OffsetForLeaderEpoch.
     pub(super) fn epoch_ends(
         &self,
         broker: i32,
@@ -41,10 +60,10 @@ impl State {
                 let led = self.led(broker, &topic.topic, asked.partition);
                 match led.and_then(|led| led.check_epoch(asked.current_leader_epoch).map(|()| led)) {
                     Err(code) => answer.with_error_code(code),
-                    Ok(led) if led.epoch.is_some_and(|epoch| epoch >= asked.leader_epoch) => {
-                        answer.with_leader_epoch(asked.leader_epoch).with_end_offset(led.log.end())
+                    Ok(led) => {
+                        let (epoch, end) = led.log.epoch_end(asked.leader_epoch).unwrap_or((-1, -1));
+                        answer.with_leader_epoch(epoch).with_end_offset(end)
                     }
-                    Ok(_) => answer,
                 }
             });
             let partitions = partitions.collect();

@@ -28,6 +28,8 @@ pub(super) struct Log {
     batches: VecDeque<(i64, Bytes)>,
     start: i64,
     end: i64,
+    /// Each leader epoch and its first offset, in ascending order.
+    epochs: Vec<(i32, i64)>,
 }
 
 impl Log {
@@ -105,6 +107,30 @@ impl Log {
         while let Some((end, _)) = self.batches.front().filter(|(end, _)| *end <= offset) {
             self.start = *end;
             self.batches.pop_front();
+        }
+    }
+
+    /// Deletes the batches that do not lie entirely before `offset`.
+    pub(super) fn truncate(&mut self, offset: i64) {
+        self.batches.retain(|(end, _)| *end <= offset);
+        self.end = self.batches.back().map_or(self.start, |(end, _)| *end);
+    }
+
+    /// Starts a leader epoch at the log end. As on a broker, it replaces the epochs that have no records.
+    pub(super) fn begin_epoch(&mut self, epoch: i32) {
+        if self.epochs.last().is_none_or(|(last, _)| *last != epoch) {
+            self.epochs.retain(|(earlier, first)| *earlier < epoch && *first < self.end);
+            self.epochs.push((epoch, self.end));
+        }
+    }
+
+    /// The latest epoch up to `asked`, and its end offset. `None` if `asked` is later than all epochs of the log.
+    pub(super) fn epoch_end(&self, asked: i32) -> Option<(i32, i64)> {
+        let (until, later) = self.epochs.split_at(self.epochs.partition_point(|(epoch, _)| *epoch <= asked));
+        let epoch = until.last().map_or(asked, |(epoch, _)| *epoch);
+        match later.first() {
+            Some((_, first)) => Some((epoch, *first)),
+            None => (!until.is_empty() && epoch == asked).then_some((epoch, self.end)),
         }
     }
 
