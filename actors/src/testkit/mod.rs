@@ -15,7 +15,7 @@ use std::time::Duration;
 
 pub use brokers::{
     BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, OffsetStored, OffsetsFault, RequestSeen,
-    RequestWatch, ScriptedRequest, Spoilt, StoredRecord,
+    RequestWatch, ScriptedRequest, Spoilt, StoredRecord, TopicAccess,
 };
 use kafka_troupe_proto::config::ConsumerConfig;
 pub use zookeeper::{MemoryConnector, MemoryZooKeeper, Znode};

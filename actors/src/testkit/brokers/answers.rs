@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::connection::HungUp;
 use super::generation::{Generation, Reaction};
 use super::groups::Sender;
-use super::{Fate, MemoryBrokers, PORT, Partition, RequestSeen, State, host_of};
+use super::{Fate, MemoryBrokers, PORT, Partition, RequestSeen, State, TopicAccess, host_of};
 
 /// An invalid or unsupported request, which closes the connection.
 #[derive(Debug, thiserror::Error)]
@@ -184,6 +184,7 @@ impl State {
 
     /// Returns the partition if `broker` leads it, or else an error code.
     pub(super) fn led(&self, broker: i32, topic: &TopicName, index: i32) -> Result<&Partition, i16> {
+        self.authorize(topic, TopicAccess::Describe)?;
         match self.partition(topic, index) {
             None => Err(UNKNOWN_TOPIC_OR_PARTITION),
             Some(partition) if partition.leader == Some(broker) => Ok(partition),
@@ -268,6 +269,7 @@ impl State {
         (limit, room): (Limit, usize),
         is_first: bool,
     ) -> Result<(Bytes, i64), i16> {
+        self.authorize(topic, TopicAccess::Read)?;
         let led = self.led(broker, topic, asked.partition)?;
         led.check_epoch(asked.current_leader_epoch)?;
         let log = &led.log;
@@ -321,6 +323,7 @@ impl State {
         let hidden_topic =
             self.hidden_topic.as_ref().filter(|(its, _)| *its == broker).map(|(_, topic)| topic);
         let heard = self.topics.keys().filter(|name| Some(*name) != hidden_topic);
+        let heard = heard.filter(|name| self.authorize(name, TopicAccess::Describe).is_ok());
         let all = || heard.map(|name| StrBytes::from_string(name.to_string()));
         let names: Vec<StrBytes> = match request.topics {
             // a null list means all topics, as does an empty list in version 0
@@ -346,6 +349,9 @@ impl State {
 
     fn topic_metadata(&self, name: StrBytes) -> wire::metadata_response::MetadataResponseTopic {
         let topic = wire::metadata_response::MetadataResponseTopic::default();
+        if let Err(code) = self.authorize(&name, TopicAccess::Describe) {
+            return topic.with_name(Some(TopicName(name))).with_error_code(code);
+        }
         let Some(partitions) = self.topics.get(name.as_str()) else {
             return topic.with_name(Some(TopicName(name))).with_error_code(UNKNOWN_TOPIC_OR_PARTITION);
         };

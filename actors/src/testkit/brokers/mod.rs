@@ -4,6 +4,7 @@
 //! OffsetFetch, Produce and both group protocols over in-process byte streams, encoded by `kafka-protocol`. After
 //! [`register`](MemoryBrokers::register), they publish themselves and their topics in an in-memory ZooKeeper.
 
+mod acls;
 mod answers;
 mod connection;
 mod coordinator;
@@ -35,6 +36,7 @@ use tokio::time::Instant;
 
 use super::{MemoryZooKeeper, Pace, pause_until};
 pub use crate::clients::broker_connection::memory::MemoryBrokers;
+pub use acls::TopicAccess;
 use coordinator::Coordinator;
 pub use generation::Generation;
 pub use groups::{BrokerGroup, BrokerGroupMember};
@@ -66,6 +68,7 @@ struct State {
     /// Topic ids are never reused.
     topic_ids: BTreeMap<Arc<str>, u64>,
     last_topic_id: u64,
+    access: BTreeMap<Arc<str>, TopicAccess>,
     /// A broker, and a topic that is missing from its topic list.
     hidden_topic: Option<(i32, Arc<str>)>,
     /// A broker whose metadata lists no brokers.

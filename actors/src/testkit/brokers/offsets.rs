@@ -19,7 +19,7 @@ use super::answers::UNKNOWN_TOPIC_OR_PARTITION;
 use super::connection::HungUp;
 use super::generation::Generation;
 use super::groups::WRITE_TIMEOUT;
-use super::{Fate, MemoryBrokers, State};
+use super::{Fate, MemoryBrokers, State, TopicAccess};
 
 const COORDINATOR_NOT_AVAILABLE: i16 = 15;
 const NOT_COORDINATOR: i16 = 16;
@@ -251,6 +251,7 @@ impl State {
         let refusal = if is_not_it { Some(COORDINATOR_NOT_AVAILABLE) } else { refusal };
         let (mut topics, mut stored) = (Vec::new(), Vec::new());
         for topic in &request.topics {
+            let refusal = self.authorize(&topic.name, TopicAccess::Read).err().or(refusal);
             let mut partitions = Vec::new();
             for asked in &topic.partitions {
                 let partition = TopicPartition::new(topic.name.as_str(), asked.partition_index);
