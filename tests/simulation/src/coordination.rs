@@ -5,9 +5,10 @@ use std::time::Duration;
 use kafka_troupe_actors::testkit::{Generation, MemoryBrokers};
 
 use crate::chance::Chance;
+use crate::changes::CHANGE_SEEDS;
 use crate::plan::Plan;
 
-/// From this seed on, brokers coordinate the group. Lower seeds use ZooKeeper.
+/// Seeds form ranges of this length, in which ZooKeeper and the brokers take turns to coordinate the group.
 pub const BROKER_SEEDS: u64 = 10_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +35,8 @@ impl ByBrokers {
     /// Consecutive seeds use different protocols.
     pub fn draw(seed: u64, chance: &Chance, session_timeout: u64) -> Self {
         let protocol = [Protocol::Eager, Protocol::Cooperative, Protocol::Consumer][(seed % 3) as usize];
-        let is_old = protocol != Protocol::Consumer && chance.once_in(3);
+        // without topic ids and reliable epochs, a change to a topic can go unnoticed
+        let is_old = protocol != Protocol::Consumer && chance.once_in(3) && seed < CHANGE_SEEDS;
         Self {
             protocol,
             is_static: chance.once_in(3),

@@ -65,6 +65,9 @@ const TROUBLE: [Fault; 20] = [
 const WITHOUT_ZOOKEEPER: [Fault; 8] =
     [kill, slow_network, stop_broker, no_leader, cut_connections, delete_records, crash, crash_two];
 
+/// What accompanies the changes to topics.
+const BESIDE_CHANGES: [Fault; 6] = [join, move_leader, commit, cut_connections, slow_network, delete_records];
+
 /// Chooses the faults of a run: all of them, or a few, which then coincide more often.
 pub fn draw(chance: &Chance, plan: &Plan) -> Vec<Fault> {
     if plan.per_record.is_some() {
@@ -74,6 +77,10 @@ pub fn draw(chance: &Chance, plan: &Plan) -> Vec<Fault> {
     others.extend(letters::faults(plan));
     if plan.pauses {
         others.push(handling::pause);
+    }
+    if plan.changes {
+        others.extend(BESIDE_CHANGES.into_iter().filter(|_| chance.once_in(2)));
+        return others;
     }
     if plan.calm {
         others.extend(plan.by_brokers.map(|_| group_faults::restart as Fault));
@@ -252,6 +259,8 @@ fn move_leader(world: &Rc<World>) {
     world.log(format_args!("broker {broker} leads {partition}"));
     world.history.count("leader moves");
     world.brokers.set_leader(&partition, Some(broker));
+    // raises the leader epoch, if there is one, and keeps all records
+    world.brokers.truncate(&partition, i64::MAX);
 }
 
 fn no_leader(world: &Rc<World>) {
@@ -292,8 +301,8 @@ fn create_topic(world: &Rc<World>) {
 
 /// Deletes old records, handled or not, as retention does.
 fn delete_records(world: &Rc<World>) {
-    // `largest` would skip to the end of the log by design, which the checks would report as a gap
-    if world.plan.largest {
+    // `largest` skips to the end of the log, which suspends the checks of the partition's order
+    if world.plan.largest && !world.plan.changes {
         return;
     }
     let Some(partition) = world.chance.one_of(&world.partitions()) else { return };
@@ -301,6 +310,7 @@ fn delete_records(world: &Rc<World>) {
     let offset = world.chance.draw(|rng| rng.i64(start..=end));
     world.log(format_args!("{partition} has nothing before {offset} any more"));
     world.history.count("deleted records");
+    world.history.expired(&partition);
     world.brokers.delete_before(&partition, offset);
 }
 

@@ -40,7 +40,10 @@ pub fn prepare(brokers: &MemoryBrokers, history: &History) {
         let records = read.records(partition).unwrap_or_default();
         for record in records.into_iter().filter(|record| record.offset >= first) {
             match DeadLetter::decode(record.value.unwrap_or_default()) {
-                Ok(it) => history.dead_lettered(&TopicPartition::new(it.topic, it.partition), it.offset),
+                Ok(it) => {
+                    let value = String::from_utf8_lossy(it.value());
+                    history.dead_lettered(&TopicPartition::new(&*it.topic, it.partition), it.offset, &value);
+                }
                 Err(error) => {
                     history.violated(format!("{partition} contains an invalid dead letter: {error}"));
                 }

@@ -1,18 +1,19 @@
 //! Simulates a whole group: real members ([`ConsumerSystem`](kafka_troupe_actors::ConsumerSystem)) run in one thread
 //! against in-memory ZooKeeper and brokers, on a paused clock. One seed determines all latencies, handler behaviour and
-//! faults, so a seed reproduces its run. ZooKeeper coordinates the groups of seeds below [`BROKER_SEEDS`], and brokers
-//! coordinate the others.
+//! faults, so a seed reproduces its run. ZooKeeper coordinates the groups of small seeds. Adding [`BROKER_SEEDS`] makes
+//! the brokers coordinate, and adding [`CHANGE_SEEDS`] makes topics change together with their owners.
 //!
 //! | Purpose | Modules |
 //! |---|---|
 //! | Setting up and driving a run | `run`, `plan`, `coordination`, `chance`, `world`, `storage`, `trace` |
 //! | The application | `worker`, `handling` |
-//! | Faults | `faults`, `group_faults`, `offsets_faults`, `letters`, `load`, `freezing` |
-//! | Checks during the run | `history` (safety), `progress` (deadlines) |
+//! | Faults | `faults`, `changes`, `group_faults`, `offsets_faults`, `letters`, `load`, `freezing` |
+//! | Checks during the run | `history` (safety), `skips` (reports), `progress` (deadlines) |
 //! | Checks after the last fault | `verdict` |
 #![deny(missing_docs)]
 
 mod chance;
+mod changes;
 mod coordination;
 mod faults;
 mod freezing;
@@ -25,6 +26,7 @@ mod offsets_faults;
 mod plan;
 mod progress;
 mod run;
+mod skips;
 mod storage;
 mod trace;
 mod verdict;
@@ -32,6 +34,7 @@ mod worker;
 mod world;
 
 pub use chance::fresh_seed;
+pub use changes::CHANGE_SEEDS;
 pub use coordination::BROKER_SEEDS;
 pub use history::Counts;
 pub use run::{Report, replay, run};

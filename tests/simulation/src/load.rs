@@ -49,7 +49,8 @@ pub fn faults(chance: &Chance) -> &'static [Fault] {
 /// Appends one batch of `count` records.
 pub fn produce_to(world: &World, partition: &TopicPartition, count: usize) {
     let key = || world.keys.one_of(&[Some("a"), Some("b"), Some("c"), None]).flatten();
-    let records: Vec<_> = (0..count).map(|_| (key(), "x")).collect();
+    let value = world.history.value(partition);
+    let records: Vec<_> = (0..count).map(|_| (key(), &*value)).collect();
     let end = world.brokers.append_keyed(partition, &records);
     world.history.produced(partition, end, records.iter().map(|(key, _)| *key));
 }

@@ -6,12 +6,13 @@ use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::InFlight;
 
 use crate::chance::Chance;
+use crate::changes::CHANGE_SEEDS;
 use crate::coordination::{BROKER_SEEDS, ByBrokers};
 use crate::handling::{self, OnFailure};
 use crate::history::GROUP;
 use crate::storage::{self, Storage};
 
-/// Seeds that are multiples of this number are loaded runs.
+/// Seeds that are multiples of this number are loaded runs, unless topics change.
 const LOADED_EVERY: u64 = 5;
 
 #[derive(Clone, Debug)]
@@ -26,6 +27,8 @@ pub struct Plan {
     pub troubled: Duration,
     /// Allows only events that must not cause duplicates, such as joins, leaves, leader moves and new partitions.
     pub calm: bool,
+    /// Topics change together with their owners.
+    pub changes: bool,
     /// `auto.offset.reset` is `largest` instead of `smallest`.
     pub largest: bool,
     /// `auto.commit.enable`.
@@ -70,7 +73,8 @@ impl Plan {
         // a separate random stream, so that it does not affect the other choices
         let how = Chance::new(seed, 4);
         let dead_letters = Chance::new(seed, 6).once_in(4);
-        let largest = chance.once_in(4);
+        let changes = seed >= CHANGE_SEEDS;
+        let largest = chance.once_in(if changes { 2 } else { 4 });
         let members = chance.draw(|rng| rng.usize(1..=3));
         let partitions = |most: usize| chance.draw(|rng| rng.usize(1..=most));
         let load = Chance::new(seed, 7);
@@ -80,7 +84,8 @@ impl Plan {
             topics: vec![("orders".to_owned(), partitions(6)), ("payments".to_owned(), partitions(3))],
             brokers: chance.draw(|rng| rng.i32(1..=3)),
             troubled: chance.millis(30_000, 80_000),
-            calm: chance.once_in(5),
+            calm: chance.once_in(5) && !changes,
+            changes,
             largest,
             // `largest` must be committed, or the next owner resolves it to a later offset
             auto_commit: largest || !chance.once_in(6),
@@ -104,11 +109,14 @@ impl Plan {
             per_record: None,
             by_brokers: None,
         };
-        if seed >= BROKER_SEEDS {
+        if seed / BROKER_SEEDS % 2 == 1 {
             let chance = Chance::new(seed, 8);
             plan.session_timeout = chance.draw(|rng| rng.u64(6..=12)) * 1_000;
             plan.by_brokers = Some(ByBrokers::draw(seed, &chance, plan.session_timeout));
             plan.storages = vec![Storage::Kafka];
+        }
+        if changes {
+            return Self { between_faults: 8_000, ..plan };
         }
         if !seed.is_multiple_of(LOADED_EVERY) {
             return plan;

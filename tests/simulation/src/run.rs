@@ -6,14 +6,18 @@ use std::rc::Rc;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use futures_util::future::join;
 use kafka_troupe_actors::testkit::clock::on_paused_clock;
 use tokio::time::{Instant, sleep};
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::SubscriberExt as _;
 
 use crate::history::Counts;
+use crate::skips::Warnings;
 use crate::storage;
 use crate::trace::Trace;
 use crate::world::{State, World};
-use crate::{faults, handling, load, progress, verdict, worker};
+use crate::{changes, faults, handling, load, progress, verdict, worker};
 
 /// The time allowed for recovery after the last fault. It covers a session timeout, an actor's restart backoff (5 s), a
 /// handler's retry backoff (10 s) and a few rebalances.
@@ -98,9 +102,9 @@ fn from_seed_to_verdict(seed: u64, traced: bool) -> Report {
     note_panics();
     on_paused_clock(async move {
         let trace = Trace::new(traced);
-        let _log = traced.then(|| log_to(trace.clone()));
         let began = Instant::now();
         let world = World::new(seed, trace.clone());
+        let _log = read_logs(&world, traced.then(|| trace.clone()));
         let wrong = whole_run(&world).await;
         let panics = PANICS.take().unwrap_or_default();
         let panicked = panics.first().map(|what| format!("an actor panicked: {what}"));
@@ -115,14 +119,16 @@ fn from_seed_to_verdict(seed: u64, traced: bool) -> Report {
     })
 }
 
-fn log_to(trace: Trace) -> tracing::subscriber::DefaultGuard {
-    let subscriber = tracing_subscriber::fmt()
-        .with_ansi(false)
-        .with_target(false)
-        .with_timer(trace.clone())
-        .with_writer(move || trace.clone())
-        .finish();
-    tracing::subscriber::set_default(subscriber)
+/// Passes the members' warnings to the checks, and their log to `trace`.
+fn read_logs(world: &Rc<World>, trace: Option<Trace>) -> tracing::subscriber::DefaultGuard {
+    let level = if trace.is_some() { LevelFilter::INFO } else { LevelFilter::WARN };
+    let lines = trace.map(|trace| {
+        let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
+        lines.with_timer(trace.clone()).with_writer(move || trace.clone())
+    });
+    tracing::subscriber::set_default(
+        tracing_subscriber::registry().with(lines).with(Warnings::new(world)).with(level),
+    )
 }
 
 /// Injects faults, waits for recovery and shuts all members down. Returns the first failure.
@@ -136,7 +142,11 @@ async fn whole_run(world: &Rc<World>) -> Option<String> {
     }
     actix::spawn(storage::migrate(Rc::clone(world)));
     actix::spawn(handling::resume(Rc::clone(world)));
-    trouble(world).await;
+    if world.plan.changes {
+        join(trouble(world), changes::combine(world)).await;
+    } else {
+        trouble(world).await;
+    }
     // healing would let ZooKeeper hear the members before their pause is over
     while world.freezes.is_within(POLL) {
         sleep(POLL).await;

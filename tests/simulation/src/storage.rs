@@ -83,12 +83,17 @@ async fn restart_all(world: &Rc<World>) {
     }
 }
 
-/// Waits until each store in use has reached the larger of each partition's two current offsets.
+/// Waits until each store in use has reached the larger of each partition's two current offsets. Those of
+/// a rewritten log may never be reached, so the stores must agree instead.
 async fn caught_up(world: &World) {
     let aims: Vec<_> = world.partitions().into_iter().map(|it| (held(world, &it), it)).collect();
     let storage = world.storage.get();
     let is_behind = |(aim, partition): &((i64, i64), TopicPartition)| {
         let (aim, (in_zookeeper, in_kafka)) = (aim.0.max(aim.1), held(world, partition));
+        if world.history.is_rewritten(partition) {
+            let has_records = world.brokers.range(partition).is_some_and(|(_, end)| end > 0);
+            return storage == Storage::Both && has_records && in_zookeeper != in_kafka;
+        }
         storage.in_zookeeper() && in_zookeeper < aim || storage.in_kafka() && in_kafka < aim
     };
     while aims.iter().any(is_behind) {

@@ -62,8 +62,13 @@ fn not_handled(world: &World, partition: &TopicPartition) -> Option<String> {
     let in_kafka = world.brokers.stored_offset(GROUP, partition).filter(|_| storage.in_kafka());
     let is_stored = (!storage.in_zookeeper() || in_zookeeper == Some(end))
         && (!storage.in_kafka() || in_kafka == Some(end));
+    if is_stored && handled < end {
+        return Some(format!(
+            "silent skip: {partition}@{handled} is neither handled nor reported, but {end} is stored"
+        ));
+    }
     // an empty log needs no commit
-    (handled != end || !(is_stored || start == end)).then(|| {
+    (handled < end || !(is_stored || start == end)).then(|| {
         format!(
             "{partition} ends at {end}, handled {handled}, stored in ZooKeeper {in_zookeeper:?}, in Kafka {in_kafka:?}"
         )

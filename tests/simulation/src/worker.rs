@@ -76,15 +76,19 @@ impl HandlerState {
         let partition = TopicPartition::new(record.topic(), record.partition());
         let taker = Taker { member: &self.member, process: &self.process, storage: self.storage, in_flight };
         self.freezes.check(format_args!("{} got {partition}@{}", self.member, record.offset()));
-        self.history.delivered(taker, &partition, record.offset());
+        self.history.delivered(taker, &partition, record.offset(), &record.text());
         partition
     }
 
+    fn done(&self, partition: &TopicPartition, record: &Record) {
+        self.history.done(&self.member, partition, record.offset(), &record.text());
+    }
+
     /// Notes a handler's error or panic. A skipped record counts as handled.
-    fn fail(&self, partition: &TopicPartition, offset: i64) {
+    fn fail(&self, partition: &TopicPartition, record: &Record) {
         if self.on_failure == OnFailure::Skips {
             self.history.count("skipped");
-            self.history.done(&self.member, partition, offset);
+            self.done(partition, record);
         }
     }
 }
@@ -100,7 +104,7 @@ pub async fn pull(shared: Arc<HandlerState>, mut stream: KafkaStream) {
         if !shared.is_alive() {
             return;
         }
-        shared.history.done(&shared.member, &partition, record.offset());
+        shared.done(&partition, &record);
     }
 }
 
@@ -129,13 +133,13 @@ impl Handler<Record> for Quick {
         let partition = shared.take(&record, shared.in_flight);
         let action = shared.draw(&partition);
         if matches!(action, Action::Panic | Action::Fail) {
-            shared.fail(&partition, record.offset());
+            shared.fail(&partition, &record);
         }
         match action {
             Action::Panic => panic!("{INJECTED_PANIC}"),
             Action::Fail => return Err("injected handler error".into()),
             Action::AtOnce | Action::After(_) => {
-                shared.history.done(&shared.member, &partition, record.offset());
+                shared.done(&partition, &record);
             }
         }
         Ok(())
@@ -154,7 +158,7 @@ impl Handler<Record> for Patient {
         Box::pin(async move {
             let action = shared.draw(&partition);
             if matches!(action, Action::Panic | Action::Fail) {
-                shared.fail(&partition, record.offset());
+                shared.fail(&partition, &record);
             }
             match action {
                 Action::Panic => panic!("{INJECTED_PANIC}"),
@@ -165,7 +169,7 @@ impl Handler<Record> for Patient {
             if !shared.is_alive() {
                 return std::future::pending().await;
             }
-            shared.history.done(&shared.member, &partition, record.offset());
+            shared.done(&partition, &record);
             Ok(())
         })
     }

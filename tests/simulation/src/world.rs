@@ -139,6 +139,9 @@ impl World {
             started: Cell::new(0),
             plan,
         };
+        if world.plan.changes {
+            world.partitions().iter().for_each(|partition| world.brokers.set_leader_epoch(partition, 0));
+        }
         if world.plan.by_brokers.is_some() {
             Script::install(&world);
         }

@@ -1,6 +1,6 @@
 //! Runs the simulation on fixed seeds. The long run adds seeds from `TROUPE_SEED` on.
 
-use troupe_simulation::{BROKER_SEEDS, Counts, Report, replay, run};
+use troupe_simulation::{BROKER_SEEDS, CHANGE_SEEDS, Counts, Report, replay, run};
 
 /// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
 /// `cargo sim --from 1`, which prints the counts of each seed.
@@ -116,6 +116,44 @@ fn fixed_seeds_of_broker_groups_pass_and_cover_every_protocol_and_coordinator_fa
     }
 }
 
+#[test]
+fn no_record_is_skipped_silently_when_topics_change_together_with_their_owners() {
+    let seeds = [
+        // a member that starts after a topic has grown gets the added partition
+        CHANGE_SEEDS + BROKER_SEEDS + 16,
+        // the final commit of a deleted topic is applied to its successor
+        CHANGE_SEEDS + BROKER_SEEDS + 21,
+        // a new claim starts at an offset from before a truncation
+        CHANGE_SEEDS + BROKER_SEEDS + 23,
+        // the same with dual commit, where ZooKeeper's offset is the larger one
+        CHANGE_SEEDS + 27,
+        // retention deletes the group's position under `largest`
+        CHANGE_SEEDS + BROKER_SEEDS + 28,
+    ];
+    let counts = sum(seeds.map(check));
+    for what in [
+        "partitions added",
+        "topics recreated",
+        "truncations",
+        "withdrawn ACLs",
+        "changes with a start",
+        "changes with a clean stop",
+        "changes with a kill",
+        "changes with a restart",
+        "changes with a rebalance",
+        "changes with all members replaced",
+        "reported skips",
+    ] {
+        assert!(counts.get(what).is_some_and(|count| *count > 0), "no {what} in {counts:?}");
+    }
+}
+
+/// A partition gets its first offset while Kafka refuses commits, and its next owner commits only to Kafka.
+#[test]
+fn the_last_step_of_a_migration_uses_an_offset_that_only_zookeeper_has() {
+    check(232_044_198);
+}
+
 /// The coordinator panics while a final commit is queued. Its replacement must read the offset after that commit.
 #[test]
 fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
@@ -126,8 +164,9 @@ fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
 #[ignore = "long run"]
 fn many_more_seeds_pass() {
     for seed in (1..=30).filter(|seed| !FIXED.contains(seed)).chain((troupe_cluster::seed(31)..).take(30)) {
-        check(seed);
-        check(BROKER_SEEDS + seed);
+        for first in [0, BROKER_SEEDS, CHANGE_SEEDS, CHANGE_SEEDS + BROKER_SEEDS] {
+            check(first + seed);
+        }
     }
 }
 

@@ -77,6 +77,15 @@ impl<P: Ord + Clone + Display> Audit<P> {
         self.progress(partition).advance(offset);
     }
 
+    /// Forgets the records from `offset` on, which a truncation or the deletion of their topic has destroyed.
+    pub fn rewind(&mut self, partition: &P, offset: i64) {
+        let it = self.progress(partition);
+        (it.next, it.committed) = (it.next.min(offset), it.committed.min(offset));
+        it.ahead.retain(|it| *it < offset);
+        it.delivered.retain(|it| *it < offset);
+        it.keys.retain(|it, _| *it < offset);
+    }
+
     /// Sets a record's key, for [`Order::ByKey`].
     pub fn set_key(&mut self, partition: &P, offset: i64, key: &str) {
         self.progress(partition).keys.insert(offset, key.to_owned());

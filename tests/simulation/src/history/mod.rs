@@ -7,6 +7,10 @@
 //!   from a member that has not yet noticed the deletion of its owner node. The *floor* is the last regular commit, or
 //!   the lowest unfenced commit since.
 //! - No record below the floor of its owner's store is delivered. With dual commit, the larger floor applies.
+//!
+//! [`logs`] has the rules for partitions that are added, recreated or truncated.
+
+mod logs;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,6 +24,7 @@ use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
 use troupe_cluster::audit::{Audit, Order};
 
+use self::logs::Log;
 use crate::offsets_faults::LATEST;
 use crate::storage::Storage;
 use crate::trace::Trace;
@@ -60,6 +65,7 @@ struct Past {
     begun: Option<Instant>,
     /// After another client deleted the owner node, the time by which the owner must have noticed.
     robbed_until: Option<Instant>,
+    log: Log,
 }
 
 /// The receiver of a record.
@@ -201,9 +207,14 @@ impl History {
     }
 
     /// Records a delivery, and checks that the receiver owns the partition (INV-1) and skipped nothing (INV-6).
-    pub fn delivered(&self, taker: Taker<'_>, partition: &TopicPartition, offset: i64) {
+    pub fn delivered(&self, taker: Taker<'_>, partition: &TopicPartition, offset: i64, value: &str) {
         let Taker { member, process, storage, in_flight } = taker;
+        if self.is_destroyed(partition, offset, value) {
+            return self.trace.log(format_args!("{member} gets the destroyed {partition}@{offset}"));
+        }
         self.trace.log(format_args!("{member} gets {partition}@{offset}"));
+        self.read_on(partition, offset);
+        let is_ordered = !self.is_rewritten(partition);
         let past = self.inner().partitions.get(partition).map(|past| (past.is_robbed(), past.floor(storage)));
         let (is_robbed, floor) = past.unwrap_or_default();
         if !is_robbed && !self.owns(member, process, partition) {
@@ -215,10 +226,12 @@ impl History {
             () if in_flight.is_by_key() => Order::ByKey,
             () => Order::Window,
         };
-        if let Err(why) = self.audit(partition, |audit| audit.delivered(partition, offset, order)) {
+        if let Err(why) = self.audit(partition, |audit| audit.delivered(partition, offset, order))
+            && is_ordered
+        {
             self.violated(format!("INV-6: {why}, at {member} with {in_flight:?}"));
         }
-        if offset < floor && !is_robbed {
+        if offset < floor && !is_robbed && is_ordered {
             self.violated(format!("{member} got {partition}@{offset} again, although {floor} was stored"));
         }
         let mut inner = self.inner();
@@ -246,13 +259,18 @@ impl History {
     }
 
     /// Marks a record as handled.
-    pub fn done(&self, member: &str, partition: &TopicPartition, offset: i64) {
-        self.trace.log(format_args!("{member} handled {partition}@{offset}"));
-        self.finished(partition, offset);
+    pub fn done(&self, member: &str, partition: &TopicPartition, offset: i64, value: &str) {
+        if !self.is_destroyed(partition, offset, value) {
+            self.trace.log(format_args!("{member} handled {partition}@{offset}"));
+            self.finished(partition, offset);
+        }
     }
 
     /// Marks a record as dead-lettered, which counts as handled.
-    pub fn dead_lettered(&self, partition: &TopicPartition, offset: i64) {
+    pub fn dead_lettered(&self, partition: &TopicPartition, offset: i64, value: &str) {
+        if self.is_destroyed(partition, offset, value) {
+            return;
+        }
         self.trace.log(format_args!("{partition}@{offset} is dead-lettered"));
         if !self.audit(partition, |audit| audit.is_delivered(partition, offset)) {
             self.violated(format!("{partition}@{offset} was dead-lettered but never delivered"));
@@ -276,6 +294,7 @@ impl History {
             match data {
                 Some(owner) => {
                     self.trace.log(format_args!("{partition} is owned by {owner} of session {session}"));
+                    self.claimed(&partition);
                 }
                 None => self.trace.log(format_args!("{partition} is owned by nobody")),
             }
@@ -316,15 +335,16 @@ impl History {
 
     /// Checks INV-4: a stored offset covers only handled records, and is not below `least`.
     fn judge(&self, partition: &TopicPartition, offset: i64, least: i64, late: bool) {
-        if self.largest && self.inner().partitions.get(partition).is_none_or(|it| it.is_first_position(late))
-        {
+        if self.largest && self.is_free_start(partition, late) {
             self.audit(partition, |audit| audit.start_at(partition, offset));
         }
-        if let Err(why) = self.audit(partition, |audit| audit.committed(partition, offset)) {
-            self.violated(format!("INV-4: {why}"));
-        }
-        if offset < least {
-            self.violated(format!("INV-4: {partition} committed at {offset} after {least}"));
+        if !self.is_rewritten(partition) {
+            if let Err(why) = self.audit(partition, |audit| audit.committed(partition, offset)) {
+                self.violated(format!("INV-4: {why}"));
+            }
+            if offset < least {
+                self.violated(format!("INV-4: {partition} committed at {offset} after {least}"));
+            }
         }
         self.inner().partitions.entry(partition.clone()).or_default().begin();
     }
