@@ -7,6 +7,7 @@
 //! - [`InFlight`], [`OffsetTracker`]: concurrent handling, and the offset that it allows to be acknowledged.
 //! - [`FailurePolicy`]: what happens to a record that cannot be decoded or handled.
 //! - [`commit`]: when an offset may be written.
+//! - `start`: where a claim starts.
 //! - [`verify`], [`offsets_copy`], [`reset`]: the logic of the tools that check a group and copy or reset its offsets.
 //!
 #![doc = include_str!("rules.md")]
@@ -30,6 +31,8 @@ pub mod offsets_copy;
 pub mod peers;
 pub mod reset;
 mod snapshot;
+#[doc(hidden)]
+pub mod start;
 pub mod verify;
 
 pub use assignor::Strategy;

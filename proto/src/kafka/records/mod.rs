@@ -29,6 +29,7 @@ mod batches;
 mod checksum;
 mod cursor;
 mod entry;
+mod epochs;
 mod error;
 mod legacy;
 mod raw_record;
@@ -40,6 +41,8 @@ pub use batches::{DecodeOptions, RecordBatches};
 pub use checksum::message_checksum;
 pub use cursor::RecordCursor;
 pub use entry::{PartialBatch, RecordSetExtent, extent};
+#[doc(hidden)]
+pub use epochs::LeaderEpochs;
 pub use error::{RecordsError, RecordsProblem};
 pub use raw_record::{Header, Headers, Range32, RawRecord};
 pub use transactions::TransactionFilter;

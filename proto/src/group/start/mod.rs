@@ -1,0 +1,157 @@
+//! Where a claim starts, in every coordination and offset store (rule 21).
+//!
+//! [`decide`] sees only what is stored and what the topic is now, so a fresh process decides as a running one does.
+//! An offset without a [`Stamp`] or a leader epoch, as other clients and earlier releases store it, is used as it is.
+
+mod stamp;
+
+use std::sync::Arc;
+
+use super::bridge::{self, KafkaOffset};
+pub use stamp::{Stamp, TopicIdentity};
+
+/// The stores that a member commits to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stores {
+    /// `offsets.storage=zookeeper`.
+    Zookeeper,
+    /// Kafka alone. ZooKeeper's offset counts only where Kafka has none.
+    Kafka,
+    /// Dual commit: the larger offset counts.
+    Both,
+    /// A bridge under a grant: like `Both`, but an outsider's offset in Kafka counts alone.
+    Granted,
+}
+
+/// A partition's offset in ZooKeeper.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InZookeeper {
+    /// The next offset to consume.
+    pub offset: i64,
+    /// Whether the node was last written before the current topic was created.
+    pub predates_topic: bool,
+}
+
+/// What Kafka stores for a partition. The default is nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InKafka {
+    /// The next offset to consume. A stamp may be stored without one.
+    pub offset: Option<i64>,
+    /// The leader epoch of the record before `offset`.
+    pub epoch: Option<i32>,
+    /// A stamp, a bridge's tag, or another client's text.
+    pub metadata: Arc<str>,
+}
+
+/// What the group has stored for other partitions. It matters only to a partition without an offset.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Survey {
+    /// The stamps of the same topic, from both stores.
+    pub stamps: Vec<Stamp>,
+    /// Whether ZooKeeper created the partition after the group's first offset in the topic.
+    pub is_younger_than_offsets: bool,
+    /// Whether the group has offsets in either store, or has left other traces of earlier reading.
+    pub has_history: bool,
+}
+
+/// The inputs of [`decide`].
+#[derive(Clone, Debug)]
+pub struct Evidence {
+    /// The partition's number.
+    pub partition: i32,
+    /// The stores that the member commits to.
+    pub stores: Stores,
+    /// The partition's offset in ZooKeeper.
+    pub in_zookeeper: Option<InZookeeper>,
+    /// The partition's offset in Kafka.
+    pub in_kafka: InKafka,
+    /// The group's other offsets.
+    pub survey: Survey,
+    /// The topic as it is now, with its current partition count.
+    pub now: Stamp,
+}
+
+/// Why a claim starts where it does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// The stored offset applies.
+    Stored,
+    /// The member stores offsets only in Kafka, which has none, so ZooKeeper's applies.
+    OnlyInZookeeper,
+    /// The stored offset belongs to a deleted topic of the same name: `troupe.new.partitions.reset` applies.
+    Recreated,
+    /// The partition is younger than the group's offsets: `troupe.new.partitions.reset` applies.
+    Added,
+    /// The group has read before, but has no offset here: `auto.offset.reset` applies, and a skip is a warning.
+    Missing,
+    /// Nothing shows that the group has read before: `auto.offset.reset` applies.
+    NewGroup,
+}
+
+/// The result of [`decide`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Start {
+    /// Why the claim starts here.
+    pub origin: Origin,
+    /// The stored offset that counts. Under [`Origin::Recreated`] it must be replaced before any fetch.
+    pub offset: Option<i64>,
+    /// A leader epoch, and the offset up to which a newer leader must confirm it before the first fetch (KIP-320). That
+    /// offset is Kafka's, so it is below `offset` if ZooKeeper is ahead.
+    pub epoch: Option<(i32, i64)>,
+    /// The stamp of the claim's commits.
+    pub stamp: Stamp,
+}
+
+/// Decides where a claim starts.
+pub fn decide(evidence: &Evidence) -> Start {
+    let Evidence { partition, stores, in_kafka, survey, now, .. } = evidence;
+    let written = Stamp::parse(&in_kafka.metadata);
+    let own = written.filter(|stamp| !stamp.is_foreign(now));
+    let in_zookeeper = evidence
+        .in_zookeeper
+        .filter(|_| *stores != Stores::Kafka || (in_kafka.offset.is_none() && own.is_none()));
+    let is_tagged = *in_kafka.metadata == *bridge::TAG;
+
+    // Dual commit writes ZooKeeper first. So Kafka's offset is as outdated as ZooKeeper's if it is a bridge's or the
+    // same; any other is attributed to the current topic, because brokers drop a deleted topic's offsets.
+    let is_outdated = own.and_then(|stamp| stamp.is_of_other_topic(now)).unwrap_or_else(|| {
+        in_zookeeper.is_some_and(|it| {
+            it.predates_topic && (is_tagged || in_kafka.offset.is_none_or(|offset| offset == it.offset))
+        })
+    });
+    if is_outdated {
+        let offset = in_kafka.offset.max(in_zookeeper.map(|it| it.offset));
+        // offset 0 skips nothing, and operators store it before they create a topic
+        let origin = if offset == Some(0) { Origin::Stored } else { Origin::Recreated };
+        return Start { origin, offset, epoch: None, stamp: Stamp { partitions: 0, ..*now } };
+    }
+
+    let others = survey.stamps.iter().filter(|stamp| !stamp.is_foreign(now));
+    let first_counts = own.iter().chain(others).map(|stamp| match stamp.is_of_other_topic(now) {
+        Some(true) => 0,
+        _ => stamp.partitions,
+    });
+    let first_count = first_counts.chain(survey.is_younger_than_offsets.then_some(*partition)).min();
+    let stamp = Stamp {
+        partitions: first_count.unwrap_or(now.partitions),
+        topic: now.topic.or(own.and_then(|stamp| stamp.topic)),
+        cluster: now.cluster,
+    };
+
+    let in_zookeeper = in_zookeeper.filter(|it| !it.predates_topic).map(|it| it.offset);
+    let stored = in_kafka.offset.map(|offset| KafkaOffset { offset, is_tagged });
+    let offset = bridge::start(in_zookeeper, stored, *stores == Stores::Granted).offset;
+    let origin = match offset {
+        Some(_) if *stores == Stores::Kafka && stored.is_none() => Origin::OnlyInZookeeper,
+        Some(_) => Origin::Stored,
+        None if first_count.is_some_and(|count| count <= *partition) => Origin::Added,
+        None if survey.has_history => Origin::Missing,
+        None => Origin::NewGroup,
+    };
+    // the epochs of another cluster are unrelated to those of this one
+    let epoch = in_kafka.epoch.zip(in_kafka.offset).filter(|_| written == own);
+    Start { origin, offset, epoch, stamp }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,125 @@
+//! Which leader wrote which offsets, so that a commit can name the epoch of its last record (KIP-320).
+
+use super::entry::{Shallow, shallow};
+
+/// The number of epochs to keep. Offsets before them are committed without an epoch.
+const KEPT: usize = 64;
+
+/// The leader epochs of the offsets that one reader has fetched.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct LeaderEpochs {
+    /// The first known offset of each epoch, ascending. The epoch is -1 below magic 2.
+    starts: Vec<(i64, i32)>,
+    /// The first offset that is not known.
+    end: i64,
+    has_fetched: bool,
+}
+
+impl LeaderEpochs {
+    /// Starts at `offset`, whose predecessor has `epoch`.
+    pub fn at(offset: i64, epoch: Option<i32>) -> Self {
+        Self {
+            starts: Vec::from_iter(epoch.map(|epoch| (offset - 1, epoch))),
+            end: offset,
+            has_fetched: false,
+        }
+    }
+
+    /// The epoch of the record before `offset`, if it is known.
+    pub fn before(&self, offset: i64) -> Option<i32> {
+        self.of(offset - 1).filter(|epoch| *epoch >= 0 && offset <= self.end)
+    }
+
+    /// Until the first fetch, the offset up to which the epoch of the start is known to reach.
+    pub fn start(&self) -> Option<i64> {
+        (!self.has_fetched && !self.starts.is_empty()).then_some(self.end)
+    }
+
+    fn of(&self, offset: i64) -> Option<i32> {
+        self.starts.iter().rfind(|(start, _)| *start <= offset).map(|(_, epoch)| *epoch)
+    }
+
+    /// Learns the epochs of `records`, which were fetched at `from`, end before `to` and end in the epoch `last`.
+    pub fn fetched(&mut self, mut records: &[u8], from: i64, to: i64, last: i32) {
+        if from > self.end {
+            self.starts.clear();
+        }
+        // Epochs never decrease within a log, so an unchanged epoch needs no scan. The epoch of a start is only an upper
+        // bound, so the first records are always scanned.
+        let is_unchanged = self.of(from) == Some(last) && self.of(to - 1) == Some(last);
+        if !std::mem::replace(&mut self.has_fetched, true) || !is_unchanged {
+            while let Ok(Shallow::Entry(entry)) = shallow(records) {
+                self.note(entry.base_offset, entry.next_offset, entry.leader_epoch);
+                records = &records[entry.size..];
+            }
+        }
+        self.end = self.end.max(to);
+    }
+
+    fn note(&mut self, from: i64, to: i64, epoch: i32) {
+        if self.of(from) == Some(epoch) && self.of(to - 1) == Some(epoch) {
+            return;
+        }
+        // later entries describe records that a truncation has removed
+        self.starts.retain(|(start, _)| *start < from);
+        self.starts.drain(..self.starts.len().saturating_sub(KEPT - 1));
+        self.starts.push((from, epoch));
+        self.end = to;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{NewRecord, RecordBatchWriter};
+    use super::*;
+
+    /// Fetches consecutive batches of two records from offset `from`.
+    fn fetch(known: &mut LeaderEpochs, from: i64, epochs: &[i32]) {
+        let (mut records, mut to) = (Vec::new(), from);
+        for epoch in epochs {
+            let mut writer = RecordBatchWriter::new(to);
+            (0..2).for_each(|_| writer.push(&NewRecord::default()));
+            let mut batch = writer.finish().unwrap().to_vec();
+            batch[12..16].copy_from_slice(&epoch.to_be_bytes());
+            records.extend(batch);
+            to += 2;
+        }
+        known.fetched(&records, from, to, epochs[epochs.len() - 1]);
+    }
+
+    #[test]
+    fn each_offset_has_the_epoch_of_its_own_batch() {
+        let mut known = LeaderEpochs::at(10, Some(1));
+        fetch(&mut known, 10, &[1, 3, 4]);
+        let at = |known: &LeaderEpochs| [9, 10, 12, 13, 14, 16, 17].map(|it| known.before(it).unwrap_or(-1));
+        assert_eq!(at(&known), [-1, 1, 1, 3, 3, 4, -1]);
+        fetch(&mut known, 10, &[1, 3]);
+        assert_eq!(at(&known), [-1, 1, 1, 3, 3, 4, -1], "fetched again");
+        fetch(&mut known, 12, &[2]);
+        assert_eq!(at(&known), [-1, 1, 1, 2, 2, -1, -1], "replaced by another leader");
+    }
+
+    /// A reset knows only the epoch of the current leader, which may be later than those of the records.
+    #[test]
+    fn fetched_batches_correct_the_epoch_of_a_reset() {
+        let mut known = LeaderEpochs::at(10, Some(5));
+        fetch(&mut known, 10, &[2, 5]);
+        assert_eq!([10, 12, 14].map(|it| known.before(it)), [Some(5), Some(2), Some(5)]);
+    }
+
+    #[test]
+    fn an_epoch_says_nothing_about_offsets_that_were_not_fetched() {
+        let mut known = LeaderEpochs::at(10, Some(1));
+        assert_eq!(known.start(), Some(10));
+        fetch(&mut known, 14, &[2]);
+        assert_eq!((known.start(), known.before(14), known.before(15)), (None, None, Some(2)));
+    }
+
+    #[test]
+    fn only_the_latest_epochs_are_kept() {
+        let mut known = LeaderEpochs::at(0, None);
+        fetch(&mut known, 0, &Vec::from_iter(0..100));
+        assert_eq!([72, 73, 200].map(|it| known.before(it)), [None, Some(36), Some(99)]);
+    }
+}
