@@ -87,6 +87,11 @@ impl Addresses {
         }
     }
 
+    /// Whether `address` is the one that polls try first.
+    pub(super) fn is_first(&self, address: &ServerAddress) -> bool {
+        self.first.as_ref() == Some(address)
+    }
+
     /// Whether no answer has been accepted since the last rotation, which may have led to a stale broker.
     pub(super) fn has_just_rotated(&self) -> bool {
         self.answers == 0 && self.outdated.is_empty()

@@ -18,7 +18,8 @@
 //!   change. A new topic id in its first response needs the same confirmation as a missing topic.
 //! * A lagging broker may omit topics or partitions. They count as deleted when a second broker, polled after
 //!   `refresh.leader.backoff.ms`, omits them too, or after 5 s if no other responds. Only advertised addresses identify a
-//!   broker, because a bootstrap name may be an alias for any of them.
+//!   broker, because a bootstrap name may be an alias for any of them. Meanwhile the topics that the usual broker reports
+//!   as created, grown or recreated take effect.
 //! * A response without brokers counts as a failure: its sender has not received any metadata yet.
 //! * Polls request all topics and name none, so they never auto-create a topic.
 //! * Brokers omit the topics that an ACL denies. If a subscribed topic is missing, the poll checks for that.
@@ -230,6 +231,9 @@ impl TopicMetadata {
             let now = Instant::now();
             let missing = self.missing.get_or_insert_with(|| Missing::since(now));
             if !missing.confirm(picture.broker_at(&address), now) {
+                if let Some(known) = known.filter(|_| !is_new_source && self.addresses.is_first(&address)) {
+                    self.publish(known.with_additions(&picture));
+                }
                 return false;
             }
         }
@@ -241,17 +245,24 @@ impl TopicMetadata {
     }
 
     fn take(&mut self, picture: Picture) {
-        let changes = picture.changes(self.known.as_ref().map(|(known, _)| known.as_ref()));
-        self.addresses.rotate(&picture, std::mem::take(&mut self.prompted) && changes.is_empty());
+        let (picture, has_changed) = self.publish(picture);
+        self.addresses.rotate(&picture, std::mem::take(&mut self.prompted) && !has_changed);
         if self.last_error.take().is_some() {
             tracing::info!("cluster metadata is available again");
         }
         (self.missing, self.failures) = (None, 0);
         self.polls += 1;
-        self.known = Some((Arc::new(picture), Instant::now()));
-        if !changes.is_empty() {
+    }
+
+    /// Replaces the snapshot. Returns it, and whether it has changed.
+    fn publish(&mut self, picture: Picture) -> (Arc<Picture>, bool) {
+        let changes = picture.changes(self.known.as_ref().map(|(known, _)| known.as_ref()));
+        let (picture, has_changed) = (Arc::new(picture), !changes.is_empty());
+        self.known = Some((Arc::clone(&picture), Instant::now()));
+        if has_changed {
             (self.parts.tell)(changes);
         }
+        (picture, has_changed)
     }
 
     fn failed(&mut self, why: String, ctx: &mut Context<Self>) {

@@ -119,6 +119,20 @@ impl Picture {
             .any(|(name, before)| self.topics.get(name).is_some_and(|now| now.is_remade(before)))
     }
 
+    /// A copy with the topics that `later` reports as created, grown or recreated. Nothing is removed.
+    pub(super) fn with_additions(&self, later: &Self) -> Self {
+        let is_added = |(name, now): &(&Arc<str>, &KnownTopic)| {
+            self.topics
+                .get(*name)
+                .is_none_or(|it| now.is_remade(it) || now.partitions.len() > it.partitions.len())
+        };
+        let mut next = self.clone();
+        next.topics
+            .extend(later.topics.iter().filter(is_added).map(|(name, now)| (Arc::clone(name), now.clone())));
+        next.denied.retain(|name| !next.topics.contains_key(name));
+        next
+    }
+
     /// Returns whether any topic or partition of `known` is missing. A recreated topic may have fewer partitions.
     pub fn lacks(&self, known: &Self) -> bool {
         known.topics.iter().any(|(name, before)| match self.topics.get(name) {
