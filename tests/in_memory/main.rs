@@ -16,6 +16,7 @@ mod kafka_offsets;
 mod lag;
 mod metadata_mode;
 mod move_command;
+mod new_owners;
 mod pausing;
 mod pulling;
 mod recreated_topics;

@@ -83,6 +83,7 @@ fn pauses_at_any_moment_neither_lose_nor_repeat_a_record() {
         run(async |cluster| {
             cluster.brokers().set_pace(Arc::new(|| millis(2)));
             let (handle, seen) = scripted(cluster, FailurePolicy::default(), &Script::default()).await;
+            until("the partition starts", || committed(cluster, 0).is_some()).await;
             let all: Vec<_> = (0..60).map(|value| value.to_string()).collect();
             for (number, value) in all.iter().enumerate() {
                 produce(cluster, &[value]);

@@ -1,4 +1,4 @@
-//! OffsetCommit 1 to 9: commits offsets to Kafka. Only members of Kafka-coordinated groups send versions above 2.
+//! OffsetCommit 1 to 9: commits offsets to Kafka. Only members send versions above 2; tools do not.
 //!
 //! A commit without a generation and member id (-1 and empty) is not fenced. The broker accepts it only while no
 //! Kafka-coordinated group of that name is active.
@@ -6,7 +6,9 @@
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
+use crate::TopicPartition;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Commits a group's offsets.
@@ -22,7 +24,7 @@ pub struct OffsetCommitRequest {
     pub topics: Vec<CommitTopic>,
 }
 
-/// Commits offsets as a member of a Kafka-coordinated group.
+/// Commits offsets with the fields that only a group's members know.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberCommitRequest {
@@ -30,6 +32,8 @@ pub struct MemberCommitRequest {
     pub commit: OffsetCommitRequest,
     /// From version 7: Kafka property `group.instance.id`, if set.
     pub instance: Option<Arc<str>>,
+    /// From version 6: the leader epoch of the record before each offset, where it is known (KIP-320).
+    pub epochs: BTreeMap<TopicPartition, i32>,
 }
 
 /// The offsets to commit for one topic.
@@ -79,7 +83,7 @@ impl Request for OffsetCommitRequest {
     type Response = OffsetCommitResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
-        self.encode_as(None, version, out);
+        self.encode_as(None, &BTreeMap::new(), version, out);
     }
 }
 
@@ -91,12 +95,18 @@ impl Request for MemberCommitRequest {
     type Response = OffsetCommitResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
-        self.commit.encode_as(self.instance.as_deref(), version, out);
+        self.commit.encode_as(self.instance.as_deref(), &self.epochs, version, out);
     }
 }
 
 impl OffsetCommitRequest {
-    fn encode_as(&self, instance: Option<&str>, version: i16, out: &mut Writer) {
+    fn encode_as(
+        &self,
+        instance: Option<&str>,
+        epochs: &BTreeMap<TopicPartition, i32>,
+        version: i16,
+        out: &mut Writer,
+    ) {
         out.string("OffsetCommitRequest.group_id", &self.group);
         out.i32(self.generation);
         out.string("OffsetCommitRequest.member_id", &self.member);
@@ -112,7 +122,8 @@ impl OffsetCommitRequest {
                 out.i32(partition.partition);
                 out.i64(partition.offset);
                 if version >= 6 {
-                    out.i32(-1); // committed_leader_epoch: unknown
+                    let key = TopicPartition::new(Arc::clone(&topic.topic), partition.partition);
+                    out.i32(epochs.get(&key).copied().unwrap_or(-1));
                 }
                 if version == 1 {
                     out.i64(-1); // commit_timestamp: the broker's clock

@@ -1,5 +1,4 @@
-//! OffsetFetch 1 to 7: reads offsets committed to Kafka. Only members of Kafka-coordinated groups send versions
-//! above 2.
+//! OffsetFetch 1 to 7: reads offsets committed to Kafka. Only members send versions above 2; tools do not.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -52,6 +51,8 @@ pub struct FetchedOffset {
     /// The next offset to consume; `None` if it is missing or negative (the old consumer stores -1). Valid only if
     /// there is no error.
     pub offset: Option<i64>,
+    /// From version 5: the leader epoch of the record before `offset`, if the commit named one (KIP-320).
+    pub leader_epoch: Option<i32>,
     /// The metadata committed with the offset.
     pub metadata: Option<Arc<str>>,
     /// The partition's error code. Version 1 also reports request-level errors (14, 15, 16) here.
@@ -122,11 +123,14 @@ impl Response for OffsetFetchResponse {
 fn fetched(version: i16, r: &mut Reader) -> Result<FetchedOffset, WireError> {
     let partition = r.i32("OffsetFetchResponse.topics.partitions.partition_index")?;
     let offset = r.i64("OffsetFetchResponse.topics.partitions.committed_offset")?;
-    if version >= 5 {
-        r.i32("OffsetFetchResponse.topics.partitions.committed_leader_epoch")?;
-    }
+    let epoch = if version >= 5 {
+        r.i32("OffsetFetchResponse.topics.partitions.committed_leader_epoch")?
+    } else {
+        -1
+    };
     let metadata = r.nullable_string("OffsetFetchResponse.topics.partitions.metadata")?;
     let error = r.i16("OffsetFetchResponse.topics.partitions.error_code")?.into();
     r.tagged_fields("OffsetFetchResponse.topics.partitions")?;
-    Ok(FetchedOffset { partition, offset: (offset >= 0).then_some(offset), metadata, error })
+    let (offset, leader_epoch) = ((offset >= 0).then_some(offset), (epoch >= 0).then_some(epoch));
+    Ok(FetchedOffset { partition, offset, leader_epoch, metadata, error })
 }

@@ -33,6 +33,7 @@ mod security;
 mod session_events;
 mod snapshot;
 mod starting;
+mod survey;
 mod topics;
 mod znodes;
 
@@ -76,6 +77,7 @@ pub(crate) use broker_group::MemberRefused;
 use peers::Peers;
 use report::Traces;
 use starting::Ready;
+use survey::Surveys;
 use topics::{Incarnation, Source, Topic};
 use znodes::Znodes;
 
@@ -177,6 +179,7 @@ pub struct RebalanceCoordinator {
     unstarted: BTreeMap<TopicPartition, Instant>,
     /// Partitions to include in the next call to the listener.
     asked_next: Vec<Ready>,
+    surveys: Surveys,
     /// The relevant topics as of the last group read. Their nodes are watched.
     topics: BTreeMap<Arc<str>, Topic>,
     /// The topic incarnation to which each running partition's position refers; `None` if brokers do not report it.
@@ -216,6 +219,7 @@ impl RebalanceCoordinator {
             starting: BTreeMap::new(),
             unstarted: BTreeMap::new(),
             asked_next: Vec::new(),
+            surveys: Surveys::default(),
             topics: BTreeMap::new(),
             incarnations: BTreeMap::new(),
             filtered: false,

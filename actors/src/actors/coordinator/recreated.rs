@@ -4,15 +4,15 @@
 //! * An offset node written before the transaction that created the topic's node belongs to the old topic. No old
 //!   offset may therefore be written after that transaction. Commits stop from when the change is noticed until the
 //!   position is reset, and a deleted topic gets no final commit.
-//! * One gap remains: a member commits an old offset between the recreation and the watch event, then dies before it
-//!   resets the position. Its successor applies that offset to the new topic.
+//! * An offset in Kafka names its topic in its stamp, however late it is written. Without a stamp one gap remains: a
+//!   member commits an old offset between the recreation and the watch event, then dies before it resets the position.
 //! * The claim records that its position is outdated (`Incarnation::is_outdated`), so
 //!   the fact survives a restart of the stream or the fetcher manager.
 //! * A reset that overlaps the recreation could refer to either topic, so it is repeated. The claim counts recreations
 //!   for this purpose. Revoked claims are notified too, until their final commit is done.
 //! * Offset 0 is always valid: it skips nothing, and operators store it before they create a topic. Other offsets that
-//!   are copied to a new ZooKeeper before the topics exist look outdated, so `auto.offset.reset` applies. Write them
-//!   again after creating the topics.
+//!   are copied to a new ZooKeeper before the topics exist look outdated and are reset. Write them again
+//!   after creating the topics.
 //! * With `bootstrap.servers`, a node of the group replaces the topic's node ([`topic_ids`]). If brokers report an id
 //!   that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
 //! * Without ZooKeeper, the member compares the ids of successive reads. Brokers delete the offsets of a deleted topic.
@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::start::TopicIdentity;
 use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::zk::paths;
 use kafka_troupe_proto::zk::topic_ids::{self, Standing, TopicIds};
@@ -31,7 +32,7 @@ use super::{RebalanceCoordinator, Znodes};
 use crate::actors::fetcher_manager::TopicsRemade;
 use crate::clients::zookeeper::ZkError;
 use crate::data::lease::SessionEpoch;
-use crate::data::registry::{OwnedPartition, TopicIdentity};
+use crate::data::registry::OwnedPartition;
 
 /// The number of attempts when other members write the same node concurrently.
 const ATTEMPTS: usize = 4;
@@ -165,22 +166,26 @@ impl RebalanceCoordinator {
 
     /// Marks the partitions of recreated topics. They are not committed until they have a position in the new topic.
     fn mark_recreated(&mut self) {
-        let mut recreated = Vec::new();
+        let (mut recreated, registry) = (Vec::new(), &self.parts.registry);
         // revoked partitions are kept until their final commit is done
-        self.incarnations.retain(|partition, _| self.parts.registry.may_be_written(partition));
+        self.incarnations.retain(|partition, _| registry.may_be_written(partition));
         for (partition, begun) in &mut self.incarnations {
-            let Some(now) = self.topics.get(&partition.topic).and_then(|topic| topic.incarnation) else {
+            let Some(Topic { incarnation: Some(now), identity, .. }) = self.topics.get(&partition.topic)
+            else {
                 continue;
             };
             // upgraded brokers report ids for topics that had none, and a read may predate the partition's start
-            let began = begun.get_or_insert(now);
-            if now > *began {
-                *began = now;
+            let began = begun.get_or_insert(*now);
+            if now > began {
+                *began = *now;
                 tracing::warn!(%partition, "topic was deleted and recreated; resetting the position");
+                registry.topic_remade(partition);
                 recreated.push(partition.clone());
             }
+            if let Some(identity) = identity.filter(|_| now == began) {
+                registry.identify(partition, identity);
+            }
         }
-        recreated.iter().for_each(|partition| self.parts.registry.topic_remade(partition));
         if !recreated.is_empty() {
             self.parts.fetchers.do_send(TopicsRemade(recreated));
         }

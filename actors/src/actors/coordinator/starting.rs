@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix::prelude::*;
-use futures_util::future::Either;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::start::{self, Origin};
 use kafka_troupe_proto::group::{Generation, Input, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use tokio::time::Instant;
@@ -14,7 +14,7 @@ use super::RebalanceCoordinator;
 use super::topics::Incarnation;
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::StartFetching;
-use crate::actors::offset_committer::{ProveMembership, ReadGrantedPosition, ReadPosition, Stored};
+use crate::actors::offset_committer::{Found, ProveMembership, ReadPosition, ReadStores};
 use crate::data::registry::{Claim, OwnedPartition, Position};
 use crate::services::rebalance_listener::{RebalanceListener, ReleaseReason};
 
@@ -31,6 +31,7 @@ pub(super) struct Ready {
     start: Start,
     partition: TopicPartition,
     position: Position,
+    decided: start::Start,
     /// The topic incarnation against which the position was validated.
     incarnation: Option<Incarnation>,
 }
@@ -43,7 +44,7 @@ struct PositionRead {
     partition: TopicPartition,
     /// The topic incarnation when the read began.
     known: Option<Incarnation>,
-    stored: Result<Stored, String>,
+    found: Result<Found, String>,
 }
 
 /// Calls the listener for all partitions that are ready.
@@ -57,19 +58,61 @@ impl RebalanceCoordinator {
         self.starting.insert(partition.clone(), start.generation);
         let (topics, known) = (self.source.topic_nodes(), self.incarnation(&partition.topic));
         let read = ReadPosition { partition: partition.clone(), topics };
-        let read = match self.bridge.machine.is_granted() {
-            true => Either::Left(self.parts.committer.send(ReadGrantedPosition(read))),
-            false => Either::Right(self.parts.committer.send(read)),
-        };
+        let read =
+            self.parts.committer.send(ReadStores { read, is_granted: self.bridge.machine.is_granted() });
+        let survey = self.survey(start.generation, &partition);
         while self.operations.try_join_next().is_some() {}
         let actor = ctx.address();
         self.operations.spawn_local(async move {
-            let stored = match read.await {
-                Ok(stored) => stored.map_err(|error| error.to_string()),
-                Err(_) => Err("the offset committer is not running".to_owned()),
+            let found = async {
+                let found = read.await.map_err(|_| "the offset committer is not running".to_owned())?;
+                let mut found = found.map_err(|error| error.to_string())?;
+                if start::decide(&found.evidence).origin == Origin::NewGroup {
+                    found.evidence.survey = survey(found.since).await?;
+                }
+                Ok(found)
             };
-            actor.do_send(PositionRead { start, partition, known, stored });
+            actor.do_send(PositionRead { start, partition, known, found: found.await });
         });
+    }
+
+    /// Fails if the topic was recreated after the last group read, so that its stamp cannot be checked yet.
+    fn check_topic_is_known(&self, partition: &TopicPartition, found: &Found) -> Result<(), String> {
+        let is_newer =
+            self.incarnation(&partition.topic).zip(found.since).is_some_and(|(last, now)| now > last.0);
+        match is_newer && start::Stamp::parse(&found.evidence.in_kafka.metadata).is_some() {
+            true => Err("the topic was recreated during the rebalance".to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    /// Applies rule 21. What this member remembers counts only where the stores hold less.
+    fn decide(
+        &self,
+        start: Start,
+        partition: TopicPartition,
+        mut found: Found,
+        known: Option<Incarnation>,
+    ) -> Ready {
+        let incarnation = if self.has_zookeeper() { found.since.map(Incarnation) } else { known };
+        found.evidence.now = self.stamp_now(&partition.topic);
+        if incarnation > self.incarnation(&partition.topic) {
+            // the last group read found an earlier topic of this name
+            found.evidence.now.topic = None;
+        }
+        let mut decided = start::decide(&found.evidence);
+        if let (Origin::OnlyInZookeeper, Some(offset)) = (decided.origin, decided.offset) {
+            if self.parts.registry.history.has_committed_beyond(&partition, offset) {
+                (decided.origin, decided.offset) = (Origin::Missing, None);
+            } else {
+                tracing::warn!(%partition, offset, why = "dual.commit.enabled=false", "Kafka has no offset for the partition; starting at the offset in ZooKeeper");
+            }
+        }
+        if start.appeared && decided.offset.is_none() {
+            decided.origin = Origin::Added;
+            decided.stamp.partitions = decided.stamp.partitions.min(partition.partition);
+        }
+        Ready { position: found.position(&decided), start, partition, decided, incarnation }
     }
 
     /// Whether this start has not been cancelled.
@@ -144,11 +187,15 @@ impl RebalanceCoordinator {
 
     fn register_and_fetch(
         &mut self,
-        Ready { start, partition, position, incarnation }: &Ready,
+        Ready { start, partition, position, decided, incarnation }: &Ready,
     ) -> Result<(), String> {
         let mut position = *position;
-        position.earlier_topic |=
-            self.begin_under(partition, *incarnation) && position.offset.is_some_and(|at| at > 0);
+        let mut decided = *decided;
+        if self.begin_under(partition, *incarnation) {
+            position.earlier_topic |= position.offset.is_some_and(|at| at > 0);
+            let stamp = start::Stamp { partitions: 0, ..self.stamp_now(&partition.topic) };
+            decided = start::Start { origin: Origin::Recreated, epoch: None, stamp, ..decided };
+        }
         let stream = self.parts.streams.of(&partition.topic, start.thread.index());
         let stream = stream.ok_or_else(|| format!("there is no stream for {}", start.thread))?;
         let queue = stream.queue.get().ok_or_else(|| format!("stream {} is not running", stream.name))?;
@@ -158,12 +205,12 @@ impl RebalanceCoordinator {
             session: start.session,
             epoch: self.session,
             thread: start.thread.clone(),
-            appeared: start.appeared,
+            appeared: start.appeared || matches!(decided.origin, Origin::Added | Origin::Recreated),
             position,
         };
         tracing::info!(%partition, offset = ?position.offset, thread = %start.thread, "partition starts");
         let partition = OwnedPartition::new(claim, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
-        let partition = Arc::new(partition);
+        let partition = Arc::new(partition.starting_as(&decided));
         self.parts.registry.insert(Arc::clone(&partition));
         if self.is_bridge() || (!self.has_zookeeper() && !self.parts.lease.is_live_in(self.session)) {
             self.parts.committer.do_send(ProveMembership);
@@ -199,17 +246,14 @@ impl Handler<PositionRead> for RebalanceCoordinator {
 
     fn handle(
         &mut self,
-        PositionRead { start, partition, known, stored }: PositionRead,
+        PositionRead { start, partition, known, found }: PositionRead,
         ctx: &mut Context<Self>,
     ) {
         if !self.is_starting(&start, &partition) {
             return;
         }
-        match stored {
-            Ok(Stored { position, since }) => {
-                let incarnation = if self.has_zookeeper() { since.map(Incarnation) } else { known };
-                self.ready(Ready { start, partition, position, incarnation }, ctx);
-            }
+        match found.and_then(|found| self.check_topic_is_known(&partition, &found).map(|()| found)) {
+            Ok(found) => self.ready(self.decide(start, partition, found, known), ctx),
             Err(why) => self.start_failed(&start, partition, why, ctx),
         }
     }

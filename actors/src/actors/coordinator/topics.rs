@@ -7,6 +7,7 @@ use std::time::Duration;
 use actix::prelude::*;
 use futures_util::future::{join_all, try_join_all};
 use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::group::start::TopicIdentity;
 use kafka_troupe_proto::group::{Input, Phase, Reason};
 use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::zk::broker::{BrokerError, BrokerRegistration, SecurityProtocol};
@@ -21,7 +22,6 @@ use crate::base::supervise::Slot;
 use crate::clients::brokers::{BrokerAddress, topic_denial};
 use crate::clients::zookeeper::ZkError;
 use crate::data::lease::SessionEpoch;
-use crate::data::registry::TopicIdentity;
 use crate::services::topic_metadata::{Changes, Outdated, Picture, ReadTopics, TopicMetadata, Watch};
 
 /// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them, or by a counter without

@@ -8,8 +8,8 @@ use kafka_troupe_proto::zk::ConsumerThreadId;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 
 use crate::actors::zk_session::{
-    Claim, CreateEphemeral, CreatePersistent, Delete, ReadChildren, ReadData, Register, Registered, SetData,
-    Unwatch, ZkSession,
+    Claim, CreateEphemeral, CreatePersistent, Delete, ReadChildren, ReadData, ReadStat, Register, Registered,
+    SetData, Unwatch, ZkSession,
 };
 use crate::base::supervise::Slot;
 use crate::clients::zookeeper::{ZkCall, ZkError, port::Stat};
@@ -67,6 +67,12 @@ impl Znodes {
 
     pub(super) async fn data(&self, path: &str, watch: bool) -> Result<(Vec<u8>, Stat), ZkError> {
         let read = ReadData { path: path.to_owned(), watch };
+        self.session.send(read).await.unwrap_or_else(|_| Err(gone("read", path)))
+    }
+
+    /// Reads a node's metadata, or `None` if the node is missing.
+    pub(super) async fn stat(&self, path: &str) -> Result<Option<Stat>, ZkError> {
+        let read = ReadStat { path: path.to_owned() };
         self.session.send(read).await.unwrap_or_else(|_| Err(gone("read", path)))
     }
 

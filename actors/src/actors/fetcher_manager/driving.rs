@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::*;
 use crate::actors::broker_fetcher::{AddPartitions, NameNoReplica};
 use crate::actors::fetcher_manager::placements::{Found, InDoubt, Reported};
-use crate::actors::fetcher_manager::positions::{NewPosition, Outcome, Resolution, resolve};
+use crate::actors::fetcher_manager::positions::{Outcome, Resolution, resolve};
 use crate::clients::brokers::{Leaders, Led, find_leaders};
 
 /// How long the last lookup is reused for starting partitions. If a leader has moved, the first fetch fails and
@@ -212,13 +212,8 @@ impl FetcherManager {
                 }
             }
             Ok(outcome) => {
-                match &outcome {
-                    // even if the partition was revoked meanwhile: the position is stored
-                    Outcome::Reset(position) => report(&partition, position),
-                    Outcome::InRange => {
-                        tracing::info!(partition = %partition.topic_partition, broker, "the leader's log contains the offset that was reported as out of range; it is kept");
-                    }
-                    Outcome::Good | Outcome::Forbidden(_) => {}
+                if matches!(outcome, Outcome::InRange) {
+                    tracing::info!(partition = %partition.topic_partition, broker, "the leader's log contains the offset that was reported as out of range; it is kept");
                 }
                 if let Some(assigned) = self.placements.resolved(broker, &partition, Instant::now()) {
                     self.assign(broker, vec![assigned], false, ctx);
@@ -287,19 +282,5 @@ impl FetcherManager {
             self.placements.fetcher_gone(broker.id, |_| true, "its broker moved", Instant::now());
         }
         self.brokers.insert(broker.id, broker);
-    }
-}
-
-/// Logs a new position, and counts what it skips of a partition that was already being read.
-fn report(partition: &OwnedPartition, position: &NewPosition) {
-    let NewPosition { old, offset: new, why, was_read, skipped, lost, .. } = position;
-    let tp = &partition.topic_partition;
-    match lost {
-        Some(lost) => tracing::warn!(partition = %tp, old, new, lost, why, "position reset"),
-        None if *was_read => {
-            partition.problems.note_skipped_by_reset(skipped.unwrap_or(0).unsigned_abs());
-            tracing::warn!(partition = %tp, old, new, skipped, why, "position reset");
-        }
-        None => tracing::info!(partition = %tp, new, skipped, why, "position reset"),
     }
 }

@@ -16,19 +16,14 @@ pub(super) struct ResetRule {
     pub(super) why: &'static str,
 }
 
-/// Chooses `auto.offset.reset` for a missing or invalid offset. A partition that was added or recreated while the group
-/// was running uses `troupe.new.partitions.reset`, so that its first records are not skipped.
-///
-/// A nonzero offset is attributed to a deleted topic if its znode was last written before the topic's znode was
-/// created. That also matches offsets copied to another ZooKeeper ahead of their topics; such a migration must write
-/// the offsets again afterwards.
+/// Chooses `auto.offset.reset` for a missing or invalid offset. An added partition and a recreated topic use
+/// `troupe.new.partitions.reset`, so that their first records are not skipped.
 pub(super) fn reset_rule(settings: &FetchSettings, appeared: bool, doubt: Doubt) -> ResetRule {
     let (by_policy, as_new) = (settings.offset_reset, settings.new_partitions_reset);
     let (reset, why) = match (doubt, appeared) {
         (Doubt::OutOfRange | Doubt::NewLeader, _) => (by_policy, "offset out of range: auto.offset.reset"),
-        (Doubt::TopicRecreated, false) => (by_policy, "topic was deleted and recreated: auto.offset.reset"),
-        (Doubt::TopicRecreated, true) => {
-            (as_new, "topic was deleted and recreated while consuming: troupe.new.partitions.reset")
+        (Doubt::TopicRecreated, _) => {
+            (as_new, "topic was deleted and recreated: troupe.new.partitions.reset")
         }
         (Doubt::Missing, true) => (as_new, "no offset of a new partition: troupe.new.partitions.reset"),
         (Doubt::Missing, false) => (by_policy, "no offset: auto.offset.reset"),
@@ -71,7 +66,7 @@ mod tests {
             (false, Doubt::OutOfRange, OffsetReset::Largest),
             (true, Doubt::Missing, OffsetReset::Smallest),
             (true, Doubt::OutOfRange, OffsetReset::Largest),
-            (false, Doubt::TopicRecreated, OffsetReset::Largest),
+            (false, Doubt::TopicRecreated, OffsetReset::Smallest),
             (true, Doubt::TopicRecreated, OffsetReset::Smallest),
         ] {
             let rule = reset_rule(&settings, appeared, doubt);

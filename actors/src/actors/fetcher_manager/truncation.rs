@@ -1,10 +1,10 @@
 //! Detects that an unclean leader election has truncated a log below the fetch position (KIP-320).
 //!
 //! A truncated log that has grown again looks valid by its offsets, so a new leader is first asked where the epoch of
-//! the last fetched record ends. That needs reliable epochs (Kafka 2.4) and one fetched record, because offsets are
-//! stored without an epoch. Otherwise a truncation is noticed only while the position is beyond the log end.
+//! the last fetched record ends. A new claim takes that epoch from its offset in Kafka; ZooKeeper stores none. Without
+//! an epoch, or before Kafka 2.4, a truncation is noticed only while the position is beyond the log end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
@@ -37,26 +37,43 @@ pub(super) async fn epoch_ends(
     leader: &mut LeaderConnection,
     in_doubt: impl Iterator<Item = &InDoubt>,
 ) -> Result<EpochEnds, ConnectionError> {
-    let mut topics: BTreeMap<Arc<str>, Vec<EpochPartition>> = BTreeMap::new();
     let asked: Vec<_> = in_doubt.filter(|it| may_be_truncated(it)).collect();
-    for InDoubt { partition, epoch, .. } in &asked {
-        let TopicPartition { topic, partition: number } = &partition.topic_partition;
-        topics.entry(Arc::clone(topic)).or_default().push(EpochPartition {
-            partition: *number,
+    let ends = ask(leader, asked.iter().map(|it| (*it, it.partition.log.last_epoch()))).await?;
+    for it in asked {
+        note_if_recreated(it, ends.get(&it.partition.topic_partition));
+    }
+    Ok(ends)
+}
+
+/// Returns the partitions whose leader epoch in the metadata is still current. No record that the leader has reported
+/// until now has a later one.
+pub(super) async fn current_epochs(
+    leader: &mut LeaderConnection,
+    in_doubt: impl Iterator<Item = &InDoubt>,
+) -> Result<BTreeSet<TopicPartition>, ConnectionError> {
+    let ends = ask(leader, in_doubt.filter_map(|it| Some((it, it.epoch?)))).await?;
+    Ok(ends.into_iter().filter(|(_, end)| end.error.is_ok()).map(|(key, _)| key).collect())
+}
+
+async fn ask(
+    leader: &mut LeaderConnection,
+    epochs: impl Iterator<Item = (&InDoubt, i32)>,
+) -> Result<EpochEnds, ConnectionError> {
+    let mut topics: BTreeMap<Arc<str>, Vec<EpochPartition>> = BTreeMap::new();
+    for (InDoubt { partition, epoch, .. }, leader_epoch) in epochs {
+        let TopicPartition { topic, partition } = &partition.topic_partition;
+        let asked = EpochPartition {
+            partition: *partition,
             current_leader_epoch: epoch.unwrap_or(NO_EPOCH),
-            leader_epoch: partition.log.last_epoch(),
-        });
+            leader_epoch,
+        };
+        topics.entry(Arc::clone(topic)).or_default().push(asked);
     }
     if topics.is_empty() || leader.connection.version_of::<OffsetForLeaderEpochRequest>().is_err() {
         return Ok(EpochEnds::new());
     }
     let topics = topics.into_iter().map(|(topic, partitions)| EpochTopic { topic, partitions });
-    let request = OffsetForLeaderEpochRequest { topics: topics.collect() };
-    let ends = ends_of(leader.connection.call(&request).await?);
-    for it in asked {
-        note_if_recreated(it, ends.get(&it.partition.topic_partition));
-    }
-    Ok(ends)
+    Ok(ends_of(leader.connection.call(&OffsetForLeaderEpochRequest { topics: topics.collect() }).await?))
 }
 
 /// Marks the topic as recreated if the leader's epoch is below the last fetched one, and the leader does not know the
@@ -96,8 +113,10 @@ pub(super) fn judge(partition: &OwnedPartition, end: Option<&EpochEnd>) -> Verdi
         let why = Acl::Describe.explain(error, &partition.topic_partition.topic);
         return Verdict::Failed(error.disposition(), format!("OffsetForLeaderEpoch: {why}"));
     }
+    // with dual commit, a claim may start beyond the offset that its epoch was stored with
+    let until = partition.evidence.epoch_start().unwrap_or(partition.positions.fetched());
     match (end.end_offset, end.leader_epoch) {
-        (Some(offset), epoch) if offset < partition.positions.fetched() => {
+        (Some(offset), epoch) if offset < until => {
             Verdict::Truncated { end: offset, epoch: epoch.unwrap_or(NO_EPOCH) }
         }
         _ => Verdict::Good,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::bridge::KafkaOffset;
+use kafka_troupe_proto::group::start::InKafka;
 use tokio::time::Instant;
 
 use super::offsets_channel::{Commit, FlushDeadline, OffsetsChannel};
@@ -43,7 +43,7 @@ impl KafkaStore {
     }
 
     /// The stored offset.
-    pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Option<KafkaOffset>, CommitError> {
+    pub(super) async fn read(&self, partition: &TopicPartition) -> Result<InKafka, CommitError> {
         self.channel.read(partition).await
     }
 
@@ -62,6 +62,19 @@ impl KafkaStore {
         Ok(written)
     }
 
+    /// Leaves evidence of a recreation until the claim has a position in the new topic. Brokers have deleted the
+    /// offsets of the old one, so a new member would take the group for a new group.
+    pub(super) async fn note_recreation(&self, claim: &Arc<OwnedPartition>) {
+        let (topic, commits) = (claim.commits.incarnation.number(), &claim.commits);
+        let is_due = commits.incarnation.is_outdated() && commits.unanswered().is_none();
+        if is_due
+            && claim.evidence.names_successor()
+            && let Err(error) = self.write(claim, topic, NO_OFFSET, Purpose::Recreation).await
+        {
+            tracing::debug!(%error, "the recreation of the topic was not recorded");
+        }
+    }
+
     /// Rewrites the claim's stored offset to prove the membership. The channel chooses the offset when it sends.
     pub(super) async fn prove(&self, claim: &Arc<OwnedPartition>) -> Result<(), CommitError> {
         self.write(claim, claim.commits.incarnation.number(), NO_OFFSET, Purpose::Proof).await.map(drop)
@@ -72,25 +85,29 @@ impl KafkaStore {
         self.channel.last_accepted(session)
     }
 
-    /// Rewrites the stored offset, so that it does not expire. It is read first, because a claim forgets it after an
-    /// uncommitted seek, and the application may commit through another client.
+    /// Rewrites the stored offset with its metadata and epoch, where it could expire. It is read first, because a claim
+    /// forgets it after an uncommitted seek, and the application may commit through another client.
     pub(super) async fn refresh(&self, claim: &Arc<OwnedPartition>) -> Result<(), CommitError> {
         let topic = claim.commits.incarnation.number();
-        if !claim.commits.may_commit() || claim.commits.is_zookeeper_overruled() {
+        if !claim.commits.may_commit()
+            || claim.commits.is_zookeeper_overruled()
+            || self.channel.keeps_offsets()
+        {
             return Ok(());
         }
-        let stored =
-            self.read(&claim.topic_partition).await?.map_or(claim.commits.in_kafka(), |it| it.offset);
-        if stored < 0 {
-            return Ok(());
-        }
-        // an unanswered reset or seek may have lowered it on purpose
-        let offset = if claim.commits.unanswered().is_some() {
-            stored
-        } else {
-            claim.commits.raised_for_kafka(stored)
+        let found = self.read(&claim.topic_partition).await?;
+        let stored = found.offset.unwrap_or(claim.commits.in_kafka());
+        // An unanswered reset or seek may have lowered it on purpose. Otherwise dual commit copies ZooKeeper's.
+        let offset = match claim.commits.unanswered() {
+            Some(_) => stored,
+            None => claim.commits.raised_for_kafka(stored),
         };
-        self.write(claim, topic, offset, Purpose::Refresh).await.map(drop)
+        // after a restart of the committer, only this read has shown the broker's version
+        if offset < 0 || self.channel.keeps_offsets() {
+            return Ok(());
+        }
+        let kept = (found.offset == Some(offset)).then_some(found);
+        self.channel.commit(Commit::new(claim, topic, offset, Purpose::Refresh).keeping(kept)).await.map(drop)
     }
 
     /// Stores the result of a reset unconditionally.

@@ -5,11 +5,11 @@
 //!
 //! In ZooKeeper, every write is fenced by the node version that was read after the claim (rule 10). If the version and
 //! the owner have both changed, the partition is lost. In Kafka, the generation fences a write if brokers coordinate
-//! the group, and otherwise only the lease does. Kafka expires each offset separately, so stored offsets are rewritten
+//! the group, and otherwise only the lease does. Where Kafka expires the offsets of a running group, they are rewritten
 //! every 30 s unless automatic commits run at least once a minute. They are also rewritten to renew the lease of a
 //! broker-coordinated member, and to tag the offsets of a bridge.
 //!
-//! - *Mailbox*: requests [`ReadPosition`], `ReadGrantedPosition`, [`CommitNow`], [`FlushGeneration`], [`CommitReset`],
+//! - *Mailbox*: requests [`ReadPosition`], `ReadStores`, [`CommitNow`], [`FlushGeneration`], [`CommitReset`],
 //!   [`CommitSeek`], `ProveMembership`, `TagOffsets`, [`SetBrokers`], [`Describe`], [`Stop`].
 //! - *State*: the commit lock and the broker list survive a panic ([`Inherited`]). The offsets channel does not, and
 //!   its pending requests fail with [`CommitError::NotRunning`]. Offsets and versions are kept with the claims in the
@@ -29,6 +29,7 @@ mod kafka_store;
 mod member;
 mod offsets_channel;
 mod outcome;
+mod reading;
 mod resetting;
 mod rewriting;
 mod seeking;
@@ -49,6 +50,8 @@ pub use error::CommitError;
 pub(crate) use member::GroupMember;
 pub use offsets_channel::ChannelSettings;
 pub use outcome::{CommitOutcome, CommittedOffset, ToCommit};
+pub(crate) use reading::{Found, ReadStores};
+pub use reading::{ReadPosition, Stored, TopicNodes};
 pub use resetting::CommitReset;
 pub(crate) use rewriting::{ProveMembership, TagOffsets};
 pub use seeking::CommitSeek;
@@ -56,7 +59,7 @@ pub use seeking::CommitSeek;
 use crate::actors::zk_session::ZkSession;
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
 use crate::clients::brokers::SetBrokers;
-use crate::data::registry::{OwnedPartition, Position, TopicRegistry};
+use crate::data::registry::{OwnedPartition, TopicRegistry};
 use commit_queue::CommitQueue;
 use kafka_store::KafkaStore;
 use offsets_channel::OffsetsChannel;
@@ -66,40 +69,6 @@ use zookeeper_store::ZookeeperStore;
 
 /// How often offsets in Kafka are rewritten: half of the shortest possible `offsets.retention.minutes`.
 const REFRESH: Duration = Duration::from_secs(30);
-
-/// Reads the group's stored offset for a partition. Must be sent after the partition is claimed (rule 7).
-#[derive(Message)]
-#[rtype(result = "Result<Stored, CommitError>")]
-pub struct ReadPosition {
-    /// The partition to read.
-    pub partition: TopicPartition,
-    /// The nodes that reveal whether the offset predates the recreation of its topic. `None` skips that check.
-    pub topics: Option<TopicNodes>,
-}
-
-/// Like [`ReadPosition`], for a bridge's claim under a grant: an untagged offset in Kafka overrules ZooKeeper's.
-#[derive(Message)]
-#[rtype(result = "Result<Stored, CommitError>")]
-pub(crate) struct ReadGrantedPosition(pub(crate) ReadPosition);
-
-/// The znodes that distinguish a recreated topic from its predecessor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TopicNodes {
-    /// Kafka's nodes below `/brokers/topics`, which are created with the topic.
-    Kafka,
-    /// The group's own nodes; see [`topic_ids`](kafka_troupe_proto::zk::topic_ids).
-    Group,
-}
-
-/// The group's stored position in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stored {
-    /// The offset and its version.
-    pub position: Position,
-    /// The ZooKeeper transaction that recorded the current topic, or 0 if it has no node. Offsets stored before it
-    /// belong to a deleted topic of the same name.
-    pub since: Option<i64>,
-}
 
 /// Commits offsets without waiting for the commit interval.
 #[derive(Message)]
@@ -236,12 +205,6 @@ impl OffsetCommitter {
         Self { parts, queue, rewriter, channel, is_committing: false, messages: 0 }
     }
 
-    fn read(&mut self, asked: ReadPosition, is_granted: bool) -> ResponseFuture<Result<Stored, CommitError>> {
-        self.messages += 1;
-        let queue = Arc::clone(&self.queue);
-        Box::pin(async move { queue.stores.read(&asked.partition, asked.topics, is_granted).await })
-    }
-
     fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
         let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
         Box::pin(async move {
@@ -290,22 +253,6 @@ impl Actor for OffsetCommitter {
                 }
             });
         }
-    }
-}
-
-impl Handler<ReadPosition> for OffsetCommitter {
-    type Result = ResponseFuture<Result<Stored, CommitError>>;
-
-    fn handle(&mut self, asked: ReadPosition, _: &mut Self::Context) -> Self::Result {
-        self.read(asked, false)
-    }
-}
-
-impl Handler<ReadGrantedPosition> for OffsetCommitter {
-    type Result = ResponseFuture<Result<Stored, CommitError>>;
-
-    fn handle(&mut self, asked: ReadGrantedPosition, _: &mut Self::Context) -> Self::Result {
-        self.read(asked.0, true)
     }
 }
 

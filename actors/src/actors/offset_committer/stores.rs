@@ -15,13 +15,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::bridge::{self, KafkaOffset};
+use kafka_troupe_proto::group::start::{self, Evidence, InKafka, InZookeeper, Stamp};
 use tokio::time::Instant;
 
 use super::kafka_store::KafkaStore;
 use super::offsets_channel::FlushDeadline;
 use super::zookeeper_store::{ZookeeperStore, has_no_position};
-use super::{CommitError, CommitReset, Stored, TopicNodes};
+use super::{CommitError, CommitReset, Found, Stored, TopicNodes};
 use crate::clients::brokers::BrokerAddress;
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Position, Unanswered};
 
@@ -42,6 +42,8 @@ pub(super) enum Purpose {
     Refresh,
     /// Repeats the stored offset to renew the lease.
     Proof,
+    /// Stores a stamp without an offset, which tells the next owner that the topic was recreated.
+    Recreation,
 }
 
 /// The stores in use.
@@ -93,30 +95,47 @@ impl Stores {
         Some(self.kafka.as_ref()?.flush_until(until))
     }
 
-    /// Reads the group's position. [`bridge::start`] chooses between two stores.
+    /// Reads the stores. ZooKeeper's offset is read even where it is no longer written, if Kafka has none.
     pub(super) async fn read(
         &self,
         partition: &TopicPartition,
         topics: Option<TopicNodes>,
         is_granted: bool,
-    ) -> Result<Stored, CommitError> {
-        let stored = self.read_zookeeper(partition, topics).await?;
+    ) -> Result<Found, CommitError> {
+        let Stored { mut position, since } =
+            self.read_zookeeper(partition, topics, self.in_zookeeper).await?;
+        let version = position.version;
         // read Kafka second, so that a topic recreated between the reads is detected as newer
         let in_kafka = match &self.kafka {
             Some(kafka) => kafka.read(partition).await?,
-            None => None,
+            None => InKafka::default(),
         };
-        Ok(Stored { position: merged(stored.position, in_kafka, is_granted), ..stored })
+        if !self.in_zookeeper && in_kafka.offset.is_none() {
+            position = self.read_zookeeper(partition, topics, true).await?.position;
+        }
+        let stores = match (&self.kafka, self.in_zookeeper) {
+            (None, _) => start::Stores::Zookeeper,
+            (Some(_), false) => start::Stores::Kafka,
+            (Some(_), true) if is_granted => start::Stores::Granted,
+            (Some(_), true) => start::Stores::Both,
+        };
+        let in_zookeeper =
+            position.offset.map(|offset| InZookeeper { offset, predates_topic: position.earlier_topic });
+        let (survey, now) = Default::default();
+        let evidence =
+            Evidence { partition: partition.partition, stores, in_zookeeper, in_kafka, survey, now };
+        Ok(Found { evidence, version, since })
     }
 
     async fn read_zookeeper(
         &self,
         partition: &TopicPartition,
         topics: Option<TopicNodes>,
+        with_offset: bool,
     ) -> Result<Stored, CommitError> {
         let nothing = Stored { position: Position::NONE, since: None };
         let Some(zookeeper) = &self.zookeeper else { return Ok(nothing) };
-        match (self.in_zookeeper, topics) {
+        match (with_offset, topics) {
             (true, Some(nodes)) => zookeeper.read_with_topic(partition, nodes).await,
             (true, None) => Ok(Stored { position: zookeeper.read(partition).await?, since: None }),
             (false, Some(nodes)) => {
@@ -140,6 +159,9 @@ impl Stores {
         // finish all ZooKeeper writes first, so that the Kafka commits share one request
         let to_kafka = join_all(to_zookeeper).await.into_iter().map(async |(offset, claim, written)| {
             let (Ok(before), Some(kafka)) = (&written, &self.kafka) else { return (claim, written) };
+            if !self.in_zookeeper {
+                kafka.note_recreation(&claim).await;
+            }
             let written = kafka.commit(&claim, offset).await;
             self.written.to_kafka.fetch_add(u64::from(written == Ok(true)), Relaxed);
             (claim, written.map(|written| written | before))
@@ -147,11 +169,14 @@ impl Stores {
         join_all(to_kafka).await
     }
 
-    /// For a claim without a position, reads any late commit that the previous owner made in Kafka.
+    /// For a claim without a position, reads any late commit that the previous owner made in Kafka for this topic.
     pub(super) async fn late_commit(&self, claim: &OwnedPartition) -> Result<Option<i64>, CommitError> {
         match &self.kafka {
             Some(kafka) if has_no_position(claim) => {
-                Ok(kafka.read(&claim.topic_partition).await?.map(|it| it.offset))
+                let InKafka { offset, metadata, .. } = kafka.read(&claim.topic_partition).await?;
+                let stamps = Stamp::parse(&metadata).zip(claim.evidence.stamp());
+                Ok(offset
+                    .filter(|_| stamps.is_none_or(|(late, own)| late.is_of_other_topic(&own) != Some(true))))
             }
             _ => Ok(None),
         }
@@ -199,21 +224,5 @@ impl Stores {
             Some(kafka) => kafka.seek(claim, sought, offset).await,
             None => Ok(()),
         }
-    }
-}
-
-/// Combines both stores. If ZooKeeper's offset belongs to a deleted topic, so does an equal offset in Kafka. A
-/// different one is attributed to the current topic, because brokers from 0.10.2 drop a deleted topic's offsets.
-fn merged(in_zookeeper: Position, stored: Option<KafkaOffset>, is_granted: bool) -> Position {
-    let in_kafka = stored.map(|it| it.offset);
-    match in_zookeeper {
-        Position { earlier_topic: true, offset, .. } if in_kafka.is_none() || in_kafka == offset => {
-            Position { in_kafka, ..in_zookeeper }
-        }
-        Position { earlier_topic: true, version, .. } => Position::of(None, in_kafka, version),
-        Position { offset, version, .. } => Position {
-            offset: bridge::start(offset, stored, is_granted).offset,
-            ..Position::of(offset, in_kafka, version)
-        },
     }
 }

@@ -78,7 +78,10 @@ impl ZookeeperStore {
         match self.data(path.clone()).await {
             Ok((data, stat)) => {
                 let offset = offset::parse_offset(&path, &data).map_err(|error| failed(error.to_string()))?;
-                Ok((Position::of(offset, None, stat.version), Some(stat.mzxid)))
+                Ok((
+                    Position { offset, in_zookeeper: offset, version: stat.version, ..Position::NONE },
+                    Some(stat.mzxid),
+                ))
             }
             Err(ZkError::NoNode(_)) => Ok((Position::NONE, None)),
             Err(error) => Err(failed(error.to_string())),

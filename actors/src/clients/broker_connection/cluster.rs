@@ -20,7 +20,7 @@ impl ExpectedCluster {
         *lock(&self.0) = Some(id);
     }
 
-    fn get(&self) -> Option<Arc<str>> {
+    pub(crate) fn get(&self) -> Option<Arc<str>> {
         lock(&self.0).clone()
     }
 }

@@ -26,11 +26,6 @@ impl Position {
     /// Nothing is stored.
     pub const NONE: Self =
         Self { offset: None, in_zookeeper: None, in_kafka: None, version: NO_VERSION, earlier_topic: false };
-
-    /// Combines the offsets of both stores.
-    pub(crate) fn of(in_zookeeper: Option<i64>, in_kafka: Option<i64>, version: i32) -> Self {
-        Self { offset: in_zookeeper.max(in_kafka), in_zookeeper, in_kafka, version, earlier_topic: false }
-    }
 }
 
 /// A member's exclusive right to read a partition, and where reading starts.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::kafka::metadata::TopicId;
+use kafka_troupe_proto::group::start::TopicIdentity;
 use tokio::time::Instant;
 
 use super::{NO_OFFSET, NO_VERSION, OwnedPartition};
@@ -17,15 +17,6 @@ use crate::base::sync::lock;
 /// How long a member that lost its claims leaves other members' partitions without an offset. The first to rejoin a
 /// wiped group is assigned everything, and its resets would take precedence over what the others remember.
 const REJOIN_GRACE: Duration = Duration::from_secs(30);
-
-/// Distinguishes a topic from a recreated one of the same name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TopicIdentity {
-    /// The id in the brokers' metadata.
-    Id(TopicId),
-    /// The transaction that created the topic's node in Kafka's ZooKeeper.
-    Node(i64),
-}
 
 /// What the member knows about a partition that it claims without a stored offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +62,8 @@ struct TopicHistory {
     claims: BTreeMap<i32, OwnedPartition>,
     /// The partitions whose last claim was lost rather than handed over.
     lost: BTreeSet<i32>,
+    /// The member has seen an earlier topic of this name.
+    is_recreated: bool,
 }
 
 impl History {
@@ -94,7 +87,7 @@ impl History {
 
     /// Records that a topic was recreated since the last call of [`set_topics`](Self::set_topics).
     pub(crate) fn topic_recreated(&self, name: &str) {
-        if let Some(topic) = self.state().topics.get(name) {
+        if let Some(topic) = self.state().topics.get_mut(name) {
             topic.recreated();
         }
     }
@@ -120,6 +113,13 @@ impl History {
         }
     }
 
+    /// Whether this member has committed more than `offset` in the current topic.
+    pub(crate) fn has_committed_beyond(&self, key: &TopicPartition, offset: i64) -> bool {
+        let state = self.state();
+        let earlier = state.topics.get(&key.topic).and_then(|topic| topic.claims.get(&key.partition));
+        earlier.is_some_and(|it| !it.commits.incarnation.is_outdated() && it.commits.committed() > offset)
+    }
+
     /// What is remembered for a new claim; none if the claim has a stored offset.
     pub(super) fn recall(&self, claim: &OwnedPartition) -> Option<Recalled> {
         let State { topics, is_rejoining, grace_ends } = &mut *self.state();
@@ -133,6 +133,9 @@ impl History {
         let was_anothers = !topic.lost.contains(&key.partition) && !claim.log.has_appeared();
         let held_until = grace_ends.filter(|end| now < *end && has_no_node && was_anothers);
         let Some(earlier) = topic.claims.get(&key.partition) else {
+            if topic.is_recreated && held_until.is_none() {
+                return Some(Recalled::Recreated);
+            }
             let was_committed = held_until.is_some()
                 || topic.claims.values().any(|other| other.commits.committed() != NO_OFFSET);
             return was_committed.then_some(Recalled::Read { reached: NO_OFFSET, resume: None, held_until });
@@ -150,7 +153,8 @@ impl History {
 }
 
 impl TopicHistory {
-    fn recreated(&self) {
+    fn recreated(&mut self) {
+        self.is_recreated = true;
         self.claims.values().for_each(OwnedPartition::topic_recreated);
     }
 

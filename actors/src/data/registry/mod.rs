@@ -15,13 +15,14 @@ use std::sync::{Arc, Weak};
 
 use dashmap::DashMap;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::start::TopicIdentity;
 
 pub use chunk::FetchedChunk;
 pub use claim::{Claim, Position};
 pub(crate) use credit::QueueLoad;
 pub use credit::{Credit, CreditGranted};
 use history::History;
-pub(crate) use history::{Recalled, Resume, TopicIdentity};
+pub(crate) use history::{Recalled, Resume};
 use partition::SkippedByReset;
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
@@ -111,14 +112,18 @@ impl TopicRegistry {
 
     /// Suspends the commits of an owned or revoked partition of a recreated topic until its offset is reset.
     pub fn topic_remade(&self, topic_partition: &TopicPartition) {
-        for partitions in [&self.partitions, &self.retired] {
-            if let Some(partition) = partitions.get(topic_partition) {
-                partition.topic_recreated();
-            }
-        }
-        if let Some(partition) = self.being_flushed(topic_partition) {
-            partition.topic_recreated();
-        }
+        self.writers(topic_partition).for_each(|claim| claim.topic_recreated());
+    }
+
+    /// Names the topic in the stamps of a partition's commits. A recreation must be marked first.
+    pub(crate) fn identify(&self, topic_partition: &TopicPartition, topic: TopicIdentity) {
+        self.writers(topic_partition).for_each(|claim| claim.evidence.identify(topic));
+    }
+
+    /// The claims that may still commit a partition.
+    fn writers(&self, topic_partition: &TopicPartition) -> impl Iterator<Item = Arc<OwnedPartition>> {
+        let retired = self.retired.get(topic_partition).map(|entry| Arc::clone(&entry));
+        [self.get(topic_partition), retired, self.being_flushed(topic_partition)].into_iter().flatten()
     }
 
     /// The claim whose final commit is queued or being retried.
@@ -128,10 +133,7 @@ impl TopicRegistry {
 
     /// Whether the partition is owned, or revoked with its final commit outstanding.
     pub fn may_be_written(&self, topic_partition: &TopicPartition) -> bool {
-        let flushed = || self.being_flushed(topic_partition).is_some();
-        self.partitions.contains_key(topic_partition)
-            || self.retired.contains_key(topic_partition)
-            || flushed()
+        self.writers(topic_partition).next().is_some()
     }
 
     /// The claim of a partition that is owned, or revoked and not yet settled.

@@ -39,6 +39,8 @@ pub struct OffsetStored {
     pub late: bool,
     /// The metadata of the commit.
     pub metadata: String,
+    /// The leader epoch of the commit, or -1.
+    pub leader_epoch: i32,
 }
 
 type Observer = Arc<dyn Fn(&OffsetStored) + Send + Sync>;
@@ -59,8 +61,8 @@ pub enum OffsetsFault {
     FetchRefused(TopicPartition, i16),
 }
 
-/// The offset and its metadata, by group and partition.
-pub(super) type Stored = BTreeMap<(Arc<str>, TopicPartition), (i64, String)>;
+/// The offset, its metadata and its leader epoch, by group and partition.
+pub(super) type Stored = BTreeMap<(Arc<str>, TopicPartition), (i64, String, i32)>;
 
 #[derive(Default)]
 pub(super) struct Offsets {
@@ -112,13 +114,13 @@ impl MemoryBrokers {
     /// Returns a group's offset in Kafka, which may be negative.
     pub fn stored_offset(&self, group: &str, partition: &TopicPartition) -> Option<i64> {
         let key = (group.into(), partition.clone());
-        self.state().offsets.stored.get(&key).map(|(offset, _)| *offset)
+        self.state().offsets.stored.get(&key).map(|(offset, ..)| *offset)
     }
 
     /// Returns the metadata that was committed with a group's offset in Kafka.
     pub fn stored_metadata(&self, group: &str, partition: &TopicPartition) -> Option<String> {
         let key = (group.into(), partition.clone());
-        self.state().offsets.stored.get(&key).map(|(_, metadata)| metadata.clone())
+        self.state().offsets.stored.get(&key).map(|(_, metadata, _)| metadata.clone())
     }
 
     /// Stores an offset, as another member or a tool does.
@@ -130,6 +132,7 @@ impl MemoryBrokers {
             offset,
             late: false,
             metadata: String::new(),
+            leader_epoch: -1,
         }]);
     }
 
@@ -202,8 +205,12 @@ impl Offsets {
         Some(self.faults.remove(index))
     }
 
-    fn store(&mut self, OffsetStored { group, partition, offset, metadata, .. }: &OffsetStored) {
-        self.stored.insert((Arc::clone(group), partition.clone()), (*offset, metadata.clone()));
+    fn store(
+        &mut self,
+        OffsetStored { group, partition, offset, metadata, leader_epoch, .. }: &OffsetStored,
+    ) {
+        self.stored
+            .insert((Arc::clone(group), partition.clone()), (*offset, metadata.clone(), *leader_epoch));
     }
 
     /// Deletes the offsets of a deleted topic. Old brokers keep them (KAFKA-2000).
@@ -264,7 +271,8 @@ impl State {
                     _ => {
                         let (group, offset) = (group.into(), asked.committed_offset);
                         let metadata = asked.committed_metadata.as_deref().unwrap_or_default().to_owned();
-                        stored.push(OffsetStored { group, partition, offset, late, metadata });
+                        let leader_epoch = asked.committed_leader_epoch;
+                        stored.push(OffsetStored { group, partition, offset, late, metadata, leader_epoch });
                         0
                     }
                 };
@@ -339,10 +347,11 @@ impl Offsets {
             _ => 0,
         };
         let stored = stale.unwrap_or(&self.stored).get(&(group.into(), partition)).filter(|_| code == 0);
-        let (offset, metadata) = stored.cloned().unwrap_or((NO_OFFSET, String::new()));
+        let (offset, metadata, epoch) = stored.cloned().unwrap_or((NO_OFFSET, String::new(), -1));
         wire::offset_fetch_response::OffsetFetchResponsePartition::default()
             .with_partition_index(index)
             .with_committed_offset(offset)
+            .with_committed_leader_epoch(epoch)
             .with_metadata(Some(metadata.into()))
             .with_error_code(code)
     }

@@ -125,6 +125,7 @@ impl Tree {
         let parent = parent(full).to_owned();
         if let Some(node) = self.nodes.get_mut(&parent) {
             node.children_zxid = zxid;
+            node.stat.num_children += if change == NodeChange::Created { 1 } else { -1 };
         }
         vec![(full.to_owned(), change), (parent, NodeChange::Children)]
     }

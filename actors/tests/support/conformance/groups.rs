@@ -99,6 +99,7 @@ impl Member {
         let request = MemberCommitRequest {
             commit: OffsetCommitRequest { group, generation, member, topics },
             instance,
+            epochs: [].into(),
         };
         self.connection.call(&request).await.unwrap().topics[0].partitions[0].1
     }

@@ -100,7 +100,9 @@ proptest! {
             }).collect(),
         });
         let request = OffsetCommitRequest { group, generation, member, topics: topics.collect() };
-        let as_member = MemberCommitRequest { commit: request.clone(), instance: instance.clone() };
+        let keys = request.topics.iter().flat_map(|it| it.partitions.iter().map(|p| (Arc::clone(&it.topic), p.partition)));
+        let epochs = keys.filter(|(_, p)| p % 2 == 0).map(|(topic, p)| (crate::TopicPartition::new(topic, p), 7)).collect();
+        let as_member = MemberCommitRequest { commit: request.clone(), instance: instance.clone(), epochs };
         let judged: judge::OffsetCommitRequest = judge_decode(&as_member, version);
         if version <= 2 {
             prop_assert_eq!(&judged, &judge_decode(&request, version));
@@ -119,7 +121,8 @@ proptest! {
         }).collect();
         prop_assert_eq!(stored, request.topics);
         let all = || judged.topics.iter().flat_map(|topic| &topic.partitions);
-        prop_assert!(all().all(|p| p.commit_timestamp == -1 && p.committed_leader_epoch == -1));
+        let epoch = |partition: i32| if version >= 6 && partition % 2 == 0 { 7 } else { -1 };
+        prop_assert!(all().all(|p| p.commit_timestamp == -1 && p.committed_leader_epoch == epoch(p.partition_index)));
     }
 
     #[test]

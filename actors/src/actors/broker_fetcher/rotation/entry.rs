@@ -121,6 +121,7 @@ impl Entry {
             partition.log.set_last_epoch(leader_epoch);
         }
         fetched.records.truncate(bytes);
+        partition.evidence.fetched(&fetched.records, asked, next_offset, leader_epoch);
         let chunk = FetchedChunk::new(partition, asked, next_offset, fetched.records, fetched.aborted);
         (self.assigned.stream.clone(), chunk)
     }

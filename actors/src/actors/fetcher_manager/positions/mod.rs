@@ -1,63 +1,33 @@
 //! Validates and resets positions. A reset gets its offset from the leader, and the committer stores that offset before
 //! fetching starts.
 
+mod storing;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use actix::dev::ToEnvelope;
-use actix::{Actor, Handler};
-use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::OffsetReset;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
-use kafka_troupe_proto::kafka::list_offsets::ListedOffset;
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, ListedOffset};
 use tokio::time::Instant;
 
 use super::placements::{Doubt, InDoubt};
 use super::reset_rule::{ResetRule, reset_rule};
 use super::truncation::{self, EpochEnds, Verdict, epoch_ends, may_be_truncated};
 use super::{BrokerAddress, FetchSettings};
-use crate::actors::offset_committer::{CommitError, CommitReset};
 use crate::base::clock;
-use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::Acl;
 use crate::clients::brokers::log_ends::{Ends, LeaderConnection, Listed};
 use crate::data::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition, Recalled, Resume};
+pub use storing::ResetStore;
+use storing::{NewPosition, persist};
 
 const HELD: &str = "no offset is stored: waiting for the last owner to rejoin and restore it";
 const VANISHED: &str =
     "the stored offset has vanished: resuming at the last committed offset that this member knows";
-
-/// A handle that sends [`CommitReset`] to the offset committer.
-#[derive(Clone)]
-pub struct ResetStore(Arc<dyn Fn(CommitReset) -> BoxFuture<'static, Result<i64, CommitError>> + Send + Sync>);
-
-impl ResetStore {
-    /// Creates a handle to the current actor in `slot`, which stays valid across restarts.
-    pub fn slot<A>(slot: Slot<A>) -> Self
-    where
-        A: Handler<CommitReset>,
-        A::Context: ToEnvelope<A, CommitReset>,
-    {
-        Self(Arc::new(move |reset| {
-            let answer = slot.send(reset);
-            Box::pin(async move { answer.await.unwrap_or(Err(CommitError::NotRunning)) })
-        }))
-    }
-}
-
-impl<A> From<actix::Addr<A>> for ResetStore
-where
-    A: Actor + Handler<CommitReset>,
-    A::Context: ToEnvelope<A, CommitReset>,
-{
-    fn from(addr: actix::Addr<A>) -> Self {
-        let slot = Slot::default();
-        slot.set(addr);
-        Self::slot(slot)
-    }
-}
 
 /// How to recover from a failed resolution, and the error message.
 type Failure = (Disposition, String);
@@ -69,29 +39,14 @@ pub(super) struct Resolution {
 }
 
 pub(super) enum Outcome {
-    /// The position is valid under the new leader.
+    /// The position is valid under the leader.
     Good,
-    /// The position is reset.
+    /// The position must be reset.
     Reset(NewPosition),
     /// A broker reported the position as out of range, but the leader's log contains it.
     InRange,
     /// The partition needs a new position, which the policy `none` forbids.
     Forbidden(String),
-}
-
-/// The result of a reset, which takes effect once it is stored.
-pub(super) struct NewPosition {
-    pub(super) old: i64,
-    pub(super) offset: i64,
-    pub(super) why: String,
-    /// The group was already reading the partition, so this is not its first position.
-    pub(super) was_read: bool,
-    /// How many offsets are skipped, if that is known, including those that retention deleted unread.
-    pub(super) skipped: Option<i64>,
-    /// After a truncation, the number of fetched offsets that the log has lost.
-    pub(super) lost: Option<i64>,
-    /// The leader epoch of the last record before the position, or `NO_EPOCH`.
-    epoch: i32,
 }
 
 /// A claim whose position needs a query to the leader.
@@ -116,6 +71,8 @@ struct Answers {
     ends: Ends,
     /// Starts and ends of the logs that have a candidate.
     bounds: [Listed; 2],
+    /// The partitions whose leader epoch was still current after `ends`.
+    current: BTreeSet<TopicPartition>,
 }
 
 /// Validates or resets the positions of partitions that `broker` leads.
@@ -212,7 +169,9 @@ async fn ask(
     let bounds = leader.bounds(&keys).await?;
     let wanted = open.iter().filter_map(|open| Some((open.it.partition.topic_partition.clone(), open.time?)));
     let ends = leader.list_ends(&wanted.collect::<Vec<_>>()).await?;
-    Ok(Answers { epochs, ends, bounds })
+    let resets = open.iter().filter(|open| open.time.is_some()).map(|open| &open.it);
+    let current = truncation::current_epochs(&mut leader, resets).await?;
+    Ok(Answers { epochs, ends, bounds, current })
 }
 
 /// Decides the outcome for one claim, and stores its new position, if any.
@@ -223,7 +182,7 @@ async fn settle(store: &ResetStore, open: Pending, answers: &Answers) -> Resolut
             Err((Disposition::Retry, "the claim ended during the offset reset".to_owned()))
         }
         Ok(Outcome::Reset(position)) => {
-            persist(store, &partition, open.topic, position).await.map(Outcome::Reset)
+            persist(store, &partition, open.topic, position).await.map(|()| Outcome::Good)
         }
         other => other,
     };
@@ -253,6 +212,8 @@ fn conclude(open: &Pending, answers: &Answers) -> Result<Outcome, Failure> {
         (None, None) => return Ok(forbidden(*rule, old)),
     };
     let begin = answers.ends.begins.get(key).and_then(|listed| listed.offset);
+    // the start of the log is requested only where the policy can go past it
+    let begin = begin.or(by_policy.filter(|_| *time == Some(EARLIEST)));
     let skipped = skipped(*seen, begin, offset);
     Ok(Outcome::Reset(NewPosition {
         old,
@@ -261,7 +222,7 @@ fn conclude(open: &Pending, answers: &Answers) -> Result<Outcome, Failure> {
         was_read: *was_read,
         skipped,
         lost: None,
-        epoch: NO_EPOCH,
+        epoch: it.epoch.filter(|_| answers.current.contains(key)).unwrap_or(NO_EPOCH),
     }))
 }
 
@@ -315,29 +276,6 @@ fn no_times(topic: &str, rule: ResetRule) -> String {
         "topic {topic} has a message format before 0.10, which lacks the timestamps for this reset ({rule}); set \
          the property to smallest or largest, or the topic's message.format.version to 0.10.0 or later"
     )
-}
-
-/// Stores a position through the committer, and returns the position that took effect.
-async fn persist(
-    store: &ResetStore,
-    partition: &Arc<OwnedPartition>,
-    topic: u64,
-    position: NewPosition,
-) -> Result<NewPosition, Failure> {
-    let NewPosition { old, offset, .. } = position;
-    let reset = CommitReset { partition: Arc::clone(partition), instead_of: old, topic, offset };
-    let failed = |error: CommitError| (Disposition::Retry, format!("cannot store position: {error}"));
-    let stored = (store.0)(reset).await.map_err(failed)?;
-    if position.lost.is_some() && stored > offset {
-        // a chunk was in transit or another client committed, so the truncation check must be repeated
-        return Err((Disposition::Retry, format!("{}; the position is now {stored}", position.why)));
-    }
-    if stored == offset && position.epoch != NO_EPOCH {
-        partition.log.set_last_epoch(position.epoch);
-    }
-    // a lower position that was stored meanwhile skips less; a higher one is another owner's commit
-    let skipped = position.skipped.map(|skipped| (skipped - (offset - stored).max(0)).max(0));
-    Ok(NewPosition { offset: stored, skipped, ..position })
 }
 
 /// How many offsets a new position skips: counted from the old position, or from the log's start if there was none.

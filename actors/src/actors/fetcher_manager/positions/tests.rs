@@ -14,12 +14,11 @@ fn settings(reset: OffsetReset) -> FetchSettings {
 #[test]
 fn none_fails_the_partition_with_the_property_in_the_error() {
     let credit = Arc::new(Credit::new(2, 1_000));
-    let in_doubt =
-        vec![InDoubt { partition: claim(0, Some(7), &credit), doubt: Doubt::TopicRecreated, epoch: None }];
+    let in_doubt = vec![InDoubt { partition: claim(0, None, &credit), doubt: Doubt::Missing, epoch: None }];
     let (wanted, refused) = classify(&settings(OffsetReset::None), in_doubt);
     assert!(wanted.is_empty());
     let Ok(Outcome::Forbidden(why)) = &refused[0].outcome else { panic!("a position was made") };
-    assert!(why.contains("auto.offset.reset=none") && why.contains('7'), "{why}");
+    assert!(why.contains("auto.offset.reset=none") && why.contains("-1"), "{why}");
 }
 
 #[test]

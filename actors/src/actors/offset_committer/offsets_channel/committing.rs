@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::frame::Request;
-use kafka_troupe_proto::kafka::offset_commit::MemberCommitRequest;
 use tokio::select;
 use tokio::time::{Instant, sleep_until};
 
@@ -41,12 +40,23 @@ impl Task {
                 Ok(()) => self.send_commit(&jobs, &role).await,
                 Err(failure) => Err(failure),
             };
+            if self.stamps && answered.as_ref().is_ok_and(Outcomes::has_too_much_metadata) {
+                tracing::warn!(
+                    "the broker's offset.metadata.max.bytes leaves no room for the stamp of an offset; commits go \
+                     without it, so the next owner cannot detect an added partition or a recreated topic"
+                );
+                self.stamps = false;
+                jobs.into_iter().for_each(|job| self.commits.push(job));
+                continue;
+            }
             lost = answered.as_ref().err().cloned();
             let retries = self.retries(self.flush_until());
             let mut outcome = self.outcome(answered, "commit to");
             self.commits.settle(jobs, retries, |job| match outcome(&job.partition) {
-                Err(Failure { retry: Retry::GroupIsActive, .. }) if job.detail.zookeeper_suffices() => {
-                    Ok(false)
+                // ZooKeeper has a bridge's offset. Readers take the larger one, so only lowering it needs both stores.
+                Err(Failure { retry: Retry::GroupIsActive, .. }) if !job.detail.repositions() => Ok(false),
+                Err(Failure { why, retry: Retry::UnknownTopic }) if !job.detail.repositions() => {
+                    Err(Failure { why, retry: Retry::Never })
                 }
                 outcome => outcome.map(|()| true),
             });
@@ -60,12 +70,11 @@ impl Task {
     /// Sends one request, and reports the response to the group session if the request carried an identity.
     async fn send_commit(&mut self, jobs: &[CommitJob], role: &Role) -> Result<Outcomes<()>, Failure> {
         jobs.iter().for_each(|job| job.detail.sending());
-        let commit = requests::commit(Arc::clone(&self.settings.group), jobs, role);
+        let request = requests::commit(Arc::clone(&self.settings.group), jobs, role, self.stamps);
         let (Some(identity), Some(member)) = (role.identity(), self.member.clone()) else {
-            let response = self.ask_while_allowed(&commit, jobs, self.settings.timeout()).await?;
+            let response = self.ask_while_allowed(&request, jobs, self.settings.timeout()).await?;
             return Ok(requests::committed(response, role));
         };
-        let request = MemberCommitRequest { commit, instance: identity.instance_id.clone() };
         // a later response could not renew the lease
         let limit = self.settings.timeout().min(identity.session_timeout * 2 / 3);
         let (sent, began) = (BootInstant::now(), Instant::now());

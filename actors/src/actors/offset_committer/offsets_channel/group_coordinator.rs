@@ -72,6 +72,11 @@ impl GroupCoordinator {
         self.connection.as_ref().map(BrokerConnection::address)
     }
 
+    /// The version in which the current connection sends `R`.
+    pub(super) fn version_of<R: Request>(&self) -> Option<i16> {
+        self.connection.as_ref()?.version_of::<R>().ok()
+    }
+
     pub(super) fn describe(&self) -> String {
         match (&self.connection, &self.named, &self.last) {
             (Some(connection), ..) => format!("coordinator {}", connection.address()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::bridge::KafkaOffset;
+use kafka_troupe_proto::group::start::{InKafka, Stamp};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -27,6 +27,9 @@ pub(in crate::actors::offset_committer) struct Commit {
     purpose: Purpose,
     /// The claim's topic number when the commit was requested, to detect a recreation.
     topic: u64,
+    /// What a refresh writes back unchanged.
+    pub(super) kept: Option<InKafka>,
+    pub(super) stamp: Option<Stamp>,
 }
 
 impl Commit {
@@ -36,7 +39,21 @@ impl Commit {
         offset: i64,
         purpose: Purpose,
     ) -> Self {
-        Self { claim: Arc::clone(claim), offset, purpose, topic }
+        Self { claim: Arc::clone(claim), offset, purpose, topic, kept: None, stamp: None }
+    }
+
+    pub(in crate::actors::offset_committer) fn keeping(self, kept: Option<InKafka>) -> Self {
+        Self { kept, ..self }
+    }
+
+    /// The leader epoch of the record before the offset.
+    pub(super) fn epoch(&self) -> Option<i32> {
+        match (&self.kept, self.purpose) {
+            (Some(kept), _) => kept.epoch,
+            (None, Purpose::Reset { .. }) => self.claim.evidence.epoch_of_reset(self.offset),
+            (None, Purpose::Seek) => None,
+            (None, _) => self.claim.evidence.epoch_before(self.offset),
+        }
     }
 
     /// Records that an ordinary commit may be stored from now on, so that later commits do not write less.
@@ -46,9 +63,9 @@ impl Commit {
         }
     }
 
-    /// Whether a bridge can do without this write. Readers take the larger offset, so lowering one needs both stores.
-    pub(super) fn zookeeper_suffices(&self) -> bool {
-        !matches!(self.purpose, Purpose::Reset { .. } | Purpose::Seek)
+    /// Whether the write moves the position, as a reset or a seek does.
+    pub(super) fn repositions(&self) -> bool {
+        matches!(self.purpose, Purpose::Reset { .. } | Purpose::Seek)
     }
 
     /// Returns an error if the commit must not be sent, and chooses the offset of a proof. Called before every attempt,
@@ -58,11 +75,14 @@ impl Commit {
         if role.time_left(claim) < MIN_LEASE {
             return Err(CommitError::Fenced(claim.topic_partition.clone()));
         }
+        // read before the checks, so that an offset of a deleted topic never gets the stamp of its successor
+        self.stamp = claim.evidence.stamp();
         let offset = match self.purpose {
             Purpose::Commit | Purpose::Refresh => claim.commits.may_commit().then_some(self.offset),
             Purpose::Reset { .. } => (!claim.gate.is_closed()).then_some(self.offset),
             Purpose::Seek => (!claim.commits.is_superseded()).then_some(self.offset),
             Purpose::Proof => proof_offset(claim),
+            Purpose::Recreation => (!claim.commits.is_superseded()).then_some(self.offset),
         };
         let offset = offset.filter(|_| claim.commits.incarnation.number() == self.topic);
         self.offset = offset.ok_or_else(|| CommitError::Store {
@@ -128,6 +148,8 @@ pub(super) enum Retry {
     Rebalanced(Duration),
     /// A bridge is outside the broker group, which has members. Like `Later`, but joining ends the backoff.
     GroupIsActive,
+    /// The group coordinator does not know the topic. Like `Later`, but only for reads, resets and seeks.
+    UnknownTopic,
 }
 
 impl Failure {
@@ -148,8 +170,8 @@ pub(super) struct RetryPolicy {
     pub(super) until: Option<Instant>,
 }
 
-/// Reads an offset. Yields `None` if the stored offset is missing or negative.
-pub(super) type ReadJob = Job<(), Option<KafkaOffset>>;
+/// Reads an offset.
+pub(super) type ReadJob = Job<(), InKafka>;
 
 /// Stores an offset. Yields `false` if a bridge leaves the offset to ZooKeeper.
 pub(super) type CommitJob = Job<Commit, bool>;
@@ -250,7 +272,10 @@ impl<D, T> Queue<D, T> {
                         job.fail(why);
                     }
                 }
-                Err(Failure { why, retry: retry @ (Retry::Later | Retry::GroupIsActive) }) => {
+                Err(Failure {
+                    why,
+                    retry: retry @ (Retry::Later | Retry::GroupIsActive | Retry::UnknownTopic),
+                }) => {
                     job.refused = (retry == Retry::GroupIsActive).then_some(now);
                     job.failed += 1;
                     job.due = now + policy.backoff;

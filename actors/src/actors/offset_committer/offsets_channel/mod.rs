@@ -7,6 +7,7 @@
 //!   that it is no longer the coordinator. A member of a broker-coordinated group reads only from its session's broker.
 //! - Failures are retried, except permanent ones: a missing ACL, an eviction or, in a ZooKeeper group, active consumers
 //!   of Kafka's own group protocol with the same `group.id`. An error is never treated as "no offset".
+//! - A commit for an unknown topic is not retried, because a recreated topic would accept it.
 //! - Each attempt carries the member id and generation of that moment. A commit that a rebalance overtook is retried as
 //!   soon as they change, for up to the session timeout, without using up attempts.
 //! - A broker may execute an abandoned commit late. Our next commit corrects that, but after a release it would rewind
@@ -39,12 +40,13 @@ mod jobs;
 mod requests;
 mod task;
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::{ConsumerConfig, OffsetsStorage};
-use kafka_troupe_proto::group::bridge::KafkaOffset;
+use kafka_troupe_proto::group::start::InKafka;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -111,6 +113,7 @@ pub(super) struct OffsetsChannel {
     commands: UnboundedSender<Command>,
     coordinator: Arc<Mutex<Option<String>>>,
     accepted: Accepted,
+    keeps_offsets: Arc<AtomicBool>,
 }
 
 impl OffsetsChannel {
@@ -120,7 +123,8 @@ impl OffsetsChannel {
         member: Option<GroupMember>,
     ) -> (Self, impl Future<Output = ()>) {
         let (commands, inbox) = mpsc::unbounded_channel();
-        let handle = Self { commands, coordinator: Arc::default(), accepted: Arc::default() };
+        let (coordinator, accepted, keeps_offsets) = Default::default();
+        let handle = Self { commands, coordinator, accepted, keeps_offsets };
         let task = Task::new(settings, inbox, member, &handle);
         (handle, task.run())
     }
@@ -128,6 +132,11 @@ impl OffsetsChannel {
     /// When the last accepted commit of `session` was sent.
     pub(super) fn last_accepted(&self, session: SessionEpoch) -> Option<Instant> {
         lock(&self.accepted).filter(|(of, _)| *of == session).map(|(_, sent)| sent)
+    }
+
+    /// Whether a read has shown that the group's offsets do not expire while it has members (KIP-211).
+    pub(super) fn keeps_offsets(&self) -> bool {
+        self.keeps_offsets.load(Relaxed)
     }
 
     /// Sets the brokers through which the group coordinator is looked up.
@@ -140,8 +149,8 @@ impl OffsetsChannel {
         lock(&self.coordinator).clone()
     }
 
-    /// Reads the stored offset. Returns `None` if it is missing or negative, as the old consumer may store it.
-    pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Option<KafkaOffset>, CommitError> {
+    /// Reads the stored offset. A negative one, as the old consumer may store it, counts as missing.
+    pub(super) async fn read(&self, partition: &TopicPartition) -> Result<InKafka, CommitError> {
         let (answer, answered) = oneshot::channel();
         self.send(Command::Read(Job::new(partition.clone(), (), answer)));
         answered.await.unwrap_or(Err(CommitError::NotRunning))

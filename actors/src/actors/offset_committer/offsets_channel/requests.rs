@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::bridge::{KafkaOffset, TAG};
+use kafka_troupe_proto::group::bridge::TAG;
+use kafka_troupe_proto::group::start::{InKafka, Stamp};
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::offset_commit::{
-    CommitPartition, CommitTopic, OffsetCommitRequest, OffsetCommitResponse,
+    CommitPartition, CommitTopic, MemberCommitRequest, OffsetCommitRequest, OffsetCommitResponse,
 };
 use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 
@@ -19,7 +20,7 @@ use crate::clients::brokers::{Acl, hint};
 /// `message.max.bytes` (1 MB by default).
 const MAX_COMMIT_BYTES: usize = 256 << 10;
 /// An upper bound for an offset's record in any format, without the names of its group and topic.
-const RECORD_BYTES: usize = 100;
+const RECORD_BYTES: usize = 100 + Stamp::MAX_LEN;
 
 /// The per-partition results of a response.
 pub(super) struct Outcomes<T> {
@@ -55,6 +56,11 @@ impl<T> Outcomes<T> {
         })
     }
 
+    /// Whether an offset's metadata exceeds the broker's `offset.metadata.max.bytes`.
+    pub(super) fn has_too_much_metadata(&self) -> bool {
+        self.by_partition.values().any(|it| matches!(it, Err(ErrorCode::OffsetMetadataTooLarge)))
+    }
+
     /// Whether the whole request failed with errors that the next request would meet too.
     pub(super) fn is_refused(&self) -> bool {
         let is_final = |error: ErrorCode| match error.disposition() {
@@ -85,6 +91,7 @@ impl<T> Outcomes<T> {
             (Disposition::Fatal, _) => Retry::Never,
             (Disposition::Rebalance, Retry::Rebalanced(_)) if is_evicted => Retry::Never,
             (Disposition::Rebalance, retry) => retry,
+            _ if error == ErrorCode::UnknownTopicOrPartition => Retry::UnknownTopic,
             _ => Retry::Later,
         }
     }
@@ -107,18 +114,27 @@ pub(super) fn split(group: &str, jobs: Vec<CommitJob>) -> Vec<Vec<CommitJob>> {
     requests
 }
 
-pub(super) fn commit(group: Arc<str>, jobs: &[CommitJob], role: &Role) -> OffsetCommitRequest {
-    let metadata = Arc::from(if matches!(role, Role::Bridge(_)) { TAG } else { "" });
+pub(super) fn commit(group: Arc<str>, jobs: &[CommitJob], role: &Role, stamps: bool) -> MemberCommitRequest {
+    // earlier releases recognise a bridge's commit only if the tag is all of its metadata
+    let unstamped = Arc::from(if matches!(role, Role::Bridge(_)) { TAG } else { "" });
     let mut topics: BTreeMap<Arc<str>, Vec<CommitPartition>> = BTreeMap::new();
     for Job { partition: TopicPartition { topic, partition }, detail, .. } in jobs {
-        let metadata = Arc::clone(&metadata);
+        let metadata = match (&detail.kept, detail.stamp.filter(|_| stamps)) {
+            (Some(kept), _) => Arc::clone(&kept.metadata),
+            (None, Some(stamp)) => stamp.to_string().into(),
+            (None, None) => Arc::clone(&unstamped),
+        };
         let at = CommitPartition { partition: *partition, offset: detail.offset, metadata };
         topics.entry(Arc::clone(topic)).or_default().push(at);
     }
     let topics = topics.into_iter().map(|(topic, partitions)| CommitTopic { topic, partitions });
     let (generation, member) =
         role.identity().map_or((-1, "".into()), |it| (it.generation, Arc::clone(&it.member_id)));
-    OffsetCommitRequest { group, generation, member, topics: topics.collect() }
+    MemberCommitRequest {
+        commit: OffsetCommitRequest { group, generation, member, topics: topics.collect() },
+        instance: role.identity().and_then(|it| it.instance_id.clone()),
+        epochs: jobs.iter().filter_map(|job| Some((job.partition.clone(), job.detail.epoch()?))).collect(),
+    }
 }
 
 pub(super) fn committed(response: OffsetCommitResponse, role: &Role) -> Outcomes<()> {
@@ -145,13 +161,14 @@ pub(super) fn fetch(group: Arc<str>, jobs: &[ReadJob]) -> OffsetFetchRequest {
     OffsetFetchRequest { group, topics: Some(topics.into_iter().collect()) }
 }
 
-pub(super) fn fetched(response: OffsetFetchResponse) -> Outcomes<Option<KafkaOffset>> {
+pub(super) fn fetched(response: OffsetFetchResponse) -> Outcomes<InKafka> {
     let outcomes = response.topics.into_iter().flat_map(|topic| {
         let name = topic.topic;
         topic.partitions.into_iter().map(move |fetched| {
             let key = TopicPartition::new(Arc::clone(&name), fetched.partition);
-            let is_tagged = fetched.metadata.as_deref() == Some(TAG);
-            (key, fetched.error.ok().map(|()| fetched.offset.map(|offset| KafkaOffset { offset, is_tagged })))
+            let metadata = fetched.metadata.unwrap_or_default();
+            let stored = InKafka { offset: fetched.offset, epoch: fetched.leader_epoch, metadata };
+            (key, fetched.error.ok().map(|()| stored))
         })
     });
     Outcomes {

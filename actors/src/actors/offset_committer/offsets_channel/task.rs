@@ -3,10 +3,11 @@
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::bridge::KafkaOffset;
+use kafka_troupe_proto::group::start::InKafka;
 use kafka_troupe_proto::kafka::frame::Request;
 use kafka_troupe_proto::kafka::offset_fetch::StableOffsetFetchRequest;
 use tokio::select;
@@ -23,6 +24,9 @@ use crate::data::membership::Identity;
 /// The minimum time to connect, even past a drain deadline.
 pub(super) const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The first version of OffsetFetch of Kafka 2.1, which keeps the offsets of a group that has members (KIP-211).
+const KEEPS_OFFSETS: i16 = 5;
+
 /// The changes of the member's identity; `None` in a ZooKeeper group.
 type Identities = Option<watch::Receiver<Option<Identity>>>;
 
@@ -32,8 +36,11 @@ pub(super) struct Task {
     pub(super) member: Option<GroupMember>,
     pub(super) identities: Identities,
     pub(super) accepted: Accepted,
+    keeps_offsets: Arc<AtomicBool>,
+    /// Whether commits carry a stamp: not those of a bridge, and none after the broker has refused one as too large.
+    pub(super) stamps: bool,
     pub(super) coordinator: GroupCoordinator,
-    reads: Queue<(), Option<KafkaOffset>>,
+    reads: Queue<(), InKafka>,
     pub(super) commits: Queue<Commit, bool>,
     /// The retry deadlines of the revocations in progress.
     flush_deadlines: Vec<Instant>,
@@ -50,6 +57,8 @@ impl Task {
             inbox,
             coordinator: GroupCoordinator::new(settings.clone(), Arc::clone(&handle.coordinator)),
             accepted: Arc::clone(&handle.accepted),
+            keeps_offsets: Arc::clone(&handle.keeps_offsets),
+            stamps: member.as_ref().is_none_or(|member| !member.bridge),
             identities: member.as_ref().map(|member| member.membership.watch()),
             member,
             settings,
@@ -61,9 +70,18 @@ impl Task {
 
     /// Runs until all handles are dropped.
     pub(super) async fn run(mut self) {
+        let mut reads_first = false;
         while self.receive().await.is_some() {
+            if self.is_backing_off() {
+                continue;
+            }
+            // Either kind can cause a backoff at every attempt, so they take turns. Revocations do not wait for reads.
+            if std::mem::take(&mut reads_first) && self.flush_until().is_none() {
+                self.read_due().await;
+            }
             if !self.is_backing_off() {
                 self.commit_due().await;
+                reads_first = self.is_backing_off();
             }
             self.read_due().await;
         }
@@ -127,11 +145,12 @@ impl Task {
             return;
         }
         let request = requests::fetch(Arc::clone(&self.settings.group), &due);
-        let answered = match self.member {
-            // the previous owner may have committed in a transaction that is still open
-            Some(_) => self.ask_unless_flushing(&StableOffsetFetchRequest(request)).await,
-            None => self.ask_unless_flushing(&request).await,
-        };
+        // the previous owner may have committed in a transaction that is still open
+        let answered = self.ask_unless_flushing(&StableOffsetFetchRequest(request)).await;
+        if let Some(version) = self.coordinator.version_of::<StableOffsetFetchRequest>() {
+            let is_member = self.member.as_ref().is_some_and(|member| !member.bridge);
+            self.keeps_offsets.store(is_member && version >= KEEPS_OFFSETS, Relaxed);
+        }
         let mut outcome = self.outcome(answered.map(requests::fetched), "read from");
         self.reads.settle(due, self.retries(None), |job| outcome(&job.partition));
     }

@@ -7,11 +7,13 @@
 //! | [`Positions`] | the fetched, delivered and acknowledged offsets | stream |
 //! | [`LogState`] | the log's end offset and leader epochs | fetchers |
 //! | [`Commits`] | the committed offsets, and commits with an unknown outcome | offset committer |
+//! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
 //! | [`Problems`] | failed fetches, retried records, unwritten dead letters | whoever meets one |
 //!
 //! No part refers to another. The methods in this file are the operations that span several parts.
 
 mod commits;
+mod evidence;
 mod gate;
 mod halt;
 mod log_state;
@@ -22,10 +24,13 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::start::{Origin, Start};
 use kafka_troupe_proto::group::{Generation, SessionNumber};
+use kafka_troupe_proto::kafka::records::LeaderEpochs;
 use kafka_troupe_proto::zk::ConsumerThreadId;
 
 pub(crate) use commits::{Commits, Unanswered};
+pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
 pub use halt::{Halt, HaltReason};
@@ -68,6 +73,9 @@ pub struct OwnedPartition {
     pub(crate) positions: Positions,
     pub(crate) log: LogState,
     pub(crate) commits: Commits,
+    pub(crate) evidence: CommitEvidence,
+    /// Whether the group had read anything when the partition was claimed.
+    pub(crate) has_history: bool,
     pub(crate) problems: Problems,
 }
 
@@ -87,13 +95,26 @@ impl OwnedPartition {
             positions: Positions::at(claim.position.offset.unwrap_or(NO_OFFSET)),
             log: LogState::new(claim.appeared),
             commits: Commits::new(&claim.position),
+            evidence: CommitEvidence::default(),
+            has_history: false,
             problems: Problems::default(),
         }
     }
 
+    /// Takes over the evidence of the claim's start. Under a later leader than that of the stored epoch, the position is
+    /// validated before the first fetch.
+    pub(crate) fn starting_as(self, start: &Start) -> Self {
+        let (epoch, until) = start.epoch.unzip();
+        self.evidence.start(start.stamp, LeaderEpochs::at(until.unwrap_or(NO_OFFSET), epoch));
+        self.log.set_leader_epoch(epoch.unwrap_or(NO_EPOCH));
+        self.log.set_last_epoch(epoch.unwrap_or(NO_EPOCH));
+        Self { has_history: start.origin != Origin::NewGroup, ..self }
+    }
+
     /// Copies the claim at its acknowledged position, for a restarted stream. Close the original first.
     pub fn renewed(&self) -> Self {
-        // Before the positions: a concurrent reset may then look outdated, but an outdated offset never looks current.
+        // In this order: a concurrent reset may then look outdated, but an outdated offset never looks current.
+        let evidence = self.evidence.renewed();
         let commits = self.commits.renewed();
         Self {
             topic_partition: self.topic_partition.clone(),
@@ -104,6 +125,7 @@ impl OwnedPartition {
             log: self.log.renewed(),
             gate: self.gate.renewed(),
             commits,
+            evidence,
             problems: self.problems.renewed(),
             ..*self
         }
@@ -123,6 +145,9 @@ impl OwnedPartition {
         if self.commits.incarnation.number() != original.commits.incarnation.number() {
             self.topic_recreated();
         }
+        if let Some(topic) = original.evidence.stamp().and_then(|stamp| stamp.topic) {
+            self.evidence.identify(topic);
+        }
         if let Some(write) = original.commits.unanswered() {
             self.commits.set_unanswered(self.commits.incarnation.number(), Some(write));
         }
@@ -141,13 +166,14 @@ impl OwnedPartition {
         self.positions.set(offset);
         self.gate.forget_unreadable();
         self.problems.clear_retries();
-        self.log.set_last_epoch(NO_EPOCH);
+        self.log.set_last_epoch(self.evidence.reset(offset).unwrap_or(NO_EPOCH));
         self.commits.incarnation.confirm(incarnation);
     }
 
     /// Records that the topic was deleted or recreated. Nothing is committed until the next reset.
     pub(crate) fn topic_recreated(&self) {
         self.log.recreated();
+        self.evidence.recreated();
         self.commits.incarnation.advance();
     }
 

@@ -17,6 +17,8 @@ pub(crate) struct Problems {
     has_fetch_failure: AtomicBool,
     /// Kept here because a failing partition moves between fetcher and manager, so neither sees it fail for long.
     fetch_failure: Mutex<Option<(SystemTime, String)>>,
+    /// The offset up to which the attempts of an unfinished reset have counted skipped records.
+    skip_counted_to: Mutex<Option<i64>>,
     retries: Mutex<BTreeMap<i64, Retried>>,
     letters: Mutex<BTreeMap<i64, UnwrittenLetter>>,
     /// The member's counters, set when the claim enters the registry.
@@ -74,12 +76,25 @@ impl Problems {
         Self { skipped: self.skipped.clone(), ..Self::default() }
     }
 
-    /// Counts an offset reset, if it skipped records.
-    pub(crate) fn note_skipped_by_reset(&self, records: u64) {
-        if let Some(skipped) = self.skipped.get().filter(|_| records > 0) {
-            skipped.resets.fetch_add(1, Relaxed);
-            skipped.records.fetch_add(records, Relaxed);
+    /// Counts a reset that skips `records` on its way to `offset`. Returns how many of them an earlier attempt has not
+    /// counted, or `None` if that attempt went as far.
+    pub(crate) fn note_skip(&self, offset: i64, records: i64) -> Option<i64> {
+        let counted = &mut *lock(&self.skip_counted_to);
+        if counted.is_some_and(|to| to >= offset) {
+            return None;
         }
+        let earlier = counted.replace(offset);
+        let records = earlier.map_or(records, |to| records.min(offset - to));
+        if let Some(skipped) = self.skipped.get().filter(|_| records > 0) {
+            skipped.resets.fetch_add(earlier.is_none().into(), Relaxed);
+            skipped.records.fetch_add(records.unsigned_abs(), Relaxed);
+        }
+        Some(records)
+    }
+
+    /// Ends the attempts of a reset.
+    pub(crate) fn end_skip(&self) {
+        *lock(&self.skip_counted_to) = None;
     }
 
     /// Since when fetches have failed or found no leader, and the last error.

@@ -1,0 +1,96 @@
+//! Stores a new position through the offset committer, and reports what it skips.
+
+use std::sync::Arc;
+
+use actix::dev::ToEnvelope;
+use actix::{Actor, Handler};
+use futures_util::future::BoxFuture;
+use kafka_troupe_proto::kafka::error_code::Disposition;
+
+use super::Failure;
+use crate::actors::offset_committer::{CommitError, CommitReset};
+use crate::base::supervise::Slot;
+use crate::data::registry::{NO_EPOCH, OwnedPartition};
+
+/// A handle that sends [`CommitReset`] to the offset committer.
+#[derive(Clone)]
+pub struct ResetStore(Arc<dyn Fn(CommitReset) -> BoxFuture<'static, Result<i64, CommitError>> + Send + Sync>);
+
+impl ResetStore {
+    /// Creates a handle to the current actor in `slot`, which stays valid across restarts.
+    pub fn slot<A>(slot: Slot<A>) -> Self
+    where
+        A: Handler<CommitReset>,
+        A::Context: ToEnvelope<A, CommitReset>,
+    {
+        Self(Arc::new(move |reset| {
+            let answer = slot.send(reset);
+            Box::pin(async move { answer.await.unwrap_or(Err(CommitError::NotRunning)) })
+        }))
+    }
+}
+
+impl<A> From<actix::Addr<A>> for ResetStore
+where
+    A: Actor + Handler<CommitReset>,
+    A::Context: ToEnvelope<A, CommitReset>,
+{
+    fn from(addr: actix::Addr<A>) -> Self {
+        let slot = Slot::default();
+        slot.set(addr);
+        Self::slot(slot)
+    }
+}
+
+/// The result of a reset, which takes effect once it is stored.
+pub(in super::super) struct NewPosition {
+    pub(super) old: i64,
+    pub(super) offset: i64,
+    pub(super) why: String,
+    /// The group was already reading the partition, so this is not its first position.
+    pub(super) was_read: bool,
+    /// How many offsets are skipped, if that is known, including those that retention deleted unread.
+    pub(super) skipped: Option<i64>,
+    /// After a truncation, the number of fetched offsets that the log has lost.
+    pub(super) lost: Option<i64>,
+    /// The latest leader epoch that a record before the position can have, or `NO_EPOCH`.
+    pub(super) epoch: i32,
+}
+
+/// Stores a position, and reports it.
+pub(super) async fn persist(
+    store: &ResetStore,
+    partition: &Arc<OwnedPartition>,
+    topic: u64,
+    position: NewPosition,
+) -> Result<(), Failure> {
+    let NewPosition { old, offset, ref why, was_read, skipped, lost, epoch } = position;
+    let tp = &partition.topic_partition;
+    // an earlier attempt wins if its target is lower
+    let new = partition.commits.unanswered_reset(old).map_or(offset, |made| made.min(offset));
+    let skipped = skipped.map(|skipped| (skipped - (offset - new)).max(0));
+    // A skip is reported before it is stored: the next owner could not report it if this claim ended in between.
+    let skips = lost.is_none() && skipped != Some(0) && (was_read || partition.has_history);
+    if skips && let Some(unreported) = partition.problems.note_skip(new, skipped.unwrap_or(0)) {
+        tracing::warn!(partition = %tp, old, new, skipped = skipped.and(Some(unreported)), why, "position reset");
+    }
+    partition.evidence.resetting(new, (epoch != NO_EPOCH).then_some(epoch));
+    let reset = CommitReset { partition: Arc::clone(partition), instead_of: old, topic, offset };
+    let failed = |error: CommitError| (Disposition::Retry, format!("cannot store position: {error}"));
+    let stored = (store.0)(reset).await.map_err(failed)?;
+    partition.problems.end_skip();
+    match lost {
+        // a chunk was in transit or another client committed, so the truncation check must be repeated
+        Some(_) if stored > offset => {
+            return Err((Disposition::Retry, format!("{why}; the position is now {stored}")));
+        }
+        Some(lost) => tracing::warn!(partition = %tp, old, new = stored, lost, why, "position reset"),
+        None if stored != new => {
+            tracing::warn!(partition = %tp, stored, "an offset that was stored meanwhile replaces the reset");
+        }
+        None if skips => {}
+        None if was_read => tracing::warn!(partition = %tp, old, new, skipped, why, "position reset"),
+        None => tracing::info!(partition = %tp, new, skipped, why, "position reset"),
+    }
+    Ok(())
+}

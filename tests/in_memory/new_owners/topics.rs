@@ -1,0 +1,246 @@
+//! Added partitions, recreated topics and truncated logs.
+
+use super::*;
+
+fn recreate(cluster: &TestCluster, partitions: usize) {
+    cluster.delete_topic("orders");
+    cluster.create_topic("orders", partitions);
+}
+
+#[test]
+fn a_member_that_starts_after_a_partition_was_added_reads_it_from_its_beginning() {
+    for (setup, is_restart) in Setup::all().flat_map(|it| [(it, false), (it, true)]) {
+        setup.run(async |cluster| {
+            let seen = Recorder::default();
+            let first = having_read_ten(cluster, &seen).await;
+            if is_restart {
+                first.shutdown().await;
+            }
+            cluster.create_topic("orders", 2);
+            let added = write(cluster, 1, "added", 5);
+            let second = member(cluster, "b", &[], &seen).await;
+            assert_eq!(seen.settled().await, added, "restart: {is_restart}");
+            second.shutdown().await;
+            first.shutdown().await;
+        });
+    }
+}
+
+/// The first owner of the added partition stores nothing for it, and commits the other one.
+#[test]
+fn later_commits_keep_the_evidence_of_an_added_partition() {
+    for setup in Setup::all() {
+        setup.run(async |cluster| {
+            let seen = Recorder::default();
+            having_read_ten(cluster, &seen).await.shutdown().await;
+            cluster.create_topic("orders", 2);
+            let added = write(cluster, 1, "added", 5);
+            cluster.brokers().set_leader(&orders(1), None);
+            let more = write(cluster, 0, "more", 1);
+            let second = member(cluster, "b", &[], &seen).await;
+            assert_eq!(seen.settled().await, more);
+            second.shutdown().await;
+            cluster.brokers().elect();
+            let third = member(cluster, "c", &[], &seen).await;
+            assert_eq!(seen.settled().await, added);
+            third.shutdown().await;
+        });
+    }
+}
+
+#[test]
+fn a_new_group_starts_at_the_end_although_it_has_offsets_for_other_partitions() {
+    for setup in Setup::all() {
+        setup.run(async |cluster| {
+            let ((log, _logged), seen) = (Log::begin(), Recorder::default());
+            cluster.create_topic("orders", 2);
+            write(cluster, 0, "history", 3);
+            write(cluster, 1, "history", 5);
+            cluster.brokers().set_leader(&orders(1), None);
+            let first = member(cluster, "a", &[], &seen).await;
+            assert_eq!(seen.settled().await, [""; 0]);
+            assert_eq!(skipped_by_reset(&first).await, 0, "the start of a new group");
+            assert!(!has_warned(&log, &["position reset"]));
+            first.shutdown().await;
+            cluster.brokers().elect();
+            let second = member(cluster, "b", &[], &seen).await;
+            assert_eq!(seen.settled().await, [""; 0]);
+            assert_eq!(skipped_by_reset(&second).await, 5);
+            assert!(has_warned(&log, &["orders-1", "skipped=5"]));
+            second.shutdown().await;
+        });
+    }
+}
+
+/// The member's commit of the old topic reaches the broker after the recreation.
+#[test]
+fn an_offset_of_a_deleted_topic_is_not_applied_to_its_successor() {
+    for (setup, is_killed) in Setup::stamping().flat_map(|it| [(it, false), (it, true)]) {
+        setup.run(async |cluster| {
+            let seen = Recorder::default();
+            let first = having_read_ten(cluster, &seen).await;
+            let late = kafka_troupe::actors::testkit::OffsetsFault::CommitLate(secs(1));
+            cluster.brokers().spoil_offsets(late);
+            let committing = first.clone();
+            actix::spawn(async move { committing.commit().await });
+            sleep(millis(100)).await;
+            match is_killed {
+                true => cluster.kill(&first).await,
+                false => drop(actix::spawn(async move { first.shutdown().await })),
+            }
+            sleep(millis(100)).await;
+            recreate(cluster, 2);
+            let mut new = [write(cluster, 0, "new", 20), write(cluster, 1, "other", 5)].concat();
+            sleep(secs(60)).await;
+            let second = member(cluster, "b", &[], &seen).await;
+            let mut handled = seen.settled().await;
+            handled.sort();
+            new.sort();
+            assert_eq!(handled, new, "killed: {is_killed}");
+            second.shutdown().await;
+        });
+    }
+}
+
+/// Other clients cannot tell such an offset from a valid one.
+#[test]
+fn a_final_commit_for_a_deleted_topic_is_not_retried_until_its_successor_accepts_it() {
+    for setup in BROKER_GROUPS {
+        setup.run(async |cluster| {
+            let first = having_read_ten(cluster, &Recorder::default()).await;
+            cluster.delete_topic("orders");
+            let stopped = actix::spawn(async move { first.shutdown().await });
+            sleep(secs(2)).await;
+            cluster.create_topic("orders", 1);
+            stopped.await.unwrap();
+            assert_eq!(committed(cluster, 0), None);
+        });
+    }
+}
+
+#[test]
+fn a_recreation_is_noticed_while_the_removal_of_another_topic_is_unconfirmed() {
+    for setup in BROKER_GROUPS {
+        setup.run(async |cluster| {
+            let seen = Recorder::default();
+            cluster.create_topic("other", 1);
+            let first = having_read_ten(cluster, &seen).await;
+            cluster.delete_topic("other");
+            recreate(cluster, 1);
+            let (new, began) = (write(cluster, 0, "new", 5), Instant::now());
+            assert_eq!(seen.take(5).await, new);
+            assert!(began.elapsed() < secs(4), "{:?}", began.elapsed());
+            first.shutdown().await;
+        });
+    }
+}
+
+/// The broker has deleted the offsets, and the first member has not stored a position in the new topic.
+#[test]
+fn a_member_that_has_noticed_a_recreation_leaves_evidence_for_its_successor() {
+    for setup in [Setup::InKafka, Setup::BootstrapInKafka, Setup::Eager, Setup::Cooperative] {
+        setup.run(async |cluster| {
+            let seen = Recorder::default();
+            let first = having_read_ten(cluster, &seen).await;
+            recreate(cluster, 1);
+            let new = write(cluster, 0, "new", 20);
+            cluster.brokers().set_leader(&orders(0), None);
+            sleep(secs(15)).await;
+            first.shutdown().await;
+            cluster.brokers().elect();
+            let second = member(cluster, "b", &[], &seen).await;
+            assert_eq!(seen.settled().await, new);
+            second.shutdown().await;
+        });
+    }
+}
+
+#[test]
+fn records_of_a_recreated_topic_are_read_or_reported_after_the_broker_has_deleted_the_offsets() {
+    for setup in Setup::all() {
+        setup.run(async |cluster| {
+            let ((log, _logged), seen) = (Log::begin(), Recorder::default());
+            cluster.kill(&having_read_ten(cluster, &seen).await).await;
+            recreate(cluster, 1);
+            let new = write(cluster, 0, "new", 20);
+            let second = member(cluster, "b", &[], &seen).await;
+            sleep(secs(60)).await;
+            if matches!(setup, Setup::ZooKeeper | Setup::Bootstrap | Setup::Dual | Setup::Bridge) {
+                assert_eq!(seen.settled().await, new);
+            } else {
+                assert_eq!(skipped_by_reset(&second).await, 20);
+                assert!(has_warned(&log, &["orders-0", "skipped=20"]));
+            }
+            second.shutdown().await;
+        });
+    }
+}
+
+/// The new leader's records take the offsets 6 to 25.
+fn truncate(cluster: &TestCluster) -> Vec<String> {
+    cluster.brokers().truncate(&orders(0), 6);
+    write(cluster, 0, "new", 20)
+}
+
+#[test]
+fn a_new_claim_resumes_where_the_log_was_truncated() {
+    for (setup, has_read) in Setup::stamping().chain([Setup::Bridge]).flat_map(|it| [(it, true), (it, false)])
+    {
+        setup.run(async |cluster| {
+            let ((log, _logged), seen) = (Log::begin(), Recorder::default());
+            cluster.brokers().set_leader_epoch(&orders(0), 0);
+            let first = if has_read {
+                having_read_ten(cluster, &seen).await
+            } else {
+                write(cluster, 0, "history", 10);
+                member(cluster, "a", &[], &seen).await
+            };
+            until("the end is committed", || committed(cluster, 0) == Some(10)).await;
+            first.shutdown().await;
+            let new = truncate(cluster);
+            let second = member(cluster, "b", &[], &seen).await;
+            assert_eq!(seen.settled().await, new, "has read: {has_read}");
+            assert!(has_warned(&log, &["orders-0", "truncated at 6"]));
+            second.shutdown().await;
+        });
+    }
+}
+
+#[test]
+fn a_truncation_is_detected_although_zookeeper_is_ahead_of_the_offset_with_the_epoch() {
+    for is_truncated in [true, false] {
+        Setup::Dual.run(async |cluster| {
+            let seen = Recorder::default();
+            cluster.brokers().set_leader_epoch(&orders(0), 0);
+            having_read_ten(cluster, &seen).await.shutdown().await;
+            cluster.brokers().set_leader_epoch(&orders(0), 1);
+            let later = write(cluster, 0, "later", 5);
+            cluster.zookeeper().put(OFFSET, b"13");
+            let expected = if is_truncated { truncate(cluster) } else { later[3..].to_vec() };
+            let second = member(cluster, "b", &[], &seen).await;
+            assert_eq!(seen.settled().await, expected);
+            second.shutdown().await;
+        });
+    }
+}
+
+/// One chunk holds the records of both leaders.
+#[test]
+fn a_commit_names_the_epoch_of_its_last_record() {
+    Setup::Cooperative.run(async |cluster| {
+        for epoch in [3, 4] {
+            cluster.brokers().set_leader_epoch(&orders(0), epoch);
+            write(cluster, 0, "x", 2);
+        }
+        let (commits, sink) = Recorder::pair();
+        cluster.brokers().observe_offsets(move |it| sink.push((it.offset, it.leader_epoch)));
+        let (handle, mut stream) = pull(cluster, &[NO_AUTO_COMMIT, ("auto.offset.reset", "smallest")]).await;
+        for _ in 0..4 {
+            next(&mut stream).await;
+            stream.ack();
+            handle.commit().await.unwrap().all().unwrap();
+        }
+        assert_eq!(commits.all(), [(1, 3), (2, 3), (3, 4), (4, 4)]);
+        handle.shutdown().await;
+    });
+}
