@@ -1,5 +1,6 @@
 //! Groups that brokers coordinate.
 
+mod denied_topics;
 mod features;
 mod field_cases;
 mod guarantees;

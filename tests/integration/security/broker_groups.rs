@@ -1,6 +1,6 @@
 //! Groups that brokers coordinate, over TLS and SASL and with the least ACLs.
 
-use kafka_troupe::{ConsumerConfig, ConsumerSystem, Health};
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Health, TopicFilter};
 use troupe_cluster::secure::Resource::{Group, Topic};
 use troupe_cluster::secure::{Listener, PASSWORD, SecureCluster, login};
 use troupe_cluster::{KafkaVersion, ProduceRecord, until_async};
@@ -49,4 +49,28 @@ async fn a_member_names_the_missing_group_acl_and_reads_when_it_is_granted() {
 async fn a_kip_848_member_needs_the_same_acls() {
     let cluster = SecureCluster::start(KafkaVersion::V4_1_1, |builder| builder).unwrap();
     check_member(&cluster, "group.protocol=consumer").await;
+}
+
+/// The broker refuses a whole heartbeat that lists a denied topic.
+#[actix::test]
+#[ignore = "long run"]
+async fn a_kip_848_member_with_a_filter_reads_on_without_a_denied_topic() {
+    let cluster = SecureCluster::start(KafkaVersion::V4_1_1, |builder| builder).unwrap();
+    let (first, second) = (topic(&cluster, "matching-first"), topic(&cluster, "matching-second"));
+    let file = cluster.client_file(Listener::SaslSsl)
+        + &login("SCRAM-SHA-512", "bob", PASSWORD)
+        + "group.id=matching\nauto.offset.reset=earliest\ngroup.protocol=consumer";
+    cluster.grant("bob", "Read", Group("matching"));
+    cluster.grant("bob", "Read", Topic(first));
+    let config = ConsumerConfig::from_properties(&file).unwrap().config;
+    let filter = TopicFilter::white_list("matching-.*").unwrap();
+    let member = ConsumerSystem::builder(config).pull_matching(filter, 1).start().await.unwrap();
+    let mut stream = member.matching_streams().remove(0);
+    assert!(offsets(&mut stream, RECORDS).await.into_iter().eq(0..END));
+    stream.ack();
+    cluster.revoke("bob", "Read", Topic(first));
+    cluster.grant("bob", "Read", Topic(second));
+    assert!(offsets(&mut stream, RECORDS).await.into_iter().eq(0..END));
+    stream.ack();
+    member.shutdown().await;
 }

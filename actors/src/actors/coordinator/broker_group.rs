@@ -1,7 +1,7 @@
 //! Drives the machine without ZooKeeper. The group session's grant is both the plan and the lock, so claims and
 //! releases succeed at once, and the member counts as registered from the first grant of a session.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use kafka_troupe_proto::group::{ClaimAnswer, Effect, Generation, Grant, Input, P
 use tokio::time::{Instant, sleep};
 
 use super::security::SecurityCheck;
-use super::{RebalanceCoordinator, snapshot};
+use super::{RebalanceCoordinator, Topic, snapshot};
 use crate::actors::group_session::{Join, MembershipEvent, Revoked};
 use crate::data::lease::SessionEpoch;
 use crate::services::topic_metadata::PollNow;
@@ -42,6 +42,12 @@ pub(super) struct BrokerGroup {
 
 fn number(session: SessionEpoch) -> SessionNumber {
     SessionNumber(session.0.cast_signed())
+}
+
+/// The topics to subscribe to. A KIP-848 coordinator refuses a whole heartbeat that lists a denied topic, and a classic
+/// leader with other ACLs would assign partitions that this member cannot read.
+fn allowed(topics: &BTreeMap<Arc<str>, Topic>) -> BTreeSet<Arc<str>> {
+    topics.iter().filter(|(_, topic)| !topic.is_denied).map(|(name, _)| Arc::clone(name)).collect()
 }
 
 impl RebalanceCoordinator {
@@ -105,7 +111,7 @@ impl RebalanceCoordinator {
             _ if generation != this.machine.generation() => {}
             Ok(read) => {
                 this.set_brokers(read.brokers);
-                this.subscribe(read.topics.into_keys().collect());
+                this.subscribe(allowed(&read.topics));
             }
             Err(why) => {
                 this.answer_registered(&Err(why.clone()));
@@ -115,6 +121,14 @@ impl RebalanceCoordinator {
                 this.step(Input::Registered { generation, outcome: Err(why) }, ctx);
             }
         }));
+    }
+
+    /// Updates the subscription of a member that waits for its first grant. The machine reads no topics until then,
+    /// and an outdated subscription may be what keeps the member out.
+    pub(super) fn resubscribe_if_idle(&mut self, ctx: &mut Context<Self>) {
+        if self.group.topics.is_some() && self.machine.phase() == Phase::Idle {
+            self.join(self.machine.generation(), ctx);
+        }
     }
 
     fn subscribe(&mut self, topics: BTreeSet<Arc<str>>) {
@@ -132,7 +146,7 @@ impl RebalanceCoordinator {
             }
             let outcome = read.map(|read| {
                 this.set_brokers(read.brokers);
-                this.subscribe(read.topics.keys().cloned().collect());
+                this.subscribe(allowed(&read.topics));
                 this.apply_topics(read.topics, read.filtered);
                 if let Some(partition) = this.poll_unknown(ctx) {
                     tracing::warn!(%partition, "an assigned partition is not among those of the subscribed topics; waiting for metadata");
@@ -166,6 +180,7 @@ impl RebalanceCoordinator {
         if self.machine.phase() != Phase::Leaving {
             self.group.failing = None;
             self.subscribe(topics);
+            self.resubscribe_if_idle(ctx);
         }
     }
 
@@ -200,11 +215,17 @@ impl RebalanceCoordinator {
                 self.answer_registered(&Ok(number(session)));
             }
             MembershipEvent::Granted { session, grant } => self.granted(session, grant, ctx),
-            MembershipEvent::Lost { .. } => self.lose_unless(None, ctx),
+            MembershipEvent::Lost { .. } => {
+                self.lose_unless(None, ctx);
+                // the loss has cancelled any read of the topics
+                self.resubscribe_if_idle(ctx);
+            }
             MembershipEvent::Failing(why) => {
                 // the cause may pass, so the member starts and its health reports it
                 if why.is_some() {
                     self.answer_registered(&Ok(number(self.session)));
+                    // the cause may be a topic that has been denied since the last poll
+                    self.parts.metadata.do_send(PollNow);
                 }
                 self.group.failing = why;
             }

@@ -277,6 +277,9 @@ impl Handler<Changes> for RebalanceCoordinator {
 
     fn handle(&mut self, changes: Changes, ctx: &mut Self::Context) {
         self.messages += 1;
+        if !changes.partitions.is_empty() {
+            self.resubscribe_if_idle(ctx);
+        }
         let reads = self.machine.phase() == Phase::Reading;
         let concerned = reads || changes.partitions.iter().any(|topic| self.topics.contains_key(topic));
         let reasons = [

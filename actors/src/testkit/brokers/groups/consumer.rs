@@ -28,7 +28,7 @@ pub(super) struct Heartbeat {
     pub(super) epoch: i32,
     instance: Option<Arc<str>>,
     rebalance_timeout: Option<Duration>,
-    topics: Option<BTreeSet<Arc<str>>>,
+    pub(super) topics: Option<BTreeSet<Arc<str>>>,
     assignor: Option<Arc<str>>,
     owned: Option<Partitions>,
 }

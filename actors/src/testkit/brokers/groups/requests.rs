@@ -9,6 +9,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use kafka_troupe_proto::kafka::frame::ApiKey;
 use tokio::time::{sleep, timeout};
 
+use super::super::TopicAccess;
 use super::super::answers::uuid;
 use super::super::{Fate, Generation, MemoryBrokers, pause_until};
 use super::classic::Delayed;
@@ -169,7 +170,14 @@ impl Call<'_> {
     async fn reconcile(&self, beat: Heartbeat) -> wire::ConsumerGroupHeartbeatResponse {
         let topics = self.brokers.state().topic_table();
         let interval = self.brokers.state().coordinator.groups().heartbeat_interval;
+        // only a heartbeat that lists its topics is checked
+        let is_allowed = beat
+            .topics
+            .iter()
+            .flatten()
+            .all(|it| self.brokers.state().authorize(it, TopicAccess::Describe).is_ok());
         let apply = |groups: &mut Groups| {
+            require(is_allowed, Error::TopicAuthorizationFailed)?;
             beat.validate()?;
             let (sender, session_timeout) = (self.sender.clone(), groups.session_timeout);
             groups.consumer(&beat.group, beat.epoch == JOIN)?.heartbeat(
