@@ -199,6 +199,25 @@ fn a_second_shutdown_can_shorten_the_deadline_but_not_extend_it() {
     }
 }
 
+/// A signal and the end of the runtime both shut down within `troupe.shutdown.timeout.ms`.
+#[test]
+fn the_default_shutdown_timeout_leaves_handlers_their_whole_drain_timeout() {
+    for is_running_already in [false, true] {
+        broker_groups::Protocol::Cooperative.run(async |cluster| {
+            let slow = Script::always(Action::Sleep(millis(19_900)));
+            let handle = start(cluster, &[], topic().handle(slow.factory())).await;
+            produce(cluster, &["record"]);
+            slow.seen.reaches(1).await;
+            if is_running_already {
+                handle.address().send(kafka_troupe::Shutdown { within: None, why: "a test" }).await.unwrap();
+                sleep(millis(10)).await;
+            }
+            assert_eq!(handle.shutdown_within(handle.config().shutdown_timeout).await.cut_off, [""; 0]);
+            assert_eq!(committed(cluster, 0), Some(1));
+        });
+    }
+}
+
 #[test]
 fn a_killed_member_neither_commits_nor_leaves() {
     run(async |cluster| {

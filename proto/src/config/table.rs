@@ -144,7 +144,7 @@ declare! {
         }
         shutdown_timeout: Duration {
             "troupe.shutdown.timeout.ms", "milliseconds", default "25000", check checks::millis::<1>;
-            "How long a shutdown may take after SIGTERM or the end of the application's runtime, and how long any shutdown waits for `Actor::stopped`. Keep it above `troupe.drain.timeout.ms`, to allow the final commit, and below the process's grace period (30 s in Kubernetes)."
+            "How long a shutdown may take after SIGTERM or the end of the application's runtime, and how long any shutdown waits for `Actor::stopped`. Handlers are cut off 5 s before its end (halfway, if it is under 10 s), to allow the final commit. So keep it at least 5 s above `troupe.drain.timeout.ms`, and below the process's grace period (30 s in Kubernetes)."
         }
         handler_stuck: Duration {
             "troupe.handler.stuck.ms", "milliseconds", default "30000", check checks::millis::<0>;

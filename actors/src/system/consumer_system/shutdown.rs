@@ -74,7 +74,7 @@ impl ConsumerSystem {
     fn hurry(&self, within: Duration, why: &'static str) {
         self.alive.life().stopped.bring_forward(Instant::now() + within);
         if end_within(self.alive.life(), Instant::now(), within) {
-            self.parts.coordinator.do_send(coordinator::Shutdown { drain: within / 2 });
+            self.parts.coordinator.do_send(coordinator::Shutdown { drain: drain_within(within) });
             let shutdown = Shutdown { within: Some(within), why };
             self.added.iter().for_each(|member| member.system.do_send(shutdown.clone()));
         }
@@ -97,6 +97,11 @@ impl ConsumerSystem {
             ctx.stop();
         }))
     }
+}
+
+/// The longest that handlers may take in a shutdown of length `all`. The rest is for committing and leaving.
+fn drain_within(all: Duration) -> Duration {
+    all - STEP.min(all / 2)
 }
 
 /// Sets the deadlines for a shutdown of length `all`; returns `false` if they were already earlier.
@@ -130,7 +135,7 @@ async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life
     let needed = needed(&parts.config, is_connected || !has_zookeeper);
     let all = within.map_or(needed, |within| within.min(needed));
     end_within(&life, begun, all);
-    let drain = parts.config.drain_timeout.min(all / 2);
+    let drain = parts.config.drain_timeout.min(drain_within(all));
     let claims = parts.registry.committable();
     let released = life.released.bound(parts.coordinator.send(coordinator::Shutdown { drain })).await;
     report_unfinished(&parts, &claims, &life);
@@ -197,8 +202,9 @@ impl ConsumerHandle {
         self.leave(None, ASKED).await
     }
 
-    /// Runs [`shutdown`](Self::shutdown) with a time limit, of which handlers get at most half. The outcome lists the
-    /// steps that did not finish. This can shorten a running shutdown, but never extends it.
+    /// Runs [`shutdown`](Self::shutdown) with a time limit. Its last 5 s, or its second half if that is shorter, are
+    /// reserved for committing and leaving, so handlers may get less than `troupe.drain.timeout.ms`. The outcome lists
+    /// the steps that did not finish. This can shorten a running shutdown, but never extends it.
     pub async fn shutdown_within(&self, deadline: Duration) -> ShutdownOutcome {
         self.leave(Some(deadline), ASKED).await
     }

@@ -77,7 +77,7 @@ fn sigint_commits_and_leaves() {
     assert!(process.has("complete true"));
 }
 
-/// Handlers get at most half of the deadline.
+/// Handlers get half of a deadline this short.
 #[test]
 fn a_hung_handler_is_cut_off_at_the_deadline() {
     let mut process =
