@@ -72,7 +72,7 @@ declare! {
         }
         group_instance_id: Option<String>, set by String {
             "group.instance.id", "name", default "none" => None, check checks::instance_id;
-            "Makes a member of a broker-coordinated group static: if it restarts within the session timeout, it gets its partitions back without a rebalance. Must be unique in the group. Needs brokers 2.3 or later."
+            "Makes a member of a broker-coordinated group static: if it restarts within the session timeout, it gets its partitions back without a rebalance. With `group.protocol=consumer` this needs a clean shutdown; after a crash, the broker refuses the id until the old session has expired. Must be unique in the group. Needs brokers 2.3 or later."
         }
         group_remote_assignor: Option<String>, set by String {
             "group.remote.assignor", "name", default "none" => None, check checks::optional_string;
