@@ -1,9 +1,10 @@
 //! The identity under which this process is a member of a group that brokers coordinate.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kafka_troupe_proto::config::{Assignor, ConsumerConfig};
 use tokio::sync::watch;
 
 use crate::base::sync::lock;
@@ -32,6 +33,7 @@ pub(crate) struct Membership {
     pub bridge_lease: Arc<Lease>,
     identity: watch::Sender<Option<Identity>>,
     member_id: Mutex<Arc<str>>,
+    has_fallen_back: AtomicBool,
     sessions: AtomicU64,
     losses: AtomicU64,
 }
@@ -42,6 +44,7 @@ impl Default for Membership {
             bridge_lease: Arc::default(),
             identity: watch::Sender::new(None),
             member_id: Mutex::default(),
+            has_fallen_back: AtomicBool::new(false),
             sessions: AtomicU64::new(0),
             losses: AtomicU64::new(0),
         }
@@ -83,6 +86,19 @@ impl Membership {
     /// The member id of the previous group session, or an empty one.
     pub fn last_member_id(&self) -> Arc<str> {
         lock(&self.member_id).clone()
+    }
+
+    /// Records that the group has refused the default assignor.
+    pub fn fall_back(&self) {
+        self.has_fallen_back.store(true, Ordering::Relaxed);
+    }
+
+    /// The assignors that the member offers now, and those that it can still fall back to.
+    pub fn assignors<'a>(&self, config: &'a ConsumerConfig) -> (&'a [Assignor], &'a [Assignor]) {
+        match self.has_fallen_back.load(Ordering::Relaxed) {
+            true => (config.fallback_assignors(), &[]),
+            false => (&config.assignors, config.fallback_assignors()),
+        }
     }
 
     /// Counts a session that ended without the member leaving.

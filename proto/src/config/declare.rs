@@ -30,6 +30,8 @@ macro_rules! declare {
             /// The assignors that the member offers to a broker-coordinated group, in order of preference. With
             /// [`Coordination::Kafka`] they come from `partition.assignment.strategy`.
             pub assignors: Vec<Assignor>,
+            /// Whether `partition.assignment.strategy` applies to a broker-coordinated group, and was not set.
+            pub(super) has_default_assignors: bool,
         }
 
         /// Builds a [`ConsumerConfig`] from typed values or properties. `build` reports any errors.
@@ -41,6 +43,7 @@ macro_rules! declare {
             /// Every key that was set, with its latest text; `None` if that value was typed.
             pub(super) given: BTreeMap<String, Option<Secret>>,
             pub(super) assignors: Vec<Assignor>,
+            pub(super) has_default_assignors: bool,
             pub(super) security: SecurityBuilder,
             pub(super) providers: Providers,
             /// Values that depend on the providers or the security protocol, which may be set later.
@@ -84,7 +87,8 @@ macro_rules! declare {
                         }
                     };
                 )+
-                (ConsumerConfig { $($field,)+ security, assignors: self.assignors }, problems)
+                let (assignors, has_default_assignors) = (self.assignors, self.has_default_assignors);
+                (ConsumerConfig { $($field,)+ security, assignors, has_default_assignors }, problems)
             }
         }
 

@@ -112,7 +112,7 @@ declare! {
         }
         partition_assignment_strategy: AssignmentStrategy {
             "partition.assignment.strategy", "range, roundrobin or cooperative-sticky", default "range";
-            "How partitions are assigned to members. In ZooKeeper, all members must use either `range` or `roundrobin`, or the group never settles; ZooKeeper does not record the choice. With `troupe.coordination=kafka` the value is a list of names or Java classes in order of preference, by default `cooperative-sticky`, and all members must share an entry."
+            "How partitions are assigned to members. In ZooKeeper, all members must use either `range` or `roundrobin`, or the group never settles; ZooKeeper does not record the choice. With `troupe.coordination=kafka` the value is a list of names or Java classes in order of preference, and all members must share an entry. If it is not set, the member offers `cooperative-sticky`, and falls back to `range` and `roundrobin` if the group refuses that."
         }
         roundrobin_peers: RoundRobinPeers {
             "troupe.roundrobin.peers", "before-1.0 or 1.0", default "1.0";

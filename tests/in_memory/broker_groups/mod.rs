@@ -3,6 +3,7 @@
 mod denied_topics;
 mod features;
 mod field_cases;
+mod first_join;
 mod guarantees;
 mod workload;
 

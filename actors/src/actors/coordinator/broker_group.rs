@@ -84,8 +84,8 @@ impl RebalanceCoordinator {
 
     fn end_pause(&mut self, partition: &TopicPartition) {
         let config = &self.parts.config;
-        if config.group_protocol == GroupProtocol::Classic && config.assignors.iter().any(|it| it.is_eager())
-        {
+        let (assignors, _) = self.parts.membership.assignors(config);
+        if config.group_protocol == GroupProtocol::Classic && assignors.iter().any(|it| it.is_eager()) {
             self.group.returnable.insert(partition.clone());
         } else {
             self.parts.registry.released(partition);

@@ -163,6 +163,15 @@ impl GroupSession {
                 ?topics,
                 "this member leads the group but cannot assign these topics; grant Describe on them to its principal"
             ),
+            Effect::FellBack => {
+                self.parts.membership.fall_back();
+                tracing::warn!(
+                    group,
+                    "the group refused cooperative-sticky; falling back to range and roundrobin, which pause all \
+                     partitions during a rebalance; set partition.assignment.strategy=range,roundrobin to keep the \
+                     group open to clients that lack cooperative-sticky"
+                );
+            }
             Effect::Refused(why) => self.emit(MembershipEvent::Refused(why)),
             Effect::Left => {
                 self.link.forget();

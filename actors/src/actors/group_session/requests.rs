@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::config::{ConsumerConfig, GroupProtocol};
+use kafka_troupe_proto::config::{Assignor, ConsumerConfig, GroupProtocol};
 use kafka_troupe_proto::group::broker_assignor::Subscriber;
 use kafka_troupe_proto::group::membership::{
     Capabilities, PartitionIds, Partitions, Request, Response, Round, TopicInfo, Topics,
@@ -45,8 +45,8 @@ impl Exchange<'_> {
             Request::Capabilities => self.capabilities().await,
             Request::Metadata(topics) => self.metadata(&topics).await,
             Request::Describe => self.describe().await,
-            Request::Join { member, session_timeout, rebalance_timeout } => {
-                self.join(member, session_timeout, rebalance_timeout).await
+            Request::Join { member, assignors, session_timeout, rebalance_timeout } => {
+                self.join(member, &assignors, session_timeout, rebalance_timeout).await
             }
             Request::Sync { member_id, generation, assignments } => {
                 self.sync(member_id, generation, assignments).await
@@ -152,16 +152,21 @@ impl Exchange<'_> {
         })
     }
 
-    async fn join(&mut self, member: Subscriber, session_timeout: u64, rebalance_timeout: u64) -> Outcome {
+    async fn join(
+        &mut self,
+        member: Subscriber,
+        assignors: &[Assignor],
+        session_timeout: u64,
+        rebalance_timeout: u64,
+    ) -> Outcome {
         let subscription = ConsumerSubscription {
             topics: member.topics.into_iter().collect(),
             owned: member.owned.into_iter().collect(),
             generation: member.generation,
             rack: self.config.client_rack.as_deref().map(Arc::from),
         };
-        let assignors = self.config.assignors.iter();
         let protocols =
-            assignors.map(|it| Ok((it.protocol_name().into(), subscription.encode(!it.is_eager())?)));
+            assignors.iter().map(|it| Ok((it.protocol_name().into(), subscription.encode(!it.is_eager())?)));
         let request = JoinGroupRequest {
             group: self.group(),
             session_timeout_ms: wire_millis(session_timeout),

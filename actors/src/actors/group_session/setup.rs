@@ -10,10 +10,12 @@ use super::{GroupSessionParts, millis};
 
 pub(super) fn machine(parts: &GroupSessionParts) -> MembershipMachine {
     let config = &parts.config;
+    let (assignors, fallback) = parts.membership.assignors(config);
     let settings = Settings {
         group: config.group_id.as_str().into(),
         protocol: config.group_protocol,
-        assignors: config.assignors.clone(),
+        assignors: assignors.to_vec(),
+        fallback: fallback.to_vec(),
         remote_assignor: config.group_remote_assignor.as_deref().map(Arc::from),
         instance_id: config.group_instance_id.as_deref().map(Arc::from),
         session_timeout: config.session_timeout.map(millis),

@@ -25,12 +25,23 @@ impl ConsumerConfig {
     pub fn zookeeper(&self) -> Option<&ConnectString> {
         (self.coordination != Coordination::Kafka).then_some(&self.zookeeper_connect)
     }
+
+    /// What a member offers after its group has refused the default assignor; empty if a strategy is set. The default
+    /// stays on the list, so that the group can select it once its other clients have left.
+    #[doc(hidden)]
+    pub fn fallback_assignors(&self) -> &'static [Assignor] {
+        match self.has_default_assignors && self.assignors == [Assignor::CooperativeSticky] {
+            true => &[Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky],
+            false => &[],
+        }
+    }
 }
 
 impl ConsumerConfigBuilder {
     /// Sets the assignors that a member offers to a broker-coordinated group, in order of preference.
     ///
-    /// Property `partition.assignment.strategy`, default with [`Coordination::Kafka`]: `cooperative-sticky`.
+    /// Property `partition.assignment.strategy`, default with [`Coordination::Kafka`]: `cooperative-sticky`, with a
+    /// fallback to `range` and `roundrobin` if the group refuses that.
     pub fn assignors(self, assignors: impl IntoIterator<Item = Assignor>) -> Self {
         let names: Vec<_> = assignors.into_iter().map(Assignor::protocol_name).collect();
         self.property(STRATEGY, &names.join(","))
@@ -160,6 +171,7 @@ impl ConsumerConfigBuilder {
         if self.group_protocol == Some(GroupProtocol::Consumer) {
             return self.ignore(STRATEGY, "with group.protocol=consumer, use group.remote.assignor");
         }
+        self.has_default_assignors = !self.given.contains_key(STRATEGY);
         if let Some(strategy) = self.partition_assignment_strategy {
             self.assignors = vec![strategy.into()];
             self.record(STRATEGY, Ok(()));

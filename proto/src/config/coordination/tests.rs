@@ -30,7 +30,8 @@ fn brokers_alone_mean_kafka_coordination_with_the_documented_defaults() {
         (None, ms(3000), ms(300_000))
     );
     for (key, default) in DEFAULTS.iter().filter(|(_, default)| !["none", "required"].contains(default)) {
-        assert_eq!(config(KAFKA, &format!("{key}={default}")), kafka, "{key}");
+        let expected = ConsumerConfig { has_default_assignors: *key != STRATEGY, ..kafka.clone() };
+        assert_eq!(config(KAFKA, &format!("{key}={default}")), expected, "{key}");
     }
     assert_eq!(config(ZOOKEEPER, "troupe.coordination=kafka\nzookeeper.sync.time.ms=1"), kafka);
 }
@@ -128,6 +129,7 @@ fn a_bridge_commits_to_both_stores_and_keeps_its_zookeeper_strategy() {
     assert_eq!((bridge.offsets_storage, bridge.dual_commit_enabled), (OffsetsStorage::Kafka, true));
     assert_eq!(bridge.partition_assignment_strategy, AssignmentStrategy::RoundRobin);
     assert_eq!(bridge.assignors, [Assignor::CooperativeSticky]);
+    assert_eq!(bridge.fallback_assignors(), []);
     assert_eq!((bridge.session_timeout, bridge.drain_timeout), (Some(ms(9000)), ms(4000)));
 }
 

@@ -160,6 +160,7 @@ impl Classic {
         let timeouts = common.timeouts();
         let request = Request::Join {
             member,
+            assignors: common.settings.assignors.clone(),
             session_timeout: timeouts.session,
             rebalance_timeout: timeouts.rebalance,
         };

@@ -1,5 +1,6 @@
 //! The ways in which a session ends: it expires or is lost, a setting is refused, or the member leaves.
 
+use std::mem;
 use std::sync::Arc;
 
 use super::{Classic, Effect, MembershipMachine, Mode, Proof, Protocol};
@@ -50,6 +51,18 @@ impl MembershipMachine {
         if matches!(self.protocol, Protocol::Classic(_)) {
             self.common.member_id = Arc::default();
         }
+    }
+
+    /// Joins again with the fallback assignors, if there are any. A member that is refused during a session has been
+    /// evicted, so it never takes partitions from a cooperative protocol into an eager one.
+    pub(super) fn fall_back(&mut self, why: String) {
+        if self.common.settings.fallback.is_empty() {
+            return self.refuse(why);
+        }
+        self.lose(why);
+        let settings = Arc::make_mut(&mut self.common.settings);
+        settings.assignors = mem::take(&mut settings.fallback);
+        self.common.out.push(Effect::FellBack);
     }
 
     pub(super) fn refuse(&mut self, why: String) {

@@ -21,6 +21,8 @@ pub struct Settings {
     pub group: Arc<str>,
     pub protocol: GroupProtocol,
     pub assignors: Vec<Assignor>,
+    /// Unless empty, replaces `assignors` when a classic group refuses them.
+    pub fallback: Vec<Assignor>,
     pub remote_assignor: Option<Arc<str>>,
     pub instance_id: Option<Arc<str>>,
     /// `None` selects the default for the broker's version.
@@ -50,6 +52,7 @@ pub enum Request {
     Describe,
     Join {
         member: Subscriber,
+        assignors: Vec<Assignor>,
         session_timeout: u64,
         rebalance_timeout: u64,
     },
@@ -183,6 +186,8 @@ pub enum Effect {
     Failing(Option<String>),
     /// The leader's assignment omits these topics, because an ACL hides them from it.
     Unassignable(Topics),
+    /// The group has refused the member's assignors, so it offers [`Settings::fallback`] from now on.
+    FellBack,
     /// The machine has stopped because of the setting that the text names.
     Refused(String),
     /// [`Input::Leave`] has finished.

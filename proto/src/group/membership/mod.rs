@@ -218,6 +218,7 @@ impl MembershipMachine {
             }
             _ if self.mode != Mode::Active => self.left(),
             Reaction::Report => self.retry(lane, why, true),
+            Reaction::Refuse if code == ErrorCode::InconsistentGroupProtocol => self.fall_back(why),
             Reaction::Refuse => self.refuse(why),
             Reaction::Lose => {
                 if code != ErrorCode::IllegalGeneration {

@@ -34,6 +34,16 @@ fn a_refusal_stops_the_member_and_names_the_setting() {
 }
 
 #[test]
+fn a_member_falls_back_once_and_holds_nothing_when_it_does() {
+    let mut m = Story::stable(Settings { fallback: vec![Assignor::Range], ..cooperative() });
+    assert_eq!(m.rebalance(), "join 'm' 1 [a0 a1]");
+    assert_eq!(m.main(ErrorCode::InconsistentGroupProtocol), "lost, fell back, connect");
+    assert_eq!(m.main(Response::Capabilities(MODERN)), "join 'm' -1 []");
+    assert_eq!(m.main(ErrorCode::InconsistentGroupProtocol), "refused");
+    assert!(m.machine.refusal().unwrap().contains("partition.assignment.strategy=range "));
+}
+
+#[test]
 fn a_setting_that_needs_a_newer_broker_is_refused_before_joining() {
     for (settings, join_version, setting) in [
         (cooperative(), None, "zookeeper.connect"),

@@ -82,6 +82,7 @@ impl Member {
             group: "g".into(),
             protocol: scenario.protocol,
             assignors: vec![scenario.assignor],
+            fallback: Vec::new(),
             remote_assignor: None,
             instance_id: scenario.is_static.then(|| name.to_string().into()),
             session_timeout: Some(SESSION),
@@ -192,6 +193,7 @@ impl World {
                     );
                 }
                 Effect::Refused(why) => panic!("{why}"),
+                Effect::FellBack => panic!("no member has a fallback"),
                 Effect::FindCoordinator | Effect::Failing(_) | Effect::Unassignable(_) | Effect::Left => {}
             }
         }

@@ -1,0 +1,92 @@
+//! A member's first join: waiting for it, interrupting it, and finding an assignor that the group accepts.
+
+use super::*;
+
+const EAGER_PEER: Property = ("partition.assignment.strategy", "range,roundrobin");
+
+/// Runs a test whose members have no `partition.assignment.strategy`.
+fn with_defaults(test: impl AsyncFnOnce(&TestCluster)) {
+    run_on(|| TestCluster::without_zookeeper(2).property(LONG_POLL.0, LONG_POLL.1), test);
+}
+
+fn processes(cluster: &TestCluster) -> Vec<String> {
+    cluster.brokers().group("g").members.iter().map(|it| it.process.to_string()).collect()
+}
+
+/// Kills the group's only member, so that the next join waits for its session timeout of 45 s.
+async fn block_joins(cluster: &TestCluster) {
+    let (killed, _stream) = pull_from(builder(cluster, "killed", &[]), "orders").await;
+    settled(cluster, 1).await;
+    cluster.kill(&killed).await;
+}
+
+#[test]
+fn a_dropped_start_leaves_the_group() {
+    with_defaults(async |cluster| {
+        block_joins(cluster).await;
+        let start = builder(cluster, "a", &[]).pull("orders", 1).start();
+        assert!(timeout(secs(5), start).await.is_err());
+        assert_eq!(processes(cluster).len(), 2);
+        sleep(secs(1)).await;
+        assert_eq!(processes(cluster), ["g_killed"]);
+    });
+}
+
+#[test]
+fn a_member_without_a_strategy_falls_back_to_the_assignors_of_its_group() {
+    for assignor in ["range", "roundrobin"] {
+        with_defaults(async |cluster| {
+            let (log, _logged) = Log::begin();
+            cluster.create_topic("orders", 2);
+            let _peer = pull_from(builder(cluster, "peer", &[(EAGER_PEER.0, assignor)]), "orders").await;
+            let (member, _stream) = pull(cluster, &[]).await;
+            settled(cluster, 2).await;
+            assert_eq!(cluster.brokers().group("g").assignor, assignor);
+            crash(&member, "group-session");
+            sleep(secs(15)).await;
+            assert_eq!(member.health().await, Health::Healthy);
+            let warnings = log.lines().filter(|it| it.contains("WARN") && it.contains(EAGER_PEER.0));
+            assert_eq!(warnings.count(), 1);
+        });
+    }
+}
+
+#[test]
+fn a_pause_outlasts_the_eager_rebalances_of_a_member_that_fell_back() {
+    with_defaults(async |cluster| {
+        cluster.create_topic("refunds", 1);
+        let (peer, _stream) = pull_from(builder(cluster, "peer", &[EAGER_PEER]), "refunds").await;
+        let (seen, make) = recording();
+        let member = start(cluster, &[], topic().handle(make)).await;
+        sleep(secs(5)).await;
+        member.pause([orders(0)]).await.unwrap();
+        peer.shutdown().await;
+        produce(cluster, &["paused"]);
+        assert_eq!(seen.settled().await, [""; 0]);
+        member.resume([orders(0)]).await.unwrap();
+        assert_eq!(seen.next().await, "paused");
+    });
+}
+
+#[test]
+fn a_group_becomes_cooperative_once_its_eager_clients_have_left() {
+    with_defaults(async |cluster| {
+        cluster.create_topic("orders", 2);
+        let (peer, _stream) = pull_from(builder(cluster, "peer", &[EAGER_PEER]), "orders").await;
+        let _first = pull(cluster, &[]).await;
+        peer.shutdown().await;
+        let _second = pull_from(builder(cluster, "b", &[]), "orders").await;
+        settled(cluster, 2).await;
+        assert_eq!(cluster.brokers().group("g").assignor, "cooperative-sticky");
+    });
+}
+
+#[test]
+fn a_strategy_that_is_set_has_no_fallback() {
+    with_defaults(async |cluster| {
+        let _peer = pull_from(builder(cluster, "peer", &[EAGER_PEER]), "orders").await;
+        let member = builder(cluster, "a", &[(EAGER_PEER.0, "cooperative-sticky")]).pull("orders", 1);
+        let error = member.start().await.unwrap_err().to_string();
+        assert_mentions(&error, &["partition.assignment.strategy=cooperative-sticky "]);
+    });
+}
