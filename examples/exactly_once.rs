@@ -120,7 +120,7 @@ async fn main() -> anyhow::Result<()> {
         .build()?;
     let make = move || Balances { database: open(&path).expect("cannot reopen the database") };
     let transfers = Subscription::topic("transfers").streams(2).handle_batches(500, make);
-    let system = ConsumerSystem::builder(config).subscription(transfers).start().await?;
+    let system = ConsumerSystem::builder(config).subscription(transfers).spawn().await?;
     system.run_until_terminated().await?;
     Ok(())
 }

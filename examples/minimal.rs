@@ -34,7 +34,7 @@ async fn main() -> anyhow::Result<()> {
         .group_id("minimal")
         .property("auto.offset.reset", "smallest")
         .build()?;
-    let system = ConsumerSystem::builder(config).handle("orders", 2, || Printer).start().await?;
+    let system = ConsumerSystem::builder(config).handle("orders", 2, || Printer).spawn().await?;
     system.run_until_terminated().await?;
     Ok(())
 }

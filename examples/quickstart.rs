@@ -16,7 +16,7 @@ async fn main() -> anyhow::Result<()> {
         println!("{}-{}@{}: {}", record.topic(), record.partition(), record.offset(), record.text());
         anyhow::Ok(()) // on Err the record is retried 10 times, then its partition stops
     });
-    let member = ConsumerSystem::builder(config).subscription(events).start().await?;
+    let member = ConsumerSystem::builder(config).subscription(events).spawn().await?;
     member.run_until_terminated().await?; // Ctrl-C or SIGTERM: commit and leave the group
     Ok(())
 }

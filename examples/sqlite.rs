@@ -64,7 +64,7 @@ async fn main() -> anyhow::Result<()> {
     // each handler has its own thread, so it may block
     let make = move || Payments { database: open(&path).expect("cannot reopen the database") };
     let payments = Subscription::topic("payments").streams(2).handle_batches(500, make);
-    let system = ConsumerSystem::builder(config).subscription(payments).start().await?;
+    let system = ConsumerSystem::builder(config).subscription(payments).spawn().await?;
     system.run_until_terminated().await?;
     Ok(())
 }

@@ -54,7 +54,7 @@ async fn main() -> anyhow::Result<()> {
         // by default, an invalid value stops its partition
         .on_failure(FailurePolicy::default().undecodable(Then::Skip))
         .handle(Warmest::default);
-    let system = ConsumerSystem::builder(config).subscription(readings).start().await?;
+    let system = ConsumerSystem::builder(config).subscription(readings).spawn().await?;
     system.run_until_terminated().await?;
     Ok(())
 }

@@ -46,7 +46,7 @@ async fn main() -> anyhow::Result<()> {
         .property("auto.offset.reset", "smallest")
         .build()?;
     let make = clicks.clone();
-    let consumer = ConsumerSystem::builder(config).handle("clicks", 2, move || make.clone()).start().await?;
+    let consumer = ConsumerSystem::builder(config).handle("clicks", 2, move || make.clone()).spawn().await?;
 
     let dashboard = Dashboard::new([consumer.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
     let app = move || {
@@ -56,8 +56,8 @@ async fn main() -> anyhow::Result<()> {
     let port = std::env::var("PORT").map_or(Ok(8080), |port| port.parse()).context("invalid PORT")?;
     let server = HttpServer::new(app).workers(1).bind(("127.0.0.1", port))?;
     println!("http://{}/troupe/", server.addrs()[0]);
-    // runs until Ctrl-C or SIGTERM; the consumer then leaves its group
-    server.run().await?;
-    consumer.shutdown().await;
-    Ok(())
+    // the probes are served while the consumer joins its group; Ctrl-C or SIGTERM stops both
+    let server = actix::spawn(server.run());
+    consumer.run_until_terminated().await?;
+    Ok(server.await??)
 }

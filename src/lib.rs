@@ -29,7 +29,7 @@
 //!         .property("auto.offset.reset", "earliest") // by default, a new group starts at the end
 //!         .build()?;
 //!     // four streams share the partitions; each has its own thread and handler
-//!     let system = ConsumerSystem::builder(config).handle("orders", 4, || Orders).start().await?;
+//!     let system = ConsumerSystem::builder(config).handle("orders", 4, || Orders).spawn().await?;
 //!     system.run_until_terminated().await?;
 //!     Ok(())
 //! }
@@ -42,7 +42,7 @@
 //!
 //! | To | See |
 //! |---|---|
-//! | Configure and start a member | [`ConsumerConfig`], [`Builder`] |
+//! | Configure and start a member | [`ConsumerConfig`], [`Builder`], [`Builder::spawn`] |
 //! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
 //! | Run without ZooKeeper | [`broker_groups`] |

@@ -19,6 +19,21 @@ fn a_start_that_is_dropped_leaves_no_member_behind() {
     });
 }
 
+/// The session is connected well before the member is registered.
+#[test]
+fn a_spawned_member_is_not_ready_before_it_is_registered() {
+    run(async |cluster| {
+        cluster.zookeeper().set_pace(Arc::new(|| millis(100)));
+        let member = builder(cluster, "a", &[]).pull("orders", 1).spawn().await.unwrap();
+        while group(cluster).members().is_empty() {
+            assert_eq!(member.health().await, Health::Suspended);
+            sleep(millis(10)).await;
+        }
+        member.joined().await.unwrap();
+        assert!(member.health().await.is_ready());
+    });
+}
+
 /// A failing start is reported after the product of these: 2 s.
 const HASTY: &[Property] = &[("rebalance.backoff.ms", "500"), ("rebalance.max.retries", "4")];
 

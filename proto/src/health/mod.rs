@@ -35,7 +35,7 @@ pub enum Health {
     Healthy,
     /// Partitions are being reassigned. Those that stay are still delivered.
     Rebalancing,
-    /// The member's session may have expired. Delivery stops when the lease ends.
+    /// The member has not joined its group yet, or its session may have expired. Delivery stops when the lease ends.
     Suspended,
     /// The member has a permanent fault, or a transient one that has lasted too long.
     Failing {
@@ -133,7 +133,7 @@ fn is_suspended(member: &StatusSnapshot) -> bool {
         session.state() == SessionState::Connected
             && (session.lease_remaining_ms > 0 || !member.needs_lease())
     };
-    !member.session.as_ref().is_some_and(is_well)
+    member.phase == "starting" || !member.session.as_ref().is_some_and(is_well)
 }
 
 /// The faults of one member, in the order of the table in the operations guide.

@@ -20,6 +20,55 @@ async fn block_joins(cluster: &TestCluster) {
     cluster.kill(&killed).await;
 }
 
+async fn spawn(cluster: &TestCluster, properties: &[Property<'_>]) -> ConsumerHandle {
+    let began = Instant::now();
+    let member = builder(cluster, "a", properties).pull("orders", 1).spawn().await.unwrap();
+    assert_eq!(began.elapsed(), Duration::ZERO);
+    member
+}
+
+#[test]
+fn a_spawned_member_is_live_and_becomes_ready_when_it_has_joined() {
+    with_defaults(async |cluster| {
+        block_joins(cluster).await;
+        let member = spawn(cluster, &[]).await;
+        let mut stream = member.streams("orders").remove(0);
+        while timeout(secs(1), member.joined()).await.is_err() {
+            assert_eq!(member.health().await, Health::Suspended);
+        }
+        assert_eq!(processes(cluster), ["g_a"]);
+        produce(cluster, &["first"]);
+        assert_eq!(next(&mut stream).await, "first");
+        assert!(member.health().await.is_ready());
+    });
+}
+
+#[test]
+fn a_shutdown_interrupts_the_first_join_and_leaves_the_group() {
+    with_defaults(async |cluster| {
+        block_joins(cluster).await;
+        let member = spawn(cluster, &[]).await;
+        until("the member waits in the group", || processes(cluster).len() == 2).await;
+        assert!(timeout(secs(1), member.shutdown()).await.unwrap().is_complete());
+        assert_eq!(processes(cluster), ["g_killed"]);
+        assert_mentions(&member.joined().await.unwrap_err().to_string(), &["shut down"]);
+    });
+}
+
+#[test]
+fn a_spawned_member_that_is_refused_ends_and_says_why() {
+    with_defaults(async |cluster| {
+        let (log, _logged) = Log::begin();
+        let member = spawn(cluster, &[("session.timeout.ms", "1")]).await;
+        until_async("the member ends", async || !member.health().await.is_live()).await;
+        let logged = log.lines().find(|it| it.contains("could not start")).unwrap();
+        let joined = member.joined().await.unwrap_err().to_string();
+        for text in [logged, joined, member.shutdown().await.cut_off.concat()] {
+            assert_mentions(&text, &["session.timeout.ms=1 "]);
+        }
+    });
+}
+
 #[test]
 fn a_dropped_start_leaves_the_group() {
     with_defaults(async |cluster| {

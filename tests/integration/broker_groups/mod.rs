@@ -1,6 +1,7 @@
 //! Groups that brokers coordinate, with the classic protocol and with that of KIP-848.
 
 mod describe;
+mod first_join;
 mod isolation;
 mod mixed;
 mod refusals;

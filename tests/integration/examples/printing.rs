@@ -21,6 +21,14 @@ fn without_an_address_an_example_names_the_variable_to_set() {
 }
 
 #[test]
+fn a_failed_join_is_the_error_of_run_until_terminated() {
+    let missing = format!("{}/missing", cluster().zookeeper());
+    let ended = Command::new(program("minimal")).env("ZOOKEEPER", missing).output().unwrap();
+    let error = String::from_utf8_lossy(&ended.stderr);
+    assert!(!ended.status.success() && error.contains("/missing"), "{error}");
+}
+
+#[test]
 fn minimal_prints_each_record_and_commits_when_it_ends() {
     let mut example = Example::start("minimal", &[]);
     example.wait_until("all records", |lines| {

@@ -11,11 +11,11 @@ use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::zk::ConsumerId;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
-use super::added::Added;
 use super::application::Application;
+use super::first_join::StartGuard;
 use super::life::{Alive, Guard, Life};
 use super::ports::Ports;
-use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts, Shutdown, Started};
+use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts};
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::ClientHolder;
 use crate::base::supervise::Slot;
@@ -217,7 +217,9 @@ impl Builder {
     /// [`ConsumerHandle::shutdown`], and the runtime waits up to `troupe.shutdown.timeout.ms` for it.
     /// `std::process::exit` and unhandled signals bypass this; see [`ConsumerHandle::run_until_terminated`].
     ///
-    /// If the start fails or its future is dropped, for example by a timeout, nothing is left running.
+    /// If the start fails or its future is dropped, for example by a timeout, the member leaves its group and nothing
+    /// is left running. In a broker's group the start waits for a rebalance in progress, which can take a minute after
+    /// a crash. To serve probes or handle signals meanwhile, use [`spawn`](Self::spawn).
     ///
     /// # Errors
     /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the consumer id
@@ -227,6 +229,22 @@ impl Builder {
     /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at most 30 s),
     /// or if the broker or the group refuses a setting.
     pub async fn start(self) -> Result<ConsumerHandle, StartError> {
+        self.begin().await?.joined().await
+    }
+
+    /// Starts the member like [`start`](Self::start), but returns its handle without waiting for any server. Until it
+    /// has joined its group, the member is live and not ready, and a shutdown interrupts the join.
+    ///
+    /// If the join fails, the member ends. [`ConsumerHandle::joined`] and [`ConsumerHandle::run_until_terminated`]
+    /// return the error.
+    ///
+    /// # Errors
+    /// Returns [`StartError`] if there is no runtime, a subscription is invalid, or a security setting is unusable.
+    pub async fn spawn(self) -> Result<ConsumerHandle, StartError> {
+        Ok(self.begin().await?.hand_over())
+    }
+
+    async fn begin(self) -> Result<StartGuard, StartError> {
         self.check()?;
         if !self.ports.threads.are_own() && !System::is_registered() {
             return Err(StartError::NoSystem);
@@ -303,17 +321,7 @@ impl Builder {
             registry,
             added: Arc::default(),
         };
-        let mut start_guard = StartGuard(Some(handle.system.clone()));
-        match join(&handle, self.to).await {
-            Ok(()) => {
-                start_guard.0 = None;
-                Ok(handle)
-            }
-            Err(error) => {
-                handle.shutdown().await;
-                Err(error)
-            }
-        }
+        StartGuard::begin(handle, self.to).await
     }
 
     fn check(&self) -> Result<(), StartError> {
@@ -350,26 +358,6 @@ impl Builder {
 
 /// The streams, with their handler factories and arbiters by stream name.
 type LaidOut = (Arc<Streams>, BTreeMap<String, HandlerFactory>, BTreeMap<String, ArbiterHandle>);
-
-/// Shuts the member down if `start` is cancelled. Otherwise a member without a handle would keep claiming partitions.
-struct StartGuard(Option<Addr<ConsumerSystem>>);
-
-impl Drop for StartGuard {
-    fn drop(&mut self) {
-        if let Some(system) = &self.0 {
-            system.do_send(Shutdown { within: None, why: "the start was cancelled or failed" });
-        }
-    }
-}
-
-/// Attaches the member to the running system, if there is one, and waits until it is registered.
-async fn join(handle: &ConsumerHandle, to: Option<Addr<ConsumerSystem>>) -> Result<(), StartError> {
-    let ended = |_| StartError::Group("the consumer system has shut down".to_owned());
-    if let Some(system) = to {
-        system.send(Added(handle.clone())).await.map_err(ended)??;
-    }
-    handle.address().send(Started).await.map_err(ended)?
-}
 
 /// `<group>_<host>-<millis>-<hex8>`, or `<group>_<consumer.id>`.
 fn consumer_id(config: &ConsumerConfig) -> ConsumerId {

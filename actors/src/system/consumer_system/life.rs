@@ -11,6 +11,7 @@ use actix::{Addr, ArbiterHandle, System};
 use tokio::sync::watch;
 
 use super::application::Application;
+use super::first_join::JoinError;
 use super::threads::{Thread, has_ended};
 use super::{ConsumerSystem, Shutdown};
 use crate::actors::stream_queue::{Stop, Streams};
@@ -22,6 +23,7 @@ use crate::base::sync::lock;
 #[non_exhaustive]
 pub struct ShutdownOutcome {
     /// One line for each step that did not finish in time, with its partition and offset if any. Each is also logged.
+    /// If the member failed to start or was refused by its group, the first line says why.
     pub cut_off: Vec<String>,
 }
 
@@ -37,6 +39,8 @@ impl ShutdownOutcome {
 pub(super) struct Life {
     state: Mutex<State>,
     over: watch::Sender<Option<ShutdownOutcome>>,
+    /// The result of the first join; `None` while it lasts, and if a shutdown interrupted it.
+    pub(super) joined: watch::Sender<Option<Result<(), JoinError>>>,
     /// The deadline for committing offsets and releasing partitions.
     pub(super) released: Deadline,
     /// The deadline for closing the session.
@@ -67,6 +71,7 @@ impl Life {
         Arc::new(Self {
             state: Mutex::default(),
             over: watch::Sender::new(None),
+            joined: watch::Sender::new(None),
             released: Deadline::new(),
             closed: Deadline::new(),
             stopped: Deadline::new(),
@@ -86,6 +91,10 @@ impl Life {
     /// Records a shutdown step that did not finish.
     pub(super) fn cut_off(&self, what: String) {
         tracing::warn!(what, "shutdown step did not finish");
+        self.add_to_outcome(what);
+    }
+
+    pub(super) fn add_to_outcome(&self, what: String) {
         self.state().cut_off.push(what);
     }
 

@@ -51,7 +51,7 @@ impl Handler<Metrics> for ConsumerSystem {
         let streams = parts.streams.describe(&parts.registry);
         snapshot.stuck = self.stuck.describe();
         self.stalls.describe(&mut snapshot.partitions);
-        let is_leaving = self.stopping;
+        let (is_leaving, is_starting) = (self.stopping, self.alive.life().joined.borrow().is_none());
         let restarts: Vec<_> = self.lives.iter().map(|(child, life)| (child.clone(), life - 1)).collect();
         let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
         Box::pin(async move {
@@ -87,6 +87,8 @@ impl Handler<Metrics> for ConsumerSystem {
             if is_leaving {
                 // actors that the shutdown has stopped do not reply, which must not count as a failure
                 snapshot.phase = "leaving".to_owned();
+            } else if is_starting {
+                snapshot.phase = "starting".to_owned();
             }
             snapshot.health = Some(Health::of(&snapshot).into());
             snapshot

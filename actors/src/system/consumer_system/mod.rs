@@ -1,7 +1,7 @@
 //! # ConsumerSystem: starts, supervises and monitors one member of a group
 //!
 //! - *Mailbox*: requests [`Metrics`], [`Group`], [`Commit`], [`Seek`], [`Pause`], [`Resume`], [`PauseTopic`],
-//!   [`ResumeTopic`], [`Shutdown`], `Started`, `Details`; events [`ChildExited`],
+//!   [`ResumeTopic`], [`Shutdown`], `WatchJoin`, `Details`; events [`ChildExited`],
 //!   `CommitDue`, `MemberRefused`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
 //!   (`stuck.rs`), stalled partitions (`stalls.rs`), connections that refresh the lag (`lag.rs`), and a guard that
@@ -22,6 +22,7 @@ mod application;
 mod builder;
 pub(crate) mod children;
 mod details;
+mod first_join;
 mod group;
 mod handle;
 mod lag;
@@ -60,12 +61,12 @@ pub use seeking::{Seek, SeekError};
 pub use sessions::GroupMembership;
 pub use shutdown::Shutdown;
 
-use crate::actors::coordinator::{RebalanceCoordinator, WaitRegistered};
+use crate::actors::coordinator::RebalanceCoordinator;
 use crate::actors::fetcher_manager::FetcherManager;
 use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::{CommitError, CommitOutcome, Inherited, OffsetCommitter, ToCommit};
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
-use crate::actors::zk_session::{ClientHolder, WaitConnected, ZkSession};
+use crate::actors::zk_session::{ClientHolder, ZkSession};
 use crate::base::supervise::{ChildExited, RestartBudget, Slot};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::KnownBrokers;
@@ -91,11 +92,6 @@ pub struct Metrics;
 #[derive(Message)]
 #[rtype(result = "Result<CommitOutcome, CommitError>")]
 pub struct Commit(pub ToCommit);
-
-/// Resolves when the member has registered, or has failed to.
-#[derive(Message)]
-#[rtype(result = "Result<(), StartError>")]
-struct Started;
 
 /// The configuration and state that the children share. It survives their restarts.
 pub(crate) struct Parts {
@@ -208,31 +204,6 @@ impl Actor for ConsumerSystem {
         self.look_for_stuck_handlers(ctx);
         Self::watch_for_stalls(ctx);
         Self::keep_lag_fresh(ctx);
-    }
-}
-
-impl Handler<Started> for ConsumerSystem {
-    type Result = ResponseFuture<Result<(), StartError>>;
-
-    fn handle(&mut self, _: Started, _: &mut Self::Context) -> Self::Result {
-        let (session, coordinator) = (self.parts.session.clone(), self.parts.coordinator.clone());
-        let security_check = Arc::clone(&self.parts.security_check);
-        let has_zookeeper = self.parts.config.zookeeper().is_some();
-        Box::pin(async move {
-            let ended = |_| {
-                StartError::Group(
-                    "an internal actor stopped during startup; see the log for the cause".to_owned(),
-                )
-            };
-            if has_zookeeper {
-                session.send(WaitConnected).await.map_err(ended)??;
-            }
-            let registered = coordinator.send(WaitRegistered).await.map_err(ended)?;
-            match security_check.get() {
-                Some(Err(why)) => Err(StartError::Security(why.clone())),
-                _ => registered.map(drop).map_err(StartError::Group),
-            }
-        })
     }
 }
 

@@ -22,7 +22,7 @@ impl ConsumerHandle {
     /// ```no_run
     /// # use kafka_troupe_actors::consumer_system::Builder;
     /// async fn run(builder: Builder) -> Result<(), Box<dyn std::error::Error>> {
-    ///     let member = builder.start().await?;
+    ///     let member = builder.spawn().await?;
     ///     let outcome = member.run_until_terminated().await?;
     ///     match outcome.is_complete() {
     ///         true => Ok(()),
@@ -32,12 +32,19 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// Returns an error if the signal handlers cannot be installed. The member then keeps running.
+    /// Returns an error if the signal handlers cannot be installed. The member then keeps running. If a
+    /// [spawned](super::Builder::spawn) member fails to join, the error wraps its [`StartError`](super::StartError).
     pub async fn run_until_terminated(&self) -> io::Result<ShutdownOutcome> {
         let mut signals = Signals::new()?;
+        let ended = async {
+            match self.joined().await {
+                Err(error) if self.start_error().is_some() => Err(io::Error::other(error)),
+                _ => Ok(self.life.over().await),
+            }
+        };
         let first = tokio::select! {
             signal = signals.next() => signal,
-            outcome = self.life.over() => return Ok(outcome),
+            ended = ended => return ended,
         };
         let second = async {
             signals.ignore_for(SAME_SIGNAL).await;

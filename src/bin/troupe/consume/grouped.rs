@@ -1,7 +1,6 @@
 //! Consumes as a member of a group.
 
 use std::future::poll_fn;
-use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -57,18 +56,14 @@ pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends:
 }
 
 async fn consume(args: &Args, builder: Builder, group: &str, printing: Printing, ends: &mut Ends) -> Outcome {
-    let mut starting = pin!(builder.start());
-    let system = tokio::select! {
-        started = &mut starting => started?,
+    let system = builder.spawn().await?;
+    tokio::select! {
+        joined = system.joined() => joined?,
         () = ends.next() => {
-            // finish starting and leave cleanly, unless a second signal arrives
-            tokio::select! {
-                started = starting => leave(&started?, ends).await,
-                () = ends.next() => {}
-            }
+            leave(&system, ends).await;
             return Ok(Answer::Yes);
         }
-    };
+    }
     let streams = args.topics.streams(&system);
     let membership =
         Membership { streams, last: 0, has_ended: false, system: system.clone(), group: group.to_owned() };
