@@ -43,7 +43,7 @@ impl<T: 'static> Spanned for RecordBatch<T> {
             topic = self.topic(),
             partition = self.partition(),
             offset = self.first_offset(),
-            records = self.len(),
+            records = self.max_len(),
             error = field::Empty,
         )
     }

@@ -75,8 +75,7 @@ impl Handling {
         }
         // A handler may also return the decode error of an unrelated record.
         let key = &failure.partition.topic_partition;
-        let place = Some((&*key.topic, key.partition, failure.offset));
-        let is_undecodable = error.is_some_and(|it| it.place() == place && it.decode_error().is_some());
+        let is_undecodable = error.and_then(|it| it.undecodable_offset(key)) == Some(failure.offset);
         self.on_failure.decide(failure.attempts, is_undecodable)
     }
 }

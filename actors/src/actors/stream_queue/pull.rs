@@ -169,7 +169,11 @@ impl KafkaStream {
             self.poll_with(task, |reader, decompressor| {
                 let partition = Arc::clone(reader.partition());
                 reader.step_portion(decompressor, most, |portion| {
-                    Poll::Ready(Some(Ok(RecordBatch::new(partition, portion, Arc::new(Undecoded)))))
+                    Poll::Ready(Some(Ok(RecordBatch::new(
+                        partition,
+                        portion.undecoded(),
+                        Arc::new(Undecoded),
+                    ))))
                 })
             })
         })

@@ -9,6 +9,7 @@ use std::vec;
 use kafka_troupe_proto::kafka::records::{RawRecord, RecordCursor, RecordsError};
 
 use crate::data::record::decoder::{DecodeError, Decoder};
+use crate::data::record::findings::{End, Findings};
 use crate::data::record::{HandlerResult, Record, SharedBatch};
 use crate::data::registry::OwnedPartition;
 
@@ -19,6 +20,9 @@ use crate::data::registry::OwnedPartition;
 /// Returning `Ok` acknowledges the whole batch, even records that were not visited. To fail at one record and
 /// acknowledge those before it, use [`HandlerError::at`](crate::HandlerError::at) or
 /// [`try_for_each`](Self::try_for_each). An error that names no record applies the failure policy to the whole batch.
+///
+/// A batch ends before its first undecodable record, and the next batch begins with that record. If the handler fails
+/// there, the failure policy applies to that record alone. A decode error never acknowledges other records.
 ///
 /// ```
 /// use actix::prelude::*;
@@ -38,7 +42,7 @@ use crate::data::registry::OwnedPartition;
 ///
 ///     fn handle(&mut self, batch: RecordBatch<String>, _: &mut Context<Self>) -> HandlerResult {
 ///         for record in &batch {
-///             self.bytes += record?.decoded().len(); // a decode error acknowledges the earlier records
+///             self.bytes += record?.decoded().len(); // a decode error fails only its own record
 ///         }
 ///         println!("{}-{} up to {}", batch.topic(), batch.partition(), batch.next_offset());
 ///         Ok(())
@@ -57,8 +61,15 @@ pub(crate) struct Portion {
     pub(crate) first: i64,
     pub(crate) next: i64,
     pub(crate) records: u32,
-    /// The error of the first unreadable record, set when an iterator reaches it.
-    pub(crate) fault: Arc<OnceLock<RecordsError>>,
+    pub(crate) findings: Arc<Findings>,
+}
+
+impl Portion {
+    /// Marks the portion as one without a decoder, which keeps all its records.
+    pub(crate) fn undecoded(self) -> Self {
+        self.findings.settle();
+        self
+    }
 }
 
 /// Consecutive records of one producer batch.
@@ -89,9 +100,32 @@ impl<T: 'static> RecordBatch<T> {
     }
 
     /// The number of records in the batch, which is never 0.
+    ///
+    /// The decoder determines where a batch ends. Before the batch has been iterated to its end, the first call of this
+    /// method or of [`next_offset`](Self::next_offset) therefore decodes the records.
     #[expect(clippy::len_without_is_empty, reason = "a batch is never empty")]
     pub fn len(&self) -> usize {
-        self.portion.records as usize
+        self.end().records as usize
+    }
+
+    /// The number of records before the decoder has seen them.
+    pub(crate) fn max_len(&self) -> u32 {
+        self.portion.records
+    }
+
+    fn end(&self) -> End {
+        let Portion { next, records, findings, .. } = &self.portion;
+        if !findings.is_settled() {
+            let mut errors = self.walk().map(|record| record.decode_with(&*self.decoder).err()).zip(0..);
+            if let Some((error, decoded)) = errors.find_map(|(error, index)| Some((error?, index))) {
+                findings.ends_before(&error, decoded);
+            }
+        }
+        findings.settle().unwrap_or(End { next: *next, records: *records })
+    }
+
+    fn walk(&self) -> Walk<Cloned<slice::Iter<'_, Segment>>> {
+        Walk::new(self.portion.segments.iter().cloned(), &self.portion.findings)
     }
 
     /// The offset at which the batch starts. The first record's offset is higher if the log has a gap there.
@@ -99,9 +133,10 @@ impl<T: 'static> RecordBatch<T> {
         self.portion.first
     }
 
-    /// The offset after the batch, which becomes the position to commit once the batch is acknowledged.
+    /// The offset after the batch, which becomes the position to commit once the batch is acknowledged. Like
+    /// [`len`](Self::len), it may decode the records.
     pub fn next_offset(&self) -> i64 {
-        self.portion.next
+        self.end().next
     }
 
     /// Whether another member may be handling these records; see [`Record::is_fenced`].
@@ -109,16 +144,18 @@ impl<T: 'static> RecordBatch<T> {
         self.partition.gate.is_fenced()
     }
 
-    /// Iterates over the records in order and decodes each. An undecodable record yields an error. Every call decodes
-    /// the records again.
+    /// Iterates over the records in order and decodes each. Only a batch that begins with an undecodable record yields
+    /// errors, one for each such record. Every call decodes the records again.
     pub fn iter(&self) -> Iter<'_, T> {
-        let walk = Walk::new(self.portion.segments.iter().cloned(), &self.portion.fault);
-        Iter { walk, decoder: &*self.decoder }
+        Iter { walk: self.walk(), decoder: &*self.decoder }
     }
 
     /// Calls `each` for every record in order, and stops at the first error from `each` or the decoder. The error names
     /// its record, so returning it from the handler acknowledges the earlier records. This is the fastest way to
     /// iterate, because records are passed by reference.
+    ///
+    /// If `each` only collects records, or writes them in a transaction that an error rolls back, the earlier records
+    /// are acknowledged without being stored. Use [`iter`](Self::iter) for such a handler.
     ///
     /// ```
     /// # use kafka_troupe_actors::{HandlerResult, RecordBatch};
@@ -134,23 +171,32 @@ impl<T: 'static> RecordBatch<T> {
     /// # Errors
     /// Returns the first error from `each` or the decoder, with the location of its record.
     pub fn try_for_each(&self, mut each: impl FnMut(&Record<T>) -> HandlerResult) -> HandlerResult {
+        let (findings, mut decoded) = (&*self.portion.findings, 0);
         // the records of a producer batch pass on one reference to it, which saves two atomic operations each
         for Segment { batch, cursor, records } in &self.portion.segments {
             let (mut batch, mut cursor) = (Arc::clone(batch), cursor.clone());
             for _ in 0..*records {
                 let raw = match cursor.next_usual() {
                     Some(raw) => raw,
-                    None => match next_unusual(&mut cursor, &self.portion.fault) {
+                    None => match next_unusual(&mut cursor, &findings.fault) {
                         Ok(Some(raw)) => raw,
                         Ok(None) => break,
                         Err(Unreadable) => return Ok(()),
                     },
                 };
-                let record = Record::new(batch, raw).decode_with(&*self.decoder)?;
+                let record = match Record::new(batch, raw).decode_with(&*self.decoder) {
+                    Ok(record) => record,
+                    Err(error) if findings.ends_before(&error, decoded) => return Ok(()),
+                    Err(error) => {
+                        findings.set_stopped_at(Some(error.clone()));
+                        return Err(error.into());
+                    }
+                };
                 each(&record).map_err(|error| error.at_record(&record))?;
-                batch = record.batch;
+                (batch, decoded) = (record.batch, decoded + 1);
             }
         }
+        findings.settle();
         Ok(())
     }
 }
@@ -158,7 +204,8 @@ impl<T: 'static> RecordBatch<T> {
 impl RecordBatch {
     /// Iterates over the records of a batch that has no decoder, so the items need no `Result`.
     pub fn records(&self) -> impl Iterator<Item = Record> + use<'_> {
-        Walk::new(self.portion.segments.iter().cloned(), &self.portion.fault)
+        let end = self.portion.findings.settle();
+        self.walk().take(end.map_or(usize::MAX, |end| end.records as usize))
     }
 }
 
@@ -168,7 +215,7 @@ impl<T: 'static> actix::Message for RecordBatch<T> {
 
 impl<T: 'static> fmt::Debug for RecordBatch<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Portion { first, next, .. } = self.portion;
+        let (first, next) = (self.first_offset(), self.next_offset());
         write!(f, "RecordBatch({}-{}@{first}..{next})", self.topic(), self.partition())
     }
 }
@@ -178,8 +225,8 @@ impl<T: 'static> IntoIterator for RecordBatch<T> {
     type IntoIter = IntoIter<T>;
 
     fn into_iter(self) -> IntoIter<T> {
-        let Self { portion: Portion { segments, fault, .. }, decoder, .. } = self;
-        IntoIter { walk: Walk::new(segments.into_iter(), &fault), decoder }
+        let Self { portion: Portion { segments, findings, .. }, decoder, .. } = self;
+        IntoIter { walk: Walk::new(segments.into_iter(), &findings), decoder }
     }
 }
 
@@ -203,7 +250,7 @@ impl<T: 'static> Iterator for Iter<'_, T> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        self.walk.next().map(|record| record.decode_with(self.decoder))
+        self.walk.next_decoded(self.decoder)
     }
 }
 
@@ -218,21 +265,59 @@ impl<T: 'static> Iterator for IntoIter<T> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        self.walk.next().map(|record| record.decode_with(&*self.decoder))
+        self.walk.next_decoded(&*self.decoder)
     }
 }
 
-/// Iterates over segments. Stops at an unreadable record, and reports it to the stream through `fault`.
+/// Iterates over segments. Stops at an unreadable record, and reports it to the stream through `findings`.
 struct Walk<I> {
     segments: I,
     current: Option<Segment>,
-    fault: Arc<OnceLock<RecordsError>>,
+    findings: Arc<Findings>,
+    /// The number of records decoded so far.
+    decoded: u32,
+    /// Whether the last item was a decode error.
+    is_at_error: bool,
 }
 
 impl<I: Iterator<Item = Segment>> Walk<I> {
-    fn new(mut segments: I, fault: &Arc<OnceLock<RecordsError>>) -> Self {
+    fn new(mut segments: I, findings: &Arc<Findings>) -> Self {
         let current = segments.next();
-        Self { segments, current, fault: Arc::clone(fault) }
+        Self { segments, current, findings: Arc::clone(findings), decoded: 0, is_at_error: false }
+    }
+
+    #[inline]
+    fn next_decoded<T: 'static>(
+        &mut self,
+        decoder: &dyn Decoder<Output = T>,
+    ) -> Option<Result<Record<T>, DecodeError>> {
+        if std::mem::take(&mut self.is_at_error) {
+            self.findings.set_stopped_at(None);
+        }
+        let Some(record) = self.next() else {
+            self.findings.settle();
+            return None;
+        };
+        match record.decode_with(decoder) {
+            Ok(record) => {
+                self.decoded += 1;
+                Some(Ok(record))
+            }
+            Err(error) => self.undecodable(error).map(Err),
+        }
+    }
+
+    /// Returns the error to yield, or ends the walk if the record belongs to the next batch.
+    #[cold]
+    fn undecodable(&mut self, error: DecodeError) -> Option<DecodeError> {
+        if self.findings.ends_before(&error, self.decoded) {
+            self.segments.by_ref().for_each(drop);
+            self.current = None;
+            return None;
+        }
+        self.is_at_error = true;
+        self.findings.set_stopped_at(Some(error.clone()));
+        Some(error)
     }
 
     /// The next record of the current segment.
@@ -245,7 +330,7 @@ impl<I: Iterator<Item = Segment>> Walk<I> {
 
     #[inline(never)]
     fn unusual(&mut self) -> Option<RawRecord> {
-        next_unusual(&mut self.current.as_mut()?.cursor, &self.fault).unwrap_or_else(|Unreadable| {
+        next_unusual(&mut self.current.as_mut()?.cursor, &self.findings.fault).unwrap_or_else(|Unreadable| {
             self.segments.by_ref().for_each(drop);
             None
         })

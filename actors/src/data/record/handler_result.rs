@@ -3,6 +3,8 @@
 use std::error::Error;
 use std::fmt;
 
+use kafka_troupe_proto::TopicPartition;
+
 use crate::data::record::Record;
 use crate::data::record::decoder::{DecodeError, with_causes};
 
@@ -21,6 +23,9 @@ impl HandlerError {
     /// Attributes an error to one record of a batch. Earlier records are acknowledged, the failure policy applies to
     /// this record, and later records are redelivered in the next batch.
     ///
+    /// Use it only if the earlier records are stored. If the error rolls back a transaction that holds them, return an
+    /// error that names no record.
+    ///
     /// ```
     /// # use kafka_troupe_actors::{HandlerError, HandlerResult, RecordBatch};
     /// # fn insert(_: Option<&[u8]>) -> std::io::Result<()> { Ok(()) }
@@ -36,9 +41,24 @@ impl HandlerError {
         Self(Box::new(At { topic, partition, offset: record.offset(), error: error.into() }))
     }
 
-    /// Attributes the error to `record`, unless it already names a record.
+    /// Attributes the error to `record`, unless it already names a record. The record's own decode error is attributed
+    /// too, because by itself it confirms no earlier record.
     pub(crate) fn at_record<T>(self, record: &Record<T>) -> Self {
-        if self.place().is_some() { self } else { Self::at(record, self.0) }
+        let own = (record.topic(), record.partition(), record.offset());
+        let is_named = self.0.is::<At>() || self.place().is_some_and(|place| place != own);
+        if is_named { self } else { Self::at(record, self.0) }
+    }
+
+    /// The offset of the partition's record that was named with [`at`](Self::at).
+    pub(crate) fn named_offset(&self, key: &TopicPartition) -> Option<i64> {
+        let at = self.0.downcast_ref::<At>()?;
+        (*at.topic == *key.topic && at.partition == key.partition).then_some(at.offset)
+    }
+
+    /// The offset of the partition's record that this error reports as undecodable, however that report is wrapped.
+    pub(crate) fn undecodable_offset(&self, key: &TopicPartition) -> Option<i64> {
+        let named = self.named_offset(key).filter(|_| self.decode_error().is_some());
+        named.or_else(|| DecodeError::offset_in(self.source_of(), key))
     }
 
     /// Returns the topic, partition and offset of the failed record, if the error names one.

@@ -2,6 +2,7 @@
 
 pub mod batch;
 pub mod decoder;
+pub(crate) mod findings;
 mod handler_result;
 mod read_options;
 

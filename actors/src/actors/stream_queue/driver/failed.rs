@@ -10,19 +10,22 @@ use super::feed::Feed;
 use crate::actors::stream_queue::failing::FailedWith;
 use crate::actors::stream_queue::policy::{Action, HANDLER_ENDED};
 use crate::actors::stream_queue::{Failure, PartitionFailed, StreamFailed};
-use crate::data::record::HandlerError;
+use crate::data::record::{Detached, HandlerError};
 
 impl<H: Actor, F: Feed> Driver<H, F> {
     #[cold]
     pub(super) fn failed(&mut self, error: &HandlerError) {
-        let Some(reader) = &mut self.reader else { return };
+        let Some(reader) = &self.reader else { return };
         let partition = Arc::clone(reader.partition());
-        let place = error.place().filter(|(topic, number, _)| {
-            let its = &partition.topic_partition;
-            *topic == &*its.topic && *number == its.partition
-        });
-        let place = place.map(|(.., offset)| offset);
-        let (records, first) = (reader.records_held(), reader.first_held());
+        let key = &partition.topic_partition;
+        let stopped_at = reader.stopped_at().filter(|_| !error.is::<Detached>());
+        let undecodable = stopped_at.as_ref().map(|it| it.offset).or_else(|| error.undecodable_offset(key));
+        let named = error.named_offset(key);
+        if named.is_none() && undecodable.is_some_and(|offset| self.redeliver_before(offset)) {
+            return;
+        }
+        let Some(reader) = &mut self.reader else { return };
+        let (place, records, first) = (named.or(undecodable), reader.records_held(), reader.first_held());
         let Some((offset, next)) = F::failed(reader, place) else { return };
         if let Some(first) = first.filter(|first| *first < offset) {
             let (handled, _) = reader.records_between(&mut self.decompressor, first, offset);
@@ -31,7 +34,33 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let failed =
             FailedWith { partition, offset, next, records, failures: 1, ended_handler: true, last: None };
         let failed = failed.after(self.failing.as_ref());
-        self.carry_out(Some(error), failed, (format!("{error:#}"), Instant::now()));
+        // the handler's error type may have dropped the decode error
+        let cause = stopped_at.filter(|it| it.offset == offset).map(HandlerError::from);
+        self.carry_out(cause.as_ref().or(Some(error)), failed, (format!("{error:#}"), Instant::now()));
+    }
+
+    /// Redelivers the failed batch's records before an undecodable one as a shorter batch, because the handler has not
+    /// confirmed them. This counts as no attempt. Returns `false` if there are no such records.
+    fn redeliver_before(&mut self, undecodable: i64) -> bool {
+        let Some(reader) = &mut self.reader else { return false };
+        let held = reader.first_held().zip(reader.next_held());
+        let Some((offset, _)) = held.filter(|(first, next)| (first + 1..*next).contains(&undecodable)) else {
+            return false;
+        };
+        let (before, next) = reader.records_between(&mut self.decompressor, offset, undecodable);
+        let records = u32::try_from(before.len()).unwrap_or(u32::MAX);
+        if records == 0 {
+            return false;
+        }
+        // the failure carries the shorter length into the partition's next turn
+        let partition = Arc::clone(reader.partition());
+        let failed =
+            FailedWith { partition, offset, next, records, failures: 1, ended_handler: true, last: None };
+        let failed = failed.after(self.failing.as_ref());
+        self.failing = Some(FailedWith { failures: failed.failures - 1, ..failed });
+        reader.known_batch = (offset, records);
+        F::resume_at(reader, offset);
+        true
     }
 
     /// Applies the policy to a record that failed in an earlier handler instance, before it is delivered again.

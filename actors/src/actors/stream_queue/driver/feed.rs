@@ -1,5 +1,6 @@
 //! The unit of delivery: one record or a batch.
 
+use std::any::TypeId;
 use std::sync::Arc;
 
 use actix::Message;
@@ -9,7 +10,7 @@ use crate::actors::stream_queue::Tally;
 use crate::actors::stream_queue::handler_span::Spanned;
 use crate::actors::stream_queue::reader::{ChunkReader, Step};
 use crate::data::record::batch::RecordBatch;
-use crate::data::record::decoder::{DecodeError, Decoder};
+use crate::data::record::decoder::{DecodeError, Decoder, Undecoded};
 use crate::data::record::{HandlerResult, Record};
 
 /// How a driver feeds its handler from a chunk.
@@ -86,18 +87,24 @@ impl<D: Decoder> Feed for OneByOne<D> {
 /// Batches of records.
 pub(super) struct InBatches<T> {
     decoder: Arc<dyn Decoder<Output = T>>,
+    is_undecoded: bool,
     most: u32,
 }
 
 impl<T> InBatches<T> {
-    pub(super) fn new(decoder: impl Decoder<Output = T>, most: usize) -> Self {
-        Self { decoder: Arc::new(decoder), most: u32::try_from(most).unwrap_or(u32::MAX).max(1) }
+    pub(super) fn new<D: Decoder<Output = T>>(decoder: D, most: usize) -> Self {
+        let is_undecoded = TypeId::of::<D>() == TypeId::of::<Undecoded>();
+        Self {
+            decoder: Arc::new(decoder),
+            is_undecoded,
+            most: u32::try_from(most).unwrap_or(u32::MAX).max(1),
+        }
     }
 }
 
 impl<T> Clone for InBatches<T> {
     fn clone(&self) -> Self {
-        Self { decoder: Arc::clone(&self.decoder), most: self.most }
+        Self { decoder: Arc::clone(&self.decoder), ..*self }
     }
 }
 
@@ -112,6 +119,7 @@ impl<O: 'static> Feed for InBatches<O> {
     ) -> Step<Result<T, DecodeError>> {
         let partition = Arc::clone(reader.partition());
         reader.step_portion(decompressor, self.most, |portion| {
+            let portion = if self.is_undecoded { portion.undecoded() } else { portion };
             Ok(deliver(RecordBatch::new(partition, portion, Arc::clone(&self.decoder))))
         })
     }

@@ -112,13 +112,13 @@ impl ChunkReader {
 
     /// The number of records in the unacknowledged delivery.
     pub(super) fn records_held(&self) -> u32 {
-        self.held_portion.as_ref().map_or(1, |portion| portion.records)
+        self.held_portion.as_ref().map_or(1, |portion| portion.end().records)
     }
 
     /// The offset after the unacknowledged delivery.
     pub(super) fn next_held(&self) -> Option<i64> {
         let record = self.held.map(|record| record.offset + 1);
-        record.or_else(|| self.held_portion.as_ref().map(|portion| portion.next))
+        record.or_else(|| self.held_portion.as_ref().map(|portion| portion.end().next))
     }
 
     /// The first offset of the unacknowledged delivery.

@@ -1,14 +1,16 @@
 //! Collects the unparsed records of one `RecordBatch`, called a portion to distinguish it from a producer batch. If a
 //! portion ends at an unreadable record, the next pull returns that error, even a pull of a single record.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use kafka_troupe_proto::kafka::compression::Decompressor;
-use kafka_troupe_proto::kafka::records::{RecordCursor, RecordsError};
+use kafka_troupe_proto::kafka::records::RecordCursor;
 
 use super::{ChunkReader, Step, next_unusual};
 use crate::data::record::SharedBatch;
 use crate::data::record::batch::{Portion, Segment};
+use crate::data::record::decoder::DecodeError;
+use crate::data::record::findings::{End, Findings};
 use crate::data::registry::{Gate, NO_OFFSET};
 
 /// A portion ends early once it holds this many decompressed bytes.
@@ -17,12 +19,18 @@ const MOST_BYTES: usize = 4 << 20;
 /// A portion that is delivered but not yet acknowledged.
 pub(super) struct PortionInHand {
     pub(super) first: i64,
-    pub(super) next: i64,
-    pub(super) records: u32,
+    /// The end as it was gathered.
+    whole: End,
     /// Includes the records' framing.
     bytes: u64,
-    /// Set by an iterator that reaches an unreadable record.
-    fault: Arc<OnceLock<RecordsError>>,
+    findings: Arc<Findings>,
+}
+
+impl PortionInHand {
+    /// Where the portion ends. Must not be called while the handler has it.
+    pub(super) fn end(&self) -> End {
+        self.findings.settle().unwrap_or(self.whole)
+    }
 }
 
 /// A portion under construction.
@@ -61,14 +69,13 @@ impl ChunkReader {
         }
         self.turn.start();
         self.chunk.partition.positions.advance_delivered(next);
-        let fault = Arc::new(OnceLock::new());
-        let bytes = bytes as u64;
-        self.held_portion = Some(PortionInHand { first, next, records, bytes, fault: Arc::clone(&fault) });
+        let (whole, bytes, findings) = (End { next, records }, bytes as u64, Arc::default());
+        self.held_portion = Some(PortionInHand { first, whole, bytes, findings: Arc::clone(&findings) });
         if first == self.known {
             self.known = NO_OFFSET;
             return Step::FailedBefore;
         }
-        Step::Delivered(deliver(Portion { segments, first, next, records, fault }))
+        Step::Delivered(deliver(Portion { segments, first, next, records, findings }))
     }
 
     /// Takes whole producer batches while they fit. Splits a batch only if it exceeds the limit by itself.
@@ -145,12 +152,13 @@ impl ChunkReader {
         self.current = self.unread.is_none().then_some((batch, cursor));
     }
 
-    /// Acknowledges the delivered portion up to any unreadable record, and returns its number of records.
+    /// Acknowledges the delivered portion up to any unreadable or undecodable record, and returns its number of records.
     pub(in super::super) fn portion_handled(&mut self) -> u32 {
-        let Some(PortionInHand { next, records, bytes, fault, .. }) = self.held_portion.take() else {
-            return 0;
-        };
-        match fault.get() {
+        let Some(portion) = self.held_portion.take() else { return 0 };
+        let End { next, records } = portion.end();
+        let bytes = portion.bytes * u64::from(records) / u64::from(portion.whole.records);
+        match portion.findings.fault.get() {
+            _ if next < portion.whole.next => self.resume_at(next),
             None => {
                 self.chunk.partition.positions.ack(next);
                 self.from = self.from.max(next);
@@ -168,12 +176,17 @@ impl ChunkReader {
     /// Returns the half-open offset range that failed: the whole portion, or only the record at `place`, in which case
     /// the records before it are acknowledged.
     pub(in super::super) fn portion_failed(&mut self, place: Option<i64>) -> Option<(i64, i64)> {
-        let PortionInHand { first, next, .. } = *self.held_portion.as_ref()?;
+        let (first, next) = self.held_portion.as_ref().map(|portion| (portion.first, portion.end().next))?;
         let Some(place) = place.filter(|place| (first..next).contains(place)) else {
             return Some((first, next));
         };
         self.pass(place);
         Some((place, place + 1))
+    }
+
+    /// The decode error at which the handler stopped iterating over the delivered portion.
+    pub(in super::super) fn stopped_at(&self) -> Option<DecodeError> {
+        self.held_portion.as_ref()?.findings.stopped_at()
     }
 
     /// Acknowledges the records before `offset`, and redelivers from there.

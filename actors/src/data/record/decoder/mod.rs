@@ -41,6 +41,8 @@ mod utf8;
 
 use std::error::Error;
 
+use kafka_troupe_proto::TopicPartition;
+
 pub use framed::{Framed, WithSchema};
 #[cfg(feature = "json")]
 pub use json::Json;
@@ -130,20 +132,32 @@ impl DecodeError {
         let (topic, partition, offset) = (record.topic().to_owned(), record.partition(), record.offset());
         Self { topic, partition, offset, why: with_causes(why) }
     }
+
+    /// The offset of the partition's record whose decode error is the root cause of `error`. It is read from the
+    /// message, because a boxed `anyhow::Error` and many other wrappers do not reveal the type that they hold.
+    pub(crate) fn offset_in(error: &dyn Error, key: &TopicPartition) -> Option<i64> {
+        let root = causes(error).last().map_or_else(|| error.to_string(), ToString::to_string);
+        let start = format!("cannot decode the value of {}-{} at offset ", key.topic, key.partition);
+        root.split_once(&start)?.1.split_once(':')?.0.parse().ok()
+    }
 }
 
 /// Formats an error as `error: cause: cause`. A cause that the error before it already quotes is not repeated.
 pub(crate) fn with_causes(error: &dyn Error) -> String {
-    /// An error may name itself as its source.
-    const MOST_CAUSES: usize = 32;
     let mut text = error.to_string();
-    for cause in std::iter::successors(error.source(), |&cause| cause.source()).take(MOST_CAUSES) {
+    for cause in causes(error) {
         let cause = cause.to_string();
         if !text.ends_with(&cause) && !text.contains(&format!("{cause}: ")) {
             text = format!("{text}: {cause}");
         }
     }
     text
+}
+
+fn causes(error: &dyn Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    /// An error may name itself as its source.
+    const MOST_CAUSES: usize = 32;
+    std::iter::successors(error.source(), |&cause| cause.source()).take(MOST_CAUSES)
 }
 
 /// Returns the record's value, or an error for a tombstone.
