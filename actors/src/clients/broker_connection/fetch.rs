@@ -2,6 +2,8 @@
 //! partition does not keep the whole response in memory. A fetcher reads a large response in parts, so that it never
 //! holds all of it.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -12,11 +14,14 @@ use kafka_troupe_proto::kafka::fetch::{
 };
 use kafka_troupe_proto::kafka::records::{ControlType, DecodeOptions, RecordBatches, extent};
 
-use super::{BrokerConnection, ConnectionError, ConnectionProblem, FIRST_RESERVE, MAX_RESPONSE_BYTES};
+use super::{BrokerConnection, ConnectionError, ConnectionProblem, MAX_RESPONSE_BYTES};
 use crate::base::sync::lock;
 
 /// Bytes read ahead for the small fields between record sets. Record bytes among them are copied to their buffer.
 const READ_AHEAD: usize = 4 << 10;
+
+/// The most memory that is allocated for a record set before its bytes arrive: the default size of a chunk.
+const FIRST_RESERVE: usize = 1 << 20;
 
 /// A decoded fetch response.
 #[derive(Debug)]
@@ -47,8 +52,11 @@ struct Input {
 
 /// The rest of a record set.
 struct Unread {
-    /// Its `records` are the start of a batch that the previous piece could not hold.
+    /// Its `records` are the start of a batch that the previous piece could not hold, and its `aborted` are the
+    /// transactions that are open there.
     partition: FetchedPartition,
+    /// The other aborted transactions, latest first.
+    to_begin: Vec<AbortedTransaction>,
     /// The bytes that follow those.
     left: usize,
 }
@@ -142,8 +150,13 @@ impl FetchReader {
             let unread = match self.split.take() {
                 Some(unread) => unread,
                 None => match self.input.part(connection).await? {
-                    FetchPart::Partition { partition, records_size } => {
-                        Unread { partition, left: records_size }
+                    FetchPart::Partition { mut partition, records_size } => {
+                        let mut to_begin = Vec::new();
+                        if records_size > self.chunk_bytes {
+                            to_begin = std::mem::take(&mut partition.aborted);
+                            to_begin.sort_by_key(|it| Reverse(it.first_offset));
+                        }
+                        Unread { partition, to_begin, left: records_size }
                     }
                     FetchPart::Topic(name) => {
                         self.topic = name;
@@ -162,10 +175,11 @@ impl FetchReader {
         Ok(partitions)
     }
 
-    /// Reads the rest of a record set if it fits in a chunk, or else the batches that fit, but at least one.
+    /// Reads the rest of a record set if it fits in a chunk, or else the batches that fit, but at least one. A piece
+    /// lists only the aborted transactions that overlap it, so that its cost does not depend on the whole set.
     async fn piece(
         &mut self,
-        Unread { mut partition, left }: Unread,
+        Unread { mut partition, mut to_begin, left }: Unread,
         connection: &mut BrokerConnection,
     ) -> Result<FetchedPartition, ConnectionProblem> {
         let carried = std::mem::take(&mut partition.records);
@@ -176,26 +190,34 @@ impl FetchReader {
         let mut size = all.min(self.chunk_bytes.max(carried.len()));
         let mut buffer = lock(&connection.options.record_buffers).take(size, FIRST_RESERVE);
         buffer.bytes.extend_from_slice(&carried);
-        let end = loop {
+        let (end, next_offset) = loop {
             let here = self.input.ahead.len().min(size - buffer.bytes.len());
             buffer.bytes.extend_from_slice(&self.input.ahead[..here]);
             self.input.ahead.advance(here);
             connection.fill(&mut buffer.bytes, size).await?;
             if size == all {
-                break all;
+                break (all, i64::MAX);
             }
             let extent = extent(&buffer.bytes);
             if extent.complete_bytes > 0 {
-                break extent.complete_bytes;
+                break (extent.complete_bytes, extent.next_offset.unwrap_or(i64::MAX));
             }
             size = extent.partial.map_or(all, |partial| partial.size.unwrap_or(size + 1)).min(all);
+            lock(&connection.options.record_buffers).enlarge(&mut buffer, size, FIRST_RESERVE);
         };
         partition.records = lock(&connection.options.record_buffers).freeze(buffer);
+        while let Some(begun) = to_begin.pop_if(|it| it.first_offset < next_offset) {
+            partition.aborted.push(begun);
+        }
         if end < all {
             let mut rest = partition.clone();
             rest.records = partition.records.split_off(end);
+            if rest.records.len() > end / 32 {
+                // the piece would hold the memory of the partial batch without being charged for it
+                partition.records = Bytes::copy_from_slice(&partition.records);
+            }
             remove_ended(&mut rest.aborted, &partition.records);
-            self.split = Some(Unread { partition: rest, left: all - size });
+            self.split = Some(Unread { partition: rest, to_begin, left: all - size });
         }
         Ok(partition)
     }
@@ -206,13 +228,15 @@ impl FetchReader {
 fn remove_ended(aborted: &mut Vec<AbortedTransaction>, records: &Bytes) {
     // from this offset, only control batches are decoded
     let mut markers = RecordBatches::new(records.clone(), i64::MAX, DecodeOptions::default());
+    let (mut decompressor, mut last_aborts) = (Decompressor::default(), BTreeMap::new());
     while !aborted.is_empty()
-        && let Some(Ok(marker)) = markers.next_batch(&mut Decompressor::default())
+        && let Some(Ok(marker)) = markers.next_batch(&mut decompressor)
     {
         if marker.control_type() == Some(ControlType::Abort) {
-            aborted.retain(|it| it.producer_id != marker.producer_id || it.first_offset > marker.base_offset);
+            last_aborts.insert(marker.producer_id, marker.base_offset);
         }
     }
+    aborted.retain(|it| last_aborts.get(&it.producer_id).is_none_or(|marker| it.first_offset > *marker));
 }
 
 impl Input {

@@ -269,7 +269,11 @@ impl BrokerConnection {
     async fn fill(&mut self, buffer: &mut BytesMut, size: usize) -> Result<(), ConnectionProblem> {
         while buffer.len() < size {
             if buffer.len() == buffer.capacity() {
-                buffer.reserve((size - buffer.len()).min(buffer.len().max(FIRST_RESERVE)));
+                // `reserve` would round the last step up, and the caller keeps the whole allocation
+                let mut larger =
+                    BytesMut::with_capacity(size.min(buffer.len() + buffer.len().max(FIRST_RESERVE)));
+                larger.extend_from_slice(buffer);
+                *buffer = larger;
             }
             let room = buffer.capacity().min(size) - buffer.len();
             self.read_some(buffer, room).await?;

@@ -1,15 +1,23 @@
 //! Recycled buffers for record sets: a fresh large buffer costs more (mapping, page faults) than reading into it.
+//!
+//! A stream is charged for a record set's length, but holds its whole buffer. A buffer is therefore reused only for a
+//! set of almost its size.
 
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-/// Record sets up to this size get their own allocation, so that a slow stream does not pin a large buffer for them.
+/// Record sets up to this size get their own allocation, which is cheap.
 const SMALL: usize = 16 << 10;
 
 /// The limit on the total size of tracked buffers. Above it, the oldest buffer leaves the pool and is freed when its
 /// last slice is dropped.
 const KEPT_BYTES: usize = 32 << 20;
+
+/// The free buffers that stay in the pool while record sets of other sizes need new memory.
+const SPARE_BYTES: usize = 4 << 20;
+/// How many bytes are allocated between two searches for free buffers.
+const TRIM_AFTER: usize = 256 << 10;
 
 /// A pool of buffers, both free and in use.
 ///
@@ -20,6 +28,8 @@ pub(super) struct RecordBuffers {
     /// Least recently used first.
     kept: VecDeque<RecordBuffer>,
     kept_bytes: usize,
+    /// The bytes allocated since the last trim.
+    new_bytes: usize,
 }
 
 /// Memory for one record set. Earlier record sets may still occupy the front of the allocation.
@@ -31,17 +41,45 @@ pub(super) struct RecordBuffer {
 }
 
 impl RecordBuffers {
-    /// Returns a pooled buffer with room for `size` bytes, or else a new one with room for at most `at_first`.
+    /// Returns a pooled buffer that fits `size` bytes closely, or else a new one with room for at most `at_first`.
     pub(super) fn take(&mut self, size: usize, at_first: usize) -> RecordBuffer {
+        let fitting = size..=size.saturating_add(size / 16);
+        let fits = |it: &mut RecordBuffer| fitting.contains(&it.allocated) && it.bytes.try_reclaim(size);
         // the one used last is the warmest in the caches
         if size > SMALL
-            && let Some(index) = self.kept.iter_mut().rposition(|buffer| buffer.bytes.try_reclaim(size))
+            && let Some(index) = self.kept.iter_mut().rposition(fits)
             && let Some(buffer) = self.kept.remove(index)
         {
             self.kept_bytes -= buffer.allocated;
             return buffer;
         }
+        self.new_bytes = self.new_bytes.saturating_add(size);
+        if self.new_bytes >= TRIM_AFTER {
+            self.trim();
+        }
         RecordBuffer { bytes: BytesMut::with_capacity(size.min(at_first)), allocated: 0 }
+    }
+
+    /// Moves the buffer's contents to one for `size` bytes, like those that [`take`](Self::take) returns.
+    pub(super) fn enlarge(&mut self, buffer: &mut RecordBuffer, size: usize, at_first: usize) {
+        let mut larger = self.take(size, at_first.max(buffer.bytes.len()));
+        larger.bytes.extend_from_slice(&buffer.bytes);
+        self.freeze(std::mem::replace(buffer, larger));
+    }
+
+    /// Frees the oldest unused buffers above [`SPARE_BYTES`].
+    fn trim(&mut self) {
+        let is_free = |it: &mut RecordBuffer| it.bytes.try_reclaim(it.allocated);
+        let mut free: usize = self.kept.iter_mut().filter_map(|it| is_free(it).then_some(it.allocated)).sum();
+        self.kept.retain_mut(|buffer| {
+            let is_surplus = free > SPARE_BYTES && is_free(buffer);
+            if is_surplus {
+                free = free.saturating_sub(buffer.allocated);
+                self.kept_bytes -= buffer.allocated;
+            }
+            !is_surplus
+        });
+        self.new_bytes = 0;
     }
 
     /// Splits off the buffer's contents, and keeps a large allocation in the pool.
@@ -107,5 +145,29 @@ mod tests {
     #[test]
     fn little_is_reserved_at_first_for_a_size_not_yet_proven() {
         assert_eq!(RecordBuffers::default().take(1 << 30, 4096).bytes.capacity(), 4096);
+    }
+
+    /// One stream keeps up with large record sets, and another holds smaller ones.
+    #[test]
+    fn held_record_sets_occupy_little_more_than_their_size() {
+        for size in [100, 20_000, 300_000, 800_000, 990_000] {
+            let mut buffers = RecordBuffers::default();
+            drop(record_set(&mut buffers, SIZE));
+            let held = record_set(&mut buffers, size);
+            drop(buffers);
+            let allocated = held.try_into_mut().expect("the only reference").capacity();
+            assert!(allocated <= size + size / 16, "{size} bytes occupy {allocated}");
+        }
+    }
+
+    #[test]
+    fn free_buffers_make_room_for_record_sets_of_other_sizes() {
+        for size in [10_000, 100_000] {
+            let mut buffers = RecordBuffers::default();
+            drop((0..16).map(|_| record_set(&mut buffers, SIZE)).collect::<Vec<_>>());
+            let _held: Vec<_> = (0..SIZE / size).map(|_| record_set(&mut buffers, size)).collect();
+            let large = buffers.kept.iter().filter(|it| it.allocated == SIZE).count();
+            assert_eq!(large, 4, "beside record sets of {size} bytes");
+        }
     }
 }

@@ -116,7 +116,7 @@ async fn record_sets_are_read_into_buffers_of_their_own() {
 
 /// Producer 7 aborts the transactions at offsets 0 and 4, and commits the one at offset 2.
 #[tokio::test]
-async fn a_large_record_set_is_split_between_batches_and_keeps_only_its_open_aborts() {
+async fn a_large_record_set_is_split_between_batches_and_each_piece_lists_only_its_own_aborts() {
     let batch = |offset: i64| {
         let (mut writer, marker) =
             (RecordBatchWriter::new(offset).transactional(7, 0), [0, 0, 0, (offset == 3).into()]);
@@ -134,7 +134,8 @@ async fn a_large_record_set_is_split_between_batches_and_keeps_only_its_open_abo
     body.extend([7_i64, 0, 7, 4].map(i64::to_be_bytes).concat());
     body.extend(u32::try_from(records.len()).expect("a small set").to_be_bytes());
     body.extend(records);
-    let pairs = [(Some(2), vec![0, 4]), (Some(4), vec![4]), (Some(6), vec![4]), (None, vec![])];
+    let pairs = [(Some(2), vec![0]), (Some(4), vec![]), (Some(6), vec![4]), (None, vec![])];
+    let singles = [&[0][..], &[0], &[], &[], &[4], &[4], &[]];
     for chunk_bytes in [1, 13, size - 1, size, size * 5 / 2, usize::MAX] {
         let mut connection =
             connect(server(vec![versions(), framed(&body)]).await, 5_000).await.expect("one");
@@ -148,13 +149,45 @@ async fn a_large_record_set_is_split_between_batches_and_keeps_only_its_open_abo
         assert!(pieces.iter().flat_map(|it| &it.records).eq(records), "chunks of {chunk_bytes}");
         assert!(pieces.iter().all(|it| it.records.len() <= chunk_bytes.max(size)), "chunks of {chunk_bytes}");
         assert!(pieces.iter().rev().skip(1).all(|it| extent(&it.records).partial.is_none()));
+        let aborts = |it: &FetchedPartition| it.aborted.iter().map(|it| it.first_offset).collect::<Vec<_>>();
+        if chunk_bytes == size {
+            assert_eq!(pieces.iter().map(aborts).collect::<Vec<_>>(), singles);
+        }
         if chunk_bytes == size * 5 / 2 {
-            let aborts =
-                |it: &FetchedPartition| it.aborted.iter().map(|it| it.first_offset).collect::<Vec<_>>();
             let found: Vec<_> =
                 pieces.iter().map(|it| (extent(&it.records).next_offset, aborts(it))).collect();
             assert_eq!(found, pairs);
         }
+    }
+}
+
+/// Batches of these sizes leave pieces that are small, or end far before a chunk does, or exceed it.
+#[tokio::test]
+async fn a_piece_occupies_little_more_than_its_size() {
+    let batch = |(offset, size)| {
+        let mut writer = RecordBatchWriter::new(offset);
+        writer.push(&NewRecord { value: Some(&vec![0; size]), ..NewRecord::default() });
+        writer.finish().expect("a batch")
+    };
+    let records =
+        (0..).zip([1_000, 1_100_000, 90_000, 150_000, 70_000]).map(batch).collect::<Vec<_>>().concat();
+    let size = u32::try_from(records.len()).expect("a small set");
+    let mut answer = fetched(size, records.len());
+    let start = answer.windows(4).rposition(|it| it == size.to_be_bytes()).expect("the set's size") + 4;
+    answer[start..][..records.len()].copy_from_slice(&records);
+    let mut connection = connect(server(vec![versions(), answer]).await, 5_000).await.expect("one");
+    let mut reader = connection.begin_fetch(&fetch_request(), 200_000).await.expect("a head");
+    let mut pieces = Vec::new();
+    while !reader.is_complete() {
+        pieces.extend(connection.read_fetched(&mut reader).await.expect("a part"));
+    }
+    drop((connection, reader));
+    assert_eq!(pieces.len(), 6);
+    for (_, piece) in pieces {
+        let size = piece.records.len();
+        let mut memory = piece.records.try_into_mut().expect("the only reference");
+        memory.clear();
+        assert!(!memory.try_reclaim(size + size / 10 + 1), "{size} bytes occupy {}", memory.capacity());
     }
 }
 

@@ -109,7 +109,7 @@ impl Entry {
     /// Builds a chunk of the first `bytes` of the record set, and advances to `next_offset`.
     pub(super) fn chunk(
         &mut self,
-        mut fetched: FetchedPartition,
+        fetched: FetchedPartition,
         bytes: usize,
         next_offset: i64,
         leader_epoch: i32,
@@ -120,9 +120,10 @@ impl Entry {
         if leader_epoch >= 0 {
             partition.log.set_last_epoch(leader_epoch);
         }
-        fetched.records.truncate(bytes);
-        partition.evidence.fetched(&fetched.records, asked, next_offset, leader_epoch);
-        let chunk = FetchedChunk::new(partition, asked, next_offset, fetched.records, fetched.aborted);
+        partition.evidence.fetched(&fetched.records[..bytes], asked, next_offset, leader_epoch);
+        // a partial batch at the end stays in memory with the chunk, so it is charged too
+        let mut chunk = FetchedChunk::new(partition, asked, next_offset, fetched.records, fetched.aborted);
+        chunk.records.truncate(bytes);
         (self.assigned.stream.clone(), chunk)
     }
 }

@@ -361,3 +361,13 @@ async fn quiet_partitions_leave_the_session_as_soon_as_their_stream_is_full() {
     credits[0].give_back(1_000);
     assert_eq!(changes(&mut rotation, Support::Session).0.len(), 1_000);
 }
+
+#[actix::test]
+async fn a_chunk_is_charged_for_the_partial_batch_that_shares_its_memory() {
+    let mut bench = bench();
+    bench.rotation.plan(&settings(), Support::TotalLimit);
+    let records = Bytes::from([batch(0, 1), batch(1, 100).slice(..800)].concat());
+    let outcome = bench.rotation.apply(response(&[(0, 0, records.clone())]), &settings());
+    assert_eq!(outcome.chunks[0].1.records, batch(0, 1));
+    assert_eq!(bench.credits[0].used(), (1, records.len()));
+}
