@@ -155,3 +155,30 @@ fn leader_epochs_of_brokers_before_2_4_are_not_sent_even_after_a_downgrade() {
         });
     }
 }
+
+/// The leader keeps naming the follower, as older brokers do.
+#[test]
+fn a_follower_that_falls_out_of_sync_is_left_for_the_leader() {
+    run_with(Generation::Kafka2_4, 1, async |cluster| {
+        let (log, _logged) = Log::begin();
+        cluster.brokers().start(1);
+        cluster.brokers().prefer_follower(&orders(0), 1);
+        let (handle, mut stream) = committed_at_5(cluster, false, &[("client.rack", "b")]).await;
+        let fetches = requests(cluster, ApiKey::Fetch);
+        sleep(secs(20)).await;
+        assert!(fetches.unread().iter().all(|(_, it)| it.broker == 1), "a follower in sync is kept");
+        cluster.brokers().isolate(1);
+        sleep(secs(1)).await;
+        delivers(cluster, &mut stream, 5, 11).await;
+        sleep(secs(20)).await;
+        delivers(cluster, &mut stream, 6, 1).await;
+        let lines: Vec<_> = log.lines().filter(|it| it.contains("not in sync")).collect();
+        assert!(lines.len() == 1 && lines[0].contains("orders-0") && lines[0].contains("WARN"), "{lines:?}");
+
+        cluster.brokers().thaw(1);
+        sleep(secs(30)).await;
+        delivers(cluster, &mut stream, 7, 1).await;
+        assert_eq!(fetches.unread().last().map(|(_, it)| it.broker), Some(1), "it is used again");
+        handle.shutdown().await;
+    });
+}

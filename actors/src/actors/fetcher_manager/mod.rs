@@ -26,8 +26,8 @@
 //!   (`reset_rule.rs`, `truncation.rs`). Otherwise only a seek lowers a position.
 //! * A new position is stored before its first record is fetched (rule 8). A reset therefore waits until all fetched
 //!   records are handled, including chunks in a stream's mailbox; otherwise a crash would skip them.
-//! * With `client.rack`, a leader can redirect a partition to a replica for five minutes. If the replica fails,
-//!   requests omit the rack for 30 s, because the leader may keep naming a replica that this client cannot reach.
+//! * With `client.rack`, a leader can redirect a partition to a replica for five minutes. If the replica fails or
+//!   falls out of sync, requests omit the rack for 30 s, because the leader may keep naming that replica.
 //! * Metadata of an earlier leader epoch is ignored, until every lookup has reported it for 5 s (`placed.rs`).
 
 mod describe;

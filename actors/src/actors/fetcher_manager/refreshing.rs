@@ -1,6 +1,7 @@
 //! Looks for new leaders of partitions that are being fetched without errors.
 //!
-//! A broker that is cut off from its controller still believes that it leads, and answers fetches with nothing.
+//! A broker that is cut off from its controller still believes that it leads, and answers fetches with nothing. So does
+//! a follower that is cut off from its leader.
 
 use std::collections::BTreeSet;
 
@@ -41,6 +42,7 @@ impl FetcherManager {
                         interval = interval.max(ALL_TOPICS_INTERVAL);
                     }
                     act.refreshed(&leaders, ctx);
+                    act.leave_followers(&leaders, ctx);
                 }
                 Err(why) => tracing::debug!(why, "leader refresh failed at every broker"),
             }
@@ -66,5 +68,17 @@ impl FetcherManager {
         self.remove_from_fetchers(deposed);
         self.place(found, ctx);
         self.drive(ctx);
+    }
+
+    fn leave_followers(&mut self, leaders: &Leaders, ctx: &mut Context<Self>) {
+        let is_out_of_sync = |key: &TopicPartition, replica| leaders.is_out_of_sync(key, replica);
+        let left = self.placements.leave_followers(is_out_of_sync, Instant::now());
+        for (replica, partition) in &left {
+            tracing::warn!(%partition, replica, "the replica is not in sync; fetching from the leader");
+        }
+        if !left.is_empty() {
+            self.remove_from_fetchers(left);
+            self.drive(ctx);
+        }
     }
 }

@@ -234,6 +234,10 @@ impl State {
                     .with_high_watermark(-1)
                     .with_last_stable_offset(-1)
                     .with_records(Some(Bytes::new()));
+                if let Some(follower) = self.redirect(broker, request, &topic.topic, asked.partition) {
+                    partitions.push(data.with_preferred_read_replica(BrokerId(follower)));
+                    continue;
+                }
                 let read = self.read(broker, &topic.topic, asked, (limit, room), total == 0);
                 let mut refused = || self.refused.take(&topic.topic, asked.partition);
                 match read.and_then(|read| refused().map_or(Ok(read), Err)) {
@@ -270,7 +274,8 @@ impl State {
         is_first: bool,
     ) -> Result<(Bytes, i64), i16> {
         self.authorize(topic, TopicAccess::Read)?;
-        let led = self.led(broker, topic, asked.partition)?;
+        let followed = self.partition(topic, asked.partition).filter(|it| it.follower == Some(broker));
+        let led = followed.map_or_else(|| self.led(broker, topic, asked.partition), Ok)?;
         led.check_epoch(asked.current_leader_epoch)?;
         let log = &led.log;
         if !(log.start()..=log.end()).contains(&asked.fetch_offset) {
@@ -364,7 +369,7 @@ impl State {
                 .with_leader_epoch(partition.epoch.unwrap_or(-1))
                 .with_error_code(code)
                 .with_replica_nodes(replicas.clone())
-                .with_isr_nodes(self.up().map(BrokerId).collect())
+                .with_isr_nodes(self.up().filter(|it| !self.is_isolated(*it)).map(BrokerId).collect())
         });
         let id = self.topic_ids.get(name.as_str()).copied().unwrap_or_default();
         topic

@@ -9,6 +9,7 @@ mod answers;
 mod connection;
 mod coordinator;
 mod epochs;
+mod followers;
 mod generation;
 mod groups;
 mod handle;
@@ -119,6 +120,8 @@ pub type RequestWatch = Arc<dyn Fn(RequestSeen) + Send + Sync>;
 struct Partition {
     leader: Option<i32>,
     epoch: Option<i32>,
+    /// The replica that serves clients with a rack.
+    follower: Option<i32>,
     log: Log,
     /// The number of fetches that included this partition.
     fetches: u64,

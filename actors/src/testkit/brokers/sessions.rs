@@ -75,7 +75,8 @@ impl Sessions {
                 let had = std::mem::replace(&mut it.high_watermark, sent.high_watermark);
                 let has_records = sent.records.as_ref().is_some_and(|records| !records.is_empty());
                 (if has_records { &mut go_back } else { &mut stay }).push(it);
-                !is_incremental || has_records || sent.error_code != 0 || sent.high_watermark != had
+                let is_refused = sent.error_code != 0 || sent.preferred_read_replica.0 >= 0;
+                !is_incremental || has_records || is_refused || sent.high_watermark != had
             });
         }
         stay.append(&mut go_back);

@@ -2,7 +2,7 @@
 
 use kafka_troupe_proto::kafka::frame::ApiKey;
 
-use super::MemoryBrokers;
+use super::{MemoryBrokers, State};
 
 /// The cluster as one broker last saw it.
 pub(super) struct Frozen {
@@ -48,5 +48,11 @@ impl MemoryBrokers {
         let (state, is_metadata) = (self.state(), matches!(api, ApiKey::Metadata | ApiKey::FindCoordinator));
         let frozen = state.frozen.get(&broker).filter(|it| is_metadata || it.is_isolated);
         frozen.map_or(self, |it| &it.view).clone()
+    }
+}
+
+impl State {
+    pub(super) fn is_isolated(&self, broker: i32) -> bool {
+        self.frozen.get(&broker).is_some_and(|it| it.is_isolated)
     }
 }

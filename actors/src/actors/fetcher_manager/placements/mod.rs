@@ -11,7 +11,7 @@
 //! ```
 //!
 //! A leader can redirect a partition to a replica in the client's rack (KIP-392). The partition is then *Following* for
-//! [`FOLLOWS_FOR`], and any failure makes it leaderless again.
+//! [`FOLLOWS_FOR`], and becomes leaderless earlier if a fetch fails or the replica falls out of sync.
 //!
 //! A leader election also puts a position in [`Doubt`] (KIP-320): the new leader may lack records that were already
 //! read, and hold different ones at the same offsets.
@@ -326,6 +326,26 @@ impl Placements {
             }
         }
         back
+    }
+
+    /// Makes partitions leaderless whose follower is out of sync: it answers without errors, but gets no new records.
+    /// Returns them with that follower.
+    pub(super) fn leave_followers(
+        &mut self,
+        is_out_of_sync: impl Fn(&TopicPartition, i32) -> bool,
+        now: Instant,
+    ) -> Vec<(i32, TopicPartition)> {
+        let mut left = Vec::new();
+        for (key, placed) in &mut self.0 {
+            if let Place::Following { broker, .. } = placed.place
+                && is_out_of_sync(key, broker)
+            {
+                placed.keep_to_leader(now + REPLICA_BACKOFF);
+                placed.place = Place::Leaderless { not_before: now };
+                left.push((broker, key.clone()));
+            }
+        }
+        left
     }
 
     /// Schedules a lookup at `retry_at` for the partitions that are fetched from `broker` and match `selects`.

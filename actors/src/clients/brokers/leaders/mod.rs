@@ -24,6 +24,8 @@ pub(crate) struct Leaders {
     /// Topic-level errors.
     refused: BTreeMap<Arc<str>, ErrorCode>,
     leaders: BTreeMap<TopicPartition, Result<Led, ErrorCode>>,
+    /// The in-sync replicas of the partitions that have a leader.
+    in_sync: BTreeMap<TopicPartition, Vec<i32>>,
 }
 
 impl Leaders {
@@ -65,6 +67,11 @@ impl Leaders {
         self.leaders.contains_key(key)
     }
 
+    /// Whether the partition has a leader, and `replica` is not among its in-sync replicas.
+    pub(crate) fn is_out_of_sync(&self, key: &TopicPartition, replica: i32) -> bool {
+        self.in_sync.get(key).is_some_and(|replicas| !replicas.contains(&replica))
+    }
+
     /// The topic-level error, if any.
     pub(crate) fn refusal(&self, topic: &str) -> Option<ErrorCode> {
         self.refused.get(topic).copied()
@@ -73,7 +80,12 @@ impl Leaders {
 
 impl From<MetadataResponse> for Leaders {
     fn from(response: MetadataResponse) -> Self {
-        let mut leaders = Self { brokers: Vec::new(), refused: BTreeMap::new(), leaders: BTreeMap::new() };
+        let mut leaders = Self {
+            brokers: Vec::new(),
+            refused: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+            in_sync: BTreeMap::new(),
+        };
         for broker in response.brokers {
             if let Ok(port) = u16::try_from(broker.port) {
                 leaders.brokers.push(BrokerAddress { id: broker.id, host: broker.host.to_string(), port });
@@ -86,7 +98,10 @@ impl From<MetadataResponse> for Leaders {
             for partition in topic.partitions {
                 let key = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
                 let led = |broker| Led { broker, epoch: partition.leader_epoch };
-                leaders.leaders.insert(key, partition.leader.map(led).ok_or(partition.error));
+                leaders.leaders.insert(key.clone(), partition.leader.map(led).ok_or(partition.error));
+                if partition.leader.is_some() {
+                    leaders.in_sync.insert(key, partition.isr);
+                }
             }
         }
         leaders
