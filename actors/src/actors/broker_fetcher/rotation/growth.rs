@@ -2,9 +2,17 @@
 //!
 //! A fetcher has one request in flight, so its rate is at most one response per round trip. While a partition's queue
 //! runs empty although the broker has records, and the round trip is a noticeable part of each fetch, the next response
-//! may be two to four times as large as the last. It shrinks again when the stream falls behind or the backlog ends.
+//! may be two to four times as large as the last. It shrinks again when the stream falls behind, the backlog ends,
+//! the link is the limit, or the broker applies a quota.
 
 use std::time::Duration;
+
+/// How long fetches must succeed after a throttled one before they grow again. A broker refuses a response that would
+/// exceed the quota, and mutes the connection for longer the larger that response was, which wastes the quota.
+const CALM_AFTER_THROTTLE: Duration = Duration::from_secs(2);
+
+/// A response that takes longer than this to arrive delays the broker's other partitions noticeably.
+const LONG_TRANSFER: Duration = Duration::from_secs(1);
 
 /// How a whole response arrived.
 #[derive(Clone, Copy, Default)]
@@ -38,6 +46,8 @@ pub(super) struct Growth {
     pub(super) last: Observed,
     /// Whether the last response was a reason to grow.
     pub(super) is_too_small: bool,
+    /// What remains of [`CALM_AFTER_THROTTLE`].
+    calm: Duration,
 }
 
 impl Growth {
@@ -45,11 +55,16 @@ impl Growth {
     pub(super) fn adapt(&mut self, timing: Timing, least: usize, most: usize) {
         let Observed { was_crowded, was_starved, has_backlog, has_overflowed, bytes } = self.last;
         self.is_too_small = false;
+        self.calm = match timing.is_throttled {
+            true => CALM_AFTER_THROTTLE,
+            false => self.calm.saturating_sub(timing.round_trip.saturating_add(timing.transfer)),
+        };
+        let is_link_full = timing.transfer > LONG_TRANSFER && timing.round_trip < timing.transfer / 32;
         let next = if has_overflowed {
             0
-        } else if was_crowded || !has_backlog || timing.is_throttled {
+        } else if was_crowded || !has_backlog || timing.is_throttled || is_link_full {
             self.bytes / 2
-        } else if was_starved && timing.round_trip > timing.transfer / 8 {
+        } else if was_starved && self.calm.is_zero() && timing.round_trip > timing.transfer / 8 {
             self.is_too_small = true;
             let factor = if timing.round_trip > timing.transfer { 4 } else { 2 };
             self.bytes.max(bytes.saturating_mul(factor)).min(most)
@@ -62,5 +77,35 @@ impl Growth {
     /// Whether a larger response would probably not fit in this stream.
     pub(super) fn is_slow(&self) -> bool {
         self.bytes == 0 && self.last.was_crowded
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    /// Ends a response that left a starved stream with a backlog. Returns the next size in MiB.
+    fn starved(growth: &mut Growth, transfer_ms: u64) -> usize {
+        let bytes = growth.bytes.max(MIB);
+        growth.last = Observed { was_starved: true, has_backlog: true, bytes, ..Observed::default() };
+        let [round_trip, transfer] = [100, transfer_ms].map(Duration::from_millis);
+        growth.adapt(Timing { round_trip, transfer, is_throttled: false }, MIB, 64 * MIB);
+        growth.bytes / MIB
+    }
+
+    #[test]
+    fn growth_pauses_after_a_throttled_response() {
+        let mut growth = Growth { bytes: 8 * MIB, ..Growth::default() };
+        growth.adapt(Timing { is_throttled: true, ..Timing::default() }, MIB, 64 * MIB);
+        assert_eq!([400; 6].map(|ms| starved(&mut growth, ms)), [4, 4, 4, 8, 16, 32]);
+    }
+
+    #[test]
+    fn a_response_that_takes_many_round_trips_to_arrive_shrinks() {
+        let mut growth = Growth { bytes: 32 * MIB, ..Growth::default() };
+        let sizes = [32_000, 16_000, 8_000, 4_000, 2_000].map(|ms| starved(&mut growth, ms));
+        assert_eq!(sizes, [16, 8, 4, 2, 2]);
     }
 }
