@@ -181,3 +181,26 @@ fn partitions_on_the_second_connection_can_be_paused_and_sought() {
         handle.shutdown().await;
     });
 }
+
+/// A rotation takes longer than a stall needs to be reported, whether it is one large response or several small ones.
+#[test]
+fn on_a_slow_link_only_a_partition_that_the_broker_passes_over_is_stalled() {
+    for more in [&[GROWING, ("num.consumer.fetchers", "1")][..], &[]] {
+        run(async |cluster| {
+            let (log, _logging) = Log::begin();
+            fill(cluster, 25);
+            cluster.brokers().set_read_time(&orders(7), secs(3600));
+            let (handle, seen) = read(cluster, 1, more, |_, _| Duration::ZERO).await;
+            seen.reaches(500).await;
+            cluster.brokers().set_script(|request| match request.api == ApiKey::Fetch.code() {
+                true => Fate::RespondSlowly(10),
+                false => Fate::Respond,
+            });
+            sleep(secs(200)).await;
+            assert!((1_000..RECORDS * 9 / 10).contains(&seen.count()), "{} records", seen.count());
+            let stalls: Vec<_> = log.lines().filter(|it| it.contains("stalled")).collect();
+            assert!(stalls.len() == 1 && stalls[0].contains("orders-7"), "{more:?}: {stalls:#?}");
+            handle.shutdown().await;
+        });
+    }
+}

@@ -148,6 +148,7 @@ pub(crate) struct QueueLoad {
     chunks: AtomicUsize,
     bytes: AtomicUsize,
     waits: AtomicUsize,
+    moves: AtomicUsize,
 }
 
 impl QueueLoad {
@@ -163,6 +164,16 @@ impl QueueLoad {
 
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(SeqCst)
+    }
+
+    /// Notes that records have arrived which were ahead of this partition's on its connection.
+    pub(crate) fn move_up(&self) {
+        self.moves.fetch_add(1, SeqCst);
+    }
+
+    /// A number that changes with each [`move_up`](Self::move_up).
+    pub(crate) fn moves(&self) -> usize {
+        self.moves.load(SeqCst)
     }
 
     pub(crate) fn begin_wait(&self) {

@@ -3,6 +3,7 @@
 //! The check reads only the registry, so it also finds faults that the fetch path does not recognise. These are not
 //! stalls:
 //! * A slow handler: its partition has records queued or in transit, or waits for a retry or for its stream's memory.
+//! * A slow link: the records of other partitions are arriving, and this partition's turn has not come.
 //! * A halted partition, or an expired lease: nothing is meant to be delivered.
 //! * An open transaction under `read_committed`: the end offset is the last stable offset.
 //! * A compacted tail. A batch keeps its last offset, so the position normally reaches the end. If the cleaner removed
@@ -37,6 +38,8 @@ pub(super) struct Stalls(BTreeMap<TopicPartition, Waiting>);
 struct Waiting {
     claim: Arc<OwnedPartition>,
     position: i64,
+    /// The partition's count of moves towards its turn on the connection.
+    moves: usize,
     /// The end offset when the wait began.
     end: i64,
     began: Instant,
@@ -60,12 +63,12 @@ fn waits_at(claim: &OwnedPartition) -> Option<i64> {
 impl Waiting {
     fn of(claim: Arc<OwnedPartition>) -> Option<Self> {
         let (position, end) = (waits_at(&claim)?, claim.log.high_watermark());
-        let (began, since) = (Instant::now(), clock::now());
-        Some(Self { claim, position, end, began, since, is_compacted: None, stall: None })
+        let (began, since, moves) = (Instant::now(), clock::now(), claim.queue.moves());
+        Some(Self { claim, position, moves, end, began, since, is_compacted: None, stall: None })
     }
 
     fn continues(&self) -> bool {
-        waits_at(&self.claim) == Some(self.position)
+        waits_at(&self.claim) == Some(self.position) && self.claim.queue.moves() == self.moves
     }
 
     /// Why the wait is a stall, if it is one.

@@ -4,6 +4,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
@@ -73,6 +74,12 @@ pub(super) async fn serve(
         let mut answer = BytesMut::new();
         answer.put_u32(u32::try_from(body.len()).map_err(io::Error::other)?);
         answer.put_slice(&body);
+        if let Fate::RespondSlowly(rate) = fate {
+            for piece in answer.split().chunks(rate.max(1) * 100) {
+                stream.write_all(piece).await?;
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }
         stream.write_all(&answer).await?;
         if fate == Fate::RespondAndClose {
             return Ok(());

@@ -57,6 +57,8 @@ pub enum Fate {
     ApplyLate(Duration),
     /// Applies the request, and delays the response.
     RespondLate(Duration),
+    /// Applies the request, and sends the response at this many bytes per millisecond.
+    RespondSlowly(usize),
 }
 
 impl Fate {

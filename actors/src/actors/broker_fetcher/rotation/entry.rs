@@ -29,6 +29,10 @@ pub(in super::super) struct Entry {
     pub(super) quiet_in: Option<i32>,
     /// The stream's count of openings when the partition was left out for lack of bytes.
     pub(super) denied_at: Option<usize>,
+    /// The rotation's count of record sets by which the partition should have got records.
+    pub(super) due_by: Option<u64>,
+    /// Whether the partition was added since the rotation last noted which partitions wait.
+    pub(super) is_new: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,6 +62,8 @@ impl Entry {
             request: Request::None,
             quiet_in,
             denied_at,
+            due_by: None,
+            is_new: true,
         }
     }
 

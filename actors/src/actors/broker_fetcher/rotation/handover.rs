@@ -33,7 +33,7 @@ impl Rotation {
             let (bytes, stream) = (self.streams[entry.stream].growth.bytes, other.stream_of(&entry.assigned));
             other.streams[stream].growth.bytes = bytes.max(other.streams[stream].growth.bytes);
             let order = other.take_order();
-            other.insert(Entry { stream, order, request: Request::None, ..entry });
+            other.insert(Entry { stream, order, request: Request::None, due_by: None, ..entry });
         }
     }
 }

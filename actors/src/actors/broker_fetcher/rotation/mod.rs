@@ -11,6 +11,7 @@ mod entry;
 mod growth;
 mod handover;
 mod response;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,6 +50,9 @@ pub(super) struct Rotation {
     next_order: u64,
     budget: Arc<Budget>,
     full: FullQueues,
+    /// The number of record sets that have arrived.
+    served: u64,
+    waiting_noted: Option<Instant>,
 }
 
 /// What the partitions of one stream have in common.

@@ -68,6 +68,9 @@ impl Rotation {
         for (key, fetched) in part {
             self.take(&key, fetched, settings, &mut outcome);
         }
+        if !outcome.chunks.is_empty() {
+            self.note_waiting();
+        }
         outcome
     }
 
@@ -118,7 +121,8 @@ impl Rotation {
                 observed.was_starved |= is_first && partition.queue.is_idle() && entry.is_behind();
                 observed.bytes += bytes;
                 note_end(&partition, &fetched, settings);
-                entry.order = order;
+                (entry.order, entry.due_by) = (order, None);
+                self.served += u64::from(is_first);
                 outcome.chunks.push(entry.chunk(fetched, bytes, next_offset, leader_epoch));
                 observed.has_backlog |= entry.is_behind();
             }

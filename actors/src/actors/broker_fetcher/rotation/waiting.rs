@@ -1,0 +1,36 @@
+//! Tells a partition that waits behind other partitions' records from one that the broker passes over.
+//!
+//! On a slow link, one rotation can take longer than the time after which a partition is reported as stalled.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::Rotation;
+use super::entry::Request;
+
+/// The shortest interval between two visits of all partitions.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+impl Rotation {
+    /// Called when records have arrived. Counts that as progress for the partitions with lag, until the broker has
+    /// served enough others for two rotations.
+    pub(super) fn note_waiting(&mut self) {
+        let now = Instant::now();
+        if self.waiting_noted.is_some_and(|at| now < at + INTERVAL) {
+            return;
+        }
+        self.waiting_noted = Some(now);
+        let behind = self.entries.values().filter(|entry| entry.is_behind()).count() as u64;
+        for entry in self.entries.values_mut() {
+            let queue = &entry.assigned.partition.queue;
+            let waits = entry.is_behind() && (entry.request != Request::None || queue.is_idle());
+            entry.due_by = waits.then(|| entry.due_by.unwrap_or(self.served + 2 * behind));
+            // a partition that keeps being returned and added again would otherwise never be due
+            let is_new = std::mem::take(&mut entry.is_new);
+            if !is_new && entry.due_by.is_some_and(|due_by| self.served <= due_by) {
+                queue.move_up();
+            }
+        }
+    }
+}
