@@ -11,6 +11,7 @@ import java.util.Map;
 import java.util.concurrent.Future;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
 
 /**
  * Kafka's own producer, told line by line what to do; fields are separated by tabs, bytes are hex, null is "-".
@@ -18,6 +19,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
  *
  * producer KEY=VALUE...                                        closes the producer before and makes a new one
  * send TOPIC PARTITION|-1 TIMESTAMP|- KEY VALUE NAME:VALUE,...  without waiting
+ * offset GROUP TOPIC PARTITION OFFSET                          adds an offset to the transaction (0.11 to 3.9)
  * flush, begin, commit, abort, end (of input)
  *
  * Each but send is answered by "ok N", N being the records acknowledged since the last answer, or "error ...".
@@ -72,6 +74,12 @@ public class Producer {
                 return acknowledged();
             case "begin":
                 call("beginTransaction");
+                return 0;
+            case "offset":
+                Object offset = Class.forName("org.apache.kafka.clients.consumer.OffsetAndMetadata")
+                    .getConstructor(long.class).newInstance(Long.valueOf(fields[4]));
+                KafkaProducer.class.getMethod("sendOffsetsToTransaction", Map.class, String.class).invoke(
+                    producer, Map.of(new TopicPartition(fields[2], Integer.parseInt(fields[3])), offset), fields[1]);
                 return 0;
             case "commit":
                 int count = acknowledged();

@@ -91,6 +91,20 @@ impl JavaProducer {
         self.obey("begin").map(drop)
     }
 
+    /// Adds a group's offset to the transaction, with a producer of Kafka 0.11 to 3.9.
+    ///
+    /// # Errors
+    /// Those of [`JavaProducer::flush`].
+    pub fn send_offset(
+        &mut self,
+        group: &str,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+    ) -> Result<(), ClusterError> {
+        self.obey(&format!("offset\t{group}\t{topic}\t{partition}\t{offset}")).map(drop)
+    }
+
     /// Commits the transaction, and returns as [`JavaProducer::flush`].
     ///
     /// # Errors

@@ -153,6 +153,47 @@ fn json_rows_have_every_field_and_latest_keeps_the_last_value() {
     assert_eq!((nothing.code, nothing.rows().len()), (1, 0), "{nothing:#?}");
 }
 
+/// Has its own cluster, because an open transaction hides the commits of other groups too.
+#[test]
+#[ignore = "long run"]
+fn latest_omits_the_offsets_of_aborted_and_open_transactions() {
+    let (cluster, group) = (&Cluster::like_shared(V3_9_1).start().unwrap(), "transactional");
+    write(cluster, group);
+    let mut producer = cluster.java_producer(V3_9_1, &[("transactional.id", group)]).unwrap();
+    for offset in [8, 9, 10] {
+        producer.begin().unwrap();
+        producer.send_offset(group, group, 1, offset).unwrap();
+        match offset {
+            8 => producer.commit().map(drop).unwrap(),
+            9 => producer.abort().unwrap(),
+            _ => {}
+        }
+    }
+    let line =
+        format!("offsets dump --bootstrap-server {} --group {group} --output json", cluster.bootstrap());
+    let last = |ended: &Ended| ended.rows().last().unwrap()["value"]["offset"].clone();
+    assert_eq!(last(&troupe_line(&line)), 10, "the history has every record");
+    let latest = || troupe_line(&format!("{line} --latest"));
+    assert_eq!(last(latest().assert(0, "has an open transaction")), 8);
+    producer.abort().unwrap();
+    until_eq(false, || latest().errors.contains("open transaction"));
+    assert_eq!(last(&latest()), 8);
+}
+
+#[test]
+fn an_offsets_formatter_says_once_that_an_ordinary_topic_has_no_offsets() {
+    let cluster = on_4_1_1();
+    topic(cluster, "not-offsets", 1, 3);
+    for formatter in [OFFSETS, "org.apache.kafka.tools.consumer.GroupMetadataMessageFormatter"] {
+        let ended = troupe_line(&format!(
+            "consume --bootstrap-server {} --topic not-offsets --from-beginning --max-messages 3 --formatter {formatter}",
+            cluster.bootstrap()
+        ));
+        ended.assert(0, "not-offsets-0 at offset 0 is not a record of __consumer_offsets").and_no_output();
+        assert_eq!(ended.errors.matches("is not a record").count(), 1, "{ended:#?}");
+    }
+}
+
 #[test]
 fn a_group_without_records_exits_with_1() {
     let cluster = on_1_1_1();

@@ -19,7 +19,7 @@ use json::Json;
 pub use layout::KEYS;
 use layout::Layout;
 use logging::Logging;
-use offsets::Offsets;
+use offsets::{Noting, Offsets};
 use offsets_json::OffsetsJson;
 
 /// Turns records into text.
@@ -86,10 +86,10 @@ fn from_file(args: &Args) -> Result<Properties, String> {
 fn named(name: &str, layout: Layout) -> Result<Box<dyn Formatter>, String> {
     let name = name.trim();
     if let Some(formatter) = OffsetsFormatter::of_class(name) {
-        return Ok(Box::new(Offsets(formatter)));
+        return Ok(Box::new(Noting::new(Offsets(formatter))));
     }
     if let Some(formatter) = OffsetsJson::of_class(name) {
-        return Ok(Box::new(formatter));
+        return Ok(Box::new(Noting::new(formatter)));
     }
     let class = PACKAGES.iter().find_map(|package| name.strip_prefix(package));
     let ours = match class {

@@ -26,7 +26,8 @@ pub struct Args {
     /// The records to print: offsets, groups, both, or the name of a Kafka formatter class
     #[arg(long, value_name = "NAME", default_value = "both")]
     pub formatter: Kinds,
-    /// Print only the current state: the last record of each key, unless it is a tombstone
+    /// Print only the current state: the last record of each key, unless it is a tombstone. Aborted and
+    /// open transactions are left out
     #[arg(long, conflicts_with = "follow")]
     pub latest: bool,
     /// Keep printing new records; JSON output is then one object per line instead of an array
@@ -83,7 +84,8 @@ impl Kinds {
 /// Prints the records. Unreadable ones are reported and skipped.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let admin = args.servers.kafka().await?;
-    let Some(mut reading) = Reading::open(&admin, args.group.as_deref(), args.follow).await? else {
+    let Some(mut reading) = Reading::open(&admin, args.group.as_deref(), args.follow, args.latest).await?
+    else {
         say!("there is no __consumer_offsets: no group has stored anything in Kafka yet");
         if output == Output::Json && !args.follow {
             writeln!(io::stdout(), "[]")?;

@@ -1,5 +1,6 @@
 //! Reads all of `__consumer_offsets`, or the partition of one group.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
 use kafka_troupe::admin::{
@@ -23,11 +24,13 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// Starts at the earliest offsets. Returns `None` if the topic does not exist.
+    /// Starts at the earliest offsets. Returns `None` if the topic does not exist. With `committed`, the records
+    /// of aborted transactions are omitted, and a partition ends at its first open transaction.
     pub async fn open(
         admin: &KafkaAdmin,
         group: Option<&str>,
         follow: bool,
+        committed: bool,
     ) -> Result<Option<Self>, Failure> {
         let topics = admin.topics_including([OFFSETS_TOPIC]).await?;
         let partitions = topics.get(OFFSETS_TOPIC).map_or(&[][..], |topic| &topic.partitions);
@@ -39,7 +42,21 @@ impl Reading {
         let mut options = PartitionReadOptions::default();
         options.until = if follow { ReadUntil::Forever } else { ReadUntil::LogEnd };
         options.retry_in_background = true;
-        let reader = admin.read_partitions(wanted.collect::<Vec<_>>(), options).await;
+        let wanted: Vec<_> = wanted.collect();
+        let mut reader = admin.read_partitions(wanted.clone(), options.clone()).await;
+        if committed {
+            // the high watermarks are read first, so that later records are not mistaken for hidden ones
+            let ends: BTreeMap<_, _> = reader.progress().map(|(key, it)| (key.clone(), it.log_end)).collect();
+            options.read.read_committed = true;
+            reader = admin.read_partitions(wanted, options).await;
+            for (key, stable) in reader.progress().map(|(key, it)| (key, it.log_end)) {
+                if ends.get(key).is_some_and(|end| stable < *end) {
+                    say!(
+                        "{key} has an open transaction at offset {stable}; all records from there on are left out"
+                    );
+                }
+            }
+        }
         let total = reader.progress().map(|(_, it)| it.log_end.abs_diff(it.start)).sum();
         let is_known = !follow && reader.unavailable().next().is_none();
         let progress = Progress::beside_results("records read", is_known.then_some(total));
