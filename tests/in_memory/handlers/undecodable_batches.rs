@@ -7,6 +7,8 @@ use kafka_troupe::{DecodeError, Decoder};
 
 use super::*;
 
+type Rows<T, E> = fn(&RecordBatch<T>) -> Result<Vec<i64>, E>;
+
 fn parse(record: &Record) -> Result<i64, ParseIntError> {
     record.text().parse()
 }
@@ -28,7 +30,7 @@ fn produce_except(cluster: &TestCluster, bad: &[i64]) -> Vec<i64> {
 /// Checks that a handler which returns the rows to store gets each good record stored once.
 fn stores_the_good_rows<D: Decoder + Copy, E: Into<HandlerError> + 'static>(
     decoder: D,
-    rows: fn(&RecordBatch<D::Output>) -> Result<Vec<i64>, E>,
+    rows: Rows<D::Output, E>,
 ) {
     for bad in [&[60][..], &[0, 1, 50, 52, 99]] {
         run(async |cluster| {

@@ -4,6 +4,7 @@ mod describe;
 mod first_join;
 mod isolation;
 mod mixed;
+mod new_owners;
 mod refusals;
 mod static_members;
 

@@ -6,9 +6,10 @@ on_versions!([V3_9_1], long [V1_1_1]:
     a_missing_topic_is_awaited,
     added_partitions_are_split_by_number_and_read_from_their_beginning,
     records_skipped_under_largest_are_counted_in_the_log,
+    a_restarted_group_reads_only_the_added_partition_from_its_beginning,
 );
 on_versions!([V1_1_1], long [V0_8_2_2, V3_9_1]:
-    a_restarted_group_applies_its_reset_policy_to_a_recreated_topic,
+    a_restarted_group_applies_the_policy_for_new_partitions_to_a_recreated_topic,
     a_running_group_reads_all_of_a_recreated_topic,
     a_half_created_topic_does_not_disturb_a_filter,
 );
@@ -35,6 +36,19 @@ fn added_partitions_are_split_by_number_and_read_from_their_beginning(version: K
         group.finish(members);
         assert_eq!(group.in_zookeeper(), group.ends());
     }
+}
+
+/// Partition 1 has no offset either, but is older than the group.
+fn a_restarted_group_reads_only_the_added_partition_from_its_beginning(version: KafkaVersion) {
+    let group = Group::shared(version, "grown-while-stopped", 2).with_records(20);
+    ZkClient::of(&group).put(&format!("/consumers/{}/offsets/{}/0", group.name, group.topic), "10");
+    group.cluster.add_partitions(&group.topic, 3).unwrap();
+    group.produce_to(2, 5);
+    let member = group.spawn("m", 1, &["auto.offset.reset=largest"]);
+    member.wait_for_log(&["WARN", "position reset", "partition=grown-while-stopped-1 ", "skipped=10"]);
+    group.wait_for_ends(Group::in_zookeeper);
+    member.leave();
+    assert_eq!([0, 1, 2].map(|it| group.history().offsets(it).len()), [0, 0, 5]);
 }
 
 /// The proxy keeps the member from noticing the new partitions until they have records.
@@ -88,20 +102,20 @@ fn wait_for_values(group: &Group<'_>, expected: &[Vec<u8>]) {
 }
 
 /// With 20 records the old offset is in range, so the log itself shows nothing.
-fn a_restarted_group_applies_its_reset_policy_to_a_recreated_topic(version: KafkaVersion) {
+fn a_restarted_group_applies_the_policy_for_new_partitions_to_a_recreated_topic(version: KafkaVersion) {
     for count in [5, 20] {
         let group = Group::shared(version, &format!("recreated-{count}"), 1);
         let mut expected = produce(&group, "old", 10);
         group.finish([group.spawn("m1", 1, &[])]);
 
         expected.extend(recreate(&group, "new", count));
-        let two = group.spawn("m2", 1, &[]);
+        let two = group.spawn("m2", 1, &["auto.offset.reset=largest"]);
         wait_for_values(&group, &expected);
         two.wait_for_log(&["WARN", "position reset", "old=10", "new=0"]);
         two.leave();
 
         recreate(&group, "newer", count);
-        let three = group.spawn("m3", 1, &["auto.offset.reset=largest"]);
+        let three = group.spawn("m3", 1, &["troupe.new.partitions.reset=largest"]);
         three.wait_for_log(&["WARN", "position reset", &format!("old={count}"), &format!("new={count}")]);
         expected.extend(produce(&group, "later", 3));
         wait_for_values(&group, &expected);
