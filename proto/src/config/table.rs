@@ -80,7 +80,7 @@ declare! {
         }
         auto_offset_reset: OffsetReset {
             "auto.offset.reset", "smallest, largest, none, by_duration:PnDTnHnMnS or to_time:milliseconds-since-1970", default "largest";
-            "Where to start when the committed offset is missing, is out of range or predates a recreated topic. `largest` (or `latest`) skips existing records and logs how many. `smallest` (or `earliest`) starts at the oldest record. `none` reports an error. `by_duration:PT6H` (six hours ago) and `to_time` start at the first record at or after that time, or else at the end. Both need message format 0.10 or later, except on brokers before 0.10.1, which return the start of an earlier log segment."
+            "Where to start when the committed offset is missing or out of range, unless `troupe.new.partitions.reset` applies. `largest` (or `latest`) skips existing records and logs how many. `smallest` (or `earliest`) starts at the oldest record. `none` reports an error. `by_duration:PT6H` (six hours ago) and `to_time` start at the first record at or after that time, or else at the end. Both need message format 0.10 or later, except on brokers before 0.10.1, which return the start of an earlier log segment."
         }
         offsets_storage: OffsetsStorage {
             "offsets.storage", "zookeeper or kafka", default "zookeeper";
@@ -152,7 +152,7 @@ declare! {
         }
         new_partitions_reset: OffsetReset {
             "troupe.new.partitions.reset", "smallest, largest, by_duration:PnDTnHnMnS or to_time:milliseconds-since-1970", default "smallest", check checks::new_partitions_reset;
-            "Where to start partitions that appear while the group is running, including those of a recreated topic. `smallest` skips nothing. `largest` skips the records written before the partition was discovered, and logs their number as `skipped`. The old consumer uses `auto.offset.reset` for this."
+            "Where to start partitions that were added after the group began to read their topic, and those of a recreated topic. `smallest` skips nothing. `largest` skips the records written before the partition was discovered, and logs their number as `skipped`. The old consumer uses `auto.offset.reset` for this."
         }
         consumer_timeout: Option<Duration>, set by Duration {
             "consumer.timeout.ms", "milliseconds, negative for none", default "-1", check checks::optional_millis;
@@ -180,7 +180,7 @@ declare! {
         }
         client_rack: Option<String>, set by String {
             "client.rack", "name", default "none" => None, check checks::optional_string;
-            "The rack of this client. Brokers 2.4 and later with a replica selector redirect fetches to a replica in that rack, which may lag behind the leader. Not a property of the old consumer."
+            "The rack of this client. Brokers 2.4 and later with a replica selector redirect fetches to a replica in that rack, which may lag behind the leader. If that replica falls out of sync, the member returns to the leader at its next metadata refresh. Not a property of the old consumer."
         }
         socket_timeout: Duration {
             "socket.timeout.ms", "milliseconds", default "30000", check checks::millis::<1>;
