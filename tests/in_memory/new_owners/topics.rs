@@ -244,3 +244,27 @@ fn a_commit_names_the_epoch_of_its_last_record() {
         handle.shutdown().await;
     });
 }
+
+#[test]
+fn an_offset_without_an_epoch_gets_one_from_the_leader_that_accepts_it() {
+    for setup in [Setup::ZooKeeper, Setup::Cooperative] {
+        setup.run(async |cluster| {
+            let seen = Recorder::default();
+            cluster.brokers().set_leader_epoch(&orders(0), 0);
+            write(cluster, 0, "old", 10);
+            group(cluster).commit("orders", 0, 10);
+            let mut handle = member(cluster, "a", &[], &seen).await;
+            assert_eq!(seen.settled().await, [""; 0]);
+            // only Kafka can pass the epoch on
+            if setup == Setup::Cooperative {
+                handle.shutdown().await;
+            }
+            let new = truncate(cluster);
+            if setup == Setup::Cooperative {
+                handle = member(cluster, "b", &[], &seen).await;
+            }
+            assert_eq!(seen.settled().await, new);
+            handle.shutdown().await;
+        });
+    }
+}

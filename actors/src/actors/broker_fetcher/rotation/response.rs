@@ -115,7 +115,12 @@ impl Rotation {
         }
         let partition = Arc::clone(&entry.assigned.partition);
         match judge(&key.topic, entry.next, entry.follows, &fetched) {
-            Verdict::Nothing => note_end(&partition, &fetched, settings),
+            Verdict::Nothing => {
+                note_end(&partition, &fetched, settings);
+                if entry.next == fetched.high_watermark {
+                    partition.found_log_end(entry.next);
+                }
+            }
             Verdict::Records { next_offset, bytes, leader_epoch } => {
                 let observed = &mut self.streams[entry.stream].growth.last;
                 observed.was_starved |= is_first && partition.queue.is_idle() && entry.is_behind();

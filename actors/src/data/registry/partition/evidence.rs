@@ -29,6 +29,10 @@ impl CommitEvidence {
         *lock(&self.0) = State { stamp: Some(stamp), epochs, ..State::default() };
     }
 
+    pub(super) fn start_epochs(&self, epochs: LeaderEpochs) {
+        lock(&self.0).epochs = epochs;
+    }
+
     pub(crate) fn stamp(&self) -> Option<Stamp> {
         lock(&self.0).stamp
     }

@@ -111,6 +111,16 @@ impl OwnedPartition {
         Self { has_history: start.origin != Origin::NewGroup, ..self }
     }
 
+    /// Records that a fetch at `offset` has found no records. A position without an epoch takes that of the leader, which
+    /// has just accepted it, so that a later truncation is detected.
+    pub(crate) fn found_log_end(&self, offset: i64) {
+        let epoch = self.log.leader_epoch();
+        if epoch != NO_EPOCH && self.log.last_epoch() == NO_EPOCH {
+            self.evidence.start_epochs(LeaderEpochs::at(offset, Some(epoch)));
+            self.log.set_last_epoch(epoch);
+        }
+    }
+
     /// Copies the claim at its acknowledged position, for a restarted stream. Close the original first.
     pub fn renewed(&self) -> Self {
         // In this order: a concurrent reset may then look outdated, but an outdated offset never looks current.
