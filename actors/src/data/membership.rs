@@ -1,10 +1,13 @@
 //! The identity under which this process is a member of a group that brokers coordinate.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kafka_troupe_proto::config::{Assignor, ConsumerConfig};
+use kafka_troupe_proto::group::start::TopicIdentity;
+use kafka_troupe_proto::kafka::metadata::TopicId;
 use tokio::sync::watch;
 
 use crate::base::sync::lock;
@@ -33,6 +36,7 @@ pub(crate) struct Membership {
     pub bridge_lease: Arc<Lease>,
     identity: watch::Sender<Option<Identity>>,
     member_id: Mutex<Arc<str>>,
+    granted_topics: Mutex<Option<BTreeSet<TopicId>>>,
     has_fallen_back: AtomicBool,
     sessions: AtomicU64,
     losses: AtomicU64,
@@ -44,6 +48,7 @@ impl Default for Membership {
             bridge_lease: Arc::default(),
             identity: watch::Sender::new(None),
             member_id: Mutex::default(),
+            granted_topics: Mutex::default(),
             has_fallen_back: AtomicBool::new(false),
             sessions: AtomicU64::new(0),
             losses: AtomicU64::new(0),
@@ -86,6 +91,17 @@ impl Membership {
     /// The member id of the previous group session, or an empty one.
     pub fn last_member_id(&self) -> Arc<str> {
         lock(&self.member_id).clone()
+    }
+
+    /// Records the topic ids of a KIP-848 grant.
+    pub fn set_granted_topics(&self, topics: Option<BTreeSet<TopicId>>) {
+        *lock(&self.granted_topics) = topics;
+    }
+
+    /// Whether the latest grant names topics by id, and not this one.
+    pub fn grant_excludes(&self, topic: Option<TopicIdentity>) -> bool {
+        let Some(TopicIdentity::Id(id)) = topic else { return false };
+        lock(&self.granted_topics).as_ref().is_some_and(|granted| !granted.contains(&id))
     }
 
     /// Records that the group has refused the default assignor.

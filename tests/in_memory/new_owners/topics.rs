@@ -120,7 +120,8 @@ fn a_final_commit_for_a_deleted_topic_is_not_retried_until_its_successor_accepts
 
 #[test]
 fn a_recreation_is_noticed_while_the_removal_of_another_topic_is_unconfirmed() {
-    for setup in BROKER_GROUPS {
+    // a KIP-848 member also waits for its next heartbeat
+    for setup in [Setup::Eager, Setup::Cooperative] {
         setup.run(async |cluster| {
             let seen = Recorder::default();
             cluster.create_topic("other", 1);
@@ -267,4 +268,26 @@ fn an_offset_without_an_epoch_gets_one_from_the_leader_that_accepts_it() {
             handle.shutdown().await;
         });
     }
+}
+
+/// The group coordinator may already have assigned the new topic to another member.
+#[test]
+fn a_kip_848_claim_does_not_extend_to_a_recreated_topic() {
+    Setup::Consumer.run(async |cluster| {
+        let seen = Recorder::default();
+        let handle = having_read_ten(cluster, &seen).await;
+        let until = Instant::now() + secs(8);
+        cluster.brokers().set_script(move |request| {
+            match request.api == ApiKey::ConsumerGroupHeartbeat.code() {
+                true => Fate::ApplyLate(until.saturating_duration_since(Instant::now())),
+                false => Fate::Respond,
+            }
+        });
+        recreate(cluster, 1);
+        let new = write(cluster, 0, "new", 5);
+        tokio::time::sleep_until(until).await;
+        assert_eq!(seen.unread(), [""; 0]);
+        assert_eq!(seen.settled().await, new);
+        handle.shutdown().await;
+    });
 }

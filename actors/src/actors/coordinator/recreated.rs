@@ -15,6 +15,8 @@
 //!   after creating the topics.
 //! * With `bootstrap.servers`, a node of the group replaces the topic's node ([`topic_ids`]). If brokers report an id
 //!   that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
+//! * KIP-848 grants topics by id, and other members may get the new topic at once. A claim therefore waits for its
+//!   revocation instead of a reset, and none starts while the grant and the metadata disagree.
 //! * Without ZooKeeper, the member compares the ids of successive reads. Brokers delete the offsets of a deleted topic.
 
 use std::collections::BTreeMap;
@@ -183,7 +185,7 @@ impl RebalanceCoordinator {
                 recreated.push(partition.clone());
             }
             if let Some(identity) = identity.filter(|_| now == began) {
-                registry.identify(partition, identity);
+                registry.identify(partition, identity, !self.parts.membership.grant_excludes(Some(identity)));
             }
         }
         if !recreated.is_empty() {

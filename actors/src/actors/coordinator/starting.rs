@@ -17,6 +17,7 @@ use crate::actors::fetcher_manager::StartFetching;
 use crate::actors::offset_committer::{Found, ProveMembership, ReadPosition, ReadStores};
 use crate::data::registry::{Claim, OwnedPartition, Position};
 use crate::services::rebalance_listener::{RebalanceListener, ReleaseReason};
+use crate::services::topic_metadata::PollNow;
 
 /// The rebalance and claim under which a partition starts.
 pub(super) struct Start {
@@ -189,6 +190,11 @@ impl RebalanceCoordinator {
         &mut self,
         Ready { start, partition, position, decided, incarnation }: &Ready,
     ) -> Result<(), String> {
+        if self.parts.membership.grant_excludes(self.stamp_now(&partition.topic).topic) {
+            self.parts.metadata.do_send(PollNow);
+            return Err("the topic was recreated: the assignment and the metadata have different topic ids"
+                .to_owned());
+        }
         let mut position = *position;
         let mut decided = *decided;
         if self.begin_under(partition, *incarnation) {

@@ -141,7 +141,10 @@ impl GroupSession {
                     session_timeout: Duration::from_millis(session_timeout),
                 });
             }
-            Effect::Granted(grant) => self.emit(MembershipEvent::Granted { session, grant }),
+            Effect::Granted(grant) => {
+                self.parts.membership.set_granted_topics(self.machine.granted_topics());
+                self.emit(MembershipEvent::Granted { session, grant });
+            }
             Effect::Renewed { until } => {
                 self.parts.lease.extend_to(session, BootInstant::default() + Duration::from_millis(until));
             }

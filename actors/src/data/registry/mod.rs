@@ -115,9 +115,13 @@ impl TopicRegistry {
         self.writers(topic_partition).for_each(|claim| claim.topic_recreated());
     }
 
-    /// Names the topic in the stamps of a partition's commits. A recreation must be marked first.
-    pub(crate) fn identify(&self, topic_partition: &TopicPartition, topic: TopicIdentity) {
-        self.writers(topic_partition).for_each(|claim| claim.evidence.identify(topic));
+    /// Names the topic in the stamps of a partition's commits, and records whether the member's grant covers that topic.
+    /// A recreation must be marked first.
+    pub(crate) fn identify(&self, topic_partition: &TopicPartition, topic: TopicIdentity, is_granted: bool) {
+        for claim in self.writers(topic_partition) {
+            claim.log.set_granted(is_granted);
+            claim.evidence.identify(topic);
+        }
     }
 
     /// The claims that may still commit a partition.

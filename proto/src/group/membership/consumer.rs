@@ -3,7 +3,7 @@
 //! The coordinator may reassign a partition as soon as a heartbeat omits it from the owned partitions. A grant is
 //! therefore issued only between a successful heartbeat and the next one, which then reports it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
@@ -56,6 +56,10 @@ impl Consumer {
 
     pub fn is_stable(&self) -> bool {
         self.owned == self.assigned
+    }
+
+    pub fn granted_topics(&self) -> BTreeSet<TopicId> {
+        self.granted.iter().flatten().map(|(topic, _)| *topic).collect()
     }
 
     /// Issues the grant and sends the requests that are due.

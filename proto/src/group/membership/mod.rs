@@ -17,6 +17,7 @@ mod errors;
 mod lease;
 mod messages;
 
+use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
@@ -30,6 +31,7 @@ pub use messages::*;
 use super::Grant;
 use crate::config::GroupProtocol;
 use crate::kafka::error_code::ErrorCode;
+use crate::kafka::metadata::TopicId;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Protocol {
@@ -97,6 +99,14 @@ impl MembershipMachine {
             Protocol::Consumer(consumer) => consumer.is_stable(),
         };
         is_stable && self.common.session.as_ref().is_some_and(|it| it.is_revoked)
+    }
+
+    /// The ids of the topics in the latest grant, or `None` in the classic protocol, which grants topics by name.
+    pub fn granted_topics(&self) -> Option<BTreeSet<TopicId>> {
+        match &self.protocol {
+            Protocol::Classic(_) => None,
+            Protocol::Consumer(consumer) => Some(consumer.granted_topics()),
+        }
     }
 
     pub fn is_leader(&self) -> bool {

@@ -26,6 +26,7 @@ pub use storing::ResetStore;
 use storing::{NewPosition, persist};
 
 const HELD: &str = "no offset is stored: waiting for the last owner to rejoin and restore it";
+const NOT_GRANTED: &str = "the topic was recreated: waiting for the group coordinator to assign the new one";
 const VANISHED: &str =
     "the stored offset has vanished: resuming at the last committed offset that this member knows";
 
@@ -126,6 +127,7 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Pending>, 
         let is_held =
             matches!(recalled, Some(Recalled::Read { held_until: Some(end), .. }) if Instant::now() < end);
         let outcome = match unhandled(&partition) {
+            _ if !partition.log.is_granted() => Err((Disposition::Retry, NOT_GRANTED.to_owned())),
             _ if is_held => Err((Disposition::Retry, HELD.to_owned())),
             // validation waits only for chunks in transit, which still advance the position
             Some(why) if !keeps || partition.positions.has_chunk_in_transit() => {

@@ -156,6 +156,7 @@ impl OwnedPartition {
             self.topic_recreated();
         }
         if let Some(topic) = original.evidence.stamp().and_then(|stamp| stamp.topic) {
+            self.log.set_granted(original.log.is_granted());
             self.evidence.identify(topic);
         }
         if let Some(write) = original.commits.unanswered() {
