@@ -56,6 +56,8 @@ fn troupe_and_java_resume_where_the_log_was_truncated(version: KafkaVersion) {
     let (leader, follower) = (cluster.broker(id), cluster.broker(3 - id));
     let groups = ["troupe", "java"]
         .map(|it| Group::without_topic(&cluster, it).on(&source.topic).on_brokers(&[STICKY]));
+    // this creates the offsets topic, which needs all three brokers
+    cluster.client().coordinator("troupe").unwrap();
     follower.kill().unwrap();
     until("the follower leaves the ISR", || partition().isr.len() == 1);
     source.produce(50);
