@@ -291,3 +291,30 @@ fn a_kip_848_claim_does_not_extend_to_a_recreated_topic() {
         handle.shutdown().await;
     });
 }
+
+/// The handler panics on offset 10 of a topic that is deleted before the record can be fetched again.
+#[test]
+fn a_failure_in_a_deleted_topic_does_not_count_against_the_same_offset_of_its_successor() {
+    for in_flight in [InFlight::one(), InFlight::by_key(4)] {
+        Setup::Cooperative.run(async |cluster| {
+            let ((seen, sink), servers) = (Recorder::pair(), cluster.clone());
+            let handler = sync(move |record: Record, _| {
+                if record.text() == "old 10" {
+                    recreate(&servers, 1);
+                    panic!("the last record of the old topic");
+                }
+                sink.push(record.text().into_owned());
+                Ok(())
+            });
+            let subscribed =
+                topic().in_flight(in_flight).on_failure(FailurePolicy::retry(0).then(Then::Skip));
+            let handle = start(cluster, &[], subscribed.handle(handler)).await;
+            sleep(secs(5)).await;
+            let old = write(cluster, 0, "old", 11);
+            assert_eq!(seen.settled().await, old[..10]);
+            let new = write(cluster, 0, "new", 12);
+            assert_eq!(seen.settled().await, new, "{in_flight:?}");
+            handle.shutdown().await;
+        });
+    }
+}

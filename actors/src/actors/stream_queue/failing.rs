@@ -86,6 +86,8 @@ impl From<Failure> for PassedOver {
 #[derive(Clone)]
 pub(super) struct FailedWith {
     pub(super) partition: Arc<OwnedPartition>,
+    /// The partition's count of resets when the record was read.
+    pub(super) resets: u64,
     /// The offset of the first record.
     pub(super) offset: i64,
     /// The end of the range that every attempt included. The policy must not skip records that had fewer attempts.
@@ -101,10 +103,21 @@ pub(super) struct FailedWith {
 }
 
 impl FailedWith {
+    /// The first failure of the records in `offset..next`, which has ended the handler unless the policy sees it.
+    pub(super) fn new(partition: Arc<OwnedPartition>, offset: i64, next: i64, records: u32) -> Self {
+        let resets = partition.positions.resets();
+        Self { partition, resets, offset, next, records, failures: 1, ended_handler: true, last: None }
+    }
+
+    /// Whether the failure belongs to this claim, and its offset still means the same record.
+    pub(super) fn is_of(&self, partition: &Arc<OwnedPartition>) -> bool {
+        Arc::ptr_eq(&self.partition, partition) && self.resets == partition.positions.resets()
+    }
+
     /// Adds this failure to `before`, if both have the same claim and offset.
     pub(super) fn after(self, before: Option<&Self>) -> Self {
         match before {
-            Some(it) if it.offset == self.offset && Arc::ptr_eq(&it.partition, &self.partition) => Self {
+            Some(it) if it.offset == self.offset && it.is_of(&self.partition) => Self {
                 next: self.next.min(it.next),
                 records: self.records.min(it.records),
                 failures: it.failures.saturating_add(1),
@@ -132,31 +145,28 @@ impl KnownFailures {
         self.0.insert((failed.partition.topic_partition.clone(), failed.offset), failed);
     }
 
-    /// Removes the failures of acknowledged records and closed claims.
+    /// Removes the failures of acknowledged records, closed claims and positions that were reset.
     pub(super) fn clean(&mut self) {
         self.0.retain(|_, failed| {
-            !failed.partition.gate.is_closed() && failed.partition.positions.acked() <= failed.offset
+            let claim = &failed.partition;
+            !claim.gate.is_closed() && claim.positions.acked() <= failed.offset && failed.is_of(claim)
         });
     }
 
     /// The first record of this claim that is known to fail.
     pub(super) fn of(&self, partition: &Arc<OwnedPartition>) -> Option<&FailedWith> {
-        self.0.values().find(|failed| Arc::ptr_eq(&failed.partition, partition))
+        self.0.values().find(|failed| failed.is_of(partition))
     }
 
     /// Whether at least this many failures of the record are already known.
     fn has(&self, failed: &FailedWith) -> bool {
         let known = self.0.get(&(failed.partition.topic_partition.clone(), failed.offset));
-        known.is_some_and(|known| {
-            Arc::ptr_eq(&known.partition, &failed.partition) && known.failures >= failed.failures
-        })
+        known.is_some_and(|known| known.is_of(&failed.partition) && known.failures >= failed.failures)
     }
 
-    /// Removes and returns the first failure of a partition.
-    pub(super) fn take(&mut self, partition: &OwnedPartition) -> Option<FailedWith> {
-        let mut known = self.0.keys().filter(|(of, _)| *of == partition.topic_partition);
-        let first = known.next().cloned()?;
-        self.0.remove(&first)
+    /// Removes and returns the first failure of a claim.
+    pub(super) fn take(&mut self, partition: &Arc<OwnedPartition>) -> Option<FailedWith> {
+        self.take_at(partition, self.of(partition)?.offset)
     }
 
     /// Removes and returns the failure of one record.
@@ -165,7 +175,7 @@ impl KnownFailures {
             return None;
         }
         let known = self.0.remove(&(partition.topic_partition.clone(), offset))?;
-        Arc::ptr_eq(&known.partition, partition).then_some(known)
+        known.is_of(partition).then_some(known)
     }
 
     /// Removes all failures of a partition.

@@ -31,8 +31,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
             let (handled, _) = reader.records_between(&mut self.decompressor, first, offset);
             self.tally.add_all(u32::try_from(handled.len()).unwrap_or(u32::MAX));
         }
-        let failed =
-            FailedWith { partition, offset, next, records, failures: 1, ended_handler: true, last: None };
+        let failed = FailedWith::new(partition, offset, next, records);
         let failed = failed.after(self.failing.as_ref());
         // the handler's error type may have dropped the decode error
         let cause = stopped_at.filter(|it| it.offset == offset).map(HandlerError::from);
@@ -54,8 +53,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         }
         // the failure carries the shorter length into the partition's next turn
         let partition = Arc::clone(reader.partition());
-        let failed =
-            FailedWith { partition, offset, next, records, failures: 1, ended_handler: true, last: None };
+        let failed = FailedWith::new(partition, offset, next, records);
         let failed = failed.after(self.failing.as_ref());
         self.failing = Some(FailedWith { failures: failed.failures - 1, ..failed });
         reader.known_batch = (offset, records);
@@ -72,8 +70,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let failures = known.as_ref().map_or(1, |known| known.failures);
         let records = reader.records_held();
         let Some((offset, next)) = F::failed(reader, None) else { return };
-        let failed =
-            FailedWith { partition, offset, next, records, failures, ended_handler: true, last: None };
+        let failed = FailedWith::new(partition, offset, next, records);
         let failed = FailedWith { failures, ..failed.after(known.as_ref()) };
         let last =
             known.and_then(|known| known.last).unwrap_or_else(|| (HANDLER_ENDED.to_owned(), Instant::now()));
@@ -115,13 +112,12 @@ impl<H: Actor, F: Feed> Driver<H, F> {
     pub(super) fn ends_with(&self) -> Option<FailedWith> {
         let reader = self.reader.as_ref()?;
         let partition = Arc::clone(reader.partition());
-        let failing = self.failing.as_ref().filter(|it| Arc::ptr_eq(&it.partition, &partition));
+        let failing = self.failing.as_ref().filter(|it| it.is_of(&partition));
         let Some((offset, next)) = reader.first_held().zip(reader.next_held()) else {
             return failing.cloned();
         };
         let records = reader.records_held();
-        let failed =
-            FailedWith { partition, offset, next, records, failures: 1, ended_handler: true, last: None };
+        let failed = FailedWith::new(partition, offset, next, records);
         Some(failed.after(failing))
     }
 }

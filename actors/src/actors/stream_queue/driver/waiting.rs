@@ -41,7 +41,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
     pub(super) fn resume_failure(&mut self) {
         let Some(reader) = &mut self.reader else { return };
         let unfinished = self.unfinished.remove(&reader.partition().topic_partition);
-        let unfinished = unfinished.filter(|it| Arc::ptr_eq(&it.failed.partition, reader.partition()));
+        let unfinished = unfinished.filter(|it| it.failed.is_of(reader.partition()));
         let Some(Unfinished { failed, known_batch, letter_job }) = unfinished else { return };
         (self.failing, reader.known_batch) = (Some(failed), known_batch);
         if let Some(letter_job) = letter_job.filter(|letter_job| letter_job.round == reader.chunk().round()) {

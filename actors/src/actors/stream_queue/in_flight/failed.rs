@@ -124,7 +124,7 @@ impl<H: Actor, D: Decoder> InFlightDriver<H, D> {
 fn failed_with(taken: &Taken, ended_handler: bool) -> FailedWith {
     let (partition, offset) = (Arc::clone(&taken.claim), taken.record.offset());
     let failures = taken.failures.saturating_add(ended_handler.into());
-    FailedWith { partition, offset, next: offset + 1, records: 1, failures, ended_handler, last: None }
+    FailedWith { failures, ended_handler, ..FailedWith::new(partition, offset, offset + 1, 1) }
 }
 
 fn failure(taken: &Taken, why: String) -> Failure {

@@ -33,6 +33,7 @@ pub(crate) struct Positions {
     acked: AtomicI64,
     /// Held by every update other than an advance.
     setting: Mutex<()>,
+    resets: AtomicU64,
     /// Chunks in the stream's mailbox, which `fetched` does not include.
     in_transit: AtomicUsize,
     records: AtomicU64,
@@ -46,9 +47,15 @@ impl Positions {
 
     pub(super) fn set(&self, offset: i64) {
         let _setting = lock(&self.setting);
+        self.resets.fetch_add(1, AcqRel);
         for position in [&self.fetched, &self.delivered, &self.acked] {
             position.store(offset, Release);
         }
+    }
+
+    /// How often the positions were reset. After a reset, the same offset may hold another record.
+    pub(crate) fn resets(&self) -> u64 {
+        self.resets.load(Acquire)
     }
 
     /// The next offset to fetch.
