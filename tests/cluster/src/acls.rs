@@ -16,6 +16,10 @@ pub enum Operation {
     Read = 3,
     /// Producing.
     Write = 4,
+    /// Creating the topic.
+    Create = 5,
+    /// Deleting the topic.
+    Delete = 6,
     /// Adding partitions.
     Alter = 7,
     /// Reading metadata and committed offsets.

@@ -52,6 +52,14 @@ impl Client {
         Ok(self.metadata(&[])?.brokers)
     }
 
+    /// The id of the controller. Brokers in KRaft mode name any broker instead.
+    ///
+    /// # Errors
+    /// [`ClusterError::Io`] if no broker answers.
+    pub fn controller_id(&self) -> Result<i32, ClusterError> {
+        Ok(self.metadata(&[])?.controller)
+    }
+
     /// The names of all topics, internal ones too, that the first answering broker knows.
     ///
     /// # Errors
@@ -99,6 +107,14 @@ impl Client {
     pub fn add_partitions(&self, name: &str, total: i32) -> Result<(), ClusterError> {
         admin::add_partitions(self, name, total)?;
         self.wait_for_partitions(name, total)
+    }
+
+    /// As [`Client::add_partitions`], but returns once the controller has accepted, so a broker may be down.
+    ///
+    /// # Errors
+    /// Those of [`Client::add_partitions`].
+    pub fn request_partitions(&self, name: &str, total: i32) -> Result<(), ClusterError> {
+        admin::add_partitions(self, name, total)
     }
 
     /// Deletes a topic and waits until no broker knows it.

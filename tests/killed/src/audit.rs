@@ -11,13 +11,27 @@ use crate::storage::Commit;
 /// How much a warmed-up member's anonymous resident memory may grow.
 pub const MEMORY_GROWTH_KIB: u64 = 8 * 1024;
 
-/// The running audit of one group's journal. Each record's key must be its offset.
+/// Why a group need not handle some records that replace destroyed ones.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Excuse {
+    /// A member has reported them as skipped.
+    Report,
+    /// The partition has changed hands, and its stored offset has no leader epoch.
+    HandOver,
+}
+
+/// The running audit of one group's journal. Each record's key must be its offset. After a [cut](Self::cut), a slash
+/// and the number of the partition's cuts follow.
 pub struct Audit {
     pub records: audit::Audit,
     pub readers: Readers,
     /// The line of each member's last handled record.
     last_handled: BTreeMap<String, u64>,
+    /// The destroyed offsets of the partitions that were cut and have not settled.
+    unsettled: BTreeMap<i32, (Range<i64>, Option<Excuse>)>,
     pub lines: u64,
+    /// Records that were reported as skipped.
+    pub skipped: u64,
     /// Deliveries that were in flight when their partition moved.
     pub late: u64,
     pub panics: u64,
@@ -25,8 +39,9 @@ pub struct Audit {
 
 impl Default for Audit {
     fn default() -> Self {
-        let (records, last_handled, lines, late, panics) = Default::default();
-        Self { records, readers: Readers::with_reported_claims(), last_handled, lines, late, panics }
+        let (records, last_handled, unsettled, lines, skipped, late, panics) = Default::default();
+        let readers = Readers::with_reported_claims();
+        Self { records, readers, last_handled, unsettled, lines, skipped, late, panics }
     }
 }
 
@@ -36,24 +51,55 @@ impl Audit {
         self.lines += 1;
         let by_member = |why| format!("{why}, at {member}");
         match *entry {
-            Entry::Started { partition } => self.readers.claimed(member, partition),
+            Entry::Started { partition } => {
+                self.readers.claimed(member, partition);
+                if let Some((lost, Some(Excuse::HandOver))) = self.unsettled.get(&partition) {
+                    self.records.exempt(&partition, lost.clone());
+                }
+            }
+            Entry::Skipped { partition, ref offsets } => {
+                self.skipped += offsets.end.abs_diff(offsets.start);
+                if let Some((_, Some(Excuse::Report))) = self.unsettled.get(&partition) {
+                    self.records.exempt(&partition, offsets.clone());
+                }
+            }
             Entry::Delivered { partition, offset } => {
                 self.late += u64::from(self.readers.delivered(member, partition, offset)?);
             }
             Entry::Handled { partition, offset, ref key } => {
-                if key.parse() != Ok(offset) {
+                let (number, cuts) = key.split_once('/').unwrap_or((key, "0"));
+                if number.parse() != Ok(offset) {
                     return Err(format!("wrong record: {member} got number {key} at {partition}@{offset}"));
                 }
-                self.records.handled_in_order(&partition, offset).map_err(by_member)?;
+                if self.records.is_destroyed(&partition, offset, cuts.parse().unwrap_or_default()) {
+                    return Ok(());
+                } else if self.unsettled.contains_key(&partition) {
+                    self.records.handled(&partition, offset);
+                } else {
+                    self.records.handled_in_order(&partition, offset).map_err(by_member)?;
+                }
                 self.last_handled.insert(member.to_owned(), self.lines);
             }
             Entry::Committed { partition, offset } => {
                 self.records.committed(&partition, offset).map_err(by_member)?;
             }
+            Entry::HandledOther => _ = self.last_handled.insert(member.to_owned(), self.lines),
             Entry::Panicked => self.panics += 1,
             Entry::Committing | Entry::Failed(_) => {}
         }
         Ok(())
+    }
+
+    /// Forgets destroyed records. Until [`settle`](Self::settle), a member may pass records and return to them, so only
+    /// [`check_reached`](Self::check_reached) shows a loss.
+    pub fn cut(&mut self, partition: i32, lost: Range<i64>, excuse: Option<Excuse>) {
+        self.records.cut(&partition, lost.start);
+        self.unsettled.insert(partition, (lost, excuse));
+    }
+
+    /// Requires all partitions to be handled in order again.
+    pub fn settle(&mut self) {
+        self.unsettled.clear();
     }
 
     /// Checks that each partition is handled up to its entry in `ends`.

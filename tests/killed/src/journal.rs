@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
+use std::ops::Range;
 use std::path::Path;
 
 use kafka_troupe::TopicPartition;
@@ -36,6 +37,16 @@ impl Journal {
     /// The side effect of handling a record.
     pub fn handled(&self, partition: i32, offset: i64, key: &str) -> io::Result<()> {
         self.write(&format!("handled {partition} {offset} {key}"))
+    }
+
+    /// A record of a topic that is not audited is handled.
+    pub fn handled_other(&self) -> io::Result<()> {
+        self.write("other")
+    }
+
+    /// The member has reported these records as skipped, with a warning and in its metrics.
+    pub fn skipped(&self, partition: i32, offsets: Range<i64>) -> io::Result<()> {
+        self.write(&format!("skipped {partition} {} {}", offsets.start, offsets.end))
     }
 
     /// A commit is being made.
@@ -79,6 +90,11 @@ pub enum Entry {
         partition: i32,
         offset: i64,
         key: String,
+    },
+    HandledOther,
+    Skipped {
+        partition: i32,
+        offsets: Range<i64>,
     },
     Committing,
     /// What is stored of a partition.
@@ -133,6 +149,10 @@ pub fn parse(line: &str) -> (String, Entry) {
         ("delivered", [partition, offset]) => {
             Entry::Delivered { partition: number(partition) as i32, offset: number(offset) }
         }
+        ("skipped", [partition, first, end]) => {
+            Entry::Skipped { partition: number(partition) as i32, offsets: number(first)..number(end) }
+        }
+        ("other", []) => Entry::HandledOther,
         ("panicked", []) => Entry::Panicked,
         ("committing", []) => Entry::Committing,
         ("committed", [partition, offset]) => {

@@ -1,4 +1,4 @@
-//! The offset stores, and the commits that they have applied. Each group reads one topic.
+//! The offset stores, and the commits that they have applied.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -56,8 +56,8 @@ pub struct Commit {
     pub at: i64,
 }
 
-/// All commits in order, by group and partition.
-pub type Commits = BTreeMap<(String, i32), Vec<Commit>>;
+/// All commits in order, by group, topic and partition.
+pub type Commits = BTreeMap<(String, String, i32), Vec<Commit>>;
 
 impl Store {
     /// Reads ZooKeeper's transaction log or the offsets topic.
@@ -70,26 +70,28 @@ impl Store {
             }
             Self::Kafka => {
                 let all = cluster.stored_offsets()?.into_iter();
-                all.filter_map(|it| Some(((it.group, it.partition, it.offset?), it.timestamp.unwrap_or(-1))))
-                    .collect()
+                all.filter_map(|it| {
+                    Some(((it.group, it.topic, it.partition, it.offset?), it.timestamp.unwrap_or(-1)))
+                })
+                .collect()
             }
         };
-        for ((group, partition, offset), at) in all {
-            commits.entry((group, partition)).or_default().push(Commit { offset, at });
+        for ((group, topic, partition, offset), at) in all {
+            commits.entry((group, topic, partition)).or_default().push(Commit { offset, at });
         }
         Ok(commits)
     }
 }
 
 /// `/consumers/GROUP/offsets/TOPIC/PARTITION`.
-fn in_zookeeper(change: &Change) -> Option<(String, i32, i64)> {
+fn in_zookeeper(change: &Change) -> Option<(String, String, i32, i64)> {
     let (Change::Create { path, data, .. } | Change::SetData { path, data, .. }) = change else {
         return None;
     };
     let (group, rest) =
         path.strip_prefix(Cluster::CHROOT)?.strip_prefix("/consumers/")?.split_once("/offsets/")?;
-    let (_, partition) = rest.split_once('/')?;
+    let (topic, partition) = rest.split_once('/')?;
     let text = String::from_utf8(data.clone()?).expect("an offset is text");
     let partition = partition.parse().expect("a partition is a number");
-    Some((group.to_owned(), partition, text.parse().expect("an offset is a number")))
+    Some((group.to_owned(), topic.to_owned(), partition, text.parse().expect("an offset is a number")))
 }

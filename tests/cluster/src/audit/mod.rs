@@ -7,6 +7,7 @@ mod readers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::ops::Range;
 
 pub use readers::Readers;
 
@@ -41,6 +42,8 @@ struct Progress {
     /// The keys of the records from `next` on.
     keys: BTreeMap<i64, String>,
     committed: i64,
+    /// The offset of each [cut](Audit::cut).
+    cuts: Vec<i64>,
 }
 
 impl Progress {
@@ -78,12 +81,30 @@ impl<P: Ord + Clone + Display> Audit<P> {
     }
 
     /// Forgets the records from `offset` on, which a truncation or the deletion of their topic has destroyed.
-    pub fn rewind(&mut self, partition: &P, offset: i64) {
+    pub fn cut(&mut self, partition: &P, offset: i64) {
         let it = self.progress(partition);
         (it.next, it.committed) = (it.next.min(offset), it.committed.min(offset));
         it.ahead.retain(|it| *it < offset);
         it.delivered.retain(|it| *it < offset);
         it.keys.retain(|it, _| *it < offset);
+        it.cuts.push(offset);
+    }
+
+    /// How often the partition was [cut](Self::cut). With its offset, this number identifies a record written now.
+    pub fn cuts(&self, partition: &P) -> usize {
+        self.partitions.get(partition).map_or(0, |it| it.cuts.len())
+    }
+
+    /// Whether a later cut has destroyed the record that was written after this many cuts.
+    pub fn is_destroyed(&self, partition: &P, offset: i64, cuts: usize) -> bool {
+        self.partitions.get(partition).is_some_and(|it| it.cuts.iter().skip(cuts).any(|cut| *cut <= offset))
+    }
+
+    /// Exempts records that need not be handled, such as those that a member has reported as skipped.
+    pub fn exempt(&mut self, partition: &P, offsets: Range<i64>) {
+        let it = self.progress(partition);
+        it.ahead.extend(offsets);
+        it.advance(it.next);
     }
 
     /// Sets a record's key, for [`Order::ByKey`].

@@ -34,6 +34,8 @@ struct Network {
 struct State {
     /// Each reply waits this long.
     delay: Duration,
+    /// The same, but not ended by healing.
+    latency: Duration,
     /// Nothing is forwarded, and connections stay open.
     frozen: bool,
     /// Connections are closed as soon as they open.
@@ -99,6 +101,11 @@ impl Proxy {
     /// Holds every reply back for this long, one after the other, until [`Proxy::heal`].
     pub fn delay(&self, delay: Duration) {
         self.network.state().delay = delay;
+    }
+
+    /// Makes the server distant: as [`Proxy::delay`], but [`Proxy::heal`] does not end it.
+    pub fn set_latency(&self, latency: Duration) {
+        self.network.state().latency = latency;
     }
 
     /// Closes all connections, and new ones at once, until [`Proxy::heal`].
@@ -239,7 +246,7 @@ impl Network {
             if state.loses_this_reply() {
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
-            state.delay
+            state.delay + state.latency
         };
         thread::sleep(delay);
         Ok(reply)

@@ -7,8 +7,9 @@ use clap::ValueEnum;
 use troupe_cluster::secure::Resource;
 use troupe_cluster::{Broker, Operation, Proxy};
 
+use crate::changes::OfTopic;
 use crate::member::Behaviour;
-use crate::servers::{COORDINATOR, LEADER};
+use crate::servers::{CONTROLLER, COORDINATOR, LEADER};
 use crate::world::World;
 use crate::{MEMBERS, Mode, Result, SESSION, TOPIC, lock};
 
@@ -28,11 +29,14 @@ pub enum Fault {
     CutZookeeperFollower,
     KillCoordinator,
     KillLeader,
+    KillController,
     KillZookeeperLeader,
     FailLogDirectory,
     RemoveGroupAcl,
     RemoveTopicAcl,
     GrowTopic,
+    RecreateTopic,
+    TruncateLog,
     SlowHandlers,
     PanickingHandlers,
 }
@@ -45,15 +49,29 @@ impl fmt::Display for Fault {
 
 impl Fault {
     pub fn applies_to(self, mode: Mode) -> bool {
-        mode.uses_zookeeper()
-            || !matches!(
-                self,
-                Self::CutMemberFromZookeeper | Self::CutZookeeperFollower | Self::KillZookeeperLeader
-            )
+        match self {
+            Self::CutMemberFromZookeeper | Self::CutZookeeperFollower | Self::KillZookeeperLeader => {
+                mode.uses_zookeeper()
+            }
+            Self::KillController => mode == Mode::Consumer,
+            // a move requires that nobody lowers an offset in only one store
+            Self::RecreateTopic | Self::TruncateLog => mode != Mode::Moving,
+            _ => true,
+        }
+    }
+
+    /// The change to the topic, if the fault is one. It is [combined](crate::changes::combine) with a change of owner.
+    pub fn change(self) -> Option<OfTopic> {
+        match self {
+            Self::GrowTopic => Some(OfTopic::Growth),
+            Self::RecreateTopic => Some(OfTopic::Recreation),
+            Self::TruncateLog => Some(OfTopic::Truncation),
+            Self::RemoveTopicAcl => Some(OfTopic::WithdrawnAcl),
+            _ => None,
+        }
     }
 
     pub fn inject(self, world: &World<'_>, random: &mut fastrand::Rng) -> Result {
-        world.log(self);
         let (servers, cluster) = (&world.servers, &world.servers.cluster);
         let ensemble = cluster.ensemble();
         // no fault restarts member 0, so that a leak has the whole run to show
@@ -97,6 +115,15 @@ impl Fault {
             }),
             Self::KillCoordinator => kill_broker(world, COORDINATOR),
             Self::KillLeader => kill_broker(world, LEADER),
+            // a member is replaced while the cluster can elect no leaders
+            Self::KillController => {
+                let mut process = lock(&world.members[restarted]);
+                cluster.broker(CONTROLLER).kill()?;
+                process.kill()?;
+                process.start(world)?;
+                world.sleep(PAST_SESSION)?;
+                restart(world, cluster.broker(CONTROLLER))
+            }
             Self::KillZookeeperLeader => {
                 ensemble.servers()[ensemble.leader()?].kill()?;
                 world.sleep(SESSION)?;
@@ -106,12 +133,8 @@ impl Fault {
             Self::RemoveGroupAcl => {
                 deny(world, &Vec::from_iter(servers.groups.iter().map(|it| Resource::Group(&it.name))))
             }
-            Self::RemoveTopicAcl => deny(world, &[Resource::Topic(TOPIC)]),
-            Self::GrowTopic => {
-                let total = lock(&world.ends).len() + 1;
-                cluster.add_partitions(TOPIC, total.try_into()?)?;
-                lock(&world.ends).push(0);
-                Ok(())
+            Self::RemoveTopicAcl | Self::GrowTopic | Self::RecreateTopic | Self::TruncateLog => {
+                Err(format!("{self} needs a change of owner").into())
             }
             // the restart revokes partitions whose handlers are still running
             Self::SlowHandlers => behaving(world, &everyone, Behaviour::Stuck, || {
@@ -153,7 +176,7 @@ fn with_backlog(world: &World<'_>, members: &[usize], fault: impl FnOnce() -> Re
     behaving(world, members, Behaviour::Slow, fault)
 }
 
-fn wait_for_takeover(world: &World<'_>, victim: usize) -> Result {
+pub fn wait_for_takeover(world: &World<'_>, victim: usize) -> Result {
     world.wait_for_flow("takeover", (0..MEMBERS).filter(|member| *member != victim))
 }
 
@@ -190,7 +213,7 @@ fn cut(world: &World<'_>, links: &[&Proxy], silently: bool, duration: Duration) 
     held
 }
 
-fn restart(world: &World<'_>, broker: &Broker) -> Result {
+pub fn restart(world: &World<'_>, broker: &Broker) -> Result {
     match broker.restart() {
         // log recovery on a loaded machine can outlast the cluster's timeout
         Err(_) if broker.pid().is_some() => {
@@ -226,7 +249,7 @@ fn fail_log_directory(world: &World<'_>, id: usize) -> Result {
     restart(world, broker)
 }
 
-fn deny(world: &World<'_>, resources: &[Resource<'_>]) -> Result {
+pub fn deny(world: &World<'_>, resources: &[Resource<'_>]) -> Result {
     let client = world.servers.cluster.client();
     let set = |allowed| resources.iter().try_for_each(|it| client.set_acl(*it, Operation::Read, allowed));
     set(false)?;

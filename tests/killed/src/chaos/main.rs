@@ -1,10 +1,12 @@
 //! `cargo chaos`: five member processes consume from real servers under faults, while this process audits their
 //! journals and the offset stores. `docs/contributing.md` lists the faults and the checks.
 
+mod changes;
 mod faults;
 mod member;
 mod moving;
 mod process;
+mod reports;
 mod servers;
 mod verdict;
 mod world;
@@ -15,6 +17,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use changes::OfOwner;
 use clap::{Parser, ValueEnum};
 use faults::Fault;
 use world::World;
@@ -22,6 +25,10 @@ use world::World;
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 const TOPIC: &str = "numbers";
+/// A second topic of all groups, which is not audited. It keeps them from losing all their offsets with the first.
+const OTHER_TOPIC: &str = "other";
+/// A run of this many minutes completes its first round of faults.
+const FULL_RUN: u32 = 15;
 const MEMBERS: usize = 5;
 /// The members' session timeout, in ZooKeeper and at the brokers.
 const SESSION: Duration = Duration::from_secs(8);
@@ -32,7 +39,8 @@ const RECOVERY: Duration = Duration::from_secs(90);
 #[derive(Parser)]
 #[command(name = "cargo chaos")]
 struct Args {
-    /// How long faults are injected; `moving` also completes its first round trip
+    /// How long faults are injected; from 15 on, the first round of faults is completed, and `moving` always completes
+    /// its first round trip
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     minutes: u32,
     /// Decides the order and the victims of the faults
@@ -44,6 +52,9 @@ struct Args {
     /// Inject only these faults
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<Fault>,
+    /// Combine the changes to the topic only with these changes of owner
+    #[arg(long, value_enum, value_delimiter = ',')]
+    owners: Vec<OfOwner>,
     /// Disable the members' leases, to show that the checks fail
     #[arg(long)]
     without_lease: bool,
@@ -78,7 +89,7 @@ fn main() -> ExitCode {
 /// Runs, and keeps the logs unless the run passes.
 fn report(args: &Args) -> Result {
     if let Some(fault) = args.faults.iter().find(|fault| !fault.applies_to(args.coordination)) {
-        return Err(format!("{fault} needs --coordination zookeeper or moving").into());
+        return Err(format!("{fault} does not apply to this --coordination").into());
     }
     let folder = tempfile::Builder::new().prefix("troupe-chaos-").tempdir()?.keep();
     let about =
@@ -107,20 +118,37 @@ fn inject_rounds(world: &World<'_>) -> Result {
     let mut random = fastrand::Rng::with_seed(args.seed);
     let mut faults = if args.faults.is_empty() { Fault::value_variants() } else { &args.faults }.to_vec();
     faults.retain(|fault| fault.applies_to(args.coordination));
+    let owners = if args.owners.is_empty() { OfOwner::value_variants() } else { &args.owners };
+    let mut round = Vec::new();
+    for fault in faults {
+        match fault.change() {
+            Some(_) => round.extend(owners.iter().map(|owner| (fault, Some(*owner)))),
+            None => round.push((fault, None)),
+        }
+    }
     world.recover()?;
     let end = Instant::now() + Duration::from_secs(60) * args.minutes;
+    let mut may_end = args.minutes < FULL_RUN;
     loop {
-        random.shuffle(&mut faults);
-        for fault in &faults {
-            if Instant::now() >= end
+        random.shuffle(&mut round);
+        for &(fault, owner) in &round {
+            if may_end
+                && Instant::now() >= end
                 && (args.coordination != Mode::Moving || lock(&world.tally).switches >= 2)
             {
                 return Ok(());
             }
-            fault.inject(world, &mut random)?;
+            let name =
+                owner.map_or(fault.to_string(), |owner| format!("{fault} with {owner:?}").to_lowercase());
+            world.log(&name);
+            match fault.change().zip(owner) {
+                Some((of_topic, of_owner)) => changes::combine(world, of_topic, of_owner, &mut random),
+                None => fault.inject(world, &mut random),
+            }?;
             world.recover()?;
-            *lock(&world.tally).faults.entry(fault.to_string()).or_default() += 1;
+            *lock(&world.tally).faults.entry(name).or_default() += 1;
         }
+        may_end = true;
     }
 }
 

@@ -10,9 +10,12 @@ use kafka_troupe::{
     BeforeReleasingPartitions, BeforeStartingPartitions, ConsumerConfig, ConsumerSystem, HandlerResult,
     OwnershipLost, Record,
 };
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::prelude::*;
 use troupe_killed::journal::Journal;
 
-use crate::{Result, TOPIC};
+use crate::reports::Reports;
+use crate::{OTHER_TOPIC, Result, TOPIC};
 
 #[derive(clap::Parser)]
 pub struct Args {
@@ -71,6 +74,9 @@ impl Handler<Record> for Worker {
     type Result = HandlerResult;
 
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        if record.topic() == OTHER_TOPIC {
+            return Ok(self.journal.handled_other()?);
+        }
         self.journal.delivered(record.partition(), record.offset())?;
         std::thread::sleep(Duration::from_millis(match Behaviour::read(&self.behaviour) {
             Behaviour::Slow => 1000,
@@ -90,7 +96,7 @@ impl Handler<BeforeStartingPartitions> for Worker {
     type Result = ();
 
     fn handle(&mut self, starting: BeforeStartingPartitions, _: &mut Context<Self>) {
-        for key in starting.partitions.keys() {
+        for key in starting.partitions.keys().filter(|key| &*key.topic == TOPIC) {
             self.journal.started(key.partition).expect("the journal is writable");
         }
     }
@@ -111,26 +117,30 @@ impl Handler<OwnershipLost> for Worker {
 /// Consumes until SIGTERM.
 pub fn run(args: Args) -> Result {
     let level = std::env::var("RUST_LOG").unwrap_or_else(|_| "info".to_owned());
-    tracing_subscriber::fmt()
-        .with_env_filter(format!("{level},{ZOOKEEPER_LOG_FILTER}"))
-        .with_ansi(false)
-        .init();
+    let (filter, reports) =
+        (EnvFilter::new(format!("{level},{ZOOKEEPER_LOG_FILTER}")), Reports::open(&args.folder)?);
+    let log = tracing_subscriber::fmt::layer().with_ansi(false).with_filter(filter);
+    tracing_subscriber::registry().with(log).with(reports.layer()).init();
     if args.without_lease {
         kafka_troupe_actors::chaos::disable_leases();
     }
-    let groups = args.groups.iter().map(|properties| consume(&args, properties));
+    let groups = args.groups.iter().map(|properties| consume(&args, properties, reports.clone()));
     System::new().block_on(futures_util::future::try_join_all(groups)).map(drop)
 }
 
-async fn consume(args: &Args, properties: &str) -> Result {
+async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
     let config = ConsumerConfig::from_properties(properties)?.config;
     let journal = Journal::open(args.folder.join(format!("{}.journal", config.group_id)), args.name.clone())?;
     let worker = Worker { journal: Arc::new(journal), behaviour: Behaviour::path(&args.folder, args.index) };
+    let (journal, other) = (Arc::clone(&worker.journal), worker.clone());
     let builder = ConsumerSystem::builder(config)
         .rebalance_listener(worker.clone().start())
         // the audit needs each `started` line before the first delivery, also after a pause
         .rebalance_listener_timeout(Duration::from_secs(600))
-        .handle(TOPIC, 1, move || worker.clone());
-    println!("{:?}", builder.start().await?.run_until_terminated().await?);
+        .handle(TOPIC, 1, move || worker.clone())
+        .handle(OTHER_TOPIC, 1, move || other.clone());
+    let member = builder.start().await?;
+    actix::spawn(reports.journal_skips(member.clone(), journal));
+    println!("{:?}", member.run_until_terminated().await?);
     Ok(())
 }

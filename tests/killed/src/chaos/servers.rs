@@ -1,20 +1,25 @@
 //! The cluster and its groups. Each member reaches each server through its own proxy.
-//!
-//! Broker 0 is never disturbed: it answers this process's lookups, and is the only controller in KRaft mode.
 
 use std::path::Path;
+use std::time::Duration;
 
 use troupe_cluster::secure::Resource;
-use troupe_cluster::{Cluster, KafkaVersion, Operation, Proxy};
+use troupe_cluster::{Client, Cluster, KafkaVersion, Operation, Proxy};
 use troupe_killed::storage::Storage;
 
-use crate::{MEMBERS, Mode, Result, SESSION, TOPIC};
+use crate::{MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC};
 
 pub const PARTITIONS: usize = 8;
+/// Answers this process's lookups, and is the only controller in KRaft mode. Only its own fault disturbs it.
+pub const CONTROLLER: usize = 0;
 /// The preferred coordinator of every group.
 pub const COORDINATOR: usize = 1;
 /// A broker that only leads partitions.
 pub const LEADER: usize = 2;
+/// The members' `troupe.fetch.response.max.bytes`, which holds two batches.
+pub const RESPONSE_BYTES: u32 = 1000;
+/// The round trip from a member to a broker. Handlers finish a response sooner, so a backlog makes the fetches grow.
+const LATENCY: Duration = Duration::from_millis(100);
 
 pub struct Group {
     pub name: String,
@@ -35,12 +40,16 @@ impl Servers {
     pub fn start(mode: Mode) -> Result<Self> {
         let cluster = start_cluster(mode)?;
         let client = cluster.client();
-        cluster.create_topic(TOPIC, PARTITIONS as i32, 3)?;
+        create_topic(&cluster, PARTITIONS)?;
+        cluster.create_topic(OTHER_TOPIC, 1, 3)?;
         let allow = |resource: Resource<'_>, operations: &[Operation]| {
             let common = [Operation::Read, Operation::Describe, Operation::DescribeConfigs];
             common.iter().chain(operations).try_for_each(|it| client.set_acl(resource, *it, true))
         };
-        allow(Resource::Topic(TOPIC), &[Operation::Write, Operation::Alter])?;
+        allow(
+            Resource::Topic(TOPIC),
+            &[Operation::Write, Operation::Alter, Operation::Create, Operation::Delete],
+        )?;
         let mut groups = Vec::new();
         for &(prefix, storage, settings) in groups_of(mode) {
             let mut names = (0..10).map(|number| format!("{prefix}-{number}"));
@@ -52,7 +61,29 @@ impl Servers {
         let links =
             |_| cluster.ensemble().servers().iter().map(|it| Ok(Proxy::start(it.connect())?)).collect();
         let zookeeper_links = (0..MEMBERS).map(links).collect::<Result<_>>()?;
-        Ok(Self { cluster, groups, zookeeper_links, mode })
+        let servers = Self { cluster, groups, zookeeper_links, mode };
+        (0..MEMBERS)
+            .flat_map(|member| servers.broker_links(member))
+            .for_each(|link| link.set_latency(LATENCY));
+        Ok(servers)
+    }
+
+    /// A client that uses a member's links, and so reaches a broker that is cut off from its peers.
+    pub fn client_of_member(&self, member: usize) -> Client {
+        Client::new(addresses(self.broker_links(member)))
+    }
+
+    /// Checks that each group under `largest` has stored its first positions.
+    pub fn check_positions(&self) -> Result {
+        for group in self.groups.iter().filter(|it| it.settings.contains("largest")) {
+            for (topic, count) in [(TOPIC, PARTITIONS), (OTHER_TOPIC, 1)] {
+                let stored = self.cluster.client().committed_offsets(&group.name, topic)?;
+                if stored.len() < count {
+                    return Err(format!("group {} has {stored:?} of {topic}", group.name).into());
+                }
+            }
+        }
+        Ok(())
     }
 
     /// A member's links to the brokers, by broker id.
@@ -64,9 +95,10 @@ impl Servers {
     pub fn properties(&self, member: usize, coordination: &str) -> impl Iterator<Item = String> {
         let session = SESSION.as_millis();
         let mut common = format!(
-            "troupe.coordination={coordination} bootstrap.servers={} auto.offset.reset=smallest \
+            "troupe.coordination={coordination} bootstrap.servers={} \
              auto.commit.interval.ms=1000 fetch.wait.max.ms=1000 socket.timeout.ms=10000 \
-             queued.max.message.chunks=20 troupe.drain.timeout.ms=4000",
+             queued.max.message.chunks=20 troupe.drain.timeout.ms=4000 fetch.message.max.bytes=500 \
+             troupe.fetch.response.max.bytes={RESPONSE_BYTES} troupe.fetch.adaptive.max.bytes=4000",
             addresses(self.broker_links(member))
         );
         if coordination != "kafka" {
@@ -113,22 +145,35 @@ impl Servers {
     }
 }
 
+pub fn create_topic(cluster: &Cluster, partitions: usize) -> Result {
+    Ok(cluster.create_topic_with(
+        TOPIC,
+        partitions.try_into()?,
+        3,
+        &[("unclean.leader.election.enable", "true")],
+    )?)
+}
+
 fn groups_of(mode: Mode) -> &'static [(&'static str, Storage, &'static str)] {
     match mode {
         Mode::Zookeeper => &[
-            ("zookeeper", Storage::ZooKeeper, ""),
-            ("kafka", Storage::Kafka, ""),
-            ("dual", Storage::Both, ""),
+            ("zookeeper", Storage::ZooKeeper, "auto.offset.reset=smallest"),
+            ("kafka", Storage::Kafka, "auto.offset.reset=largest"),
+            ("dual", Storage::Both, "auto.offset.reset=largest"),
         ],
         Mode::Classic => &[
-            ("sticky", Storage::Kafka, ""),
-            ("range", Storage::Kafka, "partition.assignment.strategy=range"),
+            ("sticky", Storage::Kafka, "auto.offset.reset=largest"),
+            ("range", Storage::Kafka, "auto.offset.reset=smallest partition.assignment.strategy=range"),
         ],
         Mode::Consumer => &[
-            ("dynamic", Storage::Kafka, "group.protocol=consumer"),
-            ("static", Storage::Kafka, "group.protocol=consumer group.instance.id=m#"),
+            ("dynamic", Storage::Kafka, "auto.offset.reset=largest group.protocol=consumer"),
+            (
+                "static",
+                Storage::Kafka,
+                "auto.offset.reset=smallest group.protocol=consumer group.instance.id=m#",
+            ),
         ],
-        Mode::Moving => &[("moving", Storage::Both, "")],
+        Mode::Moving => &[("moving", Storage::Both, "auto.offset.reset=smallest")],
     }
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use troupe_killed::audit::{Fenced, check_commits};
 use troupe_killed::storage::{Commits, Store};
 
-use crate::servers::Group;
+use crate::reports::grown_fetches;
+use crate::servers::{Group, RESPONSE_BYTES};
 use crate::world::World;
 use crate::{Mode, RECOVERY, Result, TOPIC, lock};
 
@@ -18,6 +19,8 @@ pub struct Tally {
     pub recoveries: Vec<Duration>,
     /// In KiB.
     pub memory_growth: u64,
+    /// From each truncation or recreation until the groups have passed it. Offsets go back in these periods.
+    pub rewritten: Vec<Range<i64>>,
     /// Completed moves, in either direction.
     pub switches: usize,
     /// From the end of each move to the brokers until the start of the move back.
@@ -46,11 +49,12 @@ pub fn finish(world: &World<'_>) -> Result {
     for (group, (_, audit)) in groups.iter().zip(&*lock(&world.audits)) {
         let (commits, lower) = check_stores(world, group, &zookeeper, &kafka)?;
         println!(
-            "{}: {} records, {} repeated; {} hand-overs, {} with a delivery in flight; {} panics; \
+            "{}: {} records, {} repeated, {} reported as skipped; {} hand-overs, {} with a delivery in flight; {} panics; \
              {commits} commits, {lower} lower without a fence",
             group.name,
             audit.records.distinct(),
             audit.records.repeated(),
+            audit.skipped,
             audit.readers.hand_overs(),
             audit.late,
             audit.panics
@@ -62,7 +66,9 @@ pub fn finish(world: &World<'_>) -> Result {
     println!(
         "{switches} moves; slowest recovery {slowest:.1?} of {RECOVERY:?}; memory grew by {memory_growth} KiB"
     );
-    println!("PASSED: no loss, no two readers, no fenced commit went backwards");
+    let (grown, largest) = grown_fetches(world.folder)?;
+    println!("{grown} fetches grew beyond {RESPONSE_BYTES} bytes, up to {largest}");
+    println!("PASSED: no silent skip, no two readers, no fenced commit went backwards");
     Ok(())
 }
 
@@ -76,7 +82,7 @@ fn check_stores(
     let (mode, tally) = (world.args.coordination, lock(&world.tally));
     let (mut count, mut lower) = (0, 0);
     for (partition, end) in (0..).zip(&*lock(&world.ends)) {
-        let key = (group.name.clone(), partition);
+        let key = (group.name.clone(), TOPIC.to_owned(), partition);
         let [zookeeper, kafka] = [zookeeper, kafka].map(|all| all.get(&key).map_or(&[][..], Vec::as_slice));
         for &store in group.storage.stores() {
             let (commits, fenced) = match store {
@@ -85,7 +91,9 @@ fn check_stores(
                 Store::Kafka => (kafka, Fenced::Always),
             };
             let place = format!("group {}, partition {partition}, in {store:?}", group.name);
-            lower += check_commits(commits, fenced).map_err(|why| format!("{place}: {why}"))?;
+            for part in commits.split(|it| tally.rewritten.iter().any(|period| period.contains(&it.at))) {
+                lower += check_commits(part, fenced).map_err(|why| format!("{place}: {why}"))?;
+            }
             count += commits.len();
             // a moving group may end with members that do not write to ZooKeeper
             let last = commits.last().map(|it| it.offset);

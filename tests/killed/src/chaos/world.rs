@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
-use troupe_cluster::ProduceRecord;
+use troupe_cluster::{Client, ProduceRecord};
 use troupe_killed::audit::Audit;
 use troupe_killed::journal::Reader;
 
 use crate::process::Slot;
 use crate::servers::{PARTITIONS, Servers};
 use crate::verdict::Tally;
-use crate::{Args, MEMBERS, RECOVERY, Result, TOPIC, lock};
+use crate::{Args, MEMBERS, OTHER_TOPIC, RECOVERY, Result, TOPIC, lock};
 
 /// Records per partition and second.
 const RATE: i64 = 20;
@@ -26,6 +26,8 @@ pub struct World<'a> {
     /// A fault holds its victim's lock while a restart would undo the fault.
     pub members: [Mutex<Slot>; MEMBERS],
     pub servers: Servers,
+    /// Held while records are produced, and by a fault that changes the logs.
+    pub producer: Mutex<()>,
     /// The acknowledged end of each partition.
     pub ends: Mutex<Vec<i64>>,
     /// In the order of the groups.
@@ -46,12 +48,15 @@ impl<'a> World<'a> {
             members: std::array::from_fn(|index| Mutex::new(Slot::new(index, args.coordination))),
             audits: Mutex::new(audits.collect::<Result<_>>()?),
             servers,
+            producer: Mutex::default(),
             ends: Mutex::new(vec![0; PARTITIONS]),
             tally: Mutex::default(),
             is_over: AtomicBool::new(false),
             failure: OnceLock::new(),
         };
         world.members.iter().try_for_each(|member| lock(member).start(&world))?;
+        // no record precedes the first positions, so none is exempt
+        world.wait("the first positions", || world.servers.check_positions())?;
         Ok(world)
     }
 
@@ -147,26 +152,35 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Produces records whose values are their offsets, until the run is over.
+    /// Appends a batch to each partition every second, until the run is over.
     pub fn produce(&self) -> Result {
         let client = self.servers.cluster.client();
         while !self.is_over() {
-            let ends = lock(&self.ends).clone();
-            let records = (0..).zip(&ends).flat_map(|(partition, &end)| {
-                (end..end + RATE)
-                    .map(move |it| ProduceRecord { partition: Some(partition), ..it.to_string().into() })
-            });
-            let ends = match client.produce(TOPIC, records) {
-                Ok(_) => ends.iter().map(|end| end + RATE).collect(),
-                Err(error) => {
-                    self.log(format_args!("  the producer failed: {error}"));
-                    self.wait("the brokers to recover", || self.servers.check_replicas())?;
-                    client.log_end_offsets(TOPIC)?
-                }
-            };
-            lock(&self.ends).iter_mut().zip(ends).for_each(|(known, end)| *known = end);
+            let producer = lock(&self.producer);
+            if let Err(error) = self.append(&client) {
+                self.log(format_args!("  the producer failed: {error}"));
+                self.wait("the brokers to recover", || self.servers.check_replicas())?;
+                *lock(&self.ends) = client.log_end_offsets(TOPIC)?;
+            }
+            drop(producer);
+            // for members that have only partitions of that topic; a failed write is repeated a second later
+            let count = client.partitions(OTHER_TOPIC).map_or(0, |all| all.len());
+            let _ = client.produce(OTHER_TOPIC, vec!["x".into(); count]);
             self.sleep(Duration::from_secs(1))?;
         }
+        Ok(())
+    }
+
+    /// Appends a batch of records whose values identify them to each partition. The caller holds [`Self::producer`].
+    pub fn append(&self, client: &Client) -> Result {
+        let ends = lock(&self.ends).clone();
+        let records = (0..).zip(ends).flat_map(|(partition, end)| {
+            let cuts = lock(&self.audits)[0].1.records.cuts(&partition);
+            (end..end + RATE)
+                .map(move |it| ProduceRecord { partition: Some(partition), ..format!("{it}/{cuts}").into() })
+        });
+        client.produce(TOPIC, records)?;
+        lock(&self.ends).iter_mut().for_each(|end| *end += RATE);
         Ok(())
     }
 }

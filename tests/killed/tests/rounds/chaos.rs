@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::sync::Mutex;
 
-use troupe_killed::audit::{Audit, Fenced, MEMORY_GROWTH_KIB, check_commits, check_memory};
+use troupe_killed::audit::{Audit, Excuse, Fenced, MEMORY_GROWTH_KIB, check_commits, check_memory};
 use troupe_killed::journal::parse;
 use troupe_killed::storage::Commit;
 
@@ -29,6 +29,24 @@ fn check_allows_repeats_but_no_skipped_or_wrong_record() {
     fails_with(audit("a started 0; a delivered 0 0; a panicked; a handled 0 1 1"), "loss");
     fails_with(audit("a handled 0 0 7"), "wrong record");
     fails_with(audit("a handled 0 0 0; a committed 0 2"), "loss");
+}
+
+#[test]
+fn check_requires_the_records_that_replace_destroyed_ones_unless_they_are_excused() {
+    let after_cut = |excuse, history: &str| {
+        let mut audit = audit("a handled 0 0 0; a handled 0 1 1").unwrap();
+        audit.cut(0, 1..2, excuse);
+        history.split("; ").map(parse).try_for_each(|(member, entry)| audit.add(&member, &entry))?;
+        audit.check_reached(&[3])
+    };
+    assert_eq!(after_cut(None, "a handled 0 2 2/1; a handled 0 1 1/1"), Ok(()));
+    fails_with(after_cut(None, "a handled 0 1 1; a handled 0 2 2/1"), "is at 1 of 3");
+    for (excuse, line) in [(Excuse::Report, "b skipped 0 1 2"), (Excuse::HandOver, "b started 0")] {
+        let history = format!("{line}; b handled 0 2 2/1");
+        assert_eq!(after_cut(Some(excuse), &history), Ok(()));
+        fails_with(after_cut(None, &history), "is at 1 of 3");
+        fails_with(after_cut(Some(excuse), "b handled 0 2 2/1"), "is at 1 of 3");
+    }
 }
 
 #[test]
@@ -89,7 +107,8 @@ fn run(arguments: &str) -> Result<(), String> {
 }
 
 /// A minute fits only a few faults. These need no restart of a server.
-const BRIEF: &str = "--faults kill-member,pause-member,isolate-member,grow-topic,panicking-handlers";
+const BRIEF: &str =
+    "--faults kill-member,pause-member,isolate-member,grow-topic,recreate-topic,panicking-handlers";
 
 #[test]
 #[ignore = "long run"]

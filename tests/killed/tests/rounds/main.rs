@@ -69,7 +69,7 @@ fn check_stored(cluster: &Cluster, store: Store, names: &[String]) {
     for name in names {
         let ends = cluster.log_end_offsets(name).expect("the topic has ends");
         for (partition, end) in (0..).zip(ends) {
-            let commits = commits.get(&(name.clone(), partition)).into_iter().flatten();
+            let commits = commits.get(&(name.clone(), name.clone(), partition)).into_iter().flatten();
             let values: Vec<_> = commits.map(|it| it.offset).collect();
             assert!(values.is_sorted(), "{name}-{partition} went down in {store:?}: {values:?}");
             assert_eq!(values.last(), Some(&end), "{name}-{partition} is not at the end in {store:?}");

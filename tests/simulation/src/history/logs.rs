@@ -20,8 +20,6 @@ use crate::storage::Storage;
 
 #[derive(Default)]
 pub(super) struct Log {
-    /// The offset from which each truncation or deletion destroyed the records.
-    cuts: Vec<i64>,
     /// A member may commit or deliver beyond records that it handles or reports later, so only the end of the run shows
     /// whether it skipped them.
     is_rewritten: bool,
@@ -49,13 +47,12 @@ impl History {
 
     /// The value of the records that are produced now: the number of times that the log was cut.
     pub fn value(&self, partition: &TopicPartition) -> String {
-        self.log(partition, |log| log.cuts.len().to_string())
+        self.inner().audit.cuts(partition).to_string()
     }
 
     /// Whether the broker has destroyed this record since it was fetched.
     pub(super) fn is_destroyed(&self, partition: &TopicPartition, offset: i64, value: &str) -> bool {
-        let earlier = value.parse().unwrap_or_default();
-        self.log(partition, |log| log.cuts.iter().skip(earlier).any(|cut| *cut <= offset))
+        self.inner().audit.is_destroyed(partition, offset, value.parse().unwrap_or_default())
     }
 
     pub fn is_rewritten(&self, partition: &TopicPartition) -> bool {
@@ -119,11 +116,8 @@ impl History {
     }
 
     fn cut(&self, partition: &TopicPartition, offset: i64) {
-        self.inner().audit.rewind(partition, offset);
-        self.log(partition, |log| {
-            log.cuts.push(offset);
-            log.is_rewritten = true;
-        });
+        self.inner().audit.cut(partition, offset);
+        self.log(partition, |log| log.is_rewritten = true);
     }
 
     /// Records that retention may have deleted the group's position, from where `largest` skips to the end.
@@ -139,14 +133,15 @@ impl History {
     /// Records a warning about skipped records.
     pub fn reported(&self, partition: &TopicPartition, skipped: Range<i64>) {
         if self.log(partition, |log| log.start != Start::Beginning) {
-            self.exempt(partition, skipped);
+            self.inner().audit.exempt(partition, skipped);
         }
     }
 
     /// Records that a member has created the partition's owner node.
     pub(super) fn claimed(&self, partition: &TopicPartition) {
         if let Some(lost) = self.log(partition, |log| log.unrecognizable.clone()) {
-            self.exempt(partition, lost.start..lost.end.min(self.committed(partition)));
+            let stored = self.committed(partition);
+            self.inner().audit.exempt(partition, lost.start..lost.end.min(stored));
         }
     }
 
@@ -154,9 +149,5 @@ impl History {
     /// either noticed the truncation or has no excuse.
     pub(super) fn read_on(&self, partition: &TopicPartition, offset: i64) {
         self.log(partition, |log| log.unrecognizable.take_if(|lost| lost.start <= offset));
-    }
-
-    fn exempt(&self, partition: &TopicPartition, offsets: Range<i64>) {
-        self.audit(partition, |audit| offsets.for_each(|offset| _ = audit.handled(partition, offset)));
     }
 }
