@@ -174,7 +174,7 @@ fn truncate(world: &World, topic: &str) {
         world.log(format_args!("{partition} is truncated from {end} to {kept}"));
         if kept < end {
             world.history.count("truncations");
-            world.history.truncated(partition, kept..end, world.storage.get());
+            world.history.truncated(partition, kept..end);
         }
         fill(world, partition, end - kept);
     }

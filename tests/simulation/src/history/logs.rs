@@ -5,7 +5,8 @@
 //! | Deleted by retention, a truncation or the deletion of their topic | Nothing |
 //! | Before a new group's first position under `largest` | Nothing |
 //! | Of a partition that was added or recreated while the group had offsets of its topic | Handled |
-//! | Below a truncated offset that only ZooKeeper stores, if the partition changes hands before the rewind | Nothing |
+//! | Below a truncated offset in ZooKeeper, if Kafka has no truncated one and the partition changes hands before the rewind | Nothing |
+//! | Below an offset that only ZooKeeper stores, if an owner of the deleted topic wrote it and left before it noticed | Nothing |
 //! | All others | Handled or reported |
 //!
 //! Brokers delete the offsets of a deleted topic. A group that stores none in ZooKeeper may then have no evidence of a
@@ -16,7 +17,6 @@ use std::ops::Range;
 use kafka_troupe_proto::TopicPartition;
 
 use super::{GROUP, History};
-use crate::storage::Storage;
 
 #[derive(Default)]
 pub(super) struct Log {
@@ -26,6 +26,8 @@ pub(super) struct Log {
     start: Start,
     /// Truncated offsets that a claim from ZooKeeper cannot recognize.
     unrecognizable: Option<Range<i64>>,
+    /// The number of commits to ZooKeeper before the topic was recreated. The next claim takes it.
+    at_recreation: Option<u64>,
 }
 
 /// What may precede the group's first position.
@@ -100,19 +102,17 @@ impl History {
             (false, true) => Start::Reported,
             (false, false) => Start::Free,
         };
-        past.log.is_rewritten = true;
+        (past.log.is_rewritten, past.log.at_recreation) = (true, Some(past.commits));
         (past.begun, past.log.unrecognizable) = (None, None);
     }
 
     /// Records that an unclean election has destroyed these offsets.
-    pub fn truncated(&self, partition: &TopicPartition, lost: Range<i64>, storage: Storage) {
+    pub fn truncated(&self, partition: &TopicPartition, lost: Range<i64>) {
         self.cut(partition, lost.start);
-        if storage == Storage::ZooKeeper {
-            self.log(partition, |log| {
-                let earlier = log.unrecognizable.take().unwrap_or(lost.clone());
-                log.unrecognizable = Some(earlier.start.min(lost.start)..earlier.end.max(lost.end));
-            });
-        }
+        self.log(partition, |log| {
+            let earlier = log.unrecognizable.take().unwrap_or(lost.clone());
+            log.unrecognizable = Some(earlier.start.min(lost.start)..earlier.end.max(lost.end));
+        });
     }
 
     fn cut(&self, partition: &TopicPartition, offset: i64) {
@@ -139,8 +139,16 @@ impl History {
 
     /// Records that a member has created the partition's owner node.
     pub(super) fn claimed(&self, partition: &TopicPartition) {
-        if let Some(lost) = self.log(partition, |log| log.unrecognizable.clone()) {
-            let stored = self.committed(partition);
+        let (stored, in_kafka) = (self.committed(partition), self.brokers.stored_offset(GROUP, partition));
+        let commits = self.inner().partitions.get(partition).map_or(0, |past| past.commits);
+        if self.log(partition, |log| log.at_recreation.take()).is_some_and(|before| before < commits)
+            && in_kafka.is_none()
+        {
+            self.inner().audit.exempt(partition, 0..stored);
+        }
+        if let Some(lost) = self.log(partition, |log| log.unrecognizable.clone())
+            && in_kafka <= Some(lost.start)
+        {
             self.inner().audit.exempt(partition, lost.start..lost.end.min(stored));
         }
     }

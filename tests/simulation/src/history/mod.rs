@@ -58,6 +58,8 @@ struct Inner {
 #[derive(Default)]
 struct Past {
     committed: i64,
+    /// The number of commits to ZooKeeper.
+    commits: u64,
     kafka_floor: i64,
     /// The member that received the latest record.
     last: String,
@@ -313,7 +315,8 @@ impl History {
         let before = self.committed(partition);
         self.judge(partition, offset, before, false);
         let mut inner = self.inner();
-        inner.partitions.entry(partition.clone()).or_default().committed = offset;
+        let past = inner.partitions.entry(partition.clone()).or_default();
+        (past.committed, past.commits) = (offset, past.commits + 1);
         *inner.counts.entry("commits").or_default() += 1;
     }
 
