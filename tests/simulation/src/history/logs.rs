@@ -5,7 +5,7 @@
 //! | Deleted by retention, a truncation or the deletion of their topic | Nothing |
 //! | Before a new group's first position under `largest` | Nothing |
 //! | Of a partition that was added or recreated while the group had offsets of its topic | Handled |
-//! | Below a truncated offset in ZooKeeper, if Kafka has no truncated one and the partition changes hands before the rewind | Nothing |
+//! | Below a truncated offset in ZooKeeper, if Kafka has no truncated one and the next claim's first fetch follows the truncation | Nothing |
 //! | Below an offset that only ZooKeeper stores, if an owner of the deleted topic wrote it and left before it noticed | Nothing |
 //! | All others | Handled or reported |
 //!
@@ -113,6 +113,11 @@ impl History {
             let earlier = log.unrecognizable.take().unwrap_or(lost.clone());
             log.unrecognizable = Some(earlier.start.min(lost.start)..earlier.end.max(lost.end));
         });
+        // a claim is complete once a leader has accepted its offset
+        if !self.brokers.owned(GROUP).iter().any(|it| it.topic_partition == *partition && it.lag().is_some())
+        {
+            self.exempt_truncated(partition);
+        }
     }
 
     fn cut(&self, partition: &TopicPartition, offset: i64) {
@@ -139,16 +144,22 @@ impl History {
 
     /// Records that a member has created the partition's owner node.
     pub(super) fn claimed(&self, partition: &TopicPartition) {
-        let (stored, in_kafka) = (self.committed(partition), self.brokers.stored_offset(GROUP, partition));
-        let commits = self.inner().partitions.get(partition).map_or(0, |past| past.commits);
+        let past = self.inner().partitions.get(partition).map(|past| (past.committed, past.commits));
+        let (stored, commits) = past.unwrap_or_default();
         if self.log(partition, |log| log.at_recreation.take()).is_some_and(|before| before < commits)
-            && in_kafka.is_none()
+            && self.brokers.stored_offset(GROUP, partition).is_none()
         {
             self.inner().audit.exempt(partition, 0..stored);
         }
+        self.exempt_truncated(partition);
+    }
+
+    /// Exempts what a new claim skips because only ZooKeeper has a truncated offset.
+    fn exempt_truncated(&self, partition: &TopicPartition) {
         if let Some(lost) = self.log(partition, |log| log.unrecognizable.clone())
-            && in_kafka <= Some(lost.start)
+            && self.brokers.stored_offset(GROUP, partition) <= Some(lost.start)
         {
+            let stored = self.committed(partition);
             self.inner().audit.exempt(partition, lost.start..lost.end.min(stored));
         }
     }
