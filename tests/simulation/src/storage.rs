@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::sleep;
 
 use crate::chance::Chance;
@@ -54,6 +55,9 @@ pub async fn migrate(world: Rc<World>) {
     for storage in world.plan.storages.iter().skip(1).copied() {
         sleep(world.chance.millis(1_000, 8_000)).await;
         caught_up(&world).await;
+        if world.storage.get() == Storage::Kafka {
+            delete_outdated(&world);
+        }
         world.log(format_args!("from now on members start with {storage:?}"));
         world.storage.set(storage);
         restart_all(&world).await;
@@ -61,6 +65,16 @@ pub async fn migrate(world: Rc<World>) {
     }
     caught_up(&world).await;
     world.migrated.set(true);
+}
+
+/// Deletes ZooKeeper's offsets of rewritten logs, which would undo a reset that only Kafka has stored.
+fn delete_outdated(world: &World) {
+    for partition in world.partitions() {
+        if world.history.is_rewritten(&partition) && world.brokers.stored_offset(GROUP, &partition).is_some()
+        {
+            world.zookeeper.remove(&GroupPaths::new(GROUP).offset(&partition));
+        }
+    }
 }
 
 /// Restarts members one by one until all use the current store.

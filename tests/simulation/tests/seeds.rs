@@ -127,6 +127,10 @@ fn no_record_is_skipped_silently_when_topics_change_together_with_their_owners()
         CHANGE_SEEDS + BROKER_SEEDS + 23,
         // the same with dual commit, where ZooKeeper's offset is the larger one
         CHANGE_SEEDS + 27,
+        // a KIP-848 member notices a recreation before its assignment is revoked
+        CHANGE_SEEDS + BROKER_SEEDS + 2,
+        // the owner of an offset from ZooKeeper has fetched no record when the log is truncated
+        CHANGE_SEEDS + 178,
         // retention deletes the group's position under `largest`
         CHANGE_SEEDS + BROKER_SEEDS + 28,
     ];
