@@ -55,6 +55,8 @@ pub struct MembershipMachine {
     mode: Mode,
     /// The last reported failure.
     failing: Option<String>,
+    /// Whether the member has given up a fenced id since its last session.
+    has_dropped_fenced_id: bool,
 }
 
 impl MembershipMachine {
@@ -65,7 +67,13 @@ impl MembershipMachine {
             GroupProtocol::Classic => Protocol::Classic(Classic::default()),
             GroupProtocol::Consumer => Protocol::Consumer(Consumer::default()),
         };
-        Self { common: Common::new(settings, member_id), protocol, mode: Mode::Idle, failing: None }
+        Self {
+            common: Common::new(settings, member_id),
+            protocol,
+            mode: Mode::Idle,
+            failing: None,
+            has_dropped_fenced_id: false,
+        }
     }
 
     /// When the machine needs its next [`Input::Tick`].
@@ -229,6 +237,15 @@ impl MembershipMachine {
             _ if self.mode != Mode::Active => self.left(),
             Reaction::Report => self.retry(lane, why, true),
             Reaction::Refuse if code == ErrorCode::InconsistentGroupProtocol => self.fall_back(why),
+            // A coordinator stores a static member's new id only when the rebalance completes, so its successor may know
+            // the previous one. A true duplicate is refused the second time.
+            Reaction::Refuse
+                if code == ErrorCode::FencedInstanceId && !in_session && !self.has_dropped_fenced_id =>
+            {
+                self.has_dropped_fenced_id = true;
+                self.forget_classic_id();
+                self.retry(lane, why, false);
+            }
             Reaction::Refuse => self.refuse(why),
             Reaction::Lose => {
                 if code != ErrorCode::IllegalGeneration {
@@ -269,6 +286,7 @@ impl MembershipMachine {
     }
 
     fn advance(&mut self) {
+        self.has_dropped_fenced_id &= self.common.session.is_none();
         if matches!(self.mode, Mode::Leaving { deadline, .. } if self.common.is_due(deadline)) {
             self.left();
         }
