@@ -53,6 +53,7 @@ pub(super) struct Rotation {
     /// The number of record sets that have arrived.
     served: u64,
     waiting_noted: Option<Instant>,
+    response_began: Option<Instant>,
 }
 
 /// What the partitions of one stream have in common.

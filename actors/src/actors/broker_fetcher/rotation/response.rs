@@ -33,6 +33,7 @@ type Part = [(TopicPartition, FetchedPartition)];
 impl Rotation {
     /// Notes that the response to the last request has begun to arrive.
     pub(in super::super) fn response_began(&mut self) {
+        self.response_began = Some(Instant::now());
         for stream in &mut self.streams {
             stream.growth.last =
                 Observed { was_crowded: stream.credit.is_half_full(), ..Observed::default() };

@@ -12,12 +12,16 @@ use super::entry::Request;
 /// The shortest interval between two visits of all partitions.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// A response that arrives faster than this has delayed nobody.
+const SLOW: Duration = Duration::from_millis(250);
+
 impl Rotation {
-    /// Called when records have arrived. Counts that as progress for the partitions with lag, until the broker has
-    /// served enough others for two rotations.
+    /// Called when records have arrived. On a slow link, counts that as progress for the partitions with lag, until
+    /// the broker has served enough others for two rotations.
     pub(super) fn note_waiting(&mut self) {
         let now = Instant::now();
-        if self.waiting_noted.is_some_and(|at| now < at + INTERVAL) {
+        let is_slow = self.response_began.is_some_and(|at| now >= at + SLOW);
+        if !is_slow || self.waiting_noted.is_some_and(|at| now < at + INTERVAL) {
             return;
         }
         self.waiting_noted = Some(now);
