@@ -216,7 +216,7 @@ fn conclude(open: &Pending, answers: &Answers) -> Result<Outcome, Failure> {
     let begin = answers.ends.begins.get(key).and_then(|listed| listed.offset);
     // the start of the log is requested only where the policy can go past it
     let begin = begin.or(by_policy.filter(|_| *time == Some(EARLIEST)));
-    let skipped = skipped(*seen, begin, offset);
+    let skipped = if resume.is_some() { Some(0) } else { skipped(*seen, begin, offset) };
     Ok(Outcome::Reset(NewPosition {
         old,
         offset,
@@ -280,9 +280,10 @@ fn no_times(topic: &str, rule: ResetRule) -> String {
     )
 }
 
-/// How many offsets a new position skips: counted from the old position, or from the log's start if there was none.
+/// How many offsets a new position skips: counted from the old position, or from the log's start if there was none. An
+/// old position beyond the new one belongs to records that the log has lost, so any record in it may be unread.
 fn skipped(old: i64, begin: Option<i64>, new: i64) -> Option<i64> {
-    let from = if old == NO_OFFSET { begin? } else { old };
+    let from = if (0..=new).contains(&old) { old } else { begin? };
     Some((new - from).max(0))
 }
 

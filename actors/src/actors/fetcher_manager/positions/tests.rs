@@ -27,7 +27,7 @@ fn skipped_offsets_are_counted_from_the_old_position_or_the_start_of_the_log() {
     assert_eq!(skipped(-1, Some(4), 10), Some(6), "deleted before the group began");
     assert_eq!(skipped(2, Some(4), 10), Some(8), "fell behind the log");
     assert_eq!(skipped(2, None, 4), Some(2), "deleted unread");
-    assert_eq!(skipped(99, Some(4), 10), Some(0), "was beyond it");
+    assert_eq!(skipped(99, Some(4), 10), Some(6), "was beyond it");
 }
 
 #[test]

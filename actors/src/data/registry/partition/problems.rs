@@ -86,7 +86,7 @@ impl Problems {
         let earlier = counted.replace(offset);
         let records = earlier.map_or(records, |to| records.min(offset - to));
         if let Some(skipped) = self.skipped.get().filter(|_| records > 0) {
-            skipped.resets.fetch_add(earlier.is_none().into(), Relaxed);
+            skipped.resets.fetch_add(1, Relaxed);
             skipped.records.fetch_add(records.unsigned_abs(), Relaxed);
         }
         Some(records)
