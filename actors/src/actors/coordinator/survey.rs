@@ -20,14 +20,16 @@ use kafka_troupe_proto::config::{ConsumerConfig, OffsetReset, OffsetsStorage};
 use kafka_troupe_proto::group::Generation;
 use kafka_troupe_proto::group::start::{Stamp, Survey};
 use kafka_troupe_proto::zk::paths;
+use tokio::time::timeout;
 
 use super::{RebalanceCoordinator, Znodes};
 use crate::clients::zookeeper::ZkError;
 use crate::data::lease::SessionEpoch;
 use crate::services::admin::KafkaAdmin;
 
-/// How long a member that stores offsets in ZooKeeper waits to learn whether Kafka has some.
-const OTHER_STORE: Duration = Duration::from_secs(2);
+/// How long a member that stores offsets in ZooKeeper waits to learn whether Kafka has some, so that it can report what
+/// it skips. A later answer still causes its warning.
+const OTHER_STORE: Duration = Duration::from_millis(500);
 
 /// A read that starts when it is first awaited.
 type Lazy<T> = Shared<LocalBoxFuture<'static, Result<Rc<T>, String>>>;
@@ -149,7 +151,10 @@ async fn group_offsets(
             .is_empty();
     let mut found = GroupOffsets { has_any: in_zookeeper, ..GroupOffsets::default() };
     if config.offsets_storage == OffsetsStorage::Zookeeper {
-        found.has_any = in_zookeeper || has_offsets_in_kafka(group, kafka).await;
+        if !in_zookeeper {
+            let check = tokio::task::spawn_local(has_offsets_in_kafka(group.to_owned(), kafka));
+            found.has_any = matches!(timeout(OTHER_STORE, check).await, Ok(Ok(true)));
+        }
     } else if [config.auto_offset_reset, config.new_partitions_reset] != [OffsetReset::Smallest; 2] {
         let kafka = kafka.of_groups_in_kafka().with_timeout(config.offsets_channel_socket_timeout);
         for (partition, committed) in kafka.committed(group, None).await.map_err(|error| error.to_string())? {
@@ -162,8 +167,8 @@ async fn group_offsets(
 
 /// Warns if Kafka has offsets for a group that has none in ZooKeeper. A failure is no reason to delay the start,
 /// because such a group needs neither a group coordinator nor an ACL on the group.
-async fn has_offsets_in_kafka(group: &str, kafka: KafkaAdmin) -> bool {
-    let partitions = match kafka.with_timeout(OTHER_STORE).committed(group, None).await {
+async fn has_offsets_in_kafka(group: String, kafka: KafkaAdmin) -> bool {
+    let partitions = match kafka.committed(&group, None).await {
         Ok(committed) => committed.len(),
         Err(error) => {
             tracing::debug!(%error, "cannot check whether Kafka has offsets for the group");
