@@ -68,6 +68,7 @@ impl RebalanceCoordinator {
                 return Some(Input::Claimed { session, partition, answer: ClaimAnswer::Created });
             }
             Effect::Release { session, partition } => {
+                self.adopted.remove(&partition);
                 self.end_pause(&partition);
                 return Some(Input::Released { session, partition, outcome: Ok(()) });
             }

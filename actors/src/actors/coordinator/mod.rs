@@ -67,7 +67,7 @@ use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::KnownBrokers;
 use crate::data::lease::{Lease, SessionEpoch};
 use crate::data::membership::Membership;
-use crate::data::registry::TopicRegistry;
+use crate::data::registry::{OwnedPartition, TopicRegistry};
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 
@@ -180,6 +180,8 @@ pub struct RebalanceCoordinator {
     /// Partitions to include in the next call to the listener.
     asked_next: Vec<Ready>,
     surveys: Surveys,
+    /// Without ZooKeeper, copies of the previous instance's claims, until each is started again or released.
+    adopted: BTreeMap<TopicPartition, OwnedPartition>,
     /// The relevant topics as of the last group read. Their nodes are watched.
     topics: BTreeMap<Arc<str>, Topic>,
     /// The topic incarnation to which each running partition's position refers; `None` if brokers do not report it.
@@ -220,6 +222,7 @@ impl RebalanceCoordinator {
             unstarted: BTreeMap::new(),
             asked_next: Vec::new(),
             surveys: Surveys::default(),
+            adopted: BTreeMap::new(),
             topics: BTreeMap::new(),
             incarnations: BTreeMap::new(),
             filtered: false,
@@ -242,6 +245,11 @@ impl RebalanceCoordinator {
 
     /// Feeds one input to the machine and runs its effects in order. All inputs go through here.
     fn step(&mut self, input: Input, ctx: &mut Context<Self>) {
+        if matches!(input, Input::Trigger(Reason::PartitionsChanged))
+            && self.machine.phase() == Phase::Leaving
+        {
+            self.read_topics_while_leaving(ctx);
+        }
         if self.is_bridge() {
             return self.step_bridge(Event::Machine(input), ctx);
         }
@@ -287,6 +295,10 @@ impl Actor for RebalanceCoordinator {
     fn started(&mut self, ctx: &mut Self::Context) {
         if self.is_bridge() {
             self.watch_outsiders(ctx);
+        }
+        if !self.has_zookeeper() {
+            let claims = self.parts.registry.committable();
+            self.adopted = claims.iter().map(|it| (it.topic_partition.clone(), it.renewed())).collect();
         }
         // subscribe only after recovery, so that no session event starts a rebalance before all our nodes are known
         let recovery = recovery::recover(&self.parts, self.znodes.clone());

@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
+use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::TopicIdentity;
 use kafka_troupe_proto::kafka::metadata::TopicId;
@@ -134,6 +135,18 @@ impl RebalanceCoordinator {
         self.keep_outdated_uncommitted();
         self.mark_recreated();
         self.parts.registry.unflushed().iter().for_each(|partition| self.keep_unflushed_if_gone(partition));
+    }
+
+    /// A leaving member no longer reads its group, but its handlers may delay the final commit past a recreation.
+    pub(super) fn read_topics_while_leaving(&self, ctx: &mut Context<Self>) {
+        let (source, session, before) = (self.source.clone(), self.session, self.topics.clone());
+        let read = async move {
+            source.open(session).await?.topics(before.keys().cloned().collect(), &before).await
+        };
+        ctx.spawn(read.into_actor(self).map(|read, this, _| match read {
+            Ok(topics) => this.apply_topics(topics, this.filtered),
+            Err(why) => tracing::warn!(why, "cannot check for recreated topics before the final commit"),
+        }));
     }
 
     /// Stops commits for topics with a superseded id, whose offsets would be attributed to the new topic.
