@@ -8,6 +8,7 @@ use kafka_troupe_proto::TopicPartition;
 
 use crate::chance::Chance;
 use crate::faults::Fault;
+use crate::history::GROUP;
 use crate::plan::Plan;
 use crate::world::World;
 
@@ -55,7 +56,10 @@ fn move_to_one(world: &World, loading: Duration) {
 }
 
 fn move_coordinator_at_once(world: &Rc<World>) {
-    move_to_one(world, Duration::ZERO);
+    // the next coordinator lacks the generation of an unfinished rebalance, so the members would lose their partitions
+    if world.plan.by_brokers.is_none() || world.brokers.group(GROUP).is_stable {
+        move_to_one(world, Duration::ZERO);
+    }
 }
 
 fn move_coordinator(world: &Rc<World>) {

@@ -149,7 +149,10 @@ impl Followed {
     }
 
     fn check_progress(&mut self, seen: &Seen<'_>) -> Option<String> {
-        let state = (seen.expected(), seen.owned.records);
+        let expected = seen.expected();
+        // a pause restarts the wait for a stall report, even one that falls between two checks
+        let pauses = if expected == Expected::StallReport { seen.world.history.counted("pauses") } else { 0 };
+        let state = (expected, seen.owned.records + pauses);
         if state != self.state {
             (self.state, self.since) = (state, Instant::now());
         }

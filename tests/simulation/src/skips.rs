@@ -65,32 +65,32 @@ async fn check_metrics(world: Rc<World>, mut warned: UnboundedReceiver<u64>) {
     }
 }
 
-/// The resets and the records of each process that earlier warnings explain.
-type Explained = RefCell<BTreeMap<String, (u64, u64)>>;
+/// Resets and records. A warning does not name its member, so only the sums can be compared.
+#[derive(Default)]
+struct Explained {
+    /// The metrics of each process when it was last asked.
+    counted: BTreeMap<String, (u64, u64)>,
+    warned: (u64, u64),
+}
 
-/// Checks that a member counts `skipped` further records, unless one ends before it can be asked.
-async fn check_counted(world: Rc<World>, explained: Rc<Explained>, skipped: u64) {
-    let mut has_asked_all = true;
+/// Checks that the members count `skipped` further records, unless one ends before it can be asked.
+async fn check_counted(world: Rc<World>, explained: Rc<RefCell<Explained>>, skipped: u64) {
     for member in world.members(&[State::Running, State::Starting, State::Leaving]) {
         while member.state.get() == State::Starting {
             sleep(Duration::from_millis(10)).await;
         }
-        let details = match world.handle(&member) {
-            Some(handle) => handle.details().await.unwrap_or_default(),
-            None => Vec::new(),
-        };
-        let mut explained = explained.borrow_mut();
-        let (resets, records) = explained.entry(member.process().to_owned()).or_default();
-        match details.first() {
-            Some(it) if it.skipping_resets > *resets && it.records_skipped_by_reset >= *records + skipped => {
-                (*resets, *records) = (*resets + 1, *records + skipped);
-                return world.history.count("reported skips");
-            }
-            Some(_) => {}
-            None => has_asked_all = false,
-        }
+        let Some(handle) = world.handle(&member) else { return };
+        let details = handle.details().await.unwrap_or_default();
+        let Some(it) = details.first() else { return };
+        let counted = (it.skipping_resets, it.records_skipped_by_reset);
+        explained.borrow_mut().counted.insert(member.process().to_owned(), counted);
     }
-    if has_asked_all {
+    let Explained { counted, warned } = &mut *explained.borrow_mut();
+    *warned = (warned.0 + 1, warned.1 + skipped);
+    let (resets, records) = counted.values().fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+    if resets >= warned.0 && records >= warned.1 {
+        world.history.count("reported skips");
+    } else {
         world.history.violated(format!("silent skip: no metric counts the {skipped} records of a warning"));
     }
 }

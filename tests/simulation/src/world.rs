@@ -99,7 +99,7 @@ impl World {
         let delay: kafka_troupe_actors::testkit::Pace = Arc::new(delay);
         zookeeper.set_pace(Arc::clone(&delay));
         brokers.set_pace(delay);
-        let history = History::new(trace, &zookeeper, &brokers, plan.largest);
+        let history = History::new(trace, &zookeeper, &brokers, &plan);
         match plan.by_brokers {
             Some(by_brokers) => {
                 by_brokers.prepare(&plan, &brokers);

@@ -160,6 +160,24 @@ fn the_last_step_of_a_migration_uses_an_offset_that_only_zookeeper_has() {
     check(232_044_198);
 }
 
+/// The group coordinator moves after it has given a static member a new id, and before it has stored that id.
+#[test]
+fn a_static_member_survives_an_id_that_the_next_coordinator_does_not_know() {
+    check(BROKER_SEEDS + 283_454_133);
+}
+
+/// The session still uses a former group coordinator that is cut off, while commits have reached its successor.
+#[test]
+fn a_restarted_coordinator_does_not_go_back_to_a_stale_offset() {
+    check(BROKER_SEEDS + 284_208_469);
+}
+
+/// Other partitions of the connection get a trickle of records.
+#[test]
+fn a_withheld_partition_is_reported_on_a_fast_link() {
+    check(283_455_100);
+}
+
 /// The coordinator panics while a final commit is queued. Its replacement must read the offset after that commit.
 #[test]
 fn a_restarted_coordinator_waits_for_a_pending_final_commit() {

@@ -25,7 +25,9 @@ use tokio::time::Instant;
 use troupe_cluster::audit::{Audit, Order};
 
 use self::logs::Log;
+use crate::coordination::Protocol;
 use crate::offsets_faults::LATEST;
+use crate::plan::Plan;
 use crate::storage::Storage;
 use crate::trace::Trace;
 
@@ -45,6 +47,8 @@ pub struct History {
     paths: GroupPaths,
     /// With `auto.offset.reset=largest`, the first stored position defines where a partition starts.
     largest: bool,
+    /// KIP-848 assigns topics by id, so a recreation ends their ownership.
+    grants_by_id: bool,
 }
 
 #[derive(Default)]
@@ -106,14 +110,15 @@ impl Past {
 
 impl History {
     /// Creates an empty history that observes both offset stores.
-    pub fn new(trace: Trace, zookeeper: &MemoryZooKeeper, brokers: &MemoryBrokers, largest: bool) -> Self {
+    pub fn new(trace: Trace, zookeeper: &MemoryZooKeeper, brokers: &MemoryBrokers, plan: &Plan) -> Self {
         let history = Self {
             inner: Arc::default(),
             trace,
             zookeeper: zookeeper.clone(),
             brokers: brokers.clone(),
             paths: GroupPaths::new(GROUP),
-            largest,
+            largest: plan.largest,
+            grants_by_id: plan.by_brokers.is_some_and(|it| matches!(it.protocol, Protocol::Consumer)),
         };
         let observer = history.clone();
         zookeeper.observe(move |path, node| observer.changed(path, node));
@@ -219,7 +224,7 @@ impl History {
         let is_ordered = !self.is_rewritten(partition);
         let past = self.inner().partitions.get(partition).map(|past| (past.is_robbed(), past.floor(storage)));
         let (is_robbed, floor) = past.unwrap_or_default();
-        if !is_robbed && !self.owns(member, process, partition) {
+        if !is_robbed && !self.owns(member, process, partition) && !self.has_unnoticed_recreation(partition) {
             let owner = self.owners(partition);
             self.violated(format!("INV-1: {member} got {partition}@{offset}, whose owner is {owner:?}"));
         }
