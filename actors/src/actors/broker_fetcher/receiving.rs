@@ -53,7 +53,7 @@ impl BrokerFetcher {
             Err(error) => return self.abandon(at, &error.to_string(), ctx),
         }
         (lane.hold.total, lane.round_trip) = (Duration::ZERO, lane.round_trip.min(response.latency));
-        lane.rotation.response_began();
+        lane.rotation.response_began(response.sent + response.latency);
         self.deliver(at, response, ctx);
     }
 

@@ -31,9 +31,9 @@ pub(in super::super) struct FetchOutcome {
 type Part = [(TopicPartition, FetchedPartition)];
 
 impl Rotation {
-    /// Notes that the response to the last request has begun to arrive.
-    pub(in super::super) fn response_began(&mut self) {
-        self.response_began = Some(Instant::now());
+    /// Notes that the response to the last request began to arrive `at` that time.
+    pub(in super::super) fn response_began(&mut self, at: Instant) {
+        self.response_began = Some(at);
         for stream in &mut self.streams {
             stream.growth.last =
                 Observed { was_crowded: stream.credit.is_half_full(), ..Observed::default() };
