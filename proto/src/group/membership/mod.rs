@@ -240,7 +240,10 @@ impl MembershipMachine {
             // A coordinator stores a static member's new id only when the rebalance completes, so its successor may know
             // the previous one. A true duplicate is refused the second time.
             Reaction::Refuse
-                if code == ErrorCode::FencedInstanceId && !in_session && !self.has_dropped_fenced_id =>
+                if code == ErrorCode::FencedInstanceId
+                    && !in_session
+                    && !self.has_dropped_fenced_id
+                    && !self.common.member_id.is_empty() =>
             {
                 self.has_dropped_fenced_id = true;
                 self.forget_classic_id();
