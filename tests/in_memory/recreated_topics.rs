@@ -307,9 +307,9 @@ fn a_lower_leader_epoch_reveals_a_recreated_topic_without_an_id() {
 fn a_topic_recreated_during_a_shutdown_gets_no_final_commit() {
     for mode in [Mode::ZooKeeper, Mode::Metadata] {
         in_mode_with(mode, 1, async |cluster| {
-            let script = Script::always(Action::Sleep(secs(7)));
-            let patient = [("rebalance.backoff.ms", "5000")];
-            let first = start(cluster, &patient, topic().handle(script.factory())).await;
+            let script = Script::always(Action::Sleep(secs(2)));
+            let polling = [("metadata.max.age.ms", "500")];
+            let first = start(cluster, &polling, topic().handle(script.factory())).await;
             script.seen.next().await;
             let stopped = actix::spawn(async move { first.shutdown().await });
             sleep(millis(300)).await;

@@ -131,6 +131,8 @@ fn no_record_is_skipped_silently_when_topics_change_together_with_their_owners()
         CHANGE_SEEDS + BROKER_SEEDS + 2,
         // the owner of an offset from ZooKeeper has fetched no record when the log is truncated
         CHANGE_SEEDS + 178,
+        // the same, where Kafka has an epoch for a lower offset
+        CHANGE_SEEDS + 285_092_354,
         // a handler panics on a record whose offset the recreated topic reuses
         CHANGE_SEEDS + BROKER_SEEDS + 241,
         // retention deletes the group's position under `largest`

@@ -101,15 +101,8 @@ impl RebalanceCoordinator {
             // the last group read found an earlier topic of this name
             found.evidence.now.topic = None;
         }
-        // The partition never left this member, so a lower offset comes from a former group coordinator that is cut off.
-        if let Some(own) =
-            self.adopted.get(&partition).filter(|it| it.session == start.session && it.commits.may_commit())
-            && let in_kafka = &mut found.evidence.in_kafka
-            && in_kafka.offset.is_some_and(|offset| offset < own.commits.in_kafka())
-            && start::Stamp::parse(&in_kafka.metadata) == own.evidence.stamp()
-        {
-            let offset = own.commits.in_kafka();
-            (in_kafka.offset, in_kafka.epoch) = (Some(offset), own.evidence.epoch_before(offset));
+        if let Some(own) = self.adopted.get(&partition).filter(|it| it.session == start.session) {
+            own.correct_stale(&mut found.evidence.in_kafka);
         }
         let mut decided = start::decide(&found.evidence);
         if let (Origin::OnlyInZookeeper, Some(offset)) = (decided.origin, decided.offset) {

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::start::{Origin, Start};
+use kafka_troupe_proto::group::start::{InKafka, Origin, Stamp, Start};
 use kafka_troupe_proto::group::{Generation, SessionNumber};
 use kafka_troupe_proto::kafka::records::LeaderEpochs;
 use kafka_troupe_proto::zk::ConsumerThreadId;
@@ -111,11 +111,24 @@ impl OwnedPartition {
         Self { has_history: start.origin != Origin::NewGroup, ..self }
     }
 
+    /// Raises an offset that was read after this claim's last commit, with no other owner in between. A lower one comes
+    /// from a former group coordinator that is cut off.
+    pub(crate) fn correct_stale(&self, read: &mut InKafka) {
+        let committed = self.commits.in_kafka();
+        let is_same_topic =
+            self.commits.may_commit() && Stamp::parse(&read.metadata) == self.evidence.stamp();
+        if is_same_topic && read.offset.is_some_and(|offset| offset < committed) {
+            (read.offset, read.epoch) = (Some(committed), self.evidence.epoch_before(committed));
+        }
+    }
+
     /// Records that a fetch at `offset` has found no records. A position without an epoch takes that of the leader, which
     /// has just accepted it, so that a later truncation is detected.
     pub(crate) fn found_log_end(&self, offset: i64) {
         let epoch = self.log.leader_epoch();
-        if epoch != NO_EPOCH && self.log.last_epoch() == NO_EPOCH {
+        let lacks_epoch =
+            || self.log.last_epoch() == NO_EPOCH || self.evidence.epoch_start().is_some_and(|it| it < offset);
+        if epoch != NO_EPOCH && lacks_epoch() {
             self.evidence.start_epochs(LeaderEpochs::at(offset, Some(epoch)));
             self.log.set_last_epoch(epoch);
         }
