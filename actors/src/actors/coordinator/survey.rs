@@ -157,7 +157,7 @@ async fn group_offsets(
         }
     } else if [config.auto_offset_reset, config.new_partitions_reset] != [OffsetReset::Smallest; 2] {
         let kafka = kafka.of_groups_in_kafka().with_timeout(config.offsets_channel_socket_timeout);
-        for (partition, committed) in kafka.committed(group, None).await.map_err(|error| error.to_string())? {
+        for (partition, committed) in kafka.stored(group).await.map_err(|error| error.to_string())? {
             found.has_any = true;
             found.stamps.entry(partition.topic).or_default().extend(Stamp::parse(&committed.metadata));
         }

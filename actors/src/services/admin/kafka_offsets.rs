@@ -45,7 +45,26 @@ impl KafkaAdmin {
         self.retry_for_group(what, group, async || self.fetch_committed(group, keys).await).await
     }
 
+    /// Like [`committed`](Self::committed) for all partitions, but includes those that have metadata and the offset -1.
+    pub(crate) async fn stored(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, Committed>, AdminError> {
+        let what = format!("offsets of group {group:?} in kafka");
+        self.retry_for_group(what, group, async || self.fetch_stored(group, None).await).await
+    }
+
     async fn fetch_committed(
+        &self,
+        group: &str,
+        keys: Option<&[TopicPartition]>,
+    ) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
+        let mut stored = self.fetch_stored(group, keys).await?;
+        stored.retain(|_, it| it.offset >= 0);
+        Ok(stored)
+    }
+
+    async fn fetch_stored(
         &self,
         group: &str,
         keys: Option<&[TopicPartition]>,
@@ -224,7 +243,9 @@ fn found(
             }
             let key = TopicPartition::new(Arc::clone(&topic.topic), fetched.partition);
             let metadata = fetched.metadata.map(|text| text.to_string()).unwrap_or_default();
-            committed.extend(fetched.offset.map(|offset| (key, Committed { offset, metadata })));
+            if fetched.offset.is_some() || !metadata.is_empty() {
+                committed.insert(key, Committed { offset: fetched.offset.unwrap_or(-1), metadata });
+            }
         }
     }
     Ok(committed)
