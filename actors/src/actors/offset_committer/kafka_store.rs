@@ -68,7 +68,7 @@ impl KafkaStore {
         let (topic, commits) = (claim.commits.incarnation.number(), &claim.commits);
         let is_due = commits.incarnation.is_outdated() && commits.unanswered().is_none();
         if is_due
-            && claim.log.is_granted()
+            && claim.evidence.is_granted()
             && claim.evidence.names_successor()
             && let Err(error) = self.write(claim, topic, NO_OFFSET, Purpose::Recreation).await
         {

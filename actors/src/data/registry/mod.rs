@@ -118,10 +118,7 @@ impl TopicRegistry {
     /// Names the topic in the stamps of a partition's commits, and records whether the member's grant covers that topic.
     /// A recreation must be marked first.
     pub(crate) fn identify(&self, topic_partition: &TopicPartition, topic: TopicIdentity, is_granted: bool) {
-        for claim in self.writers(topic_partition) {
-            claim.log.set_granted(is_granted);
-            claim.evidence.identify(topic);
-        }
+        self.writers(topic_partition).for_each(|claim| claim.evidence.identify(topic, is_granted));
     }
 
     /// The claims that may still commit a partition.

@@ -127,7 +127,7 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Pending>, 
         let is_held =
             matches!(recalled, Some(Recalled::Read { held_until: Some(end), .. }) if Instant::now() < end);
         let outcome = match unhandled(&partition) {
-            _ if !partition.log.is_granted() => Err((Disposition::Retry, NOT_GRANTED.to_owned())),
+            _ if !partition.evidence.is_granted() => Err((Disposition::Retry, NOT_GRANTED.to_owned())),
             _ if is_held => Err((Disposition::Retry, HELD.to_owned())),
             // validation waits only for chunks in transit, which still advance the position
             Some(why) if !keeps || partition.positions.has_chunk_in_transit() => {

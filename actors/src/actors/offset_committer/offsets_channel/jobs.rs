@@ -98,7 +98,7 @@ impl Commit {
 pub(in crate::actors::offset_committer) fn proof_offset(claim: &OwnedPartition) -> Option<i64> {
     let commits = &claim.commits;
     // a seek closes the gate before it writes
-    if claim.gate.is_closed() || commits.is_zookeeper_overruled() || !claim.log.is_granted() {
+    if claim.gate.is_closed() || commits.is_zookeeper_overruled() || !claim.evidence.is_granted() {
         return None;
     }
     // A reset proves the membership itself, but first waits for the queued records, whose delivery needs the lease.

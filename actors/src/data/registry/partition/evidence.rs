@@ -15,6 +15,8 @@ struct State {
     stamp: Option<Stamp>,
     /// The stamp names a later topic than the one that the positions belong to.
     names_successor: bool,
+    /// The member's grant does not cover the topic of the stamp.
+    lacks_grant: bool,
     epochs: LeaderEpochs,
     /// The target of the reset in progress, and its leader epoch.
     reset: Option<(i64, i32)>,
@@ -44,9 +46,17 @@ impl CommitEvidence {
         (state.epochs, state.reset) = Default::default();
     }
 
-    pub(in crate::data::registry) fn identify(&self, topic: TopicIdentity) {
-        let State { stamp: Some(stamp), names_successor, .. } = &mut *lock(&self.0) else { return };
+    pub(in crate::data::registry) fn identify(&self, topic: TopicIdentity, is_granted: bool) {
+        let State { stamp: Some(stamp), names_successor, lacks_grant, .. } = &mut *lock(&self.0) else {
+            return;
+        };
+        *lacks_grant = !is_granted;
         *names_successor |= stamp.topic.replace(topic).is_some_and(|before| before != topic);
+    }
+
+    /// Whether the claim extends to the current topic of its name. Under KIP-848, a recreated topic needs a new claim.
+    pub(crate) fn is_granted(&self) -> bool {
+        !lock(&self.0).lacks_grant
     }
 
     /// Whether the topic's identity has changed since the last reset. Unlike its absence, that proves a recreation.

@@ -14,7 +14,6 @@ pub(crate) struct LogState {
     leader_epoch: AtomicI32,
     last_epoch: AtomicI32,
     appeared: AtomicBool,
-    is_granted: AtomicBool,
 }
 
 struct LogEnd {
@@ -38,14 +37,12 @@ impl LogState {
             leader_epoch: NO_EPOCH.into(),
             last_epoch: NO_EPOCH.into(),
             appeared: appeared.into(),
-            is_granted: true.into(),
         }
     }
 
     /// A copy without the end offset.
     pub(super) fn renewed(&self) -> Self {
         let new = Self::new(self.has_appeared());
-        new.set_granted(self.is_granted());
         Self { leader_epoch: self.leader_epoch().into(), last_epoch: self.last_epoch().into(), ..new }
     }
 
@@ -59,15 +56,6 @@ impl LogState {
     /// Whether the partition was created while the group ran, so that `troupe.new.partitions.reset` applies.
     pub(crate) fn has_appeared(&self) -> bool {
         self.appeared.load(Acquire)
-    }
-
-    /// Whether the claim extends to the current topic of its name. Under KIP-848, a recreated topic needs a new claim.
-    pub(crate) fn is_granted(&self) -> bool {
-        self.is_granted.load(Acquire)
-    }
-
-    pub(crate) fn set_granted(&self, is_granted: bool) {
-        self.is_granted.store(is_granted, Release);
     }
 
     /// The leader epoch in the latest metadata (KIP-320), or [`NO_EPOCH`].

@@ -169,8 +169,7 @@ impl OwnedPartition {
             self.topic_recreated();
         }
         if let Some(topic) = original.evidence.stamp().and_then(|stamp| stamp.topic) {
-            self.log.set_granted(original.log.is_granted());
-            self.evidence.identify(topic);
+            self.evidence.identify(topic, original.evidence.is_granted());
         }
         if let Some(write) = original.commits.unanswered() {
             self.commits.set_unanswered(self.commits.incarnation.number(), Some(write));
