@@ -189,9 +189,9 @@ fn on_a_slow_link_only_a_partition_that_the_broker_passes_over_is_stalled() {
         run(async |cluster| {
             let (log, _logging) = Log::begin();
             fill(cluster, 25);
-            cluster.brokers().set_read_time(&orders(7), secs(3600));
             let (handle, seen) = read(cluster, 1, more, |_, _| Duration::ZERO).await;
             seen.reaches(500).await;
+            cluster.brokers().set_read_time(&orders(7), secs(3600));
             cluster.brokers().set_script(|request| match request.api == ApiKey::Fetch.code() {
                 true => Fate::RespondSlowly(10),
                 false => Fate::Respond,
