@@ -9,30 +9,30 @@
 //! Each read happens at most once per rebalance, and before any of that rebalance's first positions is stored.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::{LocalBoxFuture, Shared};
+use futures_util::future::{BoxFuture, Shared};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::{ConsumerConfig, OffsetReset, OffsetsStorage};
 use kafka_troupe_proto::group::Generation;
 use kafka_troupe_proto::group::start::{Stamp, Survey};
 use kafka_troupe_proto::zk::paths;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{RebalanceCoordinator, Znodes};
 use crate::clients::zookeeper::ZkError;
 use crate::data::lease::SessionEpoch;
-use crate::services::admin::KafkaAdmin;
+use crate::services::admin::{Committed, KafkaAdmin};
 
 /// How long a member that stores offsets in ZooKeeper waits to learn whether Kafka has some, so that it can report what
 /// it skips. A later answer still causes its warning.
 const OTHER_STORE: Duration = Duration::from_millis(500);
 
-/// A read that starts when it is first awaited.
-type Lazy<T> = Shared<LocalBoxFuture<'static, Result<Rc<T>, String>>>;
+/// A read that starts when it is first awaited. It is not local, because the public coordinator is `Send` and `Sync`.
+type Lazy<T> = Shared<BoxFuture<'static, Result<Arc<T>, String>>>;
 
 /// The reads of the current rebalance.
 #[derive(Default)]
@@ -85,7 +85,7 @@ impl RebalanceCoordinator {
             let group = group.await?;
             let topic = match topic {
                 Some(topic) => topic.await?,
-                None => Rc::default(),
+                None => Arc::default(),
             };
             let is_younger_than_offsets = match topic.first_offset {
                 Some(first) if config.bootstrap_servers.is_empty() => {
@@ -107,8 +107,8 @@ impl RebalanceCoordinator {
     fn read_group_offsets(&self) -> Lazy<GroupOffsets> {
         let (config, znodes) = (Arc::clone(&self.parts.config), self.znodes.clone());
         let kafka = KafkaAdmin::from_brokers(self.parts.brokers.rotated(), self.parts.connect.clone());
-        async move { group_offsets(&config, &znodes, kafka.asking_once()).await.map(Rc::new) }
-            .boxed_local()
+        async move { group_offsets(&config, &znodes, kafka.asking_once()).await.map(Arc::new) }
+            .boxed()
             .shared()
     }
 
@@ -120,8 +120,7 @@ impl RebalanceCoordinator {
         let in_zookeeper = config.offsets_storage == OffsetsStorage::Zookeeper || config.dual_commit_enabled;
         let stamp = (in_zookeeper && !config.bootstrap_servers.is_empty()).then(|| self.stamp_now(topic));
         let read = topic_nodes(self.znodes.clone(), self.session, Arc::clone(topic), stamp);
-        let read =
-            read.map(|read| read.map(Rc::new).map_err(|error| error.to_string())).boxed_local().shared();
+        let read = read.map(|read| read.map(Arc::new).map_err(|error| error.to_string())).boxed().shared();
         if stamp.is_some() && self.surveys.checked.insert(Arc::clone(topic)) {
             self.operations.spawn_local(read.clone().map(drop));
         }
@@ -157,12 +156,25 @@ async fn group_offsets(
         }
     } else if [config.auto_offset_reset, config.new_partitions_reset] != [OffsetReset::Smallest; 2] {
         let kafka = kafka.of_groups_in_kafka().with_timeout(config.offsets_channel_socket_timeout);
-        for (partition, committed) in kafka.stored(group).await.map_err(|error| error.to_string())? {
+        for (partition, committed) in stored_in_kafka(group.to_owned(), kafka).await? {
             found.has_any = true;
             found.stamps.entry(partition.topic).or_default().extend(Stamp::parse(&committed.metadata));
         }
     }
     Ok(found)
+}
+
+/// Reads in a local task that ends with this future, because the admin client's futures are not `Send`.
+async fn stored_in_kafka(
+    group: String,
+    kafka: KafkaAdmin,
+) -> Result<BTreeMap<TopicPartition, Committed>, String> {
+    let mut task = JoinSet::new();
+    task.spawn_local(async move { kafka.stored(&group).await });
+    match task.join_next().await {
+        Some(Ok(stored)) => stored.map_err(|error| error.to_string()),
+        _ => Err("the task that reads the group's offsets has failed".to_owned()),
+    }
 }
 
 /// Warns if Kafka has offsets for a group that has none in ZooKeeper. A failure is no reason to delay the start,
