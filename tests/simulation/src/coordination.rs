@@ -52,6 +52,14 @@ impl ByBrokers {
         brokers.set_consumer_session(timeout, interval);
     }
 
+    /// Whether a static member that has left can outlast a whole rebalance. That rebalance then takes
+    /// `max.poll.interval.ms`, after which the other members may have to give up their partitions uncommitted.
+    pub fn can_time_out_rebalances(self, plan: &Plan) -> bool {
+        self.is_static
+            && self.protocol != Protocol::Consumer
+            && self.rebalance_timeout <= plan.session_timeout
+    }
+
     /// The name under which runs of this kind are counted.
     pub fn kind(self) -> &'static str {
         match (self.protocol, self.is_static) {

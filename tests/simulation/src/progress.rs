@@ -34,8 +34,8 @@ enum Expected {
 
 /// One claim, over the checks so far.
 struct Followed {
-    /// What is expected, and the records delivered.
-    state: (Expected, u64),
+    /// What is expected, the records handled, and the acknowledged offset, which skipped records advance too.
+    state: (Expected, u64, i64),
     since: Instant,
     /// The true end offsets of the last [`LAG_AGE`].
     ends: VecDeque<(Instant, i64)>,
@@ -135,7 +135,7 @@ impl Seen<'_> {
 
 impl Followed {
     fn new() -> Self {
-        Self { state: (Expected::Nothing, 0), since: Instant::now(), ends: VecDeque::new() }
+        Self { state: (Expected::Nothing, 0, 0), since: Instant::now(), ends: VecDeque::new() }
     }
 
     fn check_lag(&mut self, Seen { owned, partition, end, .. }: &Seen<'_>) -> Option<String> {
@@ -152,7 +152,7 @@ impl Followed {
         let expected = seen.expected();
         // a pause restarts the wait for a stall report, even one that falls between two checks
         let pauses = if expected == Expected::StallReport { seen.world.history.counted("pauses") } else { 0 };
-        let state = (expected, seen.owned.records + pauses);
+        let state = (expected, seen.owned.records + pauses, seen.owned.acked);
         if state != self.state {
             (self.state, self.since) = (state, Instant::now());
         }

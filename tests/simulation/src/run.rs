@@ -171,7 +171,8 @@ async fn whole_run(world: &Rc<World>) -> Option<String> {
     let again = world.history.counted("redelivered");
     // by key, a revocation discards records that wait for their key, so later finished ones are redelivered
     let in_order = !world.plan.in_flight.is_by_key();
-    if world.plan.calm && world.plan.auto_commit && in_order && again > 0 {
+    let times_out = world.plan.by_brokers.is_some_and(|it| it.can_time_out_rebalances(&world.plan));
+    if world.plan.calm && !times_out && world.plan.auto_commit && in_order && again > 0 {
         return Some(format!("{again} records were handled again although nothing had failed"));
     }
     count_rebalances(world).await;
