@@ -181,6 +181,8 @@ fn a_classic_member_reads_on_while_its_group_is_converted_and_converted_back(ver
         (converted.join_java("java"), converted.start_blocking("newer", &[FINAL_COMMIT_ONLY]));
     group.wait_for_readers(&["classic", "java", "newer"]);
     java.leave().unwrap();
+    // a conversion during this rebalance can fence the classic member, which then repeats records
+    group.wait_for_readers(&["classic", "newer"]);
     newer.leave();
     group.wait_for_readers(&["classic"]);
     let last = group.spawn("last", 1, &[]);
