@@ -6,7 +6,7 @@
 //! records are decoded later, on the handler's thread.
 //!
 //! - *Mailbox*: requests [`AddPartitions`], [`NameNoReplica`], [`RemovePartitions`], [`Stop`]; event [`CreditGranted`].
-//! - *State*: for each of two lanes,
+//! - *State*: for each of two connections (`Pipe`),
 //!   the partitions (`rotation`), the fetch session (`session`), the idle connection, reserved bytes
 //!   (`budget.rs`), a response that waits for room (`receiving.rs`), a longer wait for tiered storage (`slow_reads.rs`), and counters.
 //! - *Supervision*: a failed partition returns to the manager, as do all partitions when a request fails. The manager
@@ -83,21 +83,21 @@ pub struct BrokerFetcher {
     /// Shared with the manager, which keeps the counters across restarts.
     stats: Arc<FetcherStats>,
     /// [`MAIN`] and [`SECOND`].
-    lanes: [Lane; 2],
-    /// Whether the second lane may be used. After one failure it is not: the broker may limit connections.
+    pipes: [Pipe; 2],
+    /// Whether the second pipe may be used. After one failure it is not: the broker may limit connections.
     may_share: bool,
     /// Requests omit `client.rack` until this time.
     rackless_until: Option<Instant>,
 }
 
-/// The lane that gets every new partition.
+/// The pipe that gets every new partition.
 const MAIN: usize = 0;
-/// The lane that reads a part of a distant broker's backlog. It is usually empty and disconnected.
+/// The pipe that reads a part of a distant broker's backlog. It is usually empty and disconnected.
 const SECOND: usize = 1;
 
 /// One connection with its partitions and its request in flight.
 #[derive(Default)]
-struct Lane {
+struct Pipe {
     rotation: Rotation,
     session: FetchSession,
     slow_reads: SlowReads,
@@ -105,7 +105,7 @@ struct Lane {
     connection: Option<BrokerConnection>,
     /// The shortest time to the first byte of a response on this connection.
     round_trip: Duration,
-    /// Whether the lane is connecting, awaiting a response, or pausing after one.
+    /// Whether the pipe is connecting, awaiting a response, or pausing after one.
     busy: bool,
     /// The bytes reserved for the request in flight.
     asked: Option<Reservation>,
@@ -137,45 +137,45 @@ impl BrokerFetcher {
         stats: Arc<FetcherStats>,
         budget: Arc<Budget>,
     ) -> Self {
-        let lanes =
-            [MAIN, SECOND].map(|_| Lane { rotation: Rotation::new(Arc::clone(&budget)), ..Lane::default() });
+        let pipes =
+            [MAIN, SECOND].map(|_| Pipe { rotation: Rotation::new(Arc::clone(&budget)), ..Pipe::default() });
         let may_share = settings.adaptive_connection;
-        Self { broker, index, settings, manager, guard, stats, lanes, may_share, rackless_until: None }
+        Self { broker, index, settings, manager, guard, stats, pipes, may_share, rackless_until: None }
     }
 
     fn count_partitions(&self) {
-        self.stats.set_partitions(self.lanes.iter().map(|lane| lane.rotation.len()).sum());
+        self.stats.set_partitions(self.pipes.iter().map(|pipe| pipe.rotation.len()).sum());
     }
 
-    /// Sends the next request of each lane, unless one is in flight or no stream has room.
+    /// Sends the next request of each pipe, unless one is in flight or no stream has room.
     fn fetch_next(&mut self, ctx: &mut Context<Self>) {
         self.count_partitions();
         self.fetch_in(MAIN, ctx);
-        match &mut self.lanes[SECOND] {
+        match &mut self.pipes[SECOND] {
             second if second.rotation.len() == 0 => second.connection = None,
             _ => self.fetch_in(SECOND, ctx),
         }
     }
 
     fn fetch_in(&mut self, at: usize, ctx: &mut Context<Self>) {
-        let lane = &mut self.lanes[at];
-        if lane.busy {
+        let pipe = &mut self.pipes[at];
+        if pipe.busy {
             return;
         }
-        let support = match &lane.connection {
-            Some(_) if lane.session.is_open() => Support::Session,
+        let support = match &pipe.connection {
+            Some(_) if pipe.session.is_open() => Support::Session,
             Some(connection) if !limits_whole(connection) => Support::PartitionLimits,
             _ => Support::TotalLimit,
         };
-        match lane.rotation.plan(&self.settings, support) {
-            Plan::Idle => lane.was_idle = true,
+        match pipe.rotation.plan(&self.settings, support) {
+            Plan::Idle => pipe.was_idle = true,
             Plan::Full(credits) => {
-                lane.was_idle = true;
+                pipe.was_idle = true;
                 self.wait_for_room(at, &credits, ctx);
             }
             Plan::Ask(wanted) => {
-                lane.busy = true;
-                match lane.connection.take() {
+                pipe.busy = true;
+                match pipe.connection.take() {
                     Some(connection) => {
                         let request = self.request(at, wanted);
                         let span = fetch_span::fetching(&self.broker, self.index, &request);
@@ -193,13 +193,13 @@ impl BrokerFetcher {
         let span = fetch_span::dialling(&self.broker, self.index);
         let dialling = dial(self.broker.clone(), self.settings.connect.clone()).instrument(span);
         ctx.spawn(dialling.into_actor(self).map(move |dialled, act, ctx| {
-            let lane = &mut act.lanes[at];
-            lane.busy = false;
+            let pipe = &mut act.pipes[at];
+            pipe.busy = false;
             match dialled {
                 Ok(connection) => {
-                    (lane.connection, lane.was_idle, lane.round_trip) =
+                    (pipe.connection, pipe.was_idle, pipe.round_trip) =
                         (Some(connection), false, Duration::MAX);
-                    lane.session.renew();
+                    pipe.session.renew();
                     act.fetch_next(ctx);
                 }
                 Err(error) => act.abandon(at, &error.to_string(), ctx),
@@ -208,17 +208,17 @@ impl BrokerFetcher {
     }
 
     fn request(&mut self, at: usize, wanted: Wanted) -> FetchRequest {
-        let (rack, lane) = (self.rack(), &mut self.lanes[at]);
-        let asked = lane.session.ask(&wanted.partitions, &wanted.left_out);
-        lane.accepted_bytes = match at {
+        let (rack, pipe) = (self.rack(), &mut self.pipes[at]);
+        let asked = pipe.session.ask(&wanted.partitions, &wanted.left_out);
+        pipe.accepted_bytes = match at {
             SECOND => 0,
             _ if wanted.max_bytes > wanted.asked.bytes => wanted.asked.bytes,
             _ => usize::MAX,
         };
-        lane.asked = Some(wanted.asked);
-        let (wait, min_bytes) = match lane.slow_reads.wait {
+        pipe.asked = Some(wanted.asked);
+        let (wait, min_bytes) = match pipe.slow_reads.wait {
             // records that are ready must not wait that long for `fetch.min.bytes`
-            Some(longer) if lane.rotation.awaits_records() => (longer.max(wanted.wait), 1),
+            Some(longer) if pipe.rotation.awaits_records() => (longer.max(wanted.wait), 1),
             _ => (wanted.wait, self.settings.min_bytes),
         };
         FetchRequest {
@@ -242,7 +242,7 @@ impl BrokerFetcher {
     fn wait_for_room(&self, at: usize, credits: &[Arc<Credit>], ctx: &mut Context<Self>) {
         let has_room_by_now = |credit: &Arc<Credit>| {
             !credit.notify_unless(ctx.address().recipient(), || {
-                self.lanes[at].rotation.has_room_in(credit, &self.settings)
+                self.pipes[at].rotation.has_room_in(credit, &self.settings)
             })
         };
         if credits.iter().any(has_room_by_now) {
@@ -250,9 +250,9 @@ impl BrokerFetcher {
         }
     }
 
-    /// Returns the partitions of a lane whose connection has failed.
+    /// Returns the partitions of a pipe whose connection has failed.
     fn abandon(&mut self, at: usize, why: &str, ctx: &mut Context<Self>) {
-        let failed = self.lanes[at].rotation.fail_all(Disposition::FindLeader, why);
+        let failed = self.pipes[at].rotation.fail_all(Disposition::FindLeader, why);
         if self.stats.failed(why) {
             tracing::warn!(
                 broker = self.broker.id,
@@ -286,7 +286,7 @@ impl Handler<AddPartitions> for BrokerFetcher {
     type Result = ();
 
     fn handle(&mut self, added: AddPartitions, ctx: &mut Context<Self>) {
-        let [main, second] = &mut self.lanes;
+        let [main, second] = &mut self.pipes;
         for assigned in added.partitions {
             second.rotation.remove(&assigned.partition.topic_partition);
             main.session.renew_if_knows(&assigned.partition.topic_partition);
@@ -309,7 +309,7 @@ impl Handler<RemovePartitions> for BrokerFetcher {
 
     fn handle(&mut self, RemovePartitions(partitions): RemovePartitions, _: &mut Context<Self>) {
         for partition in &partitions {
-            self.lanes.iter_mut().for_each(|lane| drop(lane.rotation.remove(partition)));
+            self.pipes.iter_mut().for_each(|pipe| drop(pipe.rotation.remove(partition)));
         }
         self.count_partitions();
     }

@@ -34,8 +34,8 @@ impl BrokerFetcher {
         outcome: Result<Box<Response>, ConnectionError>,
         ctx: &mut Context<Self>,
     ) {
-        let lane = &mut self.lanes[at];
-        let was_idle = std::mem::take(&mut lane.was_idle);
+        let pipe = &mut self.pipes[at];
+        let was_idle = std::mem::take(&mut pipe.was_idle);
         let response = match outcome {
             Ok(response) => response,
             Err(error) if was_idle && error.unanswered => {
@@ -44,7 +44,7 @@ impl BrokerFetcher {
             }
             Err(error) => return self.abandon(at, &error.to_string(), ctx),
         };
-        match lane.session.answered(&response.reader.head) {
+        match pipe.session.answered(&response.reader.head) {
             Ok(Continued::Yes) => {}
             Ok(Continued::Lost) => {
                 let error = response.reader.head.error;
@@ -52,14 +52,14 @@ impl BrokerFetcher {
             }
             Err(error) => return self.abandon(at, &error.to_string(), ctx),
         }
-        (lane.hold.total, lane.round_trip) = (Duration::ZERO, lane.round_trip.min(response.latency));
-        lane.rotation.response_began(response.sent + response.latency);
+        (pipe.hold.total, pipe.round_trip) = (Duration::ZERO, pipe.round_trip.min(response.latency));
+        pipe.rotation.response_began(response.sent + response.latency);
         self.deliver(at, response, ctx);
     }
 
     /// Continues with the response that waits for room, if there is one.
     pub(super) fn release(&mut self, at: usize, ctx: &mut Context<Self>) {
-        let hold = &mut self.lanes[at].hold;
+        let hold = &mut self.pipes[at].hold;
         if let Some((response, since)) = hold.response.take() {
             hold.total += since.elapsed();
             self.deliver(at, response, ctx);
@@ -68,18 +68,18 @@ impl BrokerFetcher {
 
     /// Sends the chunks of the part that was read last to their streams, and reads on.
     fn deliver(&mut self, at: usize, mut response: Box<Response>, ctx: &mut Context<Self>) {
-        let lane = &mut self.lanes[at];
-        if response.bytes >= lane.accepted_bytes {
-            let left = PATIENCE.max(lane.round_trip * 4).saturating_sub(lane.hold.total);
+        let pipe = &mut self.pipes[at];
+        if response.bytes >= pipe.accepted_bytes {
+            let left = PATIENCE.max(pipe.round_trip * 4).saturating_sub(pipe.hold.total);
             let is_full =
                 |it: &Arc<Credit>| it.notify_unless(ctx.address().recipient(), || it.free_bytes() > 0);
             if left.is_zero() {
-                lane.rotation.discard_overflow(&response.part);
-            } else if lane.rotation.full_streams(&response.part).iter().any(is_full) {
+                pipe.rotation.discard_overflow(&response.part);
+            } else if pipe.rotation.full_streams(&response.part).iter().any(is_full) {
                 return self.hold(at, response, left, ctx);
             }
         }
-        let outcome = lane.rotation.apply(response.take_part(), &self.settings);
+        let outcome = pipe.rotation.apply(response.take_part(), &self.settings);
         for (stream, chunk) in outcome.chunks {
             stream.do_send(chunk);
         }
@@ -101,34 +101,34 @@ impl BrokerFetcher {
 
     /// Keeps a response until a stream grants credit, but not much longer than `limit`.
     fn hold(&mut self, at: usize, response: Box<Response>, limit: Duration, ctx: &mut Context<Self>) {
-        let hold = &mut self.lanes[at].hold;
+        let hold = &mut self.pipes[at].hold;
         hold.response = Some((response, Instant::now()));
         if !std::mem::replace(&mut hold.has_timer, true) {
             ctx.run_later(limit, move |act, ctx| {
-                act.lanes[at].hold.has_timer = false;
+                act.pipes[at].hold.has_timer = false;
                 act.release(at, ctx);
             });
         }
     }
 
     fn finish(&mut self, at: usize, response: Response, ctx: &mut Context<Self>) {
-        let (lane, head, took) = (&mut self.lanes[at], response.reader.head, response.sent.elapsed());
-        let (is_throttled, waited) = (head.throttle_ms > 0, took.saturating_sub(lane.hold.total));
+        let (pipe, head, took) = (&mut self.pipes[at], response.reader.head, response.sent.elapsed());
+        let (is_throttled, waited) = (head.throttle_ms > 0, took.saturating_sub(pipe.hold.total));
         // a lost session or a quota omits partitions whatever their state
         if head.error.is_ok() && !is_throttled {
-            lane.rotation.confirm_omitted();
+            pipe.rotation.confirm_omitted();
         }
         let transfer = took.saturating_sub(response.latency);
-        lane.rotation
-            .response_ended(Timing { round_trip: lane.round_trip, transfer, is_throttled }, &self.settings);
+        pipe.rotation
+            .response_ended(Timing { round_trip: pipe.round_trip, transfer, is_throttled }, &self.settings);
         self.stats.answered(response.bytes, waited);
         let pause = match head.error.is_ok() {
             true => response.pause(took, self.settings.wait_max),
             false => response.connection.deaf_for(),
         };
-        lane.connection = Some(response.connection);
+        pipe.connection = Some(response.connection);
         self.adjust_wait(at, response.asked_wait, waited);
-        let [main, second] = &mut self.lanes;
+        let [main, second] = &mut self.pipes;
         if at != MAIN {
             second.rotation.return_caught_up(&mut main.rotation);
         } else if self.may_share && second.rotation.len() == 0 {
@@ -138,25 +138,25 @@ impl BrokerFetcher {
     }
 
     fn adjust_wait(&mut self, at: usize, waited: Duration, took: Duration) {
-        let lane = &mut self.lanes[at];
+        let pipe = &mut self.pipes[at];
         // the broker's timer may be slightly early
-        let missed = took >= waited - waited / 8 && lane.rotation.awaits_records();
-        if let Some(wait) = lane.slow_reads.answered(missed, waited, self.settings.connect.socket_timeout / 3)
+        let missed = took >= waited - waited / 8 && pipe.rotation.awaits_records();
+        if let Some(wait) = pipe.slow_reads.answered(missed, waited, self.settings.connect.socket_timeout / 3)
         {
             tracing::debug!(broker = self.broker.id, ?wait, "no records in time; the fetch wait grows");
         }
-        lane.slow_reads.wait.take_if(|_| !lane.rotation.is_behind());
+        pipe.slow_reads.wait.take_if(|_| !pipe.rotation.is_behind());
     }
 
-    /// Ends the lane's request in flight, and sends the next one after `pause`.
+    /// Ends the pipe's request in flight, and sends the next one after `pause`.
     pub(super) fn resume_after(&mut self, at: usize, pause: Duration, ctx: &mut Context<Self>) {
-        let lane = &mut self.lanes[at];
-        lane.asked = None;
+        let pipe = &mut self.pipes[at];
+        pipe.asked = None;
         if pause.is_zero() {
-            lane.busy = false;
+            pipe.busy = false;
             self.fetch_next(ctx);
         } else {
-            lane.was_idle = true;
+            pipe.was_idle = true;
             ctx.run_later(pause, move |act, ctx| act.resume_after(at, Duration::ZERO, ctx));
         }
     }

@@ -13,7 +13,7 @@ use std::mem;
 use std::sync::Arc;
 
 use super::common::Common;
-use super::{Effect, Lane, Partitions, Request, Response, Round, TopicInfo, Topics};
+use super::{Effect, Partitions, Request, Response, Round, TopicInfo, Topics, Track};
 use crate::TopicPartition;
 use crate::config::Assignor;
 use crate::group::broker_assignor::{Subscriber, assign};
@@ -83,7 +83,7 @@ impl Classic {
     /// timeout only pauses delivery: one slow member must not make all the others lose their partitions.
     pub fn awaits_next_generation(&self, common: &Common) -> bool {
         match self.phase {
-            Phase::Joining => common.lanes[Lane::Main as usize].in_flight,
+            Phase::Joining => common.tracks[Track::Main as usize].in_flight,
             Phase::Assigning(_) | Phase::Syncing => {
                 self.synced.is_some_and(|(synced, _)| synced.checked_add(1) == Some(self.generation))
             }
@@ -98,7 +98,7 @@ impl Classic {
             Phase::Joining => self.join(common),
             Phase::Stable if self.must_rejoin => self.join(common),
             Phase::Stable => {
-                let due = common.lane(Lane::Main).sent + common.settings.metadata_max_age;
+                let due = common.track(Track::Main).sent + common.settings.metadata_max_age;
                 self.read_watched(common, due);
             }
             Phase::Assigning(_) => self.read_watched(common, 0),
@@ -109,11 +109,11 @@ impl Classic {
 
     fn read_watched(&self, common: &mut Common, due: u64) {
         if let Some(watch) = &self.watch
-            && common.may_send(Lane::Main, due)
+            && common.may_send(Track::Main, due)
         {
             let audits = watch.is_inherited && self.phase == Phase::Stable;
             common.send(
-                Lane::Main,
+                Track::Main,
                 if audits { Request::Describe } else { Request::Metadata(watch.topics.clone()) },
             );
         }
@@ -123,16 +123,16 @@ impl Classic {
         let Some((_, synced_at)) = self.synced else { return };
         let changed = (self.is_stable() && !is_eager(common)).then_some(synced_at);
         let due = common.next_heartbeat(self.last_heartbeat, common.settings.heartbeat_interval, changed);
-        if common.may_send(Lane::Heartbeat, due) {
+        if common.may_send(Track::Heartbeat, due) {
             (self.heartbeat_is_current, self.last_heartbeat) = (self.phase == Phase::Stable, common.now);
             let member_id = Arc::clone(&common.member_id);
-            common.send(Lane::Heartbeat, Request::Heartbeat { member_id, generation: self.generation });
+            common.send(Track::Heartbeat, Request::Heartbeat { member_id, generation: self.generation });
         }
     }
 
     /// Revokes what the JoinGroup will not report as owned, and then sends it (rule 13).
     fn join(&mut self, common: &mut Common) {
-        if self.phase == Phase::Joining && common.lane(Lane::Main).in_flight {
+        if self.phase == Phase::Joining && common.track(Track::Main).in_flight {
             return;
         }
         let granted = common.granted().cloned().unwrap_or_default();
@@ -143,7 +143,7 @@ impl Classic {
         if kept != granted {
             return common.grant(kept);
         }
-        if !common.is_revoked() || !common.may_send(Lane::Main, 0) {
+        if !common.is_revoked() || !common.may_send(Track::Main, 0) {
             return;
         }
         (self.phase, self.must_rejoin, self.heartbeat_is_current) = (Phase::Joining, false, false);
@@ -164,7 +164,7 @@ impl Classic {
             session_timeout: timeouts.session,
             rebalance_timeout: timeouts.rebalance,
         };
-        common.send_within(timeouts.rebalance + JOIN_MARGIN, Lane::Main, request);
+        common.send_within(timeouts.rebalance + JOIN_MARGIN, Track::Main, request);
     }
 
     pub fn answered(&mut self, common: &mut Common, coordinator: &Arc<str>, response: Response) {
@@ -174,7 +174,7 @@ impl Classic {
             Response::Metadata { existing, denied } => self.metadata_read(common, &existing, denied),
             Response::Described(assigned) => self.described(common, assigned),
             Response::Synced(assigned) => self.assigned(common, coordinator, assigned),
-            Response::Accepted => common.prove(Lane::Heartbeat, coordinator, self.heartbeat_is_current),
+            Response::Accepted => common.prove(Track::Heartbeat, coordinator, self.heartbeat_is_current),
             Response::Capabilities(_) | Response::ConsumerHeartbeat { .. } | Response::Error { .. } => {}
         }
     }
@@ -191,7 +191,7 @@ impl Classic {
         if self.assignor.is_none() {
             let why =
                 format!("the group selected {:?}, which partition.assignment.strategy lacks", round.assignor);
-            return common.back_off(Lane::Main, why, true);
+            return common.back_off(Track::Main, why, true);
         }
         self.watch = (round.is_leader || is_inherited).then(|| {
             let topics = round.members.iter().flat_map(|it| &it.topics).chain(&self.subscribed);
@@ -209,7 +209,7 @@ impl Classic {
         let counts = topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions)).collect();
         let Phase::Assigning(members) = &self.phase else {
             self.must_rejoin |= counts != watch.counts;
-            return common.succeeded(Lane::Main);
+            return common.succeeded(Track::Main);
         };
         let mut assignments = BTreeMap::new();
         if !members.is_empty() {
@@ -226,7 +226,7 @@ impl Classic {
         let all = watch.counts.iter().flat_map(|(topic, count)| (0..*count).map(move |index| (topic, index)));
         let mut all = all.map(|(topic, index)| TopicPartition::new(Arc::clone(topic), index));
         self.must_rejoin |= assigned.is_some_and(|assigned| all.any(|tp| !assigned.contains(&tp)));
-        common.succeeded(Lane::Main);
+        common.succeeded(Track::Main);
         if !self.must_rejoin {
             self.read_watched(common, 0);
         }
@@ -236,7 +236,7 @@ impl Classic {
         self.phase = Phase::Syncing;
         let member_id = Arc::clone(&common.member_id);
         let request = Request::Sync { member_id, generation: self.generation, assignments };
-        common.send_within(common.timeouts().rebalance + JOIN_MARGIN, Lane::Main, request);
+        common.send_within(common.timeouts().rebalance + JOIN_MARGIN, Track::Main, request);
     }
 
     fn assigned(&mut self, common: &mut Common, coordinator: &Arc<str>, mut assigned: Partitions) {
@@ -246,16 +246,16 @@ impl Classic {
         self.must_rejoin = is_outdated || !mem::take(&mut self.owned).is_subset(&assigned);
         assigned.retain(|tp| common.topics.contains(&tp.topic));
         (self.phase, self.synced) = (Phase::Stable, Some((self.generation, common.now)));
-        self.last_heartbeat = common.lane(Lane::Main).sent;
-        common.prove(Lane::Main, coordinator, true);
-        common.succeeded(Lane::Heartbeat);
+        self.last_heartbeat = common.track(Track::Main).sent;
+        common.prove(Track::Main, coordinator, true);
+        common.succeeded(Track::Heartbeat);
         common.identify(self.generation);
         common.grant(assigned);
     }
 
     /// Any failure of a SyncGroup is retried from the JoinGroup.
-    pub fn failed(&mut self, common: &mut Common, lane: Lane) {
-        if lane == Lane::Main && self.phase == Phase::Syncing {
+    pub fn failed(&mut self, common: &mut Common, track: Track) {
+        if track == Track::Main && self.phase == Phase::Syncing {
             self.phase = Phase::Joining;
             if common.session.is_some() {
                 // the kept partitions need commits during the next round, and the synced generation has ended
@@ -268,21 +268,21 @@ impl Classic {
     pub fn absorbs(
         &mut self,
         common: &mut Common,
-        lane: Lane,
+        track: Track,
         coordinator: &Arc<str>,
         code: ErrorCode,
     ) -> bool {
-        match (lane, code) {
-            (Lane::Heartbeat, ErrorCode::RebalanceInProgress) => {
-                common.prove(lane, coordinator, false);
+        match (track, code) {
+            (Track::Heartbeat, ErrorCode::RebalanceInProgress) => {
+                common.prove(track, coordinator, false);
                 self.must_rejoin |= self.heartbeat_is_current;
             }
             // this member's own JoinGroup has ended the heartbeat's generation
-            (Lane::Heartbeat, ErrorCode::IllegalGeneration) if !self.heartbeat_is_current => {
-                common.succeeded(lane);
+            (Track::Heartbeat, ErrorCode::IllegalGeneration) if !self.heartbeat_is_current => {
+                common.succeeded(track);
             }
-            (Lane::Main, ErrorCode::RebalanceInProgress) if self.phase == Phase::Syncing => {
-                self.failed(common, lane);
+            (Track::Main, ErrorCode::RebalanceInProgress) if self.phase == Phase::Syncing => {
+                self.failed(common, track);
             }
             _ => return false,
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::lease::{Proof, Proofs, Timeouts};
-use super::{Capabilities, Effect, Lane, Partitions, Request, Settings, Topics};
+use super::{Capabilities, Effect, Partitions, Request, Settings, Topics, Track};
 use crate::group::Grant;
 
 /// The default `session.timeout.ms`.
@@ -32,7 +32,7 @@ pub(super) struct Session {
     pub is_revoked: bool,
 }
 
-/// Consecutive failures on one lane.
+/// Consecutive failures on one track.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Trouble {
     since: u64,
@@ -41,7 +41,7 @@ pub(super) struct Trouble {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct LaneState {
+pub(super) struct TrackState {
     pub in_flight: bool,
     /// When the last request was sent.
     pub sent: u64,
@@ -57,7 +57,7 @@ pub(super) struct Common {
     /// Read before each session, because brokers get upgraded.
     pub broker: Option<Capabilities>,
     pub session: Option<Session>,
-    pub lanes: [LaneState; 2],
+    pub tracks: [TrackState; 2],
     pub waived: Vec<Proof>,
     /// The number of the last grant. It keeps growing across sessions.
     grants: u64,
@@ -78,7 +78,7 @@ impl Common {
             topics: Topics::new(),
             broker: None,
             session: None,
-            lanes: Default::default(),
+            tracks: Default::default(),
             grants: 0,
             now: 0,
             out: Vec::new(),
@@ -98,8 +98,8 @@ impl Common {
         Timeouts { session, rebalance: session.max(self.settings.max_poll_interval) }
     }
 
-    pub fn lane(&mut self, lane: Lane) -> &mut LaneState {
-        &mut self.lanes[lane as usize]
+    pub fn track(&mut self, track: Track) -> &mut TrackState {
+        &mut self.tracks[track as usize]
     }
 
     /// Whether `time` has come. If it has not, the machine asks for a tick at that time.
@@ -111,36 +111,36 @@ impl Common {
     }
 
     /// Whether a request that is planned for `time` can be sent now. After a failure the backoff replaces `time`.
-    pub fn may_send(&mut self, lane: Lane, time: u64) -> bool {
-        let lane = self.lane(lane);
-        let time = lane.trouble.as_ref().map_or(time, |it| it.retry_at);
-        !lane.in_flight && self.is_due(time)
+    pub fn may_send(&mut self, track: Track, time: u64) -> bool {
+        let track = self.track(track);
+        let time = track.trouble.as_ref().map_or(time, |it| it.retry_at);
+        !track.in_flight && self.is_due(time)
     }
 
     /// Sends a request that the coordinator answers without waiting for other members.
-    pub fn send(&mut self, lane: Lane, request: Request) {
-        self.send_within(self.timeouts().session / 3, lane, request);
+    pub fn send(&mut self, track: Track, request: Request) {
+        self.send_within(self.timeouts().session / 3, track, request);
     }
 
-    pub fn send_within(&mut self, timeout: u64, lane: Lane, request: Request) {
-        let state = &mut self.lanes[lane as usize];
+    pub fn send_within(&mut self, timeout: u64, track: Track, request: Request) {
+        let state = &mut self.tracks[track as usize];
         (state.in_flight, state.sent) = (true, self.now);
-        self.out.push(Effect::Send { lane, request, timeout });
+        self.out.push(Effect::Send { lane: track, request, timeout });
     }
 
     pub fn cancel(&mut self) {
-        self.lanes.iter_mut().for_each(|lane| lane.in_flight = false);
+        self.tracks.iter_mut().for_each(|track| track.in_flight = false);
         self.out.push(Effect::Cancel);
     }
 
-    pub fn succeeded(&mut self, lane: Lane) {
-        self.lane(lane).trouble = None;
+    pub fn succeeded(&mut self, track: Track) {
+        self.track(track).trouble = None;
     }
 
-    pub fn back_off(&mut self, lane: Lane, why: String, is_urgent: bool) {
+    pub fn back_off(&mut self, track: Track, why: String, is_urgent: bool) {
         let (now, session) = (self.now, self.timeouts().session);
         let trouble =
-            self.lane(lane).trouble.get_or_insert(Trouble { since: now, retry_at: now, reported: None });
+            self.track(track).trouble.get_or_insert(Trouble { since: now, retry_at: now, reported: None });
         let waited = now - trouble.since;
         trouble.retry_at = now + delay(waited, BACKOFF).min(session / 6);
         if is_urgent || waited >= REPORT_AFTER.min(session / 3) {
@@ -155,10 +155,10 @@ impl Common {
         last + changed.map_or(interval, |at| delay(last.saturating_sub(at), (QUICK_HEARTBEAT, interval)))
     }
 
-    /// Records that `coordinator` accepted the last request of `lane` from this member. The first begins a session.
-    pub fn prove(&mut self, lane: Lane, coordinator: &Arc<str>, is_quiet: bool) {
-        let sent = self.lane(lane).sent;
-        self.succeeded(lane);
+    /// Records that `coordinator` accepted the last request of `track` from this member. The first begins a session.
+    pub fn prove(&mut self, track: Track, coordinator: &Arc<str>, is_quiet: bool) {
+        let sent = self.track(track).sent;
+        self.succeeded(track);
         let session = self.session.get_or_insert_with(|| {
             self.out.push(Effect::Joined);
             let proofs = Proofs::new(Arc::clone(coordinator), sent, self.waived.clone());

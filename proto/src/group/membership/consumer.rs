@@ -8,7 +8,7 @@ use std::mem;
 use std::sync::Arc;
 
 use super::common::{Common, delay};
-use super::{Lane, PartitionIds, Request, Response, Topics};
+use super::{PartitionIds, Request, Response, Topics, Track};
 use crate::TopicPartition;
 use crate::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest as Heartbeat;
 use crate::kafka::metadata::TopicId;
@@ -94,17 +94,17 @@ impl Consumer {
         if lacks_names || self.looked_up.is_none() {
             let bounds = (FIRST_LOOKUP_DELAY, common.settings.metadata_max_age);
             let last = self.looked_up.filter(|at| *at >= self.assigned_at);
-            if common.may_send(Lane::Main, last.map_or(0, |at| at + delay(at - self.assigned_at, bounds))) {
-                common.send(Lane::Main, Request::Metadata(common.topics.clone()));
+            if common.may_send(Track::Main, last.map_or(0, |at| at + delay(at - self.assigned_at, bounds))) {
+                common.send(Track::Main, Request::Metadata(common.topics.clone()));
             }
         } else if let Some(timeout) = common.broker.and_then(|it| it.session_timeout) {
             // an operator can lower the timeout of a running group
-            if common.may_send(Lane::Main, self.timeout_read + timeout) {
+            if common.may_send(Track::Main, self.timeout_read + timeout) {
                 self.timeout_read = common.now;
-                common.send(Lane::Main, Request::Capabilities);
+                common.send(Track::Main, Request::Capabilities);
             }
         } else {
-            common.succeeded(Lane::Main);
+            common.succeeded(Track::Main);
         }
     }
 
@@ -112,12 +112,12 @@ impl Consumer {
         let is_full = self.reported_topics.is_none();
         let has_topics = self.reported_topics.as_ref() != Some(&common.topics);
         let has_owned = self.reported_owned.as_ref() != Some(&self.owned);
-        let last = common.lane(Lane::Heartbeat).sent;
+        let last = common.track(Track::Heartbeat).sent;
         let due = match has_topics || (has_owned && common.is_revoked()) || self.owes_epoch {
             true => 0,
             false => common.next_heartbeat(last, self.interval, Some(self.subscribed_at)),
         };
-        if !common.may_send(Lane::Heartbeat, due) {
+        if !common.may_send(Track::Heartbeat, due) {
             return;
         }
         if self.epoch == 0 || (has_topics && !is_full) {
@@ -136,7 +136,7 @@ impl Consumer {
         let (member_id, epoch) = (Arc::clone(&common.member_id), self.epoch);
         let rebalance_timeout = is_full.then(|| common.timeouts().rebalance);
         common.send(
-            Lane::Heartbeat,
+            Track::Heartbeat,
             Request::ConsumerHeartbeat { member_id, epoch, rebalance_timeout, topics, owned },
         );
     }
@@ -151,14 +151,14 @@ impl Consumer {
                 if self.looked_up.replace(common.now).is_none() {
                     self.timeout_read = common.now;
                 }
-                common.succeeded(Lane::Main);
+                common.succeeded(Track::Main);
             }
             Response::ConsumerHeartbeat { epoch, interval, assignment } => {
                 if let Some(assignment) = assignment.filter(|it| *it != self.assigned) {
                     // the coordinator waits for an acknowledgement even if it has only removed pending partitions
                     (self.assigned, self.assigned_at, self.reported_owned) = (assignment, common.now, None);
                 }
-                common.prove(Lane::Heartbeat, coordinator, self.attributed.is_subset(&self.assigned));
+                common.prove(Track::Heartbeat, coordinator, self.attributed.is_subset(&self.assigned));
                 self.attributed.extend(&self.assigned);
                 if mem::take(&mut self.owes_epoch) || epoch != self.epoch {
                     common.identify(epoch);
@@ -171,8 +171,8 @@ impl Consumer {
     }
 
     /// The heartbeat after a failure carries all fields, which makes the coordinator repeat the assignment.
-    pub fn failed(&mut self, lane: Lane) {
-        if lane == Lane::Heartbeat {
+    pub fn failed(&mut self, track: Track) {
+        if track == Track::Heartbeat {
             (self.reported_topics, self.reported_owned) = (None, None);
         }
     }

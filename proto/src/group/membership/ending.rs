@@ -38,8 +38,8 @@ impl MembershipMachine {
         let had_session = self.common.session.take().is_some();
         self.common.broker = None;
         self.common.cancel();
-        // the main lane sends the next request, and so inherits an outage
-        let [main, heartbeat] = &mut self.common.lanes;
+        // the main track sends the next request, and so inherits an outage
+        let [main, heartbeat] = &mut self.common.tracks;
         main.trouble = heartbeat.trouble.take().or(main.trouble.take());
         match &mut self.protocol {
             Protocol::Classic(classic) => classic.reset(had_session),
@@ -92,7 +92,7 @@ impl MembershipMachine {
         let joins = matches!(self.mode, Mode::Leaving { then_join: true, .. });
         self.mode = if joins { Mode::Active } else { Mode::Idle };
         self.forget_classic_id();
-        self.common.lanes = Default::default();
+        self.common.tracks = Default::default();
         self.common.out.extend([Effect::Cancel, Effect::Left]);
     }
 }

@@ -36,10 +36,13 @@ pub struct Settings {
 
 /// A sequence of requests with at most one in flight. JoinGroup blocks its connection, so heartbeats have their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Lane {
+pub enum Track {
     Main,
     Heartbeat,
 }
+
+/// The released name of [`Track`]. The fields that hold a track keep this name too.
+pub use Track as Lane;
 
 /// A request to the group coordinator. The driver adds the fields that the settings determine.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -150,11 +153,11 @@ pub enum Input {
     Revoked(u64),
     /// The partitions that a bridge holds. Its classic joins report these instead of the grant.
     Holding(Partitions),
-    /// The broker at the address `coordinator` responded to the request in flight on `lane`.
-    Answered { lane: Lane, coordinator: Arc<str>, response: Response },
-    /// The request in flight on `lane` got no usable response, but may have been executed. An urgent failure needs an
-    /// operator, and is reported without a delay.
-    Failed { lane: Lane, why: String, is_urgent: bool },
+    /// The broker at the address `coordinator` responded to the request in flight on the track `lane`.
+    Answered { lane: Track, coordinator: Arc<str>, response: Response },
+    /// The request in flight on the track `lane` got no usable response, but may have been executed. An urgent failure
+    /// needs an operator, and is reported without a delay.
+    Failed { lane: Track, why: String, is_urgent: bool },
     /// A broker responded to a commit of the current session.
     Committed { coordinator: Arc<str>, generation: i32, sent: u64, error: ErrorCode },
     /// Time has passed.
@@ -167,7 +170,7 @@ pub enum Input {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Effect {
     /// Send the request, and wait up to `timeout` for its response.
-    Send { lane: Lane, request: Request, timeout: u64 },
+    Send { lane: Track, request: Request, timeout: u64 },
     /// Abandon the requests in flight. Their outcomes must not reach the machine.
     Cancel,
     /// Look up the group coordinator again before the next request.

@@ -151,8 +151,8 @@ impl MembershipMachine {
 
     fn apply(&mut self, input: Input) {
         // the expiry in this step may have cancelled the request
-        if let Input::Answered { lane, .. } | Input::Failed { lane, .. } = input
-            && !mem::take(&mut self.common.lane(lane).in_flight)
+        if let Input::Answered { lane: track, .. } | Input::Failed { lane: track, .. } = input
+            && !mem::take(&mut self.common.track(track).in_flight)
         {
             return;
         }
@@ -175,10 +175,12 @@ impl MembershipMachine {
                     classic.holding = Some(partitions);
                 }
             }
-            Input::Answered { lane, coordinator, response } => self.answered(lane, &coordinator, response),
-            Input::Failed { lane, why, is_urgent } => {
+            Input::Answered { lane: track, coordinator, response } => {
+                self.answered(track, &coordinator, response);
+            }
+            Input::Failed { lane: track, why, is_urgent } => {
                 self.common.out.push(Effect::FindCoordinator);
-                self.retry(lane, why, is_urgent);
+                self.retry(track, why, is_urgent);
             }
             Input::Committed { coordinator, generation, sent, error } => {
                 self.committed(coordinator, generation, sent, error);
@@ -188,15 +190,15 @@ impl MembershipMachine {
         }
     }
 
-    fn answered(&mut self, lane: Lane, coordinator: &Arc<str>, response: Response) {
+    fn answered(&mut self, track: Track, coordinator: &Arc<str>, response: Response) {
         match (response, &mut self.protocol) {
             (Response::Error { code, message }, protocol) => {
                 if let (Protocol::Classic(classic), Mode::Active) = (protocol, &self.mode)
-                    && classic.absorbs(&mut self.common, lane, coordinator, code)
+                    && classic.absorbs(&mut self.common, track, coordinator, code)
                 {
                     return;
                 }
-                self.react(lane, code, message.as_deref());
+                self.react(track, code, message.as_deref());
             }
             _ if self.mode != Mode::Active => self.left(),
             (Response::Capabilities(broker), _) => self.capabilities_read(coordinator, broker),
@@ -217,7 +219,7 @@ impl MembershipMachine {
         // earlier heartbeats have started the old timeout, so a session never adopts a longer one
         broker.session_timeout = known.into_iter().chain(broker.session_timeout).min();
         self.common.broker = Some(broker);
-        self.common.succeeded(Lane::Main);
+        self.common.succeeded(Track::Main);
         if let (Protocol::Consumer(consumer), Some(_)) = (&self.protocol, &self.common.session)
             && broker.session_timeout != known
         {
@@ -225,17 +227,17 @@ impl MembershipMachine {
         }
     }
 
-    fn react(&mut self, lane: Lane, code: ErrorCode, message: Option<&str>) {
+    fn react(&mut self, track: Track, code: ErrorCode, message: Option<&str>) {
         let why = self.common.settings.explain(code, message, self.common.timeouts());
         let in_session = self.common.session.is_some();
         match reaction(code, in_session) {
-            Reaction::Retry => self.retry(lane, why, false),
+            Reaction::Retry => self.retry(track, why, false),
             Reaction::FindCoordinator => {
                 self.common.out.push(Effect::FindCoordinator);
-                self.retry(lane, why, false);
+                self.retry(track, why, false);
             }
             _ if self.mode != Mode::Active => self.left(),
-            Reaction::Report => self.retry(lane, why, true),
+            Reaction::Report => self.retry(track, why, true),
             Reaction::Refuse if code == ErrorCode::InconsistentGroupProtocol => self.fall_back(why),
             // A coordinator stores a static member's new id only when the rebalance completes, so its successor may know
             // the previous one. A true duplicate is refused the second time.
@@ -247,23 +249,23 @@ impl MembershipMachine {
             {
                 self.has_dropped_fenced_id = true;
                 self.forget_classic_id();
-                self.retry(lane, why, false);
+                self.retry(track, why, false);
             }
             Reaction::Refuse => self.refuse(why),
             Reaction::Lose => {
                 if code != ErrorCode::IllegalGeneration {
                     self.forget_classic_id();
                 }
-                if in_session { self.lose(why) } else { self.retry(lane, why, false) }
+                if in_session { self.lose(why) } else { self.retry(track, why, false) }
             }
         }
     }
 
-    fn retry(&mut self, lane: Lane, why: String, is_urgent: bool) {
-        self.common.back_off(lane, why, is_urgent);
+    fn retry(&mut self, track: Track, why: String, is_urgent: bool) {
+        self.common.back_off(track, why, is_urgent);
         match &mut self.protocol {
-            Protocol::Classic(classic) => classic.failed(&mut self.common, lane),
-            Protocol::Consumer(consumer) => consumer.failed(lane),
+            Protocol::Classic(classic) => classic.failed(&mut self.common, track),
+            Protocol::Consumer(consumer) => consumer.failed(track),
         }
     }
 
@@ -284,7 +286,7 @@ impl MembershipMachine {
             (_, Protocol::Consumer(_)) => false,
         };
         if ends_session {
-            self.react(Lane::Heartbeat, code, None);
+            self.react(Track::Heartbeat, code, None);
         }
     }
 
@@ -297,13 +299,13 @@ impl MembershipMachine {
         match (&self.mode, &mut self.protocol) {
             (Mode::Idle | Mode::Refused(_), _) => {}
             (Mode::Leaving { request, .. }, _) => {
-                if common.may_send(Lane::Heartbeat, 0) {
-                    common.send(Lane::Heartbeat, request.clone());
+                if common.may_send(Track::Heartbeat, 0) {
+                    common.send(Track::Heartbeat, request.clone());
                 }
             }
             (Mode::Active, _) if common.broker.is_none() => {
-                if common.may_send(Lane::Main, 0) {
-                    common.send(Lane::Main, Request::Capabilities);
+                if common.may_send(Track::Main, 0) {
+                    common.send(Track::Main, Request::Capabilities);
                 }
             }
             (Mode::Active, Protocol::Classic(classic)) => classic.advance(common),
@@ -318,7 +320,7 @@ impl MembershipMachine {
             session.lease = session.proofs.lease(timeouts);
             common.out.push(Effect::Renewed { until: session.lease });
         }
-        let failing = common.lanes.iter().find_map(|lane| lane.trouble.as_ref()?.reported.as_ref());
+        let failing = common.tracks.iter().find_map(|track| track.trouble.as_ref()?.reported.as_ref());
         if failing != self.failing.as_ref() {
             self.failing = failing.cloned();
             common.out.push(Effect::Failing(self.failing.clone()));

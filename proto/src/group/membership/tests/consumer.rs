@@ -15,7 +15,7 @@ fn an_assignment_is_acknowledged_as_soon_as_the_revocation_ends() {
 fn the_heartbeat_after_a_failure_carries_all_fields() {
     let mut m = Story::stable(kip848());
     assert_eq!(m.step(Input::Subscribe(topics("a b"))), "heartbeat 1 [a b]");
-    assert_eq!(m.fail(Lane::Heartbeat), "find");
+    assert_eq!(m.fail(Track::Heartbeat), "find");
     assert_eq!(m.wake(), "heartbeat 1 full [a b] [a0 a1]");
     assert_eq!(m.beat(assignment(1, Some("a0 a1"))), "");
 }
@@ -43,7 +43,7 @@ fn an_unknown_topic_id_stays_pending_until_metadata_resolves_it() {
 fn a_partition_is_not_granted_while_a_heartbeat_that_omits_it_is_unanswered() {
     let mut m = with_unknown_topic();
     assert_eq!(m.main(metadata("a3 b1")), "");
-    assert_eq!(m.fail(Lane::Heartbeat), "find");
+    assert_eq!(m.fail(Track::Heartbeat), "find");
     m.wake();
     assert_eq!(m.beat(assignment(3, Some("a0 a1 a2"))), "generation 3, heartbeat 3 [a0 a1 a2]");
 }

@@ -182,7 +182,7 @@ impl Story {
 
     fn main(&mut self, response: impl Into<Response>) -> String {
         self.step(Input::Answered {
-            lane: Lane::Main,
+            lane: Track::Main,
             coordinator: self.broker.into(),
             response: response.into(),
         })
@@ -190,14 +190,14 @@ impl Story {
 
     fn beat(&mut self, response: impl Into<Response>) -> String {
         self.step(Input::Answered {
-            lane: Lane::Heartbeat,
+            lane: Track::Heartbeat,
             coordinator: self.broker.into(),
             response: response.into(),
         })
     }
 
-    fn fail(&mut self, lane: Lane) -> String {
-        self.step(Input::Failed { lane, why: "timeout".to_owned(), is_urgent: false })
+    fn fail(&mut self, track: Track) -> String {
+        self.step(Input::Failed { lane: track, why: "timeout".to_owned(), is_urgent: false })
     }
 
     fn commit(&mut self, generation: i32, error: ErrorCode) -> String {

@@ -9,7 +9,7 @@ use super::consumer::{ConsumerGroup, TOPIC_ID};
 use super::member::Progress;
 use super::{FORWARDS, Mutation, Scenario, TICK, TOPIC, World};
 use crate::config::GroupProtocol;
-use crate::group::membership::{Capabilities, Input, Lane, Request, Response, TopicInfo};
+use crate::group::membership::{Capabilities, Input, Request, Response, TopicInfo, Track};
 use crate::kafka::error_code::ErrorCode;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -41,12 +41,12 @@ impl World {
             .into()
     }
 
-    pub fn execute(&mut self, scenario: &Scenario, name: usize, lane: Lane, request: Request) {
+    pub fn execute(&mut self, scenario: &Scenario, name: usize, track: Track, request: Request) {
         let (now, member) = (self.now, &self.members[name]);
         let is_misled = now < member.misled_until[0];
         let is_unavailable = is_misled || now < self.coordinator.loading_until;
         let response = match request {
-            _ if now < member.cut_until[lane as usize] => return self.disconnect(name, lane),
+            _ if now < member.cut_until[track as usize] => return self.disconnect(name, track),
             Request::Capabilities => Response::Capabilities(Capabilities {
                 join_version: Some(9),
                 has_consumer_protocol: true,
@@ -78,31 +78,32 @@ impl World {
                 response
             }
         };
-        self.respond(name, lane, response);
+        self.respond(name, track, response);
     }
 
-    fn respond(&mut self, name: usize, lane: Lane, response: Response) {
+    fn respond(&mut self, name: usize, track: Track, response: Response) {
         let coordinator = self.address(name, 0);
         if let Some(call) =
-            self.members[name].calls[lane as usize].as_mut().filter(|it| it.progress == Progress::Waiting)
+            self.members[name].calls[track as usize].as_mut().filter(|it| it.progress == Progress::Waiting)
         {
-            call.progress = Progress::Answered(Input::Answered { lane, coordinator, response });
+            call.progress = Progress::Answered(Input::Answered { lane: track, coordinator, response });
             call.arrives = self.now + call.response_delay;
         }
     }
 
     /// Fails a request that waits for its response.
-    pub fn disconnect(&mut self, name: usize, lane: Lane) {
+    pub fn disconnect(&mut self, name: usize, track: Track) {
         if let Some(call) =
-            self.members[name].calls[lane as usize].as_mut().filter(|it| it.progress == Progress::Waiting)
+            self.members[name].calls[track as usize].as_mut().filter(|it| it.progress == Progress::Waiting)
         {
-            call.progress = Progress::Answered(Input::Failed { lane, why: String::new(), is_urgent: false });
+            call.progress =
+                Progress::Answered(Input::Failed { lane: track, why: String::new(), is_urgent: false });
         }
     }
 
     fn release_responses(&mut self) {
         for (name, response) in mem::take(&mut self.coordinator.classic.responses) {
-            self.respond(name, Lane::Main, response);
+            self.respond(name, Track::Main, response);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::member::{Member, Progress};
 use super::{Move, REBALANCE, SESSION, Scenario, TICK, World};
-use crate::group::membership::Lane;
+use crate::group::membership::Track;
 use crate::group::{Input, Phase};
 
 /// Durations within the lease, between the lease and the session timeout, and past each of the two timeouts.
@@ -14,14 +14,14 @@ const VERY_LONG: u64 = REBALANCE + SESSION;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A request is late. It is lost if it misses its timeout.
-    LateRequest(usize, Lane, u64),
-    LateResponse(usize, Lane, u64),
+    LateRequest(usize, Track, u64),
+    LateResponse(usize, Track, u64),
     /// A connection breaks after the broker has received the request.
-    Reset(usize, Lane),
+    Reset(usize, Track),
     /// The response to a commit is late, or lost.
     LateCommit(usize, bool),
     Pause(usize, u64),
-    /// The chosen connections fail: those of the two lanes, and the committer's.
+    /// The chosen connections fail: those of the two tracks, and the committer's.
     Cut(usize, [bool; 3], u64),
     SlowRevocation(usize, u64),
     /// The process is killed, and perhaps restarted.
@@ -39,17 +39,17 @@ impl World {
     pub fn faults(&self, scenario: &Scenario, next: Move) -> Vec<Fault> {
         let mut faults = Vec::new();
         match next {
-            Move::Call(name, lane) => match self.members[name].calls[lane as usize]
+            Move::Call(name, track) => match self.members[name].calls[track as usize]
                 .as_ref()
                 .map(|it| &it.progress)
             {
                 Some(Progress::Sent(_)) => {
-                    faults.extend([SHORT, VERY_LONG].map(|time| Fault::LateRequest(name, lane, time)));
-                    faults.extend([SHORT, VERY_LONG].map(|time| Fault::LateResponse(name, lane, time)));
-                    faults.extend([Fault::Reset(name, lane), Fault::Cut(name, [true; 3], LONG)]);
+                    faults.extend([SHORT, VERY_LONG].map(|time| Fault::LateRequest(name, track, time)));
+                    faults.extend([SHORT, VERY_LONG].map(|time| Fault::LateResponse(name, track, time)));
+                    faults.extend([Fault::Reset(name, track), Fault::Cut(name, [true; 3], LONG)]);
                     faults.push(Fault::Cut(
                         name,
-                        [lane == Lane::Main, lane == Lane::Heartbeat, false],
+                        [track == Track::Main, track == Track::Heartbeat, false],
                         VERY_LONG,
                     ));
                     // only commits can detect these coordinators
@@ -94,18 +94,18 @@ impl World {
             !matches!(fault, Fault::Leave(_) | Fault::AddPartition | Fault::SlowRevocation(_, MEDIUM));
         let now = self.lasting(0);
         match fault {
-            Fault::LateRequest(name, lane, time) => {
-                self.members[name].calls[lane as usize].iter_mut().for_each(|it| it.arrives = now + time);
+            Fault::LateRequest(name, track, time) => {
+                self.members[name].calls[track as usize].iter_mut().for_each(|it| it.arrives = now + time);
             }
-            Fault::LateResponse(name, lane, time) => {
-                self.members[name].calls[lane as usize].iter_mut().for_each(|it| it.response_delay = time);
+            Fault::LateResponse(name, track, time) => {
+                self.members[name].calls[track as usize].iter_mut().for_each(|it| it.response_delay = time);
             }
-            Fault::Reset(name, lane) => {
-                self.advance_call(scenario, name, lane);
-                self.members[name].calls[lane as usize]
+            Fault::Reset(name, track) => {
+                self.advance_call(scenario, name, track);
+                self.members[name].calls[track as usize]
                     .iter_mut()
                     .for_each(|it| it.progress = Progress::Waiting);
-                self.disconnect(name, lane);
+                self.disconnect(name, track);
             }
             Fault::LateCommit(name, is_lost) => {
                 let commit = self.members[name].commit.as_mut().expect("a commit is in flight");
@@ -146,6 +146,6 @@ impl World {
         self.coordinator.loading_until = end;
         self.coordinator.classic.load(end);
         self.coordinator.consumer.load(end);
-        (0..self.members.len()).for_each(|name| self.disconnect(name, Lane::Main));
+        (0..self.members.len()).for_each(|name| self.disconnect(name, Track::Main));
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Move, Mutation, REBALANCE, SESSION, Scenario, Shared, TICK, TOPIC, World, tp};
 use crate::config::GroupProtocol;
-use crate::group::membership::{Effect, Input, Lane, MembershipMachine, Request, Settings};
+use crate::group::membership::{Effect, Input, MembershipMachine, Request, Settings, Track};
 use crate::group::{self, ClaimAnswer, Generation, GroupSnapshot, Machine, SessionNumber, Strategy};
 use crate::kafka::error_code::ErrorCode;
 
@@ -70,7 +70,7 @@ pub struct Member {
     commit_at: u64,
     pub paused_until: u64,
     pub handlers_busy_until: u64,
-    /// Until when the requests of each lane, and the committer's, fail.
+    /// Until when the requests of each track, and the committer's, fail.
     pub cut_until: [u64; 3],
     /// Until when the group session and the committer find an isolated former coordinator.
     pub misled_until: [u64; 2],
@@ -123,13 +123,13 @@ impl Member {
     pub fn moves(&self, name: usize, world: &World, moves: &mut Vec<Move>) {
         let now = world.now;
         let is_running = now >= self.paused_until;
-        for lane in [Lane::Main, Lane::Heartbeat] {
-            let is_due = self.calls[lane as usize].as_ref().is_some_and(|call| match call.progress {
+        for track in [Track::Main, Track::Heartbeat] {
+            let is_due = self.calls[track as usize].as_ref().is_some_and(|call| match call.progress {
                 Progress::Sent(_) if call.arrives <= now.min(call.deadline) => true,
                 Progress::Answered(_) if call.arrives <= now => is_running,
                 _ => is_running && call.deadline <= now,
             });
-            moves.extend(is_due.then_some(Move::Call(name, lane)));
+            moves.extend(is_due.then_some(Move::Call(name, track)));
         }
         if !is_running {
             return;
@@ -169,12 +169,12 @@ impl World {
         let mut events = Vec::new();
         for effect in member.membership.step(now, input) {
             match effect {
-                Effect::Send { lane, request, timeout } => {
+                Effect::Send { lane: track, request, timeout } => {
                     // the margin of a JoinGroup's timeout is scaled down like all other times
                     let deadline = now + timeout.min(REBALANCE + 2 * TICK);
                     let call =
                         Call { progress: Progress::Sent(request), arrives: now, response_delay: 0, deadline };
-                    assert_eq!(member.calls[lane as usize].replace(call), None, "two requests on one lane");
+                    assert_eq!(member.calls[track as usize].replace(call), None, "two requests on one track");
                 }
                 Effect::Cancel => member.calls = [None, None],
                 Effect::Joined => {
@@ -266,16 +266,20 @@ impl World {
         replies.into_iter().for_each(|reply| self.input(scenario, name, reply));
     }
 
-    pub fn advance_call(&mut self, scenario: &Scenario, name: usize, lane: Lane) {
+    pub fn advance_call(&mut self, scenario: &Scenario, name: usize, track: Track) {
         let (now, member) = (self.now, &mut *self.members[name]);
-        let call = member.calls[lane as usize].take().expect("a call is due");
+        let call = member.calls[track as usize].take().expect("a call is due");
         match call.progress {
             Progress::Sent(request) if call.arrives <= now.min(call.deadline) => {
-                member.calls[lane as usize] = Some(Call { progress: Progress::Waiting, ..call });
-                self.execute(scenario, name, lane, request);
+                member.calls[track as usize] = Some(Call { progress: Progress::Waiting, ..call });
+                self.execute(scenario, name, track, request);
             }
             Progress::Answered(input) if call.arrives <= now => self.input(scenario, name, input),
-            _ => self.input(scenario, name, Input::Failed { lane, why: String::new(), is_urgent: false }),
+            _ => self.input(
+                scenario,
+                name,
+                Input::Failed { lane: track, why: String::new(), is_urgent: false },
+            ),
         }
     }
 

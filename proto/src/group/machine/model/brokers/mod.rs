@@ -21,7 +21,7 @@ use stateright::{Model, Property};
 use super::shared::Shared;
 use crate::TopicPartition;
 use crate::config::{Assignor, GroupProtocol};
-use crate::group::membership::{Input, Lane, Proof};
+use crate::group::membership::{Input, Proof, Track};
 use coordinator::Coordinator;
 use faults::Fault;
 use member::{Member, Stage};
@@ -74,7 +74,7 @@ struct Scenario {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Move {
     /// A request reaches its broker, or its outcome reaches the member.
-    Call(usize, Lane),
+    Call(usize, Track),
     Commit(usize),
     /// A member reads the offsets of its new partitions.
     Position(usize),
@@ -153,7 +153,7 @@ impl World {
 
     fn make(&mut self, scenario: &Scenario, step: Move) {
         match step {
-            Move::Call(name, lane) => self.advance_call(scenario, name, lane),
+            Move::Call(name, track) => self.advance_call(scenario, name, track),
             Move::Commit(name) => self.advance_commit(scenario, name),
             Move::Position(name) => self.position(name),
             Move::Drain(name) => self.drain(scenario, name),
