@@ -11,6 +11,7 @@ impl Machine {
         self.overtaken = 0;
         for (tp, thread) in self.plan.clone() {
             match self.held.get(&tp) {
+                None | Some(Holding::Stopped { .. }) if !self.has_owner_nodes => self.start(tp, thread, out),
                 None => self.create(tp, thread, out),
                 Some(Holding::Stopped { thread: holder }) if *holder == thread => self.start(tp, thread, out),
                 Some(Holding::Stopped { .. }) => self.rethread(tp, thread, out),
@@ -43,7 +44,7 @@ impl Machine {
         let Some(session) = self.session else { return };
         let (generation, appeared) = (self.generation, self.appeared.contains(&partition));
         self.held.insert(partition.clone(), Holding::Running { thread: thread.clone(), since: generation });
-        out.push(Effect::ReadOwner { session, partition: partition.clone() });
+        out.extend(self.has_owner_nodes.then(|| Effect::ReadOwner { session, partition: partition.clone() }));
         out.push(Effect::Start { generation, session, partition, thread, appeared });
     }
 
@@ -81,7 +82,7 @@ impl Machine {
     fn own(&mut self, now: u64, tp: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
         match self.phase {
-            Phase::Leaving => return self.give_back(session, tp, out),
+            Phase::Leaving => return self.release(session, tp, out),
             Phase::Claiming if self.plan.get(&tp) == Some(&thread) => self.start(tp, thread, out),
             Phase::Claiming if self.plan.contains_key(&tp) => {
                 let planned = self.plan[&tp].clone();
@@ -215,7 +216,7 @@ impl Machine {
     ) {
         match outcome {
             Ok(Some(owner)) => match (self.our_thread(&owner), self.session) {
-                (Some(_), Some(session)) if self.phase == Phase::Leaving => self.give_back(session, tp, out),
+                (Some(_), Some(session)) if self.phase == Phase::Leaving => self.release(session, tp, out),
                 (Some(thread), _) => {
                     self.held.insert(tp, Holding::Stopped { thread });
                     self.trigger(now, Reason::Failed, out);

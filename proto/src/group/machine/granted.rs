@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Effect, GroupSnapshot, Holding, Machine, Phase, Plan, Progress, Reason};
+use super::{
+    Effect, Generation, GroupSnapshot, Holding, Machine, Phase, Plan, Progress, Reason, SessionNumber,
+    Settings,
+};
 use crate::TopicPartition;
 use crate::zk::ConsumerThreadId;
 
@@ -16,6 +19,21 @@ pub struct Grant {
 }
 
 impl Machine {
+    /// Creates the machine of a member without owner nodes, which [`Input::GrantedIn`](super::Input::GrantedIn)
+    /// registers. It never emits [`Effect::Claim`], [`Effect::Rethread`] or [`Effect::ReadOwner`].
+    #[doc(hidden)]
+    pub fn for_grants(settings: Settings) -> Self {
+        Self { has_owner_nodes: false, ..Self::new(settings) }
+    }
+
+    /// Adopts the stopped claims of a restarted driver without owner nodes. A grant of `session` resumes or releases
+    /// them.
+    #[doc(hidden)]
+    pub fn adopt_claims(&mut self, session: SessionNumber, generation: Generation, claims: Plan) {
+        (self.session, self.phase, self.generation) = (Some(session), Phase::BackingOff, generation);
+        self.held = claims.into_iter().map(|(tp, thread)| (tp, Holding::Stopped { thread })).collect();
+    }
+
     /// The latest grant, or `None` while the plan is computed from znodes.
     pub fn grant(&self) -> Option<&Grant> {
         self.grant.as_ref()
@@ -38,6 +56,16 @@ impl Machine {
         let stopped = self.stop_unplanned(now, out);
         self.revoked_early.extend(stopped);
         self.release_stopped(out);
+    }
+
+    pub(super) fn granted_in(&mut self, now: u64, id: SessionNumber, grant: Grant, out: &mut Vec<Effect>) {
+        if self.session.is_some_and(|old| old != id) {
+            self.expired(out);
+        }
+        self.granted(now, grant, out);
+        if self.phase == Phase::Idle || (self.session.is_none() && self.phase != Phase::Leaving) {
+            self.registered(now, Ok(id), out);
+        }
     }
 
     pub(super) fn grant_withdrawn(&mut self, now: u64, out: &mut Vec<Effect>) {

@@ -119,11 +119,11 @@ pub enum ClaimAnswer {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Input {
-    /// A new ZooKeeper session is up.
+    /// The member can register: a new ZooKeeper session is up, or a member without ZooKeeper has started.
     SessionStarted,
     /// The current session has reconnected.
     Reconnected,
-    /// The session has expired, which deletes its ephemeral nodes.
+    /// The session has ended, and with it the member's owner nodes or its grant.
     SessionExpired,
     /// The result of [`Effect::Register`].
     Registered {
@@ -202,13 +202,21 @@ pub enum Input {
         /// The cause of the loss.
         why: String,
     },
+    /// Like [`Granted`](Self::Granted), for a member without owner nodes. The first grant of a session registers it.
+    #[doc(hidden)]
+    GrantedIn {
+        /// The membership in which the grant was made.
+        session: SessionNumber,
+        /// The assignment.
+        grant: Grant,
+    },
 }
 
 /// An action for the driver, which starts effects in order without waiting for their results.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Effect {
-    /// Create our `ids` node.
+    /// Create our `ids` node. A member without ZooKeeper joins the broker group instead, and reports only a failure.
     Register {
         /// The generation to return with the result.
         generation: Generation,
@@ -228,7 +236,7 @@ pub enum Effect {
         deadline: u64,
     },
     /// Read the owner node and, if it belongs to this session, delete it by version. A node that is missing or belongs
-    /// to another session counts as released.
+    /// to another session counts as released. Without owner nodes the partition is free already, and no result is due.
     Release {
         /// The only session in which the request may run.
         session: SessionNumber,

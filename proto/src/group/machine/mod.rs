@@ -11,6 +11,9 @@
 //! [`Phase`] says what the member is waiting for, and [`Holding`] tracks each partition. The caller is the *driver*:
 //! the rebalance coordinator or the model checker. To stay deterministic, the machine takes the time as an argument and
 //! uses only ordered collections. The [parent module](super) defines the rules and invariants.
+//!
+//! In a group that brokers coordinate, the grant is both the plan and the lock. That machine has no owner nodes
+//! ([`Machine::for_grants`]), so it starts a granted partition without a claim and forgets a stopped one at once.
 
 mod claiming;
 mod granted;
@@ -85,6 +88,8 @@ const OVERTAKEN_MAX: u32 = 4;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Machine {
     settings: Settings,
+    /// Whether partitions are locked by owner nodes, and not by the grant alone.
+    has_owner_nodes: bool,
     /// The session that holds our registration; `None` before registering and after leaving.
     session: Option<SessionNumber>,
     phase: Phase,
@@ -123,6 +128,7 @@ impl Machine {
     pub fn new(settings: Settings) -> Self {
         Self {
             settings,
+            has_owner_nodes: true,
             session: None,
             phase: Phase::Idle,
             generation: Generation(0),
@@ -234,6 +240,7 @@ impl Machine {
             }
             Input::Shutdown => self.leave(now, &mut out),
             Input::Granted(grant) => self.granted(now, grant, &mut out),
+            Input::GrantedIn { session, grant } => self.granted_in(now, session, grant, &mut out),
             Input::GrantWithdrawn => self.grant_withdrawn(now, &mut out),
             Input::GrantLost { why } => self.grant_lost(now, why, &mut out),
             // results of an earlier generation or session start nothing (INV-10)

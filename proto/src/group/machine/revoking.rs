@@ -33,12 +33,20 @@ impl Machine {
 
     pub(super) fn release_stopped(&mut self, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
-        for (tp, holding) in &mut self.held {
-            if matches!(holding, Holding::Stopped { .. }) && !self.plan.contains_key(tp) {
-                *holding = Holding::Releasing;
-                out.push(Effect::Release { session, partition: tp.clone() });
-            }
+        let stopped = self.held.iter().filter(|(_, holding)| matches!(holding, Holding::Stopped { .. }));
+        let unplanned = stopped.map(|(tp, _)| tp).filter(|tp| !self.plan.contains_key(tp));
+        for tp in Vec::from_iter(unplanned.cloned()) {
+            self.release(session, tp, out);
         }
+    }
+
+    /// Frees a partition. An owner node stays held until its deletion is confirmed.
+    pub(super) fn release(&mut self, session: SessionNumber, tp: TopicPartition, out: &mut Vec<Effect>) {
+        match self.has_owner_nodes {
+            true => self.held.insert(tp.clone(), Holding::Releasing),
+            false => self.held.remove(&tp),
+        };
+        out.push(Effect::Release { session, partition: tp });
     }
 
     pub(super) fn stopped(
@@ -59,8 +67,7 @@ impl Machine {
             }
             // release in any phase, because another member is waiting
             if !self.plan.contains_key(tp) {
-                self.held.insert(tp.clone(), Holding::Releasing);
-                out.push(Effect::Release { session, partition: tp.clone() });
+                self.release(session, tp.clone(), out);
             }
         }
         self.claim_when_revoked(now, out);
@@ -122,12 +129,6 @@ impl Machine {
         self.release_stopped(out);
         self.held.retain(|_, holding| !matches!(holding, Holding::Unsettled { asked: Asked::Nothing, .. }));
         self.claim_when_revoked(now, out);
-    }
-
-    /// Releases a node that turned out to be ours during shutdown.
-    pub(super) fn give_back(&mut self, session: SessionNumber, tp: TopicPartition, out: &mut Vec<Effect>) {
-        self.held.insert(tp.clone(), Holding::Releasing);
-        out.push(Effect::Release { session, partition: tp });
     }
 
     /// Forgets a node that turned out not to be ours during shutdown.

@@ -1,10 +1,53 @@
 //! The machine under the grants of a group coordinator.
 
 use super::story::{NOTHING, OTHER, SESSION, Story, tp};
-use crate::group::{Grant, Input, Phase, Reason};
+use crate::group::{Generation, Grant, Input, Machine, Phase, Reason, SessionNumber};
+use crate::zk::ConsumerThreadId;
 
 fn grant(number: u64, partitions: &str) -> Input {
     Input::Granted(Grant { number, partitions: partitions.split_whitespace().map(tp).collect() })
+}
+
+fn grant_in(session: SessionNumber, number: u64, partitions: &str) -> Input {
+    let grant = Grant { number, partitions: partitions.split_whitespace().map(tp).collect() };
+    Input::GrantedIn { session, grant }
+}
+
+/// A member without owner nodes that reads `a-0` and `a-1`.
+fn granted_two() -> Story {
+    let mut b = Story::of(Machine::for_grants);
+    assert_eq!(b.step(Input::SessionStarted), ["register"]);
+    assert_eq!(b.step(grant_in(SESSION, 1, "a-0 a-1")), ["read group", "revoked 1"]);
+    assert_eq!(b.group(&[("g_b", 1)], 2), ["start a-0 for g_b-0", "start a-1 for g_b-0"]);
+    assert_eq!(b.machine.phase(), Phase::Stable);
+    b
+}
+
+#[test]
+fn without_owner_nodes_a_stopped_partition_is_free_at_once() {
+    let mut b = granted_two();
+    assert_eq!(b.step(grant_in(SESSION, 2, "a-0")), ["read group", "stop a-1"]);
+    assert_eq!(b.stopped("a-1"), ["release a-1", "revoked 2"]);
+    assert_eq!(b.step(Input::Shutdown), ["stop a-0"]);
+    assert_eq!(b.stopped("a-0"), ["release a-0", "leave"]);
+}
+
+#[test]
+fn a_grant_of_another_session_loses_the_partitions_before_it_starts_them() {
+    let mut b = granted_two();
+    assert_eq!(b.step(grant_in(OTHER, 2, "a-1")), ["drop a-0 a-1", "read group", "revoked 2"]);
+    assert_eq!(b.machine.session(), Some(OTHER));
+    assert_eq!(b.group(&[("g_b", 1)], 2), ["start a-1 for g_b-0"]);
+}
+
+#[test]
+fn adopted_claims_wait_for_a_grant_that_resumes_or_releases_them() {
+    let mut b = Story::of(Machine::for_grants);
+    let claims = ["a-0", "a-1"].map(|name| (tp(name), ConsumerThreadId::new("g_b", 1)));
+    b.machine.adopt_claims(SESSION, Generation(5), claims.into());
+    assert_eq!(b.step(Input::SessionStarted), ["register"]);
+    assert_eq!(b.step(grant_in(SESSION, 3, "a-1")), ["release a-0", "read group", "revoked 3"]);
+    assert_eq!(b.group(&[("g_b", 2)], 2), ["start a-1 for g_b-1"]);
 }
 
 #[test]

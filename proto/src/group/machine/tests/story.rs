@@ -52,6 +52,10 @@ pub struct Story {
 
 impl Story {
     pub fn new() -> Self {
+        Self::of(Machine::new)
+    }
+
+    pub fn of(machine: fn(Settings) -> Machine) -> Self {
         let settings = Settings {
             consumer_id: "g_b".to_owned(),
             strategy: Strategy::Range,
@@ -59,7 +63,7 @@ impl Story {
             max_retries: 4,
             drain: 4_000,
         };
-        Self { machine: Machine::new(settings), now: 0 }
+        Self { machine: machine(settings), now: 0 }
     }
 
     /// Registered, alone with one thread, and the owner of `a-0` and `a-1`.

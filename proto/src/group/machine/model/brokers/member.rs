@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Move, Mutation, REBALANCE, SESSION, Scenario, Shared, TICK, TOPIC, World, tp};
 use crate::config::GroupProtocol;
 use crate::group::membership::{Effect, Input, MembershipMachine, Request, Settings, Track};
-use crate::group::{self, ClaimAnswer, Generation, GroupSnapshot, Machine, SessionNumber, Strategy};
+use crate::group::{self, Generation, GroupSnapshot, Machine, SessionNumber, Strategy};
 use crate::kafka::error_code::ErrorCode;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -100,9 +100,13 @@ impl Member {
             membership.waive(proof);
         }
         let (consumer_id, strategy, drain) = ("g_m".to_owned(), Strategy::Range, REBALANCE / 2);
-        let mut machine =
-            Machine::new(group::Settings { consumer_id, strategy, backoff: TICK, max_retries: 4, drain });
-        machine.step(now, group::Input::Granted(group::Grant::default()));
+        let machine = Machine::for_grants(group::Settings {
+            consumer_id,
+            strategy,
+            backoff: TICK,
+            max_retries: 4,
+            drain,
+        });
         Self {
             membership: membership.into(),
             machine: machine.into(),
@@ -177,14 +181,13 @@ impl World {
                     assert_eq!(member.calls[track as usize].replace(call), None, "two requests on one track");
                 }
                 Effect::Cancel => member.calls = [None, None],
-                Effect::Joined => {
-                    member.session += i64::from(!scenario.breaks(Mutation::LossIgnored));
-                    events.push(group::Input::SessionStarted);
-                }
+                Effect::Joined => member.session += i64::from(!scenario.breaks(Mutation::LossIgnored)),
                 Effect::Identified { member_id, generation, .. } => {
                     (member.identity, member.commit_at) = (Some((member_id, generation)), now);
                 }
-                Effect::Granted(grant) => events.push(group::Input::Granted(grant)),
+                Effect::Granted(grant) => {
+                    events.push(group::Input::GrantedIn { session: SessionNumber(member.session), grant });
+                }
                 Effect::Renewed { until } => member.lease = until,
                 Effect::Lost(_) => {
                     (member.identity, member.lease, member.commit) = (None, 0, None);
@@ -206,17 +209,13 @@ impl World {
         let (now, member) = (self.now, &mut *self.members[name]);
         let (mut inputs, mut replies) = (VecDeque::from(inputs), Vec::new());
         while let Some(input) = inputs.pop_front() {
-            if let (I::Granted(grant), true) = (&input, scenario.breaks(Mutation::RevocationNotAwaited)) {
+            if let (I::GrantedIn { grant, .. }, true) =
+                (&input, scenario.breaks(Mutation::RevocationNotAwaited))
+            {
                 replies.push(Input::Revoked(grant.number));
             }
             for effect in member.machine.step(now, input) {
                 match effect {
-                    E::Register { generation } => {
-                        inputs.push_front(I::Registered {
-                            generation,
-                            outcome: Ok(SessionNumber(member.session)),
-                        });
-                    }
                     E::ReadGroup { generation } => {
                         let members =
                             vec![group::Member { id: "g_m".to_owned(), topics: [(TOPIC.into(), 1)].into() }];
@@ -224,11 +223,8 @@ impl World {
                         let outcome = Ok(GroupSnapshot { members, partitions, brokers: 1 });
                         inputs.push_back(I::GroupRead { generation, outcome });
                     }
-                    E::Claim { session, partition, .. } | E::Rethread { session, partition, .. } => {
-                        inputs.push_back(I::Claimed { session, partition, answer: ClaimAnswer::Created });
-                    }
-                    E::Release { session, partition } => {
-                        inputs.push_back(I::Released { session, partition, outcome: Ok(()) });
+                    E::Claim { .. } | E::Rethread { .. } | E::ReadOwner { .. } => {
+                        panic!("a member without owner nodes was asked for {effect:?}")
                     }
                     E::Start { partition, .. } => {
                         let reader = Reader {
@@ -259,7 +255,7 @@ impl World {
                     E::Revoked { .. } if scenario.breaks(Mutation::RevocationNotReported) => {}
                     E::Revoked { grant } => replies.push(Input::Revoked(grant)),
                     E::Leave => replies.push(Input::Leave),
-                    E::ReadOwner { .. } | E::SetTimer { .. } | E::Report(_) => {}
+                    E::Register { .. } | E::Release { .. } | E::SetTimer { .. } | E::Report(_) => {}
                 }
             }
         }
