@@ -81,6 +81,17 @@ fn fetchers_streams_and_the_registry_do_not_import_zookeeper() {
 }
 
 #[test]
+fn the_rebalance_coordinator_asks_for_the_kind_of_group_only_to_choose_its_back_end() {
+    let of = |part: &str| code(&Path::new("src/actors/coordinator").join(part));
+    for test in ["config.coordination", ".zookeeper()"] {
+        assert_eq!(of("").matches(test).count(), of("backend").matches(test).count(), "{test}");
+    }
+    for name in ["zookeeper", "Znodes", "zk_session", "Owner", "ClaimAnswer"] {
+        assert!(!of("brokers").contains(name), "the back end of a broker group uses {name}");
+    }
+}
+
+#[test]
 fn each_part_of_a_partition_is_used_only_by_the_actors_that_need_it() {
     assert_eq!(users_of(".commits."), "registry offset_committer fetcher_manager consumer_system");
     for part in [".log.", ".problems."] {

@@ -3,83 +3,85 @@
 //! Translates group events into inputs of [`group::Machine`](Machine), and the machine's effects into messages. The
 //! machine makes all decisions. This actor never blocks, and no record passes through it.
 //!
+//! The actor consists of a `Core`, which is the same in every group, and the `Backend` that `troupe.coordination`
+//! selects at construction. The back end steps the machine, runs the effects that depend on the kind of group, and
+//! passes the others to the core.
+//!
+//! | Part | State | Effects |
+//! |---|---|---|
+//! | `Core` | The machine, the topics, starting partitions, traces | Start, stop and drop partitions; timers; reports |
+//! | `zookeeper/` | A lock per owner node, the check of other members | Register; read the group; write owner nodes |
+//! | `brokers.rs` | The subscription, claims from before a restart | Join; read the topics; report a revocation |
+//! | `bridge/` | Both back ends above, the stage of the move | Those of ZooKeeper, and the actions of `Bridge` |
+//!
+//! A further kind of group is one more module that implements `Backend`, and one more arm in `backend::choose`.
+//!
 //! - *Mailbox*: requests [`DescribeGroup`], [`WaitRegistered`], [`Shutdown`]; events
-//!   [`SessionEvent`](zk_session::SessionEvent) (session state and watches), `MembershipEvent` (grants and losses),
-//!   [`Changes`](crate::topic_metadata::Changes) of topics and brokers,
+//!   [`SessionEvent`](crate::zk_session::SessionEvent) (session state and watches), `MembershipEvent` (grants and
+//!   losses), [`Changes`](crate::topic_metadata::Changes) of topics and brokers,
 //!   [`PartitionsLost`](crate::offset_committer::PartitionsLost), [`ActorRestarted`]. Internal: `AskListener`,
 //!   `OperationDone`, `PositionRead`.
-//! - *State*: the machine; partitions that are starting or waiting for the listener; a lock per owner node; traces of
-//!   past rebalances; other members that do not follow the assignment; a bridge's stage in a move.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new instance stops all delivery, reads which
 //!   owner nodes or which grant the session has, and continues from there ([`Machine::adopt`]).
-//! - *Talks to*: `ZkSession` (all znodes), `GroupSession` (subscription, completed revocations),
-//!   `TopicMetadata` (topics and brokers, with `bootstrap.servers`),
-//!   `OffsetCommitter` (positions, final commit, brokers), `FetcherManager` (start, stop, brokers, recreated topics),
-//!   `StreamQueue` (discard chunks), the application's [listener](crate::rebalance_listener); brokers (log ends, to
-//!   verify the cluster of a group that has recorded none; for a bridge, the members of the broker group).
+//! - *The core talks to*: `TopicMetadata` (topics and brokers, with `bootstrap.servers`), `OffsetCommitter` (positions,
+//!   final commit, brokers), `FetcherManager` (start, stop, brokers, recreated topics), `StreamQueue` (discard chunks),
+//!   the application's [listener](crate::rebalance_listener).
+//! - *The back ends talk to*: `ZkSession` (all znodes), `GroupSession` (subscription, completed revocations); brokers
+//!   (log ends, to verify the cluster of a group that has recorded none; for a bridge, the members of the broker group).
 
+mod backend;
 mod bridge;
-mod broker_group;
-mod cluster;
+mod brokers;
 mod effects;
-mod leaving;
-mod node_locks;
-mod peers;
 mod rebalance_span;
-mod recovery;
 mod recreated;
 mod report;
 mod security;
-mod session_events;
 mod snapshot;
 mod starting;
 mod survey;
 mod topics;
-mod znodes;
+mod zookeeper;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
-use kafka_troupe_proto::group::bridge::Event;
 use kafka_troupe_proto::group::peers::PeerFault;
 use kafka_troupe_proto::group::{
     Generation, Input, Machine, Phase, Reason, SessionNumber, Settings, Strategy,
 };
 use kafka_troupe_proto::schemas::rebalance::v1::RebalanceTrace;
+use kafka_troupe_proto::zk::ConsumerId;
 use kafka_troupe_proto::zk::registration::Subscription;
-use kafka_troupe_proto::zk::{ConsumerId, paths::GroupPaths};
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::actors::fetcher_manager::FetcherManager;
-use crate::actors::group_session::{GroupSession, Leave};
+use crate::actors::group_session::{GroupSession, MembershipEvent};
 use crate::actors::offset_committer::OffsetCommitter;
 use crate::actors::stream_queue::Streams;
-use crate::actors::zk_session::{self, ZkSession};
+use crate::actors::zk_session::ZkSession;
 use crate::base::deadline::Deadline;
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::KnownBrokers;
 use crate::data::lease::{Lease, SessionEpoch};
 use crate::data::membership::Membership;
-use crate::data::registry::{OwnedPartition, TopicRegistry};
+use crate::data::registry::TopicRegistry;
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 
-use bridge::Bridging;
-use broker_group::BrokerGroup;
-pub(crate) use broker_group::MemberRefused;
-use peers::Peers;
+use backend::Backend;
+pub(crate) use brokers::MemberRefused;
 use report::Traces;
 use starting::Ready;
-use survey::Surveys;
-use topics::{Incarnation, Source, Topic};
-use znodes::Znodes;
+use survey::{GroupOffsets, Reads};
+use topics::{Incarnation, Source, Topics};
 
 /// Requests this member's view of the group.
 #[derive(Message)]
@@ -152,121 +154,98 @@ pub(crate) struct CoordinatorParts {
     /// The outcome of the security check, which runs once per member.
     pub(crate) security_check: Arc<OnceLock<Result<(), String>>>,
     pub(crate) listener: Option<Arc<RebalanceListener>>,
-    /// Reports a panic to the parent.
-    pub(crate) guard: ExitGuard,
 }
 
 /// The actor that runs this member's rebalances. See the [module documentation](self).
 pub struct RebalanceCoordinator {
-    parts: CoordinatorParts,
+    core: Core,
+    backend: Box<dyn Backend>,
+    messages: u64,
+}
+
+type Ctx = Context<RebalanceCoordinator>;
+
+/// The state that every kind of group needs.
+struct Core {
+    parts: Arc<CoordinatorParts>,
+    /// Reports a panic to the parent.
+    guard: ExitGuard,
     machine: Machine,
-    /// Set while the previous instance's owner nodes are being recovered. No rebalance starts until then.
+    /// Set until the back end has recovered the previous instance's claims. No rebalance starts until then.
     recovering: bool,
-    znodes: Znodes,
-    group: BrokerGroup,
-    bridge: Bridging,
     /// Where topics and brokers are read from.
     source: Source,
     /// The machine's clock counts milliseconds from here.
     began: Instant,
     /// The session in which this member registered.
     session: SessionEpoch,
-    /// The last session that was reported as connected.
-    seen: Option<SessionEpoch>,
     /// Claimed partitions that wait for their position or the listener, with the rebalance that claimed them.
     starting: BTreeMap<TopicPartition, Generation>,
     /// Claimed partitions that fail to start, and since when. The machine counts them as owned and reports nothing.
     unstarted: BTreeMap<TopicPartition, Instant>,
     /// Partitions to include in the next call to the listener.
     asked_next: Vec<Ready>,
-    surveys: Surveys,
-    /// Without ZooKeeper, copies of the previous instance's claims, until each is started again or released.
-    adopted: BTreeMap<TopicPartition, OwnedPartition>,
-    /// The relevant topics as of the last group read. Their nodes are watched.
-    topics: BTreeMap<Arc<str>, Topic>,
+    offsets_in_kafka: Reads<(), GroupOffsets>,
+    /// The relevant topics as of the last group read.
+    topics: Topics,
     /// The topic incarnation to which each running partition's position refers; `None` if brokers do not report it.
     incarnations: BTreeMap<TopicPartition, Option<Incarnation>>,
     /// Whether any member subscribed with a filter at the last group read.
     filtered: bool,
-    /// Serializes the operations on each owner node.
-    node_locks: BTreeMap<TopicPartition, Arc<Mutex<()>>>,
-    /// Operations on owner nodes and reads of positions. As futures of the context, all would be polled at every wake-up.
+    /// The tasks of single partitions. As futures of the context, all would be polled at every wake-up.
     operations: JoinSet<()>,
-    /// Set while the machine handles a conflicting claim for this partition. That claim has read and watched the node,
-    /// so the resulting `ReadOwner` is skipped.
-    watched: Option<TopicPartition>,
     traces: Traces,
-    /// Checks that other members follow the assignment.
-    peers: Peers,
     waiting: Vec<oneshot::Sender<Result<SessionNumber, String>>>,
+    /// The senders of [`Shutdown`], which wait until these are dropped.
     leaving: Vec<oneshot::Sender<()>>,
     /// The drain deadline of a requested shutdown.
     stopped_by: Deadline,
-    messages: u64,
 }
 
 impl RebalanceCoordinator {
-    pub(crate) fn new(parts: CoordinatorParts) -> Self {
-        let znodes = Znodes::new(GroupPaths::new(&parts.config.group_id), parts.session.clone());
-        Self {
-            machine: Machine::new(settings(&parts)),
+    pub(crate) fn new(parts: CoordinatorParts, guard: ExitGuard) -> Self {
+        let (backend, machine, source) = backend::choose(&parts);
+        let core = Core {
+            guard,
+            machine,
             recovering: true,
-            source: Source::new(&parts.config, &znodes, &parts.metadata),
-            znodes,
-            group: BrokerGroup::default(),
-            bridge: Bridging::default(),
+            source,
             began: Instant::now(),
             session: SessionEpoch::default(),
-            seen: None,
             starting: BTreeMap::new(),
             unstarted: BTreeMap::new(),
             asked_next: Vec::new(),
-            surveys: Surveys::default(),
-            adopted: BTreeMap::new(),
-            topics: BTreeMap::new(),
+            offsets_in_kafka: Reads::default(),
+            topics: Topics::new(),
             incarnations: BTreeMap::new(),
             filtered: false,
-            node_locks: BTreeMap::new(),
             operations: JoinSet::new(),
-            watched: None,
             traces: Traces::new(&parts.config.group_id, parts.consumer_id.as_str()),
-            peers: Peers::new(settings(&parts), topics::metadata_delay(&parts.config)),
             waiting: Vec::new(),
             leaving: Vec::new(),
             stopped_by: Deadline::new(),
-            messages: 0,
-            parts,
-        }
+            parts: Arc::new(parts),
+        };
+        Self { core, backend, messages: 0 }
     }
 
+    /// Passes an input to the back end, which steps the machine.
+    fn step(&mut self, input: Input, ctx: &mut Ctx) {
+        if input == Input::Trigger(Reason::PartitionsChanged) && self.core.machine.phase() == Phase::Leaving {
+            self.core.read_topics_while_leaving(ctx);
+        }
+        self.backend.step(&mut self.core, input, ctx);
+    }
+}
+
+impl Core {
     fn now(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+        millis(self.began.elapsed())
     }
 
-    /// Feeds one input to the machine and runs its effects in order. All inputs go through here.
-    fn step(&mut self, input: Input, ctx: &mut Context<Self>) {
-        if matches!(input, Input::Trigger(Reason::PartitionsChanged))
-            && self.machine.phase() == Phase::Leaving
-        {
-            self.read_topics_while_leaving(ctx);
-        }
-        if self.is_bridge() {
-            return self.step_bridge(Event::Machine(input), ctx);
-        }
-        let mut inputs = VecDeque::from([input]);
-        while let Some(input) = inputs.pop_front() {
-            for effect in self.machine.step(self.now(), input) {
-                match self.has_zookeeper() {
-                    true => self.run(effect, ctx),
-                    false => inputs.extend(self.run_without_zookeeper(effect, ctx)),
-                }
-            }
-        }
-    }
-
-    /// Runs `io` without blocking the mailbox and feeds its result to the machine.
-    fn spawn_input(&self, io: impl Future<Output = Input> + 'static, ctx: &mut Context<Self>) {
-        ctx.spawn(io.into_actor(self).map(|input, this, ctx| this.step(input, ctx)));
+    fn spawn_operation(&mut self, operation: impl Future<Output = ()> + 'static) {
+        while self.operations.try_join_next().is_some() {}
+        self.operations.spawn_local(operation);
     }
 
     fn answer_registered(&mut self, outcome: &Result<SessionNumber, String>) {
@@ -277,15 +256,33 @@ impl RebalanceCoordinator {
     }
 }
 
+/// Runs `io` without blocking the mailbox, and passes its result to `then`.
+fn spawn<T>(
+    io: impl Future<Output = T> + 'static,
+    ctx: &mut Ctx,
+    then: impl FnOnce(T, &mut RebalanceCoordinator, &mut Ctx) + 'static,
+) -> SpawnHandle {
+    ctx.spawn(fut::wrap_future(io).map(then))
+}
+
+/// Cancels the task in `slot`, and stores `next` there.
+fn replace(slot: &mut Option<SpawnHandle>, next: Option<SpawnHandle>, ctx: &mut Ctx) {
+    if let Some(task) = std::mem::replace(slot, next) {
+        ctx.cancel_future(task);
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 fn settings(parts: &CoordinatorParts) -> Settings {
-    let config = &parts.config;
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     Settings {
         consumer_id: parts.consumer_id.as_str().to_owned(),
-        strategy: Strategy::configured(config),
-        backoff: millis(config.rebalance_backoff),
-        max_retries: config.rebalance_max_retries.into(),
-        drain: millis(config.drain_timeout),
+        strategy: Strategy::configured(&parts.config),
+        backoff: millis(parts.config.rebalance_backoff),
+        max_retries: parts.config.rebalance_max_retries.into(),
+        drain: millis(parts.config.drain_timeout),
     }
 }
 
@@ -293,31 +290,7 @@ impl Actor for RebalanceCoordinator {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        if self.is_bridge() {
-            self.watch_outsiders(ctx);
-        }
-        if !self.has_zookeeper() {
-            let claims = self.parts.registry.committable();
-            self.adopted = claims.iter().map(|it| (it.topic_partition.clone(), it.renewed())).collect();
-        }
-        // subscribe only after recovery, so that no session event starts a rebalance before all our nodes are known
-        let recovery = recovery::recover(&self.parts, self.znodes.clone());
-        ctx.spawn(recovery.into_actor(self).map(|found, this, ctx| {
-            this.recovering = false;
-            if let Some(found) = found {
-                this.session = found.epoch;
-                this.machine =
-                    Machine::adopt(settings(&this.parts), found.session, found.generation, found.nodes);
-            } else if this.is_bridge() {
-                // the ZooKeeper session may have ended unnoticed, and a grant would block its partitions until the next
-                this.parts.group_session.do_send(Leave);
-            }
-            if this.has_zookeeper() {
-                this.parts.session.do_send(zk_session::Subscribe(ctx.address().recipient()));
-            } else {
-                this.start_without_zookeeper(ctx);
-            }
-        }));
+        self.backend.recover(&mut self.core, ctx);
     }
 }
 
@@ -326,17 +299,19 @@ impl Handler<ActorRestarted> for RebalanceCoordinator {
 
     fn handle(&mut self, _: ActorRestarted, ctx: &mut Self::Context) {
         self.messages += 1;
-        if self.recovering {
-            return;
+        if !self.core.recovering {
+            self.backend.rejoin(&mut self.core, ctx);
+            self.step(Input::Trigger(Reason::Restarted), ctx);
         }
-        match self.has_zookeeper() {
-            true => self.parts.session.do_send(zk_session::Subscribe(ctx.address().recipient())),
-            false => self.rejoin(ctx),
-        }
-        if self.bridge.machine.is_in_group() {
-            self.rejoin_as_bridge(ctx);
-        }
-        self.step(Input::Trigger(Reason::Restarted), ctx);
+    }
+}
+
+impl Handler<MembershipEvent> for RebalanceCoordinator {
+    type Result = ();
+
+    fn handle(&mut self, event: MembershipEvent, ctx: &mut Self::Context) {
+        self.messages += 1;
+        self.backend.membership_event(&mut self.core, event, ctx);
     }
 }
 
@@ -346,10 +321,10 @@ impl Handler<WaitRegistered> for RebalanceCoordinator {
     fn handle(&mut self, _: WaitRegistered, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
         let (answer, outcome) = oneshot::channel();
-        match self.machine.session() {
+        match self.core.machine.session() {
             // the receiver is held below
             Some(session) => drop(answer.send(Ok(session))),
-            None => self.waiting.push(answer),
+            None => self.core.waiting.push(answer),
         }
         Box::pin(async {
             outcome.await.unwrap_or_else(|_| Err("the rebalance coordinator stopped".to_owned()))
@@ -362,17 +337,40 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
 
     fn handle(&mut self, _: DescribeGroup, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        let failing =
-            self.bridge.failing.as_deref().or(self.group.failing.as_deref()).or(self.traces.failing());
+        let Self { core, backend, messages } = self;
         MessageResult(GroupStatus {
-            phase: self.machine.phase(),
-            generation: self.machine.generation(),
-            rebalances: self.traces.settled(),
-            took: self.traces.took(),
-            traces: self.traces.last(),
-            failing: failing.map(str::to_owned).or_else(|| self.denials()),
-            peers: self.peers.faults().to_vec(),
-            messages: self.messages,
+            phase: core.machine.phase(),
+            generation: core.machine.generation(),
+            rebalances: core.traces.settled,
+            took: core.traces.took,
+            traces: core.traces.past.iter().cloned().collect(),
+            failing: backend
+                .failing()
+                .or(core.traces.failing())
+                .map(str::to_owned)
+                .or_else(|| core.denials()),
+            peers: backend.peers().map(|peers| peers.faults().to_vec()).unwrap_or_default(),
+            messages: *messages,
         })
     }
+}
+
+impl Handler<Shutdown> for RebalanceCoordinator {
+    type Result = ResponseFuture<()>;
+
+    fn handle(&mut self, Shutdown { drain }: Shutdown, ctx: &mut Self::Context) -> Self::Result {
+        self.messages += 1;
+        self.core.stopped_by.bring_forward(Instant::now() + drain);
+        let (answer, done) = oneshot::channel();
+        self.core.leaving.push(answer);
+        self.step(Input::Shutdown, ctx);
+        // the sender is dropped when the member has left, or when this actor exits
+        Box::pin(async { done.await.unwrap_or(()) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// Released programs may rely on both traits, which a local future in a back end would remove.
+    const _: Option<&(dyn Send + Sync)> = Some(&std::marker::PhantomData::<super::RebalanceCoordinator>);
 }

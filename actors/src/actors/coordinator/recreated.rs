@@ -13,123 +13,28 @@
 //! * Offset 0 is always valid: it skips nothing, and operators store it before they create a topic. Other offsets that
 //!   are copied to a new ZooKeeper before the topics exist look outdated and are reset. Write them again
 //!   after creating the topics.
-//! * With `bootstrap.servers`, a node of the group replaces the topic's node ([`topic_ids`]). If brokers report an id
-//!   that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
+//! * With `bootstrap.servers`, a node of the group replaces the topic's node (`zk::topic_ids`). If brokers report an
+//!   id that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
 //! * KIP-848 grants topics by id, and other members may get the new topic at once. A claim therefore waits for its
 //!   revocation instead of a reset, and none starts while the grant and the metadata disagree.
 //! * Without ZooKeeper, the member compares the ids of successive reads. Brokers delete the offsets of a deleted topic.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
-use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::start::TopicIdentity;
-use kafka_troupe_proto::kafka::metadata::TopicId;
-use kafka_troupe_proto::zk::paths;
-use kafka_troupe_proto::zk::topic_ids::{self, Standing, TopicIds};
 
-use super::topics::{Incarnation, Topic};
-use super::{RebalanceCoordinator, Znodes};
+use super::topics::{Incarnation, Topic, Topics};
+use super::{Core, Ctx, spawn};
 use crate::actors::fetcher_manager::TopicsRemade;
-use crate::clients::zookeeper::ZkError;
-use crate::data::lease::SessionEpoch;
 use crate::data::registry::OwnedPartition;
 
-/// The number of attempts when other members write the same node concurrently.
-const ATTEMPTS: usize = 4;
-
-/// Why a topic id could not be recorded.
-#[derive(Debug)]
-pub(super) enum TopicIdError {
-    /// Another member has recorded a newer id. The message includes the remedy.
-    Outdated(String),
-    /// A ZooKeeper operation failed.
-    Failed(String),
-}
-
-/// Where a member records the topic ids that brokers report.
-#[derive(Clone)]
-pub(super) enum TopicIdStore {
-    Znodes(Znodes),
-    /// Counts the ids that the member has seen.
-    Memory(Arc<AtomicI64>),
-}
-
-impl TopicIdStore {
-    /// Returns the incarnation that has this id. `before` is the topic at the previous read.
-    pub(super) async fn record(
-        &self,
-        session: SessionEpoch,
-        name: &str,
-        id: TopicId,
-        before: Option<&Topic>,
-    ) -> Result<Incarnation, TopicIdError> {
-        match self {
-            Self::Znodes(znodes) => znodes.record_topic_id(session, name, id).await.map(Incarnation),
-            Self::Memory(seen) => {
-                let same = before.filter(|topic| topic.identity == Some(TopicIdentity::Id(id)));
-                Ok(same
-                    .and_then(|topic| topic.incarnation)
-                    .unwrap_or_else(|| Incarnation(seen.fetch_add(1, Relaxed))))
-            }
-        }
-    }
-}
-
-impl Znodes {
-    /// Records the topic's id in the group's node and returns the transaction since which that id is current. The node
-    /// is watched, so all members learn of a recreation from the first that notices it.
-    async fn record_topic_id(
-        &self,
-        session: SessionEpoch,
-        name: &str,
-        id: TopicId,
-    ) -> Result<i64, TopicIdError> {
-        let path = self.paths.topic(name);
-        for _ in 0..ATTEMPTS {
-            let noted = match self.data(&path, true).await {
-                Ok((data, stat)) => {
-                    let known = TopicIds::parse(&data);
-                    match known.standing(id.0) {
-                        Standing::Present => return Ok(topic_ids::since(stat.version, stat.mzxid)),
-                        Standing::Earlier => {
-                            return Err(TopicIdError::Outdated(format!(
-                                "{path} shows that topic {name} was recreated, but the brokers still report its \
-                                 old id; if the group was moved back to another cluster, delete this node"
-                            )));
-                        }
-                        Standing::New => {}
-                    }
-                    self.set(session, &path, known.succeeded_by(id.0).to_string(), stat.version).await
-                }
-                Err(ZkError::NoNode(_)) => {
-                    self.create(session, &path, TopicIds::default().succeeded_by(id.0).to_string()).await
-                }
-                Err(error) => Err(error),
-            };
-            match noted {
-                // the next iteration reads and watches the node
-                Ok(()) | Err(ZkError::BadVersion(_) | ZkError::NodeExists(_) | ZkError::NoNode(_)) => {}
-                Err(error) => return Err(TopicIdError::Failed(error.to_string())),
-            }
-        }
-        Err(TopicIdError::Failed(format!("{path}: too many concurrent writes by other clients; retrying")))
-    }
-}
-
-impl RebalanceCoordinator {
+impl Core {
     /// Applies the topics of a group read. Unwatches those that no longer matter, such as deleted topics of a filter
     /// and topics of a member that left.
-    pub(super) fn apply_topics(&mut self, topics: BTreeMap<Arc<str>, Topic>, filtered: bool) {
+    pub(super) fn apply_topics(&mut self, topics: Topics, filtered: bool) {
         self.filtered = filtered;
-        for topic in std::mem::replace(&mut self.topics, topics).keys() {
-            if !self.topics.contains_key(topic) {
-                self.znodes.unwatch(paths::topic(topic));
-                self.znodes.unwatch(self.znodes.paths.topic(topic));
-            }
-        }
+        let before = std::mem::replace(&mut self.topics, topics);
+        before.keys().filter(|name| !self.topics.contains_key(*name)).for_each(|it| self.source.unwatch(it));
         let existing = self.topics.iter().filter(|(_, topic)| topic.exists);
         self.parts.registry.history.set_topics(existing.map(|(name, it)| (Arc::clone(name), it.identity)));
         self.keep_outdated_uncommitted();
@@ -138,15 +43,15 @@ impl RebalanceCoordinator {
     }
 
     /// A leaving member no longer reads its group, but its handlers may delay the final commit past a recreation.
-    pub(super) fn read_topics_while_leaving(&self, ctx: &mut Context<Self>) {
+    pub(super) fn read_topics_while_leaving(&self, ctx: &mut Ctx) {
         let (source, session, before) = (self.source.clone(), self.session, self.topics.clone());
         let read = async move {
             source.open(session).await?.topics(before.keys().cloned().collect(), &before).await
         };
-        ctx.spawn(read.into_actor(self).map(|read, this, _| match read {
-            Ok(topics) => this.apply_topics(topics, this.filtered),
+        spawn(read, ctx, |read, this, _| match read {
+            Ok(topics) => this.core.apply_topics(topics, this.core.filtered),
             Err(why) => tracing::warn!(why, "cannot check for recreated topics before the final commit"),
-        }));
+        });
     }
 
     /// Stops commits for topics with a superseded id, whose offsets would be attributed to the new topic.

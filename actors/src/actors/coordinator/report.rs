@@ -20,11 +20,12 @@ const KEPT: usize = 32;
 pub(super) struct Traces {
     /// Group and consumer id.
     member: (String, String),
-    past: VecDeque<RebalanceTrace>,
+    pub(super) past: VecDeque<RebalanceTrace>,
     current: Option<Current>,
-    settled: u64,
+    /// The number of completed rebalances.
+    pub(super) settled: u64,
     /// The total duration of all finished rebalances.
-    took: Duration,
+    pub(super) took: Duration,
     /// Why assigned partitions have remained unclaimed for too long.
     unowned: Option<String>,
     /// Why a claimed partition has failed to start for too long.
@@ -41,18 +42,6 @@ struct Current {
 impl Traces {
     pub(super) fn new(group: &str, consumer_id: &str) -> Self {
         Self { member: (group.to_owned(), consumer_id.to_owned()), ..Self::default() }
-    }
-
-    pub(super) fn settled(&self) -> u64 {
-        self.settled
-    }
-
-    pub(super) fn took(&self) -> Duration {
-        self.took
-    }
-
-    pub(super) fn last(&self) -> Vec<RebalanceTrace> {
-        self.past.iter().cloned().collect()
     }
 
     pub(super) fn failing(&self) -> Option<&str> {
@@ -145,7 +134,7 @@ impl Traces {
         if let Some(Current { mut trace, began, span }) = self.current.take() {
             let took = began.elapsed();
             self.took += took;
-            trace.duration_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+            trace.duration_ms = super::millis(took);
             trace.set_outcome(outcome);
             error.clone_into(&mut trace.error);
             span.end(&trace);

@@ -5,24 +5,24 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::start::{self, Origin};
+use kafka_troupe_proto::group::start::{self, Origin, Survey};
 use kafka_troupe_proto::group::{Generation, Input, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use tokio::time::Instant;
 
-use super::RebalanceCoordinator;
-use super::topics::Incarnation;
+use super::{Core, Ctx, Incarnation, RebalanceCoordinator, spawn};
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::StartFetching;
-use crate::actors::offset_committer::{Found, ProveMembership, ReadPosition, ReadStores};
+use crate::actors::offset_committer::{Found, ReadPosition, ReadStores};
 use crate::data::registry::{Claim, OwnedPartition, Position};
-use crate::services::rebalance_listener::{RebalanceListener, ReleaseReason};
+use crate::services::rebalance_listener::{RebalanceListener, ReleaseCall, ReleaseReason};
 use crate::services::topic_metadata::PollNow;
 
-/// The rebalance and claim under which a partition starts.
+/// A partition, and the rebalance and claim under which it starts.
 pub(super) struct Start {
     pub(super) generation: Generation,
     pub(super) session: SessionNumber,
+    pub(super) partition: TopicPartition,
     pub(super) thread: ConsumerThreadId,
     pub(super) appeared: bool,
 }
@@ -30,7 +30,6 @@ pub(super) struct Start {
 /// A partition whose position has been read.
 pub(super) struct Ready {
     start: Start,
-    partition: TopicPartition,
     position: Position,
     decided: start::Start,
     /// The topic incarnation against which the position was validated.
@@ -42,10 +41,8 @@ pub(super) struct Ready {
 #[rtype(result = "()")]
 struct PositionRead {
     start: Start,
-    partition: TopicPartition,
-    /// The topic incarnation when the read began.
-    known: Option<Incarnation>,
-    found: Result<Found, String>,
+    /// What the stores hold, and the topic incarnation against which they validated it.
+    found: Result<(Found, Option<Incarnation>), String>,
 }
 
 /// Calls the listener for all partitions that are ready.
@@ -53,27 +50,32 @@ struct PositionRead {
 #[rtype(result = "()")]
 struct AskListener;
 
-impl RebalanceCoordinator {
-    /// Starts a partition. Its position must be read after the claim (rule 7).
-    pub(super) fn start(&mut self, start: Start, partition: TopicPartition, ctx: &mut Context<Self>) {
-        self.starting.insert(partition.clone(), start.generation);
-        let (topics, known) = (self.source.topic_nodes(), self.incarnation(&partition.topic));
-        let read = ReadPosition { partition: partition.clone(), topics };
-        let read =
-            self.parts.committer.send(ReadStores { read, is_granted: self.bridge.machine.is_granted() });
-        let survey = self.survey(start.generation, &partition);
-        while self.operations.try_join_next().is_some() {}
-        let actor = ctx.address();
-        self.operations.spawn_local(async move {
+impl Core {
+    /// Starts a partition. Its position must be read after the claim (rule 7). If it has none, the back end may
+    /// `complete` the survey of the group, given the transaction that recorded the topic.
+    pub(super) fn start(
+        &mut self,
+        start: Start,
+        is_granted: bool,
+        complete: impl AsyncFnOnce(Survey, Option<i64>) -> Result<Survey, String> + 'static,
+        ctx: &mut Ctx,
+    ) {
+        self.starting.insert(start.partition.clone(), start.generation);
+        let (topics, known) = (self.source.topic_nodes(), self.incarnation(&start.partition.topic));
+        let read = ReadPosition { partition: start.partition.clone(), topics };
+        let read = self.parts.committer.send(ReadStores { read, is_granted });
+        let (survey, actor) = (self.survey(&start), ctx.address());
+        self.spawn_operation(async move {
             let found = async {
                 let found = read.await.map_err(|_| "the offset committer is not running".to_owned())?;
                 let mut found = found.map_err(|error| error.to_string())?;
                 if start::decide(&found.evidence).origin == Origin::NewGroup {
-                    found.evidence.survey = survey(found.since).await?;
+                    found.evidence.survey = complete(survey.await?, found.since).await?;
                 }
-                Ok(found)
+                let incarnation = topics.map_or(known, |_| found.since.map(Incarnation));
+                Ok((found, incarnation))
             };
-            actor.do_send(PositionRead { start, partition, known, found: found.await });
+            actor.do_send(PositionRead { start, found: found.await });
         });
     }
 
@@ -88,25 +90,16 @@ impl RebalanceCoordinator {
     }
 
     /// Applies rule 21. What this member remembers counts only where the stores hold less.
-    fn decide(
-        &self,
-        start: Start,
-        partition: TopicPartition,
-        mut found: Found,
-        known: Option<Incarnation>,
-    ) -> Ready {
-        let incarnation = if self.has_zookeeper() { found.since.map(Incarnation) } else { known };
+    fn decide(&self, start: Start, mut found: Found, incarnation: Option<Incarnation>) -> Ready {
+        let partition = &start.partition;
         found.evidence.now = self.stamp_now(&partition.topic);
         if incarnation > self.incarnation(&partition.topic) {
             // the last group read found an earlier topic of this name
             found.evidence.now.topic = None;
         }
-        if let Some(own) = self.adopted.get(&partition).filter(|it| it.session == start.session) {
-            own.correct_stale(&mut found.evidence.in_kafka);
-        }
         let mut decided = start::decide(&found.evidence);
         if let (Origin::OnlyInZookeeper, Some(offset)) = (decided.origin, decided.offset) {
-            if self.parts.registry.history.has_committed_beyond(&partition, offset) {
+            if self.parts.registry.history.has_committed_beyond(partition, offset) {
                 (decided.origin, decided.offset) = (Origin::Missing, None);
             } else {
                 tracing::warn!(%partition, offset, why = "dual.commit.enabled=false", "Kafka has no offset for the partition; starting at the offset in ZooKeeper");
@@ -116,65 +109,18 @@ impl RebalanceCoordinator {
             decided.origin = Origin::Added;
             decided.stamp.partitions = decided.stamp.partitions.min(partition.partition);
         }
-        Ready { position: found.position(&decided), start, partition, decided, incarnation }
+        Ready { position: found.position(&decided), start, decided, incarnation }
     }
 
     /// Whether this start has not been cancelled.
-    fn is_starting(&self, start: &Start, partition: &TopicPartition) -> bool {
-        self.starting.get(partition) == Some(&start.generation)
-    }
-
-    fn ready(&mut self, ready: Ready, ctx: &mut Context<Self>) {
-        if self.parts.listener.is_none() {
-            return self.finish_start(ready, ctx);
-        }
-        self.asked_next.push(ready);
-        if self.asked_next.len() == 1 {
-            ctx.notify(AskListener);
-        }
-    }
-
-    /// Calls the listener for the ready partitions of one rebalance, then starts them together.
-    fn ask(&self, listener: &Arc<RebalanceListener>, ready: Vec<Ready>, ctx: &mut Context<Self>) {
-        let Some(generation) = ready.first().map(|ready| ready.start.generation) else { return };
-        let positions = ready.iter().map(|it| (it.partition.clone(), it.position.offset)).collect();
-        let assignment = match self.machine.grant() {
-            Some(_) => Arc::new(self.machine.plan().clone()),
-            None => Arc::clone(self.peers.plan()),
-        };
-        let answer = listener.before_starting(self.call_context(generation), positions, assignment);
-        ctx.spawn(answer.into_actor(self).map(|(), this, ctx| {
-            for ready in ready {
-                if this.is_starting(&ready.start, &ready.partition) {
-                    this.finish_start(ready, ctx);
-                }
-            }
-        }));
-    }
-
-    fn finish_start(&mut self, ready: Ready, ctx: &mut Context<Self>) {
-        if let Err(why) = self.register_and_fetch(&ready) {
-            self.start_failed(&ready.start, ready.partition, why, ctx);
-        } else {
-            self.starting.remove(&ready.partition);
-            self.adopted.remove(&ready.partition);
-            if self.unstarted.remove(&ready.partition).is_some() {
-                self.update_start_failure();
-            }
-        }
+    fn is_starting(&self, start: &Start) -> bool {
+        self.starting.get(&start.partition) == Some(&start.generation)
     }
 
     /// Whether a failure has lasted long enough to be reported (rule 2).
     fn is_late(&self, since: Instant) -> bool {
         let config = &self.parts.config;
         since.elapsed() >= config.rebalance_backoff * config.rebalance_max_retries
-    }
-
-    fn note_unstarted(&mut self, generation: Generation, partition: &TopicPartition, why: &str) {
-        let since = *self.unstarted.entry(partition.clone()).or_insert_with(Instant::now);
-        if self.is_late(since) {
-            self.traces.report_start_failure(generation, why);
-        }
     }
 
     /// Forgets the failed starts of partitions that this member no longer holds.
@@ -190,10 +136,8 @@ impl RebalanceCoordinator {
         }
     }
 
-    fn register_and_fetch(
-        &mut self,
-        Ready { start, partition, position, decided, incarnation }: &Ready,
-    ) -> Result<(), String> {
+    fn register_and_fetch(&mut self, ready: &Ready) -> Result<(), String> {
+        let Ready { start: start @ Start { partition, .. }, position, decided, incarnation } = ready;
         if self.parts.membership.grant_excludes(self.stamp_now(&partition.topic).topic) {
             self.parts.metadata.do_send(PollNow);
             return Err("the topic was recreated: the assignment and the metadata have different topic ids"
@@ -222,49 +166,87 @@ impl RebalanceCoordinator {
         let partition = OwnedPartition::new(claim, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
         let partition = Arc::new(partition.starting_as(&decided));
         self.parts.registry.insert(Arc::clone(&partition));
-        if self.is_bridge() || (!self.has_zookeeper() && !self.parts.lease.is_live_in(self.session)) {
-            self.parts.committer.do_send(ProveMembership);
-        }
         let assigned = Assigned { partition, stream: queue.recipient() };
         self.parts.fetchers.do_send(StartFetching(vec![assigned]));
         Ok(())
     }
 
     /// Reports a failed start to the machine, after notifying the listener if it has seen the start.
-    fn start_failed(
-        &mut self,
-        start: &Start,
-        partition: TopicPartition,
-        why: String,
-        ctx: &mut Context<Self>,
-    ) {
+    fn start_failed(&mut self, Start { generation, partition, .. }: Start, why: String, ctx: &mut Ctx) {
         self.starting.remove(&partition);
-        let generation = start.generation;
-        self.note_unstarted(generation, &partition, &why);
-        let call = self.release_call(generation, &[partition.clone()].into());
-        let limit = self.parts.config.drain_timeout;
-        let io = async move {
-            call.ask(&[], ReleaseReason::StartFailed, limit).await;
-            Input::StartFailed { generation, partition, why }
+        let since = *self.unstarted.entry(partition.clone()).or_insert_with(Instant::now);
+        if self.is_late(since) {
+            self.traces.report_start_failure(generation, &why);
+        }
+        let (parts, limit) = (&self.parts, self.parts.config.drain_timeout);
+        let call = ReleaseCall::about(
+            parts.listener.clone(),
+            parts.call_context(generation),
+            &[partition.clone()].into(),
+        );
+        let io = async move { call.ask(&[], ReleaseReason::StartFailed, limit).await };
+        spawn(io, ctx, move |(), this, ctx| {
+            this.step(Input::StartFailed { generation, partition, why }, ctx);
+        });
+    }
+}
+
+impl RebalanceCoordinator {
+    /// Calls the listener for the ready partitions of one rebalance, then starts them together.
+    fn ask(
+        &self,
+        listener: &Arc<RebalanceListener>,
+        generation: Generation,
+        ready: Vec<Ready>,
+        ctx: &mut Ctx,
+    ) {
+        let positions = ready.iter().map(|it| (it.start.partition.clone(), it.position.offset)).collect();
+        let assignment = match (self.core.machine.grant(), self.backend.peers()) {
+            (None, Some(peers)) => Arc::clone(peers.plan()),
+            _ => Arc::new(self.core.machine.plan().clone()),
         };
-        self.spawn_input(io, ctx);
+        let answer =
+            listener.before_starting(self.core.parts.call_context(generation), positions, assignment);
+        spawn(answer, ctx, |(), this, ctx| ready.into_iter().for_each(|it| this.finish_start(it, ctx)));
+    }
+
+    fn finish_start(&mut self, ready: Ready, ctx: &mut Ctx) {
+        let (core, partition) = (&mut self.core, &ready.start.partition);
+        if !core.is_starting(&ready.start) {
+            return;
+        }
+        if let Err(why) = core.register_and_fetch(&ready) {
+            return core.start_failed(ready.start, why, ctx);
+        }
+        self.backend.partition_started(core, partition);
+        core.starting.remove(partition);
+        if core.unstarted.remove(partition).is_some() {
+            core.update_start_failure();
+        }
     }
 }
 
 impl Handler<PositionRead> for RebalanceCoordinator {
     type Result = ();
 
-    fn handle(
-        &mut self,
-        PositionRead { start, partition, known, found }: PositionRead,
-        ctx: &mut Context<Self>,
-    ) {
-        if !self.is_starting(&start, &partition) {
+    fn handle(&mut self, PositionRead { start, found }: PositionRead, ctx: &mut Ctx) {
+        let core = &mut self.core;
+        if !core.is_starting(&start) {
             return;
         }
-        match found.and_then(|found| self.check_topic_is_known(&partition, &found).map(|()| found)) {
-            Ok(found) => self.ready(self.decide(start, partition, found, known), ctx),
-            Err(why) => self.start_failed(&start, partition, why, ctx),
+        let (mut found, incarnation) =
+            match found.and_then(|it| core.check_topic_is_known(&start.partition, &it.0).map(|()| it)) {
+                Ok(found) => found,
+                Err(why) => return core.start_failed(start, why, ctx),
+            };
+        self.backend.correct(&start, &mut found.evidence);
+        let ready = core.decide(start, found, incarnation);
+        if core.parts.listener.is_none() {
+            return self.finish_start(ready, ctx);
+        }
+        core.asked_next.push(ready);
+        if core.asked_next.len() == 1 {
+            ctx.notify(AskListener);
         }
     }
 }
@@ -273,15 +255,15 @@ impl Handler<AskListener> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, _: AskListener, ctx: &mut Self::Context) {
-        let Some(listener) = self.parts.listener.clone() else { return };
+        let Some(listener) = self.core.parts.listener.clone() else { return };
         let mut by_rebalance: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for ready in std::mem::take(&mut self.asked_next) {
-            if self.is_starting(&ready.start, &ready.partition) {
+        for ready in std::mem::take(&mut self.core.asked_next) {
+            if self.core.is_starting(&ready.start) {
                 by_rebalance.entry(ready.start.generation).or_default().push(ready);
             }
         }
-        for ready in by_rebalance.into_values() {
-            self.ask(&listener, ready, ctx);
+        for (generation, ready) in by_rebalance {
+            self.ask(&listener, generation, ready, ctx);
         }
     }
 }

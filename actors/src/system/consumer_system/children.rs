@@ -162,9 +162,9 @@ impl ConsumerSystem {
             connect: parts.connect(),
             security_check: Arc::clone(&parts.security_check),
             listener: parts.listener.clone(),
-            guard,
         };
-        let start = move |_: &mut Context<RebalanceCoordinator>| RebalanceCoordinator::new(coordinator);
+        let start =
+            move |_: &mut Context<RebalanceCoordinator>| RebalanceCoordinator::new(coordinator, guard);
         parts.coordinator.set(RebalanceCoordinator::start_in_arbiter(&parts.control, start));
     }
 

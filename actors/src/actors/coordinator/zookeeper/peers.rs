@@ -10,87 +10,66 @@
 //! Troupe member that waits for it. A Scala member in that position releases its whole share, which all members notice.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
-use actix::prelude::*;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::assignor::Plan;
 use kafka_troupe_proto::group::peers::{Look, Owners, PeerFault};
-use kafka_troupe_proto::group::{GroupSnapshot, Owner, PeerCheck, SessionNumber, Settings};
+use kafka_troupe_proto::group::{GroupSnapshot, Owner, PeerCheck, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerId;
+use tokio::time::sleep;
 
-use super::topics::metadata_delay;
-use super::{RebalanceCoordinator, Znodes, settings};
+use super::{Znodes, ZooKeeperGroup};
+use crate::actors::coordinator::{Backend, CoordinatorParts, Core, Ctx, millis, replace, settings};
 use crate::clients::zookeeper::ZkError;
 
 /// The limit on concurrent reads. It is low because the check is not urgent.
 const READS: usize = 4;
 
-/// The peer check and the timer for its next read.
-pub(super) struct Peers {
-    check: PeerCheck,
-    timer: Option<SpawnHandle>,
+/// Creates a check that has not seen the group. ZooKeeper notifies all members of a topic change at once, but members
+/// that poll can plan differently for `metadata.max.age.ms`. They are waited for like any owner, and not reported.
+pub(super) fn new_check(parts: &CoordinatorParts) -> PeerCheck {
+    let config = &parts.config;
+    let late = if config.bootstrap_servers.is_empty() { 0 } else { millis(config.metadata_max_age) };
+    PeerCheck::new(settings(parts)).learning_late(late)
 }
 
-impl Peers {
-    /// `late` is the longest delay with which other members learn of topic changes.
-    pub(super) fn new(settings: Settings, late: Duration) -> Self {
-        let late = u64::try_from(late.as_millis()).unwrap_or(u64::MAX);
-        Self { check: PeerCheck::new(settings).learning_late(late), timer: None }
-    }
-
-    /// The assignment of the whole group.
-    pub(super) fn plan(&self) -> &Arc<Plan> {
-        self.check.plan()
-    }
-
-    pub(super) fn faults(&self) -> &[PeerFault] {
-        self.check.faults()
-    }
-}
-
-impl RebalanceCoordinator {
+impl ZooKeeperGroup {
     /// Checks other members against `snapshot` from now on.
-    pub(super) fn expect_of_peers(&mut self, snapshot: &GroupSnapshot, ctx: &mut Context<Self>) {
-        self.peers.check.group_read(self.now(), snapshot);
-        self.schedule_peer_check(ctx);
+    pub fn expect_of_peers(&mut self, core: &Core, snapshot: &GroupSnapshot, ctx: &mut Ctx) {
+        self.peers.group_read(core.now(), snapshot);
+        self.schedule_peer_check(core, ctx);
     }
 
     /// Ends the check, because the brokers assign the partitions from now on.
-    pub(super) fn forget_peers(&mut self, ctx: &mut Context<Self>) {
-        self.peers.check = Peers::new(settings(&self.parts), metadata_delay(&self.parts.config)).check;
-        self.schedule_peer_check(ctx);
+    pub fn forget_peers(&mut self, core: &Core, ctx: &mut Ctx) {
+        self.peers = new_check(&core.parts);
+        self.schedule_peer_check(core, ctx);
     }
 
-    fn schedule_peer_check(&mut self, ctx: &mut Context<Self>) {
-        if let Some(timer) = self.peers.timer.take() {
-            ctx.cancel_future(timer);
-        }
-        if let Some(due) = self.peers.check.due() {
-            let delay = Duration::from_millis(due.saturating_sub(self.now()));
-            self.peers.timer = Some(ctx.run_later(delay, Self::run_peer_check));
-        }
+    fn schedule_peer_check(&mut self, core: &Core, ctx: &mut Ctx) {
+        let delay = self.peers.due().map(|due| sleep(Duration::from_millis(due.saturating_sub(core.now()))));
+        let timer = delay.map(|it| Self::after(it, ctx, |this, core, (), ctx| this.check_peers(core, ctx)));
+        replace(&mut self.peer_timer, timer, ctx);
     }
 
-    fn run_peer_check(&mut self, ctx: &mut Context<Self>) {
-        self.peers.timer = None;
-        let Some((asked, look)) = self.peers.check.look(self.now()) else { return };
+    fn check_peers(&mut self, core: &Core, ctx: &mut Ctx) {
+        self.peer_timer = None;
+        let Some((asked, look)) = self.peers.look(core.now()) else { return };
         // the owner nodes of our running partitions are already watched
-        let ours = self.machine.running().map(|(tp, _)| tp.clone()).collect();
-        let io =
-            owners(self.znodes.clone(), self.peers.check.clone(), look, self.parts.consumer_id.clone(), ours);
-        ctx.spawn(io.into_actor(self).map(move |outcome, this, ctx| {
+        let ours = core.machine.running().map(|(tp, _)| tp.clone()).collect();
+        let io = owners(self.znodes.clone(), self.peers.clone(), look, core.parts.consumer_id.clone(), ours);
+        Self::after(io, ctx, move |this, core, outcome, ctx| {
             let outcome = outcome.inspect_err(
                 |error| tracing::debug!(%error, "failed to read the owner nodes of other members"),
             );
             let before = this.peers.faults().to_vec();
-            if this.peers.check.owners_read(this.now(), asked, outcome) {
+            if this.peers.owners_read(core.now(), asked, outcome) {
                 log(&before, this.peers.faults());
             }
-            this.schedule_peer_check(ctx);
-        }));
+            this.schedule_peer_check(core, ctx);
+        });
     }
 }
 

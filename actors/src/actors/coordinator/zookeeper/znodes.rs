@@ -7,6 +7,7 @@ use kafka_troupe_proto::group::{ClaimAnswer, Owner, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 
+use crate::actors::coordinator::CoordinatorParts;
 use crate::actors::zk_session::{
     Claim, CreateEphemeral, CreatePersistent, Delete, ReadChildren, ReadData, ReadStat, Register, Registered,
     SetData, Unwatch, ZkSession,
@@ -17,43 +18,48 @@ use crate::data::lease::SessionEpoch;
 
 /// The operations on owner and registration nodes that implement the machine's effects.
 #[derive(Clone)]
-pub(super) struct Znodes {
-    pub(super) paths: GroupPaths,
-    session: Slot<ZkSession>,
+pub(in crate::actors::coordinator) struct Znodes {
+    pub paths: GroupPaths,
+    actor: Slot<ZkSession>,
+    /// The only session in which writes may run.
+    epoch: SessionEpoch,
 }
 
 impl Znodes {
-    pub(super) fn new(paths: GroupPaths, session: Slot<ZkSession>) -> Self {
-        Self { paths, session }
+    /// Returns access for reads. Writes need [`in_session`](Self::in_session).
+    pub fn new(parts: &CoordinatorParts) -> Self {
+        let paths = GroupPaths::new(&parts.config.group_id);
+        Self { paths, actor: parts.session.clone(), epoch: SessionEpoch::default() }
+    }
+
+    pub fn in_session(&self, epoch: SessionEpoch) -> Self {
+        Self { epoch, ..self.clone() }
     }
 
     /// Parses the path of an owner node.
-    pub(super) fn owner_partition(&self, path: &str) -> Option<TopicPartition> {
+    pub fn owner_partition(&self, path: &str) -> Option<TopicPartition> {
         let rest = path.strip_prefix(&self.paths.owners())?.strip_prefix('/')?;
         let (topic, partition) = rest.split_once('/')?;
         Some(TopicPartition::new(topic, partition.parse().ok()?))
     }
 
-    pub(super) async fn register(&self, consumer_id: &str, record: String) -> Result<Registered, ZkError> {
+    pub async fn register(&self, consumer_id: &str, record: String) -> Result<Registered, ZkError> {
         let path = self.paths.id(consumer_id);
         let register = Register { path: path.clone(), data: record.into_bytes() };
-        self.session.send(register).await.unwrap_or_else(|_| Err(gone("register", &path)))
+        self.actor.send(register).await.unwrap_or_else(|_| Err(gone("register", &path)))
     }
 
     /// Lists the children of `path`. A missing node has none.
-    pub(super) async fn children(&self, path: &str, watch: bool) -> Result<Vec<String>, ZkError> {
+    pub async fn children(&self, path: &str, watch: bool) -> Result<Vec<String>, ZkError> {
         let read = ReadChildren { path: path.to_owned(), watch };
-        match self.session.send(read).await.unwrap_or_else(|_| Err(gone("read children of", path))) {
+        match self.actor.send(read).await.unwrap_or_else(|_| Err(gone("read children of", path))) {
             Err(ZkError::NoNode(_)) => Ok(Vec::new()),
             read => read,
         }
     }
 
     /// Lists the partitions of the `wanted` topics that have an owner node.
-    pub(super) async fn owned(
-        &self,
-        wanted: impl Fn(&str) -> bool,
-    ) -> Result<BTreeSet<TopicPartition>, ZkError> {
+    pub async fn owned(&self, wanted: impl Fn(&str) -> bool) -> Result<BTreeSet<TopicPartition>, ZkError> {
         let mut found = BTreeSet::new();
         for topic in self.children(&self.paths.owners(), false).await? {
             if wanted(&topic) {
@@ -65,54 +71,38 @@ impl Znodes {
         Ok(found)
     }
 
-    pub(super) async fn data(&self, path: &str, watch: bool) -> Result<(Vec<u8>, Stat), ZkError> {
+    pub async fn data(&self, path: &str, watch: bool) -> Result<(Vec<u8>, Stat), ZkError> {
         let read = ReadData { path: path.to_owned(), watch };
-        self.session.send(read).await.unwrap_or_else(|_| Err(gone("read", path)))
+        self.actor.send(read).await.unwrap_or_else(|_| Err(gone("read", path)))
     }
 
     /// Reads a node's metadata, or `None` if the node is missing.
-    pub(super) async fn stat(&self, path: &str) -> Result<Option<Stat>, ZkError> {
+    pub async fn stat(&self, path: &str) -> Result<Option<Stat>, ZkError> {
         let read = ReadStat { path: path.to_owned() };
-        self.session.send(read).await.unwrap_or_else(|_| Err(gone("read", path)))
+        self.actor.send(read).await.unwrap_or_else(|_| Err(gone("read", path)))
     }
 
-    pub(super) async fn create(
-        &self,
-        session: SessionEpoch,
-        path: &str,
-        data: String,
-    ) -> Result<(), ZkError> {
-        let create = CreatePersistent { session, path: path.to_owned(), data: data.into_bytes() };
-        self.session.send(create).await.unwrap_or_else(|_| Err(gone("create", path)))
+    pub async fn create(&self, path: &str, data: String) -> Result<(), ZkError> {
+        let create = CreatePersistent { session: self.epoch, path: path.to_owned(), data: data.into_bytes() };
+        self.actor.send(create).await.unwrap_or_else(|_| Err(gone("create", path)))
     }
 
-    pub(super) async fn create_ephemeral(
-        &self,
-        session: SessionEpoch,
-        path: &str,
-        data: &str,
-    ) -> Result<Claim, ZkError> {
-        let create = CreateEphemeral { session, path: path.to_owned(), data: data.into() };
-        self.session.send(create).await.unwrap_or_else(|_| Err(gone("create", path)))
+    pub async fn create_ephemeral(&self, path: &str, data: &str) -> Result<Claim, ZkError> {
+        let create = CreateEphemeral { session: self.epoch, path: path.to_owned(), data: data.into() };
+        self.actor.send(create).await.unwrap_or_else(|_| Err(gone("create", path)))
     }
 
-    pub(super) async fn set(
-        &self,
-        session: SessionEpoch,
-        path: &str,
-        data: String,
-        version: i32,
-    ) -> Result<(), ZkError> {
-        let set = SetData { session, path: path.to_owned(), data: data.into_bytes(), version };
-        self.session.send(set).await.unwrap_or_else(|_| Err(gone("set", path))).map(|_| ())
+    pub async fn set(&self, path: &str, data: String, version: i32) -> Result<(), ZkError> {
+        let set = SetData { session: self.epoch, path: path.to_owned(), data: data.into_bytes(), version };
+        self.actor.send(set).await.unwrap_or_else(|_| Err(gone("set", path))).map(|_| ())
     }
 
-    pub(super) fn unwatch(&self, path: String) {
-        self.session.do_send(Unwatch { path });
+    pub fn unwatch(&self, path: String) {
+        self.actor.do_send(Unwatch { path });
     }
 
     /// Reads the partition's current owner.
-    pub(super) async fn owner(&self, tp: &TopicPartition, watch: bool) -> Result<Option<Owner>, ZkError> {
+    pub async fn owner(&self, tp: &TopicPartition, watch: bool) -> Result<Option<Owner>, ZkError> {
         match self.data(&self.paths.owner(tp), watch).await {
             Ok((data, stat)) => Ok(Some(owner(&data, &stat))),
             Err(ZkError::NoNode(_)) => Ok(None),
@@ -120,13 +110,8 @@ impl Znodes {
         }
     }
 
-    pub(super) async fn claim(
-        &self,
-        session: SessionEpoch,
-        tp: &TopicPartition,
-        thread: &ConsumerThreadId,
-    ) -> ClaimAnswer {
-        match self.create_ephemeral(session, &self.paths.owner(tp), thread.as_str()).await {
+    pub async fn claim(&self, tp: &TopicPartition, thread: &ConsumerThreadId) -> ClaimAnswer {
+        match self.create_ephemeral(&self.paths.owner(tp), thread.as_str()).await {
             Ok(Claim::Created { .. }) => ClaimAnswer::Created,
             Ok(Claim::Exists { data, stat }) => ClaimAnswer::Held(owner(&data, &stat)),
             Err(error) => ClaimAnswer::Unknown(error.to_string()),
@@ -134,9 +119,8 @@ impl Znodes {
     }
 
     /// Moves our owner node to another of our threads with a versioned write, so the partition always has an owner.
-    pub(super) async fn rethread(
+    pub async fn rethread(
         &self,
-        epoch: SessionEpoch,
         session: SessionNumber,
         tp: &TopicPartition,
         thread: &ConsumerThreadId,
@@ -148,25 +132,17 @@ impl Znodes {
             let (data, stat) = self.data(&path, true).await?;
             return Ok(ClaimAnswer::Held(owner(&data, &stat)));
         }
-        let data = thread.as_str().into();
-        let set = SetData { session: epoch, path: path.clone(), data, version: stat.version };
-        self.session.send(set).await.unwrap_or_else(|_| Err(gone("set", &path)))?;
-        Ok(ClaimAnswer::Created)
+        self.set(&path, thread.as_str().to_owned(), stat.version).await.map(|()| ClaimAnswer::Created)
     }
 
     /// Deletes an owner node only if it belongs to `session`.
-    pub(super) async fn release(
-        &self,
-        epoch: SessionEpoch,
-        session: SessionNumber,
-        tp: &TopicPartition,
-    ) -> Result<(), ZkError> {
+    pub async fn release(&self, session: SessionNumber, tp: &TopicPartition) -> Result<(), ZkError> {
         let path = self.paths.owner(tp);
         self.unwatch(path.clone());
         match self.data(&path, false).await {
             Ok((_, stat)) if stat.ephemeral_owner == session.0 => {
-                let delete = Delete { session: epoch, path: path.clone(), version: Some(stat.version) };
-                self.session.send(delete).await.unwrap_or_else(|_| Err(gone("delete", &path)))
+                let delete = Delete { session: self.epoch, path: path.clone(), version: Some(stat.version) };
+                self.actor.send(delete).await.unwrap_or_else(|_| Err(gone("delete", &path)))
             }
             Ok(_) | Err(ZkError::NoNode(_)) => Ok(()),
             Err(error) => Err(error),
@@ -179,6 +155,6 @@ fn owner(data: &[u8], stat: &Stat) -> Owner {
 }
 
 /// The error for a request that failed because the session actor is restarting.
-pub(crate) fn gone(operation: &'static str, path: &str) -> ZkError {
+fn gone(operation: &'static str, path: &str) -> ZkError {
     ZkError::ConnectionLoss(ZkCall::new(operation, path))
 }

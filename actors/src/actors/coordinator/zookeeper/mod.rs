@@ -1,0 +1,133 @@
+//! The back end of a group that ZooKeeper coordinates. The member registers under `ids`, computes the assignment from
+//! all registrations, and locks each of its partitions with an owner node.
+
+mod cluster;
+mod members;
+mod owners;
+mod peers;
+mod recovery;
+mod session_events;
+mod survey;
+mod topics;
+mod znodes;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::{ClaimAnswer, Effect, Generation, Input, PeerCheck};
+use tokio::sync::Mutex;
+
+pub(super) use self::znodes::Znodes;
+use super::starting::Start;
+use super::topics::TopicIdStore;
+use super::{Backend, CoordinatorParts, Core, Ctx, Source};
+use crate::actors::zk_session::Subscribe;
+use crate::data::lease::SessionEpoch;
+
+/// What a member knows of its group's znodes.
+pub(super) struct ZooKeeperGroup {
+    pub(super) znodes: Znodes,
+    /// Whether the group may have moved to the brokers. Otherwise its marker is an error.
+    accepts_marker: bool,
+    /// The last session that was reported as connected.
+    seen: Option<SessionEpoch>,
+    /// Serializes the operations on each owner node.
+    node_locks: BTreeMap<TopicPartition, Arc<Mutex<()>>>,
+    /// Set while the machine handles a conflicting claim for this partition. That claim has read and watched the node,
+    /// so the resulting `ReadOwner` is skipped.
+    watched: Option<TopicPartition>,
+    surveys: survey::Surveys,
+    /// Checks that other members follow the assignment.
+    peers: PeerCheck,
+    peer_timer: Option<SpawnHandle>,
+}
+
+/// Topics and brokers come from Kafka's znodes, unless `bootstrap.servers` is set.
+pub(super) fn source(parts: &CoordinatorParts) -> Source {
+    match parts.config.bootstrap_servers.is_empty() {
+        true => Source::ZooKeeper(Znodes::new(parts), parts.config.security.protocol()),
+        false => Source::Metadata(TopicIdStore::Znodes(Znodes::new(parts)), parts.metadata.clone()),
+    }
+}
+
+impl ZooKeeperGroup {
+    pub fn new(parts: &CoordinatorParts, accepts_marker: bool) -> Self {
+        Self {
+            znodes: Znodes::new(parts),
+            accepts_marker,
+            seen: None,
+            node_locks: BTreeMap::new(),
+            watched: None,
+            surveys: survey::Surveys::default(),
+            peers: peers::new_check(parts),
+            peer_timer: None,
+        }
+    }
+
+    /// Runs an effect of the machine.
+    pub fn run(&mut self, core: &mut Core, effect: Effect, ctx: &mut Ctx) {
+        match effect {
+            Effect::Register { generation } => self.register(core, generation, async |_, _| Ok(()), ctx),
+            Effect::ReadGroup { generation } => self.read_group(core, generation, ctx),
+            Effect::Claim { session, partition, thread } => {
+                self.on_node(core, partition, ctx, async move |znodes, partition| Input::Claimed {
+                    session,
+                    answer: znodes.claim(&partition, &thread).await,
+                    partition,
+                });
+            }
+            Effect::Rethread { session, partition, thread } => {
+                self.on_node(core, partition, ctx, async move |znodes, partition| {
+                    let answer = znodes.rethread(session, &partition, &thread).await;
+                    let answer = answer.unwrap_or_else(|error| ClaimAnswer::Unknown(error.to_string()));
+                    Input::Claimed { session, partition, answer }
+                });
+            }
+            Effect::Release { session, partition } => {
+                core.parts.registry.released(&partition);
+                self.on_node(core, partition, ctx, async move |znodes, partition| {
+                    let outcome = znodes.release(session, &partition).await.map_err(|it| it.to_string());
+                    Input::Released { session, partition, outcome }
+                });
+            }
+            Effect::ReadOwner { partition, .. } => self.read_owner(core, partition, ctx),
+            Effect::Start { generation, session, partition, thread, appeared } => {
+                self.start(core, Start { generation, session, partition, thread, appeared }, false, ctx);
+            }
+            effect => core.run(effect, ctx),
+        }
+    }
+
+    fn read_group(&mut self, core: &Core, generation: Generation, ctx: &mut Ctx) {
+        Self::after(self.read(core), ctx, move |this, core, read, ctx| match read {
+            Ok((read, _)) if generation != core.machine.generation() => core.set_brokers(read.brokers),
+            read => {
+                let outcome = read.map(|(read, _)| core.apply(read));
+                let outcome = outcome.inspect(|snapshot| this.expect_of_peers(core, snapshot, ctx));
+                this.step(core, Input::GroupRead { generation, outcome }, ctx);
+            }
+        });
+    }
+}
+
+impl Backend for ZooKeeperGroup {
+    fn recover(&mut self, core: &mut Core, ctx: &mut Ctx) {
+        Self::after(self.find_nodes(core), ctx, Self::adopt);
+    }
+
+    fn rejoin(&mut self, core: &mut Core, ctx: &mut Ctx) {
+        core.parts.session.do_send(Subscribe(ctx.address().recipient()));
+    }
+
+    fn step(&mut self, core: &mut Core, input: Input, ctx: &mut Ctx) {
+        for effect in core.machine.step(core.now(), input) {
+            self.run(core, effect, ctx);
+        }
+    }
+
+    fn peers(&self) -> Option<&PeerCheck> {
+        Some(&self.peers)
+    }
+}
