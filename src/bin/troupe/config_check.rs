@@ -7,11 +7,10 @@ use std::path::PathBuf;
 use kafka_troupe::files;
 use kafka_troupe::proto::config::{CheckedProperty, Treatment, check_file};
 use kafka_troupe::proto::input::excerpt;
-use serde::Serialize;
 
 use crate::exit::{Answer, Failure, Outcome, finish};
 use crate::output::old::print_lines;
-use crate::output::{self, Output, Row, or_dash};
+use crate::output::{self, Column, Output, Row, or_dash};
 
 /// How many rows of each treatment the table lists for keys that Troupe does not know and for overridden lines.
 const MAX_ROWS: usize = 20;
@@ -47,7 +46,7 @@ fn run(args: &Args, output: Output) -> Outcome {
             || is_in_effect
             || room.entry(it.treatment).or_insert(0..MAX_ROWS).next().is_some()
     };
-    let rows: Vec<_> = checked.iter().filter(is_listed).map(Checked).collect();
+    let rows: Vec<_> = checked.iter().filter(is_listed).cloned().collect();
     let printed = match output {
         Output::Table if io::stdout().is_terminal() => print_lines(&narrow_table(&rows)),
         _ => output.print(&rows),
@@ -63,12 +62,12 @@ fn run(args: &Args, output: Output) -> Outcome {
 }
 
 /// The table with each note below its row, so that it fits a terminal.
-fn narrow_table(rows: &[Checked]) -> Vec<String> {
+fn narrow_table(rows: &[CheckedProperty]) -> Vec<String> {
     let mut table = output::table(rows);
     if let Some(notes) = table.column_iter_mut().last() {
         notes.set_constraint(comfy_table::ColumnConstraint::Hidden);
     }
-    let notes = [""].into_iter().chain(rows.iter().map(|row| row.0.note.as_str()));
+    let notes = [""].into_iter().chain(rows.iter().map(|row| row.note.as_str()));
     let lines = table.lines().zip(notes).flat_map(|(row, note)| [row, format!("        {note}")]);
     lines.map(|line| line.trim_end().to_owned()).filter(|line| !line.is_empty()).collect()
 }
@@ -89,32 +88,21 @@ fn summary(checked: &[CheckedProperty]) -> (Answer, String) {
     }
 }
 
-#[derive(Serialize)]
-#[serde(transparent)]
-struct Checked<'a>(&'a CheckedProperty);
-
-impl Row for Checked<'_> {
-    const HEAD: &'static [&'static str] = &["LINE", "KEY", "VALUE", "TROUPE", "DEFAULT", "NOTE"];
-
-    fn cells(&self) -> Vec<String> {
-        let CheckedProperty { line, key, value, treatment, note, .. } = self.0;
-        vec![
-            or_dash(*line),
-            excerpt(key, 100).into_owned(),
-            or_dash(value.as_ref().map(|value| excerpt(value, 300))),
-            treatment.words().to_owned(),
-            self.defaults(),
-            note.clone(),
-        ]
-    }
+impl Row for CheckedProperty {
+    const COLUMNS: &[Column<Self>] = &[
+        ("LINE", |row| or_dash(row.line)),
+        ("KEY", |row| excerpt(&row.key, 100).into_owned()),
+        ("VALUE", |row| or_dash(row.value.as_ref().map(|value| excerpt(value, 300)))),
+        ("TROUPE", |row| row.treatment.words().to_owned()),
+        ("DEFAULT", defaults),
+        ("NOTE", |row| row.note.clone()),
+    ];
 }
 
-impl Checked<'_> {
-    /// Troupe's default, and the Scala consumer's if it differs.
-    fn defaults(&self) -> String {
-        match (self.0.default, self.0.old_default) {
-            (Some(ours), Some(old)) if ours != old => format!("{ours} (was {old})"),
-            (ours, old) => ours.or(old).unwrap_or("-").to_owned(),
-        }
+/// Troupe's default, and the Scala consumer's if it differs.
+fn defaults(property: &CheckedProperty) -> String {
+    match (property.default, property.old_default) {
+        (Some(ours), Some(old)) if ours != old => format!("{ours} (was {old})"),
+        (ours, old) => ours.or(old).unwrap_or("-").to_owned(),
     }
 }

@@ -6,7 +6,7 @@ use kafka_troupe::admin::{AdminError, ZooKeeperAdmin};
 use kafka_troupe::proto::TopicPartition;
 use serde::Serialize;
 
-use crate::output::{Row, or_dash};
+use crate::output::{Column, Row, or_dash};
 
 /// One partition of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -51,19 +51,14 @@ impl OffsetRow {
 }
 
 impl Row for OffsetRow {
-    const HEAD: &'static [&'static str] =
-        &["GROUP", "TOPIC", "PARTITION", "OLD-OFFSET", "NEW-OFFSET", "NOTE"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![
-            self.group.clone(),
-            self.topic.clone(),
-            self.partition.to_string(),
-            or_dash(self.old_offset),
-            or_dash(self.new_offset),
-            or_dash(self.note.as_ref()),
-        ]
-    }
+    const COLUMNS: &[Column<Self>] = &[
+        ("GROUP", |row| row.group.clone()),
+        ("TOPIC", |row| row.topic.clone()),
+        ("PARTITION", |row| row.partition.to_string()),
+        ("OLD-OFFSET", |row| or_dash(row.old_offset)),
+        ("NEW-OFFSET", |row| or_dash(row.new_offset)),
+        ("NOTE", |row| or_dash(row.note.as_ref())),
+    ];
 }
 
 /// A message for each of the group's offset nodes that gets no row because it belongs to no partition.

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use crate::exit::{Answer, Failure, Outcome, finish};
 use crate::output::old::print_lines;
 use crate::output::progress::Progress;
-use crate::output::{Output, Row, or_dash};
+use crate::output::{Column, Output, Row, or_dash};
 use crate::servers::Servers;
 
 /// The polling interval.
@@ -41,39 +41,28 @@ pub struct Args {
 
 /// The row for one problem.
 #[derive(Serialize)]
-struct Problem<'a> {
+struct Problem {
     reason: &'static str,
-    topic: Option<&'a str>,
+    topic: Option<String>,
     partition: Option<i32>,
-    member: Option<&'a str>,
-    path: &'a str,
-    why: &'a str,
+    member: Option<String>,
+    path: String,
+    why: String,
 }
 
-impl Row for Problem<'_> {
-    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "MEMBER", "WHY", "PATH"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![
-            or_dash(self.topic),
-            or_dash(self.partition),
-            or_dash(self.member),
-            self.why.to_owned(),
-            self.path.to_owned(),
-        ]
-    }
+impl Row for Problem {
+    const COLUMNS: &[Column<Self>] = &[
+        ("TOPIC", |row| or_dash(row.topic.as_ref())),
+        ("PARTITION", |row| or_dash(row.partition)),
+        ("MEMBER", |row| or_dash(row.member.as_ref())),
+        ("WHY", |row| row.why.clone()),
+        ("PATH", |row| row.path.clone()),
+    ];
 }
 
-impl<'a> From<&'a Reason> for Problem<'a> {
-    fn from(reason: &'a Reason) -> Self {
-        Self {
-            reason: reason.kind.name(),
-            topic: reason.topic.as_deref(),
-            partition: reason.partition,
-            member: reason.member.as_deref(),
-            path: &reason.path,
-            why: &reason.why,
-        }
+impl From<Reason> for Problem {
+    fn from(Reason { kind, topic, partition, member, path, why, .. }: Reason) -> Self {
+        Self { reason: kind.name(), topic, partition, member, path, why }
     }
 }
 
@@ -180,7 +169,7 @@ fn missing_topics(view: &GroupView) -> BTreeSet<&str> {
 }
 
 fn report(view: &GroupView, verdict: &Verdict, output: Output) -> Outcome {
-    let wrong: Vec<_> = verdict.reasons.iter().map(Problem::from).collect();
+    let wrong: Vec<_> = verdict.reasons.iter().cloned().map(Problem::from).collect();
     let printed = match output {
         Output::Table if wrong.is_empty() => Ok(()),
         Output::Old(_) => {

@@ -9,7 +9,7 @@ use super::snapshot::shows_members;
 use super::{AT_A_TIME, Coordination};
 use crate::exit::{Answer, Failure, Outcome, finish};
 use crate::output::old::{Columns, print_lines};
-use crate::output::{Output, Row, or_dash};
+use crate::output::{Column, Output, Row, or_dash};
 use crate::pipeline;
 use crate::servers::Servers;
 
@@ -47,17 +47,13 @@ struct Listed {
 }
 
 impl Row for Listed {
-    const HEAD: &'static [&'static str] = &["GROUP", "COORDINATION", "TYPE", "STATE", "#MEMBERS"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![
-            self.group.clone(),
-            self.coordination.to_string(),
-            or_dash(self.r#type.as_ref()),
-            or_dash(self.state.as_ref()),
-            or_dash(self.members),
-        ]
-    }
+    const COLUMNS: &[Column<Self>] = &[
+        ("GROUP", |row| row.group.clone()),
+        ("COORDINATION", |row| row.coordination.to_string()),
+        ("TYPE", |row| or_dash(row.r#type.as_ref())),
+        ("STATE", |row| or_dash(row.state.as_ref())),
+        ("#MEMBERS", |row| or_dash(row.members)),
+    ];
 }
 
 /// Lists groups.

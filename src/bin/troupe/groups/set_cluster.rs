@@ -5,7 +5,7 @@ use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
 use serde::Serialize;
 
 use crate::exit::{Answer, Outcome, finish};
-use crate::output::{Output, Row, or_dash};
+use crate::output::{Column, Output, Row, or_dash};
 use crate::servers::Servers;
 
 const HELP: &str = "\
@@ -101,10 +101,12 @@ impl Position {
 }
 
 impl Row for Position {
-    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "OFFSET", "LOG-START", "LOG-END", "NOTE"];
-
-    fn cells(&self) -> Vec<String> {
-        let [offset, start, end] = [self.offset, self.log_start, self.log_end].map(or_dash);
-        vec![self.topic.clone(), self.partition.to_string(), offset, start, end, or_dash(self.note.as_ref())]
-    }
+    const COLUMNS: &[Column<Self>] = &[
+        ("TOPIC", |row| row.topic.clone()),
+        ("PARTITION", |row| row.partition.to_string()),
+        ("OFFSET", |row| or_dash(row.offset)),
+        ("LOG-START", |row| or_dash(row.log_start)),
+        ("LOG-END", |row| or_dash(row.log_end)),
+        ("NOTE", |row| or_dash(row.note.as_ref())),
+    ];
 }

@@ -6,7 +6,7 @@ use kafka_troupe::proto::kafka::offsets_topic::{OFFSETS_TOPIC, partition_for_gro
 use serde::Serialize;
 
 use crate::exit::{Answer, Failure, Outcome};
-use crate::output::{Output, Row};
+use crate::output::{Column, Output, Row};
 use crate::servers::Servers;
 
 /// The brokers' default for `offsets.topic.num.partitions`.
@@ -32,11 +32,11 @@ struct GroupsPartition {
 }
 
 impl Row for GroupsPartition {
-    const HEAD: &'static [&'static str] = &["GROUP", "PARTITION", "PARTITIONS"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![self.group.clone(), self.partition.to_string(), self.partitions.to_string()]
-    }
+    const COLUMNS: &[Column<Self>] = &[
+        ("GROUP", |row| row.group.clone()),
+        ("PARTITION", |row| row.partition.to_string()),
+        ("PARTITIONS", |row| row.partitions.to_string()),
+    ];
 }
 
 /// Prints the partition of each group.

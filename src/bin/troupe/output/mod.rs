@@ -27,13 +27,13 @@ pub enum Output {
 }
 
 /// A row of a table, or an element of a JSON array.
-pub trait Row: Serialize {
-    /// The column headers.
-    const HEAD: &'static [&'static str];
-
-    /// One cell per column, with `-` for an unknown value.
-    fn cells(&self) -> Vec<String>;
+pub trait Row: Serialize + 'static {
+    /// The columns of the table, from left to right.
+    const COLUMNS: &[Column<Self>];
 }
+
+/// A column's header, and the function that formats its cell, with `-` for an unknown value.
+pub type Column<R> = (&'static str, fn(&R) -> String);
 
 impl Output {
     /// Prints rows to stdout. If stdout is closed (`| head`), `?` turns the error into a silent exit.
@@ -59,6 +59,11 @@ pub fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
+/// Formats the values, with `separator` between them.
+pub fn joined(values: impl IntoIterator<Item: Display>, separator: &str) -> String {
+    values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(separator)
+}
+
 /// Prints a value to stdout as JSON.
 pub fn print_json(value: &(impl Serialize + ?Sized)) -> io::Result<()> {
     let mut out = io::stdout().lock();
@@ -78,15 +83,10 @@ pub fn colours(stream: &impl IsTerminal) -> bool {
 
 /// Builds the table. Integer columns are right-aligned.
 pub fn table<R: Row>(rows: &[R]) -> Table {
-    let rows: Vec<Vec<String>> = rows
-        .iter()
-        .map(|row| row.cells().iter().map(|cell| shown::shown(cell).into_owned()).collect())
-        .collect();
+    let cells = |row| R::COLUMNS.iter().map(|(_, cell)| shown::shown(&cell(row)).into_owned()).collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(cells).collect();
     let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(R::HEAD.to_vec());
-    rows.iter().for_each(|cells| {
-        table.add_row(cells);
-    });
+    table.load_style(presets::NOTHING).set_header(R::COLUMNS.iter().map(|(head, _)| head)).add_rows(&rows);
     for (at, column) in table.column_iter_mut().enumerate() {
         column.set_padding((0, 2));
         if are_numbers(rows.iter().filter_map(|cells| cells.get(at))) {

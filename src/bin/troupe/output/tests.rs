@@ -7,11 +7,8 @@ struct Lag {
 }
 
 impl Row for Lag {
-    const HEAD: &'static [&'static str] = &["TOPIC", "LAG"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![self.topic.to_owned(), self.lag.map_or("-".to_owned(), |lag| lag.to_string())]
-    }
+    const COLUMNS: &[Column<Self>] =
+        &[("TOPIC", |row| row.topic.to_owned()), ("LAG", |row| or_dash(row.lag))];
 }
 
 fn printed(output: Output, rows: &[Lag]) -> String {

@@ -14,7 +14,7 @@ use super::places::Places;
 use super::{AT_A_TIME, Coordination};
 use crate::exit::{self, Answer, Failure, Outcome, finish};
 use crate::output::old::{OldFormat, print_lines};
-use crate::output::{Output, Row, or_dash};
+use crate::output::{Column, Output, Row, or_dash};
 use crate::pipeline;
 use crate::servers::Servers;
 
@@ -60,17 +60,13 @@ impl Deleted {
 }
 
 impl Row for Deleted {
-    const HEAD: &'static [&'static str] = &["GROUP", "COORDINATION", "TOPIC", "DELETED", "REASON"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![
-            self.group.clone(),
-            or_dash(self.coordination),
-            or_dash(self.topic.as_ref()),
-            if self.deleted { "yes" } else { "no" }.to_owned(),
-            or_dash(self.reason.as_ref()),
-        ]
-    }
+    const COLUMNS: &[Column<Self>] = &[
+        ("GROUP", |row| row.group.clone()),
+        ("COORDINATION", |row| or_dash(row.coordination)),
+        ("TOPIC", |row| or_dash(row.topic.as_ref())),
+        ("DELETED", |row| if row.deleted { "yes" } else { "no" }.to_owned()),
+        ("REASON", |row| or_dash(row.reason.as_ref())),
+    ];
 }
 
 /// Deletes groups.

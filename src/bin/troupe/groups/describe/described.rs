@@ -8,6 +8,7 @@ use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition};
 use super::super::Coordination;
 use super::super::snapshot::{Snapshot, hidden_members, non_empty};
 use super::rows::{MemberRow, Owned, PartitionRow, StateRow, Store};
+use crate::output::joined;
 use crate::time;
 
 /// The rows of one group.
@@ -57,6 +58,7 @@ fn member(group: &Snapshot, member: &GroupMember) -> MemberRow {
     let in_zookeeper = client.is_none() && member.is_registered();
     let persistent = (in_zookeeper && member.session_id == 0)
         .then(|| "the registration is a persistent node, which never expires".to_owned());
+    let of_topic = |(topic, partitions): (&str, _)| Owned { topic: topic.to_owned(), partitions };
     MemberRow {
         group: group.view.group.clone(),
         coordination: group.coordination,
@@ -71,7 +73,7 @@ fn member(group: &Snapshot, member: &GroupMember) -> MemberRow {
         },
         streams: (in_zookeeper && member.error.is_empty()).then_some(member.streams),
         owned: owned.values().map(Vec::len).sum(),
-        partitions: owned.into_iter().map(Owned::from).collect(),
+        partitions: owned.into_iter().map(of_topic).collect(),
         since: time::text(member.since_ms).filter(|_| in_zookeeper),
         note: non_empty(&member.error).or(persistent),
     }
@@ -99,7 +101,7 @@ fn partition(group: &Snapshot, partition: &GroupPartition) -> PartitionRow {
         member: non_empty(&partition.owner_member),
         client_host: host(group, &partition.owner_member),
         since: partition.thread_since_ms.and_then(time::text),
-        note: non_empty(&problems.map(|it| it.to_string()).collect::<Vec<_>>().join("; ")),
+        note: non_empty(&joined(problems, "; ")),
     }
 }
 

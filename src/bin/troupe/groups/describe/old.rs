@@ -3,7 +3,7 @@
 use kafka_troupe::actors::fetcher_manager::BrokerAddress;
 use kafka_troupe::admin::KafkaAdmin;
 
-use super::rows::{Owned, PartitionRow};
+use super::rows::PartitionRow;
 use super::{Coordination, Described, View};
 use crate::output::old::{Columns, Release};
 use crate::output::or_dash;
@@ -111,10 +111,7 @@ fn members(group: &Described, release: Release, verbose: bool) -> Vec<String> {
     table.fitted("CLIENT-ID", 15, |row| or_dash(row.client_id.as_ref()));
     table.fixed("#PARTITIONS", 15, |row| row.owned.to_string());
     if verbose {
-        table.fixed("ASSIGNMENT", 0, |row| {
-            let topics: Vec<_> = row.partitions.iter().map(Owned::to_string).collect();
-            or_dash((!topics.is_empty()).then(|| topics.join(", ")))
-        });
+        table.fixed("ASSIGNMENT", 0, |row| row.assignment(", "));
     } else {
         table.fixed("", 0, |_| String::new());
     }

@@ -1,11 +1,10 @@
 //! The rows of the three tables, and their JSON.
 
-use std::fmt;
-
 use serde::Serialize;
 
 use super::super::Coordination;
-use crate::output::{Row, or_dash};
+use super::super::snapshot::non_empty;
+use crate::output::{Column, Row, joined, or_dash};
 
 /// Where an offset is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -15,6 +14,16 @@ pub enum Store {
     Kafka,
     /// Both stores have the same offset.
     Both,
+}
+
+impl Store {
+    fn name(self) -> &'static str {
+        match self {
+            Self::ZooKeeper => "zookeeper",
+            Self::Kafka => "kafka",
+            Self::Both => "both",
+        }
+    }
 }
 
 /// `--offsets`: a partition, or a member that has none.
@@ -44,41 +53,20 @@ pub struct PartitionRow {
 }
 
 impl Row for PartitionRow {
-    const HEAD: &'static [&'static str] = &[
-        "GROUP",
-        "COORDINATION",
-        "TOPIC",
-        "PARTITION",
-        "CURRENT-OFFSET",
-        "STORE",
-        "LOG-END-OFFSET",
-        "LAG",
-        "OWNER",
-        "HOST",
-        "SINCE",
-        "NOTE",
+    const COLUMNS: &[Column<Self>] = &[
+        ("GROUP", |row| row.group.clone()),
+        ("COORDINATION", |row| row.coordination.to_string()),
+        ("TOPIC", |row| or_dash(row.topic.as_ref())),
+        ("PARTITION", |row| or_dash(row.partition)),
+        ("CURRENT-OFFSET", |row| or_dash(row.committed)),
+        ("STORE", |row| or_dash(row.offset_store.map(Store::name))),
+        ("LOG-END-OFFSET", |row| or_dash(row.log_end)),
+        ("LAG", |row| or_dash(row.lag)),
+        ("OWNER", |row| or_dash(row.owner.as_ref().or(row.member.as_ref()))),
+        ("HOST", |row| or_dash(row.client_host.as_ref())),
+        ("SINCE", |row| or_dash(row.since.as_ref())),
+        ("NOTE", |row| or_dash(row.note.as_ref())),
     ];
-
-    fn cells(&self) -> Vec<String> {
-        vec![
-            self.group.clone(),
-            self.coordination.to_string(),
-            or_dash(self.topic.as_ref()),
-            or_dash(self.partition),
-            or_dash(self.committed),
-            or_dash(self.offset_store.map(|store| match store {
-                Store::ZooKeeper => "zookeeper",
-                Store::Kafka => "kafka",
-                Store::Both => "both",
-            })),
-            or_dash(self.log_end),
-            or_dash(self.lag),
-            or_dash(self.owner.as_ref().or(self.member.as_ref())),
-            or_dash(self.client_host.as_ref()),
-            or_dash(self.since.as_ref()),
-            or_dash(self.note.as_ref()),
-        ]
-    }
 }
 
 /// The partitions of one topic that a member owns.
@@ -107,51 +95,28 @@ pub struct MemberRow {
 }
 
 impl Row for MemberRow {
-    const HEAD: &'static [&'static str] = &[
-        "GROUP",
-        "COORDINATION",
-        "MEMBER",
-        "CLIENT-ID",
-        "HOST",
-        "INSTANCE",
-        "SUBSCRIPTION",
-        "STREAMS",
-        "#PARTITIONS",
-        "PARTITIONS",
-        "SINCE",
-        "NOTE",
+    const COLUMNS: &[Column<Self>] = &[
+        ("GROUP", |row| row.group.clone()),
+        ("COORDINATION", |row| row.coordination.to_string()),
+        ("MEMBER", |row| row.member.clone()),
+        ("CLIENT-ID", |row| or_dash(row.client_id.as_ref())),
+        ("HOST", |row| or_dash(row.client_host.as_ref())),
+        ("INSTANCE", |row| or_dash(row.instance.as_ref())),
+        ("SUBSCRIPTION", |row| or_dash(row.subscription.as_ref())),
+        ("STREAMS", |row| or_dash(row.streams)),
+        ("#PARTITIONS", |row| row.owned.to_string()),
+        ("PARTITIONS", |row| row.assignment(" ")),
+        ("SINCE", |row| or_dash(row.since.as_ref())),
+        ("NOTE", |row| or_dash(row.note.as_ref())),
     ];
-
-    fn cells(&self) -> Vec<String> {
-        let partitions: Vec<_> = self.partitions.iter().map(Owned::to_string).collect();
-        vec![
-            self.group.clone(),
-            self.coordination.to_string(),
-            self.member.clone(),
-            or_dash(self.client_id.as_ref()),
-            or_dash(self.client_host.as_ref()),
-            or_dash(self.instance.as_ref()),
-            or_dash(self.subscription.as_ref()),
-            or_dash(self.streams),
-            self.owned.to_string(),
-            or_dash((!partitions.is_empty()).then(|| partitions.join(" "))),
-            or_dash(self.since.as_ref()),
-            or_dash(self.note.as_ref()),
-        ]
-    }
 }
 
-impl From<(&str, Vec<i32>)> for Owned {
-    fn from((topic, partitions): (&str, Vec<i32>)) -> Self {
-        Self { topic: topic.to_owned(), partitions }
-    }
-}
-
-impl fmt::Display for Owned {
-    /// As Kafka's tools write it: `orders(0,1)`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let numbers: Vec<_> = self.partitions.iter().map(ToString::to_string).collect();
-        write!(f, "{}({})", self.topic, numbers.join(","))
+impl MemberRow {
+    /// The member's partitions as Kafka's tools write them, `orders(0,1)`, with `separator` between topics.
+    pub fn assignment(&self, separator: &str) -> String {
+        let topics =
+            self.partitions.iter().map(|it| format!("{}({})", it.topic, joined(&it.partitions, ",")));
+        or_dash(non_empty(&joined(topics, separator)))
     }
 }
 
@@ -171,20 +136,15 @@ pub struct StateRow {
 }
 
 impl Row for StateRow {
-    const HEAD: &'static [&'static str] =
-        &["GROUP", "COORDINATION", "TYPE", "STATE", "ASSIGNOR", "#MEMBERS", "#PARTITIONS", "LAG", "NOTE"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![
-            self.group.clone(),
-            self.coordination.to_string(),
-            or_dash(self.r#type.as_ref()),
-            or_dash(self.state.as_ref()),
-            or_dash(self.assignor.as_ref()),
-            or_dash(self.members),
-            self.partitions.to_string(),
-            or_dash(self.lag),
-            or_dash(self.note.as_ref()),
-        ]
-    }
+    const COLUMNS: &[Column<Self>] = &[
+        ("GROUP", |row| row.group.clone()),
+        ("COORDINATION", |row| row.coordination.to_string()),
+        ("TYPE", |row| or_dash(row.r#type.as_ref())),
+        ("STATE", |row| or_dash(row.state.as_ref())),
+        ("ASSIGNOR", |row| or_dash(row.assignor.as_ref())),
+        ("#MEMBERS", |row| or_dash(row.members)),
+        ("#PARTITIONS", |row| row.partitions.to_string()),
+        ("LAG", |row| or_dash(row.lag)),
+        ("NOTE", |row| or_dash(row.note.as_ref())),
+    ];
 }

@@ -2,7 +2,7 @@ use kafka_troupe::GroupView;
 use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition};
 use serde_json::{Value, json};
 
-use super::rows::{MemberRow, PartitionRow, StateRow};
+use super::rows::PartitionRow;
 use super::{Described, Snapshot, of_topics};
 use crate::output::Row;
 
@@ -112,11 +112,9 @@ fn a_member_without_partitions_has_a_row_of_its_own() {
 }
 
 #[test]
-fn every_row_has_a_cell_for_each_head_and_a_dash_for_what_is_not_known() {
+fn a_row_has_a_dash_for_what_is_not_known() {
     let group = described(&view(vec![partition(0)], vec![member("m")]));
-    let partition = group.partitions[0].cells();
-    assert_eq!(partition.len(), PartitionRow::HEAD.len());
-    assert!(partition[4..].iter().all(|cell| cell == "-"), "{partition:?}");
-    assert_eq!(group.state.cells().len(), StateRow::HEAD.len());
-    assert_eq!(group.members[0].cells().len(), MemberRow::HEAD.len());
+    for (head, cell) in &PartitionRow::COLUMNS[4..] {
+        assert_eq!(cell(&group.partitions[0]), "-", "{head}");
+    }
 }
