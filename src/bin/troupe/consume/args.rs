@@ -1,7 +1,6 @@
 //! The command line of `troupe consume`.
 
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::time::Duration;
 
 use kafka_troupe::admin::StartAt;
@@ -145,8 +144,8 @@ pub struct SimpleArgs {
     /// Where to start in the partition: earliest (-2, the default), latest (-1), latest-N for the last N records, or an
     /// offset
     #[arg(long, value_name = "OFFSET", requires = "partition", allow_hyphen_values = true)]
-    #[arg(conflicts_with = "from_beginning")]
-    pub offset: Option<Place>,
+    #[arg(conflicts_with = "from_beginning", value_parser = start_at)]
+    pub offset: Option<StartAt>,
     /// Without a group: exit at the current end of the log
     #[arg(long)]
     pub no_wait_at_logend: bool,
@@ -155,27 +154,19 @@ pub struct SimpleArgs {
     pub print_offsets: bool,
 }
 
-/// `--offset`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place(pub StartAt);
-
-impl FromStr for Place {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let lower = text.trim().to_ascii_lowercase();
-        let before_end = lower.strip_prefix("latest").and_then(|rest| rest.trim().strip_prefix('-'));
-        let place = match (lower.as_str(), before_end.map(|count| count.trim().parse())) {
-            ("earliest", _) => StartAt::Earliest,
-            ("latest", _) => StartAt::Latest,
-            (_, Some(Ok(count))) => StartAt::BeforeEnd(count),
-            (offset, _) => match offset.parse() {
-                Ok(-2) => StartAt::Earliest,
-                Ok(-1) => StartAt::Latest,
-                Ok(offset) if offset >= 0 => StartAt::Offset(offset),
-                _ => return Err("must be earliest, latest, latest-N, or a non-negative offset".to_owned()),
-            },
-        };
-        Ok(Self(place))
-    }
+/// Parses `--offset`.
+pub fn start_at(text: &str) -> Result<StartAt, String> {
+    let lower = text.trim().to_ascii_lowercase();
+    let before_end = lower.strip_prefix("latest").and_then(|rest| rest.trim().strip_prefix('-'));
+    Ok(match (lower.as_str(), before_end.map(|count| count.trim().parse())) {
+        ("earliest", _) => StartAt::Earliest,
+        ("latest", _) => StartAt::Latest,
+        (_, Some(Ok(count))) => StartAt::BeforeEnd(count),
+        (offset, _) => match offset.parse() {
+            Ok(-2) => StartAt::Earliest,
+            Ok(-1) => StartAt::Latest,
+            Ok(offset) if offset >= 0 => StartAt::Offset(offset),
+            _ => return Err("must be earliest, latest, latest-N, or a non-negative offset".to_owned()),
+        },
+    })
 }

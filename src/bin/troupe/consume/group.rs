@@ -7,6 +7,7 @@ use kafka_troupe::ConsumerConfig;
 use kafka_troupe::admin::{AdminError, ZooKeeperAdmin};
 use tokio::time::sleep;
 
+use super::args::Args;
 use super::kafka_offsets::KafkaOffsets;
 use crate::exit::Failure;
 use crate::servers::CHROOT_HINT;
@@ -15,11 +16,8 @@ use crate::servers::CHROOT_HINT;
 const REMOVAL: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Whether the member may join.
-pub enum Prepared {
-    Ready,
-    Refused(String),
-}
+/// Why the member must not join, or `None` if it may.
+type Refusal = Option<String>;
 
 /// A random group name in the style of Kafka's console consumer.
 pub fn temporary_name() -> String {
@@ -29,38 +27,21 @@ pub fn temporary_name() -> String {
 
 /// Checks that brokers are registered and that stored offsets do not conflict with the flags. A temporary group is
 /// renamed if its name is taken, because the existing group would be deleted on exit.
-pub async fn prepare(
-    config: &mut ConsumerConfig,
-    temporary: bool,
-    from_beginning: bool,
-    delete: bool,
-) -> Result<Prepared, Failure> {
-    if config.zookeeper().is_none() {
-        return prepare_on_brokers(config, temporary, delete).await;
+pub async fn prepare(config: &mut ConsumerConfig, temporary: bool, args: &Args) -> Result<Refusal, Failure> {
+    if config.zookeeper().is_some() {
+        let admin = connect(config).await?;
+        let refusal = prepare_with(&admin, config, temporary, args).await;
+        admin.close().await;
+        return refusal;
     }
-    let admin = connect(config).await?;
-    let free = if temporary { take_free(&admin, config, temporary_name).await } else { Ok(()) };
-    let prepared = match free {
-        Ok(()) => prepare_with(&admin, config, from_beginning, delete).await,
-        Err(error) => Err(error.into()),
-    };
-    admin.close().await;
-    prepared
-}
-
-/// As in Kafka's tool, `--from-beginning` does not conflict with the offsets of a group that brokers coordinate.
-async fn prepare_on_brokers(
-    config: &ConsumerConfig,
-    temporary: bool,
-    delete: bool,
-) -> Result<Prepared, Failure> {
     if temporary {
         return Err(Failure::usage("troupe.coordination=kafka requires --group"));
     }
-    if delete {
+    // as in Kafka's tool, `--from-beginning` does not conflict with the offsets of a group that brokers coordinate
+    if args.delete_consumer_offsets {
         KafkaOffsets::at_bootstrap_servers(config).await?.delete_on_request().await?;
     }
-    Ok(Prepared::Ready)
+    Ok(None)
 }
 
 /// Renames the group until its name is unused.
@@ -69,35 +50,34 @@ async fn take_free(
     config: &mut ConsumerConfig,
     mut another: impl FnMut() -> String,
 ) -> Result<(), AdminError> {
-    while is_taken(admin, config).await? {
+    while admin.group_exists(&config.group_id).await? || has_offsets(admin, config).await? {
         config.group_id = another();
     }
     Ok(())
 }
 
-async fn is_taken(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<bool, AdminError> {
-    Ok(admin.group_exists(&config.group_id).await? || has_offsets(admin, config).await?)
-}
-
 async fn prepare_with(
     admin: &ZooKeeperAdmin,
-    config: &ConsumerConfig,
-    from_beginning: bool,
-    delete: bool,
-) -> Result<Prepared, Failure> {
+    config: &mut ConsumerConfig,
+    temporary: bool,
+    args: &Args,
+) -> Result<Refusal, Failure> {
+    if temporary {
+        take_free(admin, config, temporary_name).await?;
+    }
     let group = &config.group_id;
     if config.bootstrap_servers.is_empty() && !admin.knows_brokers().await? {
-        return Ok(Prepared::Refused(format!("No brokers found in ZK.\n{CHROOT_HINT}")));
+        return Ok(Some(format!("No brokers found in ZK.\n{CHROOT_HINT}")));
     }
-    if delete {
+    if args.delete_consumer_offsets {
         delete_stored(admin, config).await?;
-    } else if from_beginning && has_offsets(admin, config).await? {
-        return Ok(Prepared::Refused(format!(
+    } else if args.from_beginning && has_offsets(admin, config).await? {
+        return Ok(Some(format!(
             "Found previous offset information for this group {group}. Please use --delete-consumer-offsets to delete \
              previous offsets metadata"
         )));
     }
-    Ok(Prepared::Ready)
+    Ok(None)
 }
 
 /// Whether the group has offsets in either store.
@@ -139,16 +119,9 @@ async fn delete_nodes(admin: &ZooKeeperAdmin, group: &str) -> Result<(), AdminEr
 pub async fn remove(config: &ConsumerConfig) {
     let begun = Instant::now();
     loop {
-        let removed = match connect(config).await {
-            Ok(admin) => {
-                let removed = removed_by(&admin, config).await;
-                admin.close().await;
-                removed
-            }
-            Err(error) => Err(error.to_string()),
-        };
-        match removed {
-            Ok(()) => return,
+        match remove_once(config).await {
+            // on old brokers the offsets expire after offsets.retention.minutes
+            Ok(()) | Err(AdminError::Unsupported { .. }) => return,
             Err(_) if begun.elapsed() < REMOVAL => sleep(PAUSE).await,
             Err(why) => {
                 say!("could not delete the temporary group {}: {why}", config.group_id);
@@ -159,28 +132,23 @@ pub async fn remove(config: &ConsumerConfig) {
 }
 
 /// Deletes the group's znodes and its offsets in Kafka.
-async fn removed_by(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<(), String> {
+async fn remove_once(config: &ConsumerConfig) -> Result<(), AdminError> {
+    let admin = connect(config).await?;
     let removed = async {
-        delete_nodes(admin, &config.group_id).await?;
-        match KafkaOffsets::of(config, admin).await? {
+        delete_nodes(&admin, &config.group_id).await?;
+        match KafkaOffsets::of(config, &admin).await? {
             Some(kafka) => kafka.delete().await,
             None => Ok(()),
         }
     };
-    match removed.await {
-        // on old brokers the offsets expire after offsets.retention.minutes
-        Ok(()) | Err(AdminError::Unsupported { .. }) => Ok(()),
-        Err(error) => Err(error.to_string()),
-    }
+    let removed = removed.await;
+    admin.close().await;
+    removed
 }
 
-async fn connect(config: &ConsumerConfig) -> Result<ZooKeeperAdmin, Failure> {
-    let connect = ZooKeeperAdmin::connect_with(
-        config.zookeeper_connect.clone(),
-        config.zookeeper_connection_timeout,
-        &config.security.zookeeper,
-    );
-    Ok(connect.await?)
+async fn connect(config: &ConsumerConfig) -> Result<ZooKeeperAdmin, AdminError> {
+    let (servers, timeout) = (config.zookeeper_connect.clone(), config.zookeeper_connection_timeout);
+    ZooKeeperAdmin::connect_with(servers, timeout, &config.security.zookeeper).await
 }
 
 #[cfg(test)]

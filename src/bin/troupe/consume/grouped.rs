@@ -12,7 +12,7 @@ use kafka_troupe::{
 };
 
 use super::args::Args;
-use super::group::{self, Prepared};
+use super::group;
 use super::printing::{Printing, Source};
 use super::settings::Settings;
 use crate::ends::Ends;
@@ -30,12 +30,11 @@ pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends:
     let temporary = named.is_none();
     let mut config = settings.config(&named.unwrap_or_else(group::temporary_name))?;
     let filter = args.topics.filter().map_err(Failure::usage)?;
-    let (begins, deletes) = (args.from_beginning, args.delete_consumer_offsets);
-    let prepared = tokio::select! {
-        prepared = group::prepare(&mut config, temporary, begins, deletes) => prepared?,
+    let refusal = tokio::select! {
+        refusal = group::prepare(&mut config, temporary, args) => refusal?,
         () = ends.next() => return Ok(Answer::Yes),
     };
-    if let Prepared::Refused(why) = prepared {
+    if let Some(why) = refusal {
         say!("{why}");
         return Ok(Answer::No);
     }
@@ -162,13 +161,8 @@ impl Source for Membership {
         }
     }
 
-    fn ack_all(&mut self) {
-        self.streams.iter_mut().for_each(KafkaStream::ack);
-    }
-
-    fn ack_all_but_last(&mut self) {
-        let last = self.last;
-        let others = self.streams.iter_mut().enumerate().filter(|(at, _)| *at != last);
-        others.for_each(|(_, stream)| stream.ack());
+    fn ack(&mut self, with_last: bool) {
+        let streams = self.streams.iter_mut().enumerate().filter(|(at, _)| with_last || *at != self.last);
+        streams.for_each(|(_, stream)| stream.ack());
     }
 }

@@ -38,10 +38,9 @@ pub async fn run(mut args: Args, output: Output) -> Outcome {
     let ends = Ends::new()?;
     let (formatter, rest) = formatter::chosen(&args).map_err(Failure::usage)?;
     let settings = Settings::gather(&args, rest)?;
-    let is_json = output == Output::Json || formatter.is_json();
-    let printing = Printing::new(args.simple.with_offsets(formatter, is_json), &args);
-    if args.simple.wanted() || (args.group.is_none() && settings.is_groupless()) {
-        simple::run(&args, &settings, printing, is_json, ends).await
+    let printing = Printing::new(formatter, &args, output);
+    if args.simple.partition.is_some() || (args.group.is_none() && settings.is_groupless()) {
+        simple::run(&args, &settings, printing, ends).await
     } else {
         grouped::run(&args, &settings, printing, ends).await
     }

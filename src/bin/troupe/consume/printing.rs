@@ -13,6 +13,7 @@ use super::args::Args;
 use super::formatter::Formatter;
 use crate::ends::Ends;
 use crate::exit::{Answer, Failure, Outcome};
+use crate::output::Output;
 
 /// How long a write to a blocked stdout may delay the exit after a signal.
 const LAST_LINE: Duration = Duration::from_secs(2);
@@ -32,16 +33,16 @@ pub trait Source {
     /// mistaken for the end of the topic.
     async fn timed_out(&mut self);
 
-    /// Acknowledges every delivered record.
-    fn ack_all(&mut self);
-
-    /// Acknowledges every delivered record except the last.
-    fn ack_all_but_last(&mut self);
+    /// Acknowledges the delivered records. The last one is left out unless `with_last` is set.
+    fn ack(&mut self, with_last: bool);
 }
 
 /// The formatter and the limits of a run.
 pub struct Printing {
-    formatter: Box<dyn Formatter>,
+    formatter: Formatter,
+    /// Whether stdout carries JSON, so that all other lines must go to stderr.
+    pub is_json: bool,
+    print_offsets: bool,
     skip_on_error: bool,
     limit: Option<u64>,
     idle_timeout: Duration,
@@ -49,23 +50,12 @@ pub struct Printing {
     line: Vec<u8>,
 }
 
-/// Why printing stopped early.
-enum Stopped {
-    /// The reader closed stdout.
-    Closed,
-    Failed(Failure),
-}
-
-impl<F: Into<Failure>> From<F> for Stopped {
-    fn from(failure: F) -> Self {
-        Self::Failed(failure.into())
-    }
-}
-
 impl Printing {
-    pub fn new(formatter: Box<dyn Formatter>, args: &Args) -> Self {
+    pub fn new(formatter: Formatter, args: &Args, output: Output) -> Self {
         Self {
+            is_json: output == Output::Json || formatter.is_json(),
             formatter,
+            print_offsets: args.simple.print_offsets,
             skip_on_error: args.skip_message_on_error,
             limit: args.limit(),
             idle_timeout: args.idle_timeout(),
@@ -121,32 +111,21 @@ impl Printing {
     }
 
     async fn print_until(mut self, source: &mut impl Source, stopped: oneshot::Receiver<()>) -> Outcome {
-        let stopped = self.print_all(source, stopped).await;
-        let outcome = match stopped {
-            Ok(()) => {
-                source.ack_all();
-                Ok(Answer::Yes)
-            }
-            Err(stopped) => {
-                source.ack_all_but_last();
-                match stopped {
-                    Stopped::Closed => {
-                        say!("Unable to write to standard out, closing consumer.");
-                        Ok(Answer::Yes)
-                    }
-                    Stopped::Failed(failure) => Err(failure),
-                }
-            }
-        };
+        let mut printed = self.print_all(source, stopped).await;
+        source.ack(printed.is_ok());
+        if let Err(Failure::PipeClosed) = printed {
+            say!("Unable to write to standard out, closing consumer.");
+            printed = Ok(());
+        }
         say!("Processed a total of {} messages", self.processed);
-        outcome
+        printed.map(|()| Answer::Yes)
     }
 
     async fn print_all(
         &mut self,
         source: &mut impl Source,
         mut stop: oneshot::Receiver<()>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), Failure> {
         while self.limit.is_none_or(|limit| self.processed < limit) {
             // yield, so that a backlog does not delay a signal
             tokio::task::consume_budget().await;
@@ -161,7 +140,7 @@ impl Printing {
                     say!("{unread}; skipping it");
                     source.skip(&unread).await?;
                 }
-                Ok(Some(Err(unread))) => return Err(cannot_be_read(&unread, source.advice(&unread)).into()),
+                Ok(Some(Err(unread))) => return Err(cannot_be_read(&unread, source.advice(&unread))),
                 Ok(None) => break,
                 Err(_) => {
                     say!("No record for {:?}.", self.idle_timeout);
@@ -173,36 +152,46 @@ impl Printing {
         Ok(())
     }
 
-    /// Flushes each line, so that it is written before its record is acknowledged.
-    fn print_one(&mut self, record: &Record) -> Result<(), Stopped> {
+    fn print_one(&mut self, record: &Record) -> Result<(), Failure> {
         self.line.clear();
         let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
+        if self.print_offsets {
+            remark(&format!("next offset = {}", offset + 1), self.is_json, &mut self.line)?;
+        }
         match self.formatter.write(record, &mut self.line) {
-            Ok(()) => {}
+            Ok(()) => write_through(&self.line)?,
             Err(why) if self.skip_on_error => {
                 say!("cannot decode {topic}-{partition} at offset {offset}: {why}; skipping it");
-                // Kafka's tool counts skipped records too
-                self.processed += 1;
-                return Ok(());
             }
             Err(why) => {
                 return Err(Failure::work(format!(
                     "cannot decode {topic}-{partition} at offset {offset}: {why}; to skip it, consume with \
                      --skip-message-on-error"
-                ))
-                .into());
+                )));
             }
         }
-        let mut out = io::stdout().lock();
-        match out.write_all(&self.line).and_then(|()| out.flush()) {
-            Ok(()) => {
-                self.processed += 1;
-                Ok(())
-            }
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Stopped::Closed),
-            Err(error) => Err(Failure::work(format!("cannot write to standard out: {error}")).into()),
-        }
+        // Kafka's tool counts skipped records too
+        self.processed += 1;
+        Ok(())
     }
+}
+
+/// Flushes the line, so that it is written before its record is acknowledged.
+fn write_through(line: &[u8]) -> Result<(), Failure> {
+    let mut out = io::stdout().lock();
+    out.write_all(line).and_then(|()| out.flush()).map_err(|error| match error.kind() {
+        io::ErrorKind::BrokenPipe => Failure::PipeClosed,
+        _ => Failure::work(format!("cannot write to standard out: {error}")),
+    })
+}
+
+/// Writes a line that is not a record to `out`, or to stderr if the records are JSON.
+pub fn remark(line: &str, is_json: bool, out: &mut impl Write) -> io::Result<()> {
+    if is_json {
+        say!("{line}");
+        return Ok(());
+    }
+    writeln!(out, "{line}")
 }
 
 fn cannot_be_read(unread: &ConsumeError, advice: Option<String>) -> Failure {

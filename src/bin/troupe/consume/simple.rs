@@ -1,7 +1,7 @@
 //! Consumes without a group: one partition, like Kafka's simple consumer shell, or whole topics if neither ZooKeeper
 //! nor `--group` is given.
 
-use std::io::{self, Write};
+use std::io;
 use std::sync::Arc;
 
 use kafka_troupe::admin::{
@@ -10,9 +10,8 @@ use kafka_troupe::admin::{
 use kafka_troupe::proto::config::OffsetReset;
 use kafka_troupe::{ConsumeError, ConsumerConfig, Record, TopicPartition};
 
-use super::args::{Args, Place, SimpleArgs};
-use super::formatter::Formatter;
-use super::printing::{Printing, Source};
+use super::args::Args;
+use super::printing::{Printing, Source, remark};
 use super::settings::Settings;
 use crate::ends::Ends;
 use crate::exit::{Answer, Failure, Outcome};
@@ -21,44 +20,8 @@ use crate::servers::Servers;
 /// Kafka's internal topics, which a filter excludes unless `exclude.internal.topics=false`.
 const INTERNAL: &[&str] = &["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
-impl SimpleArgs {
-    /// Whether the flags select a single partition.
-    pub fn wanted(&self) -> bool {
-        self.partition.is_some()
-    }
-
-    /// Wraps the formatter for `--print-offsets`.
-    pub fn with_offsets(&self, formatter: Box<dyn Formatter>, is_json: bool) -> Box<dyn Formatter> {
-        if self.print_offsets { Box::new(WithOffsets { formatter, is_json }) } else { formatter }
-    }
-}
-
-struct WithOffsets {
-    formatter: Box<dyn Formatter>,
-    /// Whether stdout carries JSON, so that the offsets must go to stderr.
-    is_json: bool,
-}
-
-impl Formatter for WithOffsets {
-    fn write(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), String> {
-        let line = format!("next offset = {}", record.offset() + 1);
-        if self.is_json {
-            say!("{line}");
-        } else {
-            writeln!(out, "{line}").map_err(|error| error.to_string())?;
-        }
-        self.formatter.write(record, out)
-    }
-}
-
-/// Prints the records of the selected partitions. With `is_json`, nothing else goes to stdout.
-pub async fn run(
-    args: &Args,
-    settings: &Settings,
-    printing: Printing,
-    is_json: bool,
-    mut ends: Ends,
-) -> Outcome {
+/// Prints the records of the selected partitions.
+pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends: Ends) -> Outcome {
     refuse_groups(args, settings)?;
     let (servers, config) = servers(args, settings)?;
     let printing = printing.with_default_timeout(config.consumer_timeout);
@@ -67,6 +30,7 @@ pub async fn run(
         opened = open(args, &servers, &config, options) => opened?,
         () = ends.next() => return Ok(Answer::Yes),
     };
+    let is_json = printing.is_json;
     let (source, outcome) = printing.print(opened, &mut ends).await;
     let Some(source) = source else { return outcome };
     match source.failed {
@@ -89,7 +53,7 @@ fn refuse_groups(args: &Args, settings: &Settings) -> Result<(), Failure> {
         return Err(Failure::usage("--delete-consumer-offsets requires --group"));
     }
     if let Some(group) = settings.group()? {
-        let advice = if args.simple.wanted() { "" } else { "; add --group to join it" };
+        let advice = if args.simple.partition.is_some() { "" } else { "; add --group to join it" };
         say!("reading without a group: group.id={group} is not used, and nothing is committed{advice}");
     }
     Ok(())
@@ -139,8 +103,8 @@ async fn open(
     let admin = servers.kafka().await?;
     let (partitions, single) = match (&args.topics.topic, args.simple.partition) {
         (Some(topic), Some(partition)) => {
-            let place = args.simple.offset.unwrap_or(Place(StartAt::Earliest));
-            (vec![(TopicPartition::new(topic.as_str(), partition), place.0)], true)
+            let start = args.simple.offset.unwrap_or(StartAt::Earliest);
+            (vec![(TopicPartition::new(topic.as_str(), partition), start)], true)
         }
         _ => (all_of(args, config, &admin).await?, false),
     };
@@ -195,11 +159,7 @@ fn say_ends(reader: &PartitionReader, is_json: bool) -> Result<(), Failure> {
         let offset = progress.position;
         let line =
             format!("Terminating. Reached the end of partition ({topic}, {partition}) at offset {offset}");
-        if is_json {
-            say!("{line}");
-        } else {
-            writeln!(out, "{line}")?;
-        }
+        remark(&line, is_json, &mut out)?;
     }
     Ok(())
 }
@@ -258,9 +218,7 @@ impl Source for Partitions {
         self.unread.extend(self.reader.unavailable().map(|(key, _)| key.to_string()));
     }
 
-    fn ack_all(&mut self) {}
-
-    fn ack_all_but_last(&mut self) {}
+    fn ack(&mut self, _: bool) {}
 }
 
 fn failure(error: &PartitionReadError) -> Failure {
@@ -277,6 +235,7 @@ fn failure(error: &PartitionReadError) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use super::super::args::start_at;
     use super::*;
 
     #[test]
@@ -291,10 +250,10 @@ mod tests {
             ("0", StartAt::Offset(0)),
             ("9007199254740993", StartAt::Offset(9_007_199_254_740_993)),
         ] {
-            assert_eq!(text.parse(), Ok(Place(expected)), "{text}");
+            assert_eq!(start_at(text), Ok(expected), "{text}");
         }
         for text in ["", "-3", "latest-", "latest-x", "latest+1", "first", "1.5"] {
-            assert!(text.parse::<Place>().is_err(), "{text}");
+            assert!(start_at(text).is_err(), "{text}");
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Reversible text encodings of bytes.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 const HEX: &[u8; 16] = b"0123456789abcdef";
-const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// Two lower-case digits per byte.
 pub fn hex(bytes: &[u8]) -> String {
@@ -14,16 +15,7 @@ pub fn hex(bytes: &[u8]) -> String {
 
 /// RFC 4648, with padding.
 pub fn base64(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for three in bytes.chunks(3) {
-        let byte = |at: usize| u32::from(three.get(at).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for at in 0..4 {
-            let digit = (bits >> (18 - 6 * at)) & 63;
-            text.push(if at <= three.len() { char::from(BASE64[digit as usize]) } else { '=' });
-        }
-    }
-    text
+    BASE64_STANDARD.encode(bytes)
 }
 
 /// Escapes bytes like Java's `Bytes.toString`.

@@ -2,77 +2,62 @@
 
 use kafka_troupe::Record;
 
-use super::Formatter;
 use super::layout::{Layout, timestamp};
-use crate::consume::decoder::Decoder;
+use crate::consume::decoder::{Decoded, Decoder};
 
 /// Prints timestamp, partition, offset, headers, key and value, in the order of Kafka 2.7 and later. Earlier releases
 /// print a subset in the same order, except 2.5 and 2.6, which put the partition number after the value.
-pub struct Default(pub Layout);
-
-impl Formatter for Default {
-    fn write(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), String> {
-        let layout = &self.0;
-        let mut line = Line { out, separator: &layout.separator, begun: false };
-        if layout.timestamp {
-            line.field(timestamp(record).as_deref().unwrap_or("NO_TIMESTAMP").as_bytes());
-        }
-        if layout.partition {
-            line.field(format!("Partition:{}", record.partition()).as_bytes());
-        }
-        if layout.offset {
-            line.field(format!("Offset:{}", record.offset()).as_bytes());
-        }
-        if layout.headers {
-            line.field(&self.headers(record)?);
-        }
-        if layout.key {
-            self.decoded(&layout.key_decoder, record.key(), |key| line.field(key))
-                .map_err(|why| format!("key: {why}"))?;
-        }
-        if layout.value {
-            let value = record.value();
-            self.decoded(&layout.value_decoder, value, |value| line.field(value))
-                .map_err(|why| format!("value: {why}"))?;
-        }
-        // without any field, no line separator is printed either
-        if line.begun {
-            line.out.extend_from_slice(layout.end.as_bytes());
-        }
-        Ok(())
+pub fn write(layout: &Layout, record: &Record, out: &mut Vec<u8>) -> Result<(), String> {
+    let mut line = Line { out, separator: &layout.separator, begun: false };
+    if layout.timestamp {
+        line.field(timestamp(record).as_deref().unwrap_or("NO_TIMESTAMP").as_bytes());
     }
+    if layout.partition {
+        line.field(format!("Partition:{}", record.partition()).as_bytes());
+    }
+    if layout.offset {
+        line.field(format!("Offset:{}", record.offset()).as_bytes());
+    }
+    if layout.headers {
+        line.field(&headers(layout, record)?);
+    }
+    if layout.key {
+        let key = decoded(layout, &layout.key_decoder, record.key());
+        line.field(key.map_err(|why| format!("key: {why}"))?.as_bytes());
+    }
+    if layout.value {
+        let value = decoded(layout, &layout.value_decoder, record.value());
+        line.field(value.map_err(|why| format!("value: {why}"))?.as_bytes());
+    }
+    // without any field, no line separator is printed either
+    if line.begun {
+        line.out.extend_from_slice(layout.end.as_bytes());
+    }
+    Ok(())
 }
 
-impl Default {
-    fn headers(&self, record: &Record) -> Result<Vec<u8>, String> {
-        let layout = &self.0;
-        let mut text = Vec::new();
-        let mut line = Line { out: &mut text, separator: &layout.between_headers, begun: false };
-        for header in record.headers() {
-            let name = header.name();
-            line.field(format!("{name}:").as_bytes());
-            self.decoded(&layout.headers_decoder, header.value, |value| line.out.extend_from_slice(value))
-                .map_err(|why| format!("header {name}: {why}"))?;
-        }
-        if !line.begun {
-            line.field(b"NO_HEADERS");
-        }
-        Ok(text)
+fn headers(layout: &Layout, record: &Record) -> Result<Vec<u8>, String> {
+    let mut text = Vec::new();
+    let mut line = Line { out: &mut text, separator: &layout.between_headers, begun: false };
+    for header in record.headers() {
+        let name = header.name();
+        line.field(format!("{name}:").as_bytes());
+        let value = decoded(layout, &layout.headers_decoder, header.value);
+        line.out.extend_from_slice(value.map_err(|why| format!("header {name}: {why}"))?.as_bytes());
     }
+    if !line.begun {
+        line.field(b"NO_HEADERS");
+    }
+    Ok(text)
+}
 
-    /// Null is not decoded. (Java decodes the four bytes of the literal `null` instead, for example as an integer.)
-    fn decoded(
-        &self,
-        decoder: &Decoder,
-        bytes: Option<&[u8]>,
-        put: impl FnOnce(&[u8]),
-    ) -> Result<(), String> {
-        match bytes {
-            Some(bytes) => put(decoder.decode(bytes)?.as_bytes()),
-            None => put(self.0.null.as_bytes()),
-        }
-        Ok(())
-    }
+/// Null is not decoded. (Java decodes the four bytes of the literal `null` instead, for example as an integer.)
+fn decoded<'a>(
+    layout: &'a Layout,
+    decoder: &Decoder,
+    bytes: Option<&'a [u8]>,
+) -> Result<Decoded<'a>, String> {
+    bytes.map_or(Ok(Decoded::Bytes(layout.null.as_bytes())), |bytes| decoder.decode(bytes))
 }
 
 /// Joins fields with a separator.

@@ -67,64 +67,34 @@ impl Default for Layout {
 impl Layout {
     /// Sets a property. Returns `false` if the key is not a formatter property.
     pub fn set(&mut self, key: &str, value: &str) -> Result<bool, String> {
-        if let Some(flag) = self.flag(key) {
-            *flag = boolean(value).ok_or_else(|| format!("{key}: must be true or false, not `{value}`"))?;
-        } else if let Some(text) = self.text(key) {
-            value.clone_into(text);
-        } else if let Some(decoder) = self.decoder(key) {
-            *decoder = Decoder::named(value).map_err(|why| format!("{key}: {why}"))?;
-        } else if key == "topic" {
-            self.topic = Some(value.to_owned());
-        } else {
-            return Ok(false);
+        // white space and case are ignored, as in Java
+        let flag = value.trim().to_ascii_lowercase().parse::<bool>();
+        let flag = flag.map_err(|_| format!("{key}: must be true or false, not `{value}`"));
+        let decoder = || Decoder::named(value).map_err(|why| format!("{key}: {why}"));
+        match key {
+            "print.timestamp" => self.timestamp = flag?,
+            "print.partition" => self.partition = flag?,
+            "print.offset" => self.offset = flag?,
+            "print.headers" => self.headers = flag?,
+            "print.key" => self.key = flag?,
+            "print.value" => self.value = flag?,
+            "key.separator" => self.separator = value.to_owned(),
+            "line.separator" => self.end = value.to_owned(),
+            "headers.separator" => self.between_headers = value.to_owned(),
+            "null.literal" => self.null = value.to_owned(),
+            "key.deserializer" => self.key_decoder = decoder()?,
+            "value.deserializer" => self.value_decoder = decoder()?,
+            "headers.deserializer" => self.headers_decoder = decoder()?,
+            "topic" => self.topic = Some(value.to_owned()),
+            _ => return Ok(false),
         }
         Ok(true)
-    }
-
-    fn flag(&mut self, key: &str) -> Option<&mut bool> {
-        Some(match key {
-            "print.timestamp" => &mut self.timestamp,
-            "print.partition" => &mut self.partition,
-            "print.offset" => &mut self.offset,
-            "print.headers" => &mut self.headers,
-            "print.key" => &mut self.key,
-            "print.value" => &mut self.value,
-            _ => return None,
-        })
-    }
-
-    fn text(&mut self, key: &str) -> Option<&mut String> {
-        Some(match key {
-            "key.separator" => &mut self.separator,
-            "line.separator" => &mut self.end,
-            "headers.separator" => &mut self.between_headers,
-            "null.literal" => &mut self.null,
-            _ => return None,
-        })
-    }
-
-    fn decoder(&mut self, key: &str) -> Option<&mut Decoder> {
-        Some(match key {
-            "key.deserializer" => &mut self.key_decoder,
-            "value.deserializer" => &mut self.value_decoder,
-            "headers.deserializer" => &mut self.headers_decoder,
-            _ => return None,
-        })
     }
 
     /// Replaces all decoders with the hex decoder.
     pub fn in_hex(self) -> Self {
         let (key_decoder, value_decoder, headers_decoder) = (Decoder::Hex, Decoder::Hex, Decoder::Hex);
         Self { key_decoder, value_decoder, headers_decoder, ..self }
-    }
-}
-
-/// Ignores white space and case, as Java does.
-fn boolean(text: &str) -> Option<bool> {
-    match text.trim() {
-        text if text.eq_ignore_ascii_case("true") => Some(true),
-        text if text.eq_ignore_ascii_case("false") => Some(false),
-        _ => None,
     }
 }
 

@@ -5,62 +5,104 @@ mod default;
 mod json;
 mod layout;
 mod logging;
-mod offsets;
 mod offsets_json;
 
 use kafka_troupe::Record;
-use kafka_troupe::proto::kafka::offsets_topic::OffsetsFormatter;
+use kafka_troupe::proto::kafka::offsets_topic::{OFFSETS_TOPIC, OffsetsFormatter, OffsetsRecord, decode};
 
 use super::args::Args;
 use crate::input_file;
-use checksum::Checksum;
-use default::Default;
-use json::Json;
+use crate::output::joined;
 pub use layout::KEYS;
 use layout::Layout;
-use logging::Logging;
-use offsets::{Noting, Offsets};
 use offsets_json::OffsetsJson;
 
 /// Turns records into text.
-pub trait Formatter: Send {
+pub struct Formatter {
+    format: Format,
+    layout: Layout,
+    /// Whether an offsets formatter has said why it prints nothing for an ordinary topic.
+    has_noted: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Format {
+    Default,
+    Logging,
+    NoOp,
+    Checksum,
+    Json,
+    /// The default format with hex decoders.
+    Hex,
+    /// Kafka's text for either offset or group records of `__consumer_offsets`.
+    Offsets(OffsetsFormatter),
+    OffsetsJson(OffsetsJson),
+}
+
+impl Formatter {
     /// Appends the record's text and line separator to `out`. After a decode error, `out` may hold partial output.
-    fn write(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), String>;
+    pub fn write(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), String> {
+        if matches!(self.format, Format::Offsets(_) | Format::OffsetsJson(_)) && !self.has_noted {
+            self.has_noted = note_if_foreign(record);
+        }
+        let line = match self.format {
+            Format::Default | Format::Hex => return default::write(&self.layout, record, out),
+            Format::Logging => return logging::write(&self.layout, record, out),
+            Format::NoOp => None,
+            Format::Checksum => Some(checksum::line(&self.layout, record)),
+            Format::Json => Some(json::line(&self.layout, record)?),
+            Format::Offsets(formatter) => formatter.line(&decode(record.key(), record.value_bytes())),
+            Format::OffsetsJson(formatter) => formatter.line(record)?,
+        };
+        if let Some(line) = line {
+            out.extend_from_slice(line.as_bytes());
+            out.push(b'\n');
+        }
+        Ok(())
+    }
 
     /// Whether the output is JSON, in which case nothing else may be written to stdout.
-    fn is_json(&self) -> bool {
-        false
+    pub fn is_json(&self) -> bool {
+        matches!(self.format, Format::Json | Format::OffsetsJson(_))
     }
+}
+
+/// Reports a record that is not one of `__consumer_offsets`, and returns whether it did.
+fn note_if_foreign(record: &Record) -> bool {
+    let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
+    // another topic may hold a copy of the offsets, so the key decides
+    let is_foreign = topic != OFFSETS_TOPIC
+        && matches!(
+            decode(record.key(), None),
+            OffsetsRecord::Unknown { .. } | OffsetsRecord::Damaged { .. }
+        );
+    if is_foreign {
+        say!(
+            "{topic}-{partition} at offset {offset} is not a record of {OFFSETS_TOPIC}, and this formatter prints \
+             no others; omit --formatter to print it"
+        );
+    }
+    is_foreign
 }
 
 /// Keys and values.
 pub type Properties = Vec<(String, String)>;
 
-type Make = fn(Layout) -> Box<dyn Formatter>;
-
-/// The formatters by name.
-const FORMATTERS: &[(&str, Make)] = &[
-    ("default", |layout| Box::new(Default(layout))),
-    ("logging", |layout| Box::new(Logging(Default(layout)))),
-    ("no-op", |_| Box::new(NoOp)),
-    ("checksum", |layout| Box::new(Checksum(layout))),
-    ("json", |layout| Box::new(Json(layout))),
-    ("hex", |layout| Box::new(Default(layout.in_hex()))),
+/// The formats: our name, and Kafka's class if there is one.
+const FORMATS: &[(&str, Option<&str>, Format)] = &[
+    ("default", Some("DefaultMessageFormatter"), Format::Default),
+    ("logging", Some("LoggingMessageFormatter"), Format::Logging),
+    ("no-op", Some("NoOpMessageFormatter"), Format::NoOp),
+    ("checksum", Some("ChecksumMessageFormatter"), Format::Checksum),
+    ("json", None, Format::Json),
+    ("hex", None, Format::Hex),
 ];
 
-/// Kafka's formatter classes, and our names for them.
-const CLASSES: &[(&str, &str)] = &[
-    ("DefaultMessageFormatter", "default"),
-    ("LoggingMessageFormatter", "logging"),
-    ("NoOpMessageFormatter", "no-op"),
-    ("ChecksumMessageFormatter", "checksum"),
-];
-
-/// The packages of [`CLASSES`]: up to 0.8.1, up to 3.4, and since 3.5.
+/// The packages of the classes in [`FORMATS`]: up to 0.8.1, up to 3.4, and since 3.5.
 const PACKAGES: &[&str] = &["kafka.consumer.", "kafka.tools.", "org.apache.kafka.tools.consumer."];
 
 /// Returns the selected formatter, and the properties that it did not recognize.
-pub fn chosen(args: &Args) -> Result<(Box<dyn Formatter>, Properties), String> {
+pub fn chosen(args: &Args) -> Result<(Formatter, Properties), String> {
     let mut layout = Layout::default();
     let mut rest = Properties::new();
     for (key, value) in from_file(args)?.iter().chain(&args.property) {
@@ -83,39 +125,22 @@ fn from_file(args: &Args) -> Result<Properties, String> {
     input_file::properties(file).map_err(|why| format!("--formatter-config {why}"))
 }
 
-fn named(name: &str, layout: Layout) -> Result<Box<dyn Formatter>, String> {
+fn named(name: &str, layout: Layout) -> Result<Formatter, String> {
     let name = name.trim();
-    if let Some(formatter) = OffsetsFormatter::of_class(name) {
-        return Ok(Box::new(Noting::new(Offsets(formatter))));
-    }
-    if let Some(formatter) = OffsetsJson::of_class(name) {
-        return Ok(Box::new(Noting::new(formatter)));
-    }
     let class = PACKAGES.iter().find_map(|package| name.strip_prefix(package));
-    let ours = match class {
-        Some(class) => CLASSES.iter().find(|(known, _)| *known == class).map(|(_, ours)| *ours),
-        None => Some(name),
-    };
-    let make = FORMATTERS.iter().find(|(known, _)| Some(*known) == ours).map(|(_, make)| make);
-    make.map(|make| make(layout)).ok_or_else(|| {
-        let ours: Vec<_> = FORMATTERS.iter().map(|(name, _)| *name).collect();
-        let classes: Vec<_> = CLASSES.iter().map(|(class, _)| *class).collect();
+    let known = FORMATS.iter().find(|(ours, kafkas, _)| *ours == name || class.is_some() && class == *kafkas);
+    let format = OffsetsFormatter::of_class(name).map(Format::Offsets);
+    let format = format.or(OffsetsJson::of_class(name).map(Format::OffsetsJson));
+    let format = format.or(known.map(|(.., format)| *format)).ok_or_else(|| {
         format!(
             "unknown formatter `{name}`; use one of {}, or the full name of a Kafka class: {}, or for \
              __consumer_offsets OffsetsMessageFormatter or GroupMetadataMessageFormatter",
-            ours.join(", "),
-            classes.join(", ")
+            joined(FORMATS.iter().map(|(name, ..)| name), ", "),
+            joined(FORMATS.iter().filter_map(|(_, class, _)| *class), ", ")
         )
-    })
-}
-
-/// Prints nothing: `NoOpMessageFormatter`.
-struct NoOp;
-
-impl Formatter for NoOp {
-    fn write(&mut self, _: &Record, _: &mut Vec<u8>) -> Result<(), String> {
-        Ok(())
-    }
+    })?;
+    let layout = if matches!(format, Format::Hex) { layout.in_hex() } else { layout };
+    Ok(Formatter { format, layout, has_noted: false })
 }
 
 #[cfg(test)]

@@ -10,10 +10,10 @@ use kafka_troupe::proto::kafka::offsets_topic::{
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::Formatter;
 use crate::consume::decoder::base64;
 
 /// Prints either offset or group records, and ignores the other kind.
+#[derive(Clone, Copy)]
 pub enum OffsetsJson {
     /// `org.apache.kafka.tools.consumer.OffsetsMessageFormatter`
     Offsets,
@@ -28,6 +28,24 @@ impl OffsetsJson {
             "GroupMetadataMessageFormatter" => Some(Self::Groups),
             _ => None,
         }
+    }
+
+    /// Formats a record. Returns `None` for a record of the other kind.
+    pub fn line(self, record: &Record) -> Result<Option<String>, String> {
+        let version = record.key().and_then(|key| key.first_chunk()).map_or(0, |it| i16::from_be_bytes(*it));
+        let line = match (self, &decode(record.key(), record.value_bytes())) {
+            (Self::Offsets, OffsetsRecord::Offset { group, partition, value }) => {
+                let data = OffsetKey { group, topic: &partition.topic, partition: partition.partition };
+                line(Versioned { version, data }, value, |value| (value.version, committed(value)))?
+            }
+            (Self::Groups, OffsetsRecord::Group { group, value }) => {
+                let data = GroupKey { group };
+                line(Versioned { version, data }, value, |value| (value.version, group_of(value)))?
+            }
+            (Self::Offsets, OffsetsRecord::Damaged { error, .. }) => return Err(error.to_string()),
+            _ => return Ok(None),
+        };
+        Ok(Some(line))
     }
 }
 
@@ -93,31 +111,6 @@ struct Member<'a> {
     session_timeout: i32,
     subscription: String,
     assignment: String,
-}
-
-impl Formatter for OffsetsJson {
-    fn write(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), String> {
-        let version = record.key().and_then(|key| key.first_chunk()).map_or(0, |it| i16::from_be_bytes(*it));
-        let line = match (self, &decode(record.key(), record.value_bytes())) {
-            (Self::Offsets, OffsetsRecord::Offset { group, partition, value }) => {
-                let data = OffsetKey { group, topic: &partition.topic, partition: partition.partition };
-                line(Versioned { version, data }, value, |value| (value.version, committed(value)))?
-            }
-            (Self::Groups, OffsetsRecord::Group { group, value }) => {
-                let data = GroupKey { group };
-                line(Versioned { version, data }, value, |value| (value.version, group_of(value)))?
-            }
-            (Self::Offsets, OffsetsRecord::Damaged { error, .. }) => return Err(error.to_string()),
-            _ => return Ok(()),
-        };
-        out.extend_from_slice(line.as_bytes());
-        out.push(b'\n');
-        Ok(())
-    }
-
-    fn is_json(&self) -> bool {
-        true
-    }
 }
 
 fn line<'a, K: Serialize, T, V: Serialize>(
