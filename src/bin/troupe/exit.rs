@@ -103,13 +103,15 @@ impl<E: Error + 'static> From<E> for Failure {
     }
 }
 
+/// The outcome of a command that continues after a failure: that failure, or else whether all `is_well`.
+pub fn outcome(failure: Option<Failure>, is_well: bool) -> Outcome {
+    failure.map_or(Ok(if is_well { Answer::Yes } else { Answer::No }), Err)
+}
+
 /// Combines the result of printing with the command's outcome. A closed stdout ends a successful command silently, but
 /// never hides a failed check or a failure.
 pub fn finish(printed: io::Result<()>, outcome: Outcome) -> Outcome {
-    let not_printed = match printed.map_err(Failure::from) {
-        Ok(()) => return outcome,
-        Err(why) => why,
-    };
+    let Err(not_printed) = printed.map_err(Failure::from) else { return outcome };
     match (not_printed, outcome) {
         (Failure::PipeClosed, Ok(Answer::Yes)) => Err(Failure::PipeClosed),
         (Failure::PipeClosed, outcome) => outcome,

@@ -1,4 +1,4 @@
-//! The row that a reset, an import or a copy prints for each offset.
+//! The row that a reset, an import or a copy prints for each offset, and the report of an import or a copy.
 
 use std::fmt::Display;
 
@@ -6,7 +6,8 @@ use kafka_troupe::admin::{AdminError, ZooKeeperAdmin};
 use kafka_troupe::proto::TopicPartition;
 use serde::Serialize;
 
-use crate::output::{Column, Row, or_dash};
+use crate::exit::{self, Failure, Outcome, finish};
+use crate::output::{Column, Output, Row, or_dash};
 
 /// One partition of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -59,6 +60,34 @@ impl Row for OffsetRow {
         ("NEW-OFFSET", |row| or_dash(row.new_offset)),
         ("NOTE", |row| or_dash(row.note.as_ref())),
     ];
+}
+
+/// The result of an import or a copy.
+pub struct Changes {
+    pub rows: Vec<OffsetRow>,
+    /// Why offsets were not set, or may not take effect.
+    pub problems: Vec<String>,
+    /// The failure of a write, which determines the exit code.
+    pub failure: Option<Failure>,
+}
+
+impl Changes {
+    /// Prints the rows and the problems.
+    pub fn report(self, output: Output, dry_run: bool) -> Outcome {
+        let printed = match output {
+            // ImportZkOffsets prints nothing
+            Output::Old(_) => {
+                self.rows.iter().for_each(OffsetRow::report_note);
+                Ok(())
+            }
+            _ => output.print(&self.rows),
+        };
+        self.problems.iter().for_each(|why| say!("{why}"));
+        if dry_run {
+            say!("dry run: no offset was set; omit --dry-run to apply the changes");
+        }
+        finish(printed, exit::outcome(self.failure, self.problems.is_empty()))
+    }
 }
 
 /// A message for each of the group's offset nodes that gets no row because it belongs to no partition.

@@ -50,9 +50,9 @@ pub struct Servers {
 pub struct Settings {
     /// Shared by all broker connections. By default, `client.id` is `troupe` and `socket.timeout.ms` is 10 s.
     connect: ConnectOptions,
-    pub security: SecurityConfig,
+    security: SecurityConfig,
     /// `zookeeper.connection.timeout.ms`, or else the session timeout. Default: 6 s.
-    pub zookeeper_timeout: Duration,
+    zookeeper_timeout: Duration,
 }
 
 impl Servers {
@@ -76,7 +76,7 @@ impl Servers {
         static WARNED: Once = Once::new();
         let Settings { zookeeper_timeout, security, .. } = self.settings()?;
         let zookeeper =
-            ZooKeeperAdmin::connect_with(self.connect_string()?, zookeeper_timeout, &security.zookeeper)
+            ZooKeeperAdmin::connect_with(self.connect_string()?, *zookeeper_timeout, &security.zookeeper)
                 .await?;
         if self.bootstrap_server.is_none() && zookeeper.knows_brokers().await == Ok(false) {
             WARNED.call_once(|| {
@@ -86,26 +86,45 @@ impl Servers {
         Ok(zookeeper)
     }
 
+    /// Runs `work` in a session with `--zookeeper`, and closes the session whatever the result.
+    pub async fn with_zookeeper<T>(
+        &self,
+        work: impl AsyncFnOnce(&ZooKeeperAdmin) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let zookeeper = self.zookeeper().await?;
+        let result = work(&zookeeper).await;
+        zookeeper.close().await;
+        result
+    }
+
     /// Connects to `--bootstrap-server`, or else to the brokers registered in ZooKeeper.
     pub async fn kafka(&self) -> Result<KafkaAdmin, Failure> {
-        let settings = self.settings()?;
+        let options = &self.settings()?.connect;
         if let Some(servers) = self.bootstrap()? {
-            return Ok(KafkaAdmin::connect(servers, settings.connect_options()).await?);
+            return Ok(KafkaAdmin::connect(servers, options.clone()).await?);
         }
         self.require_one()?;
-        let zookeeper = self.zookeeper().await?;
-        let kafka = brokers_of(&zookeeper, &settings).await;
-        zookeeper.close().await;
-        kafka
+        self.with_zookeeper(async |zookeeper| self.kafka_beside(zookeeper).await).await
     }
 
     /// Like [`kafka`](Self::kafka), using an open ZooKeeper session.
     pub async fn kafka_beside(&self, zookeeper: &ZooKeeperAdmin) -> Result<KafkaAdmin, Failure> {
-        let settings = self.settings()?;
-        match self.bootstrap()? {
-            Some(servers) => Ok(KafkaAdmin::connect(servers, settings.connect_options()).await?),
-            None => brokers_of(zookeeper, &settings).await,
+        self.kafka_with_warnings(zookeeper, |warning| say!("skipped: {warning}")).await
+    }
+
+    /// Like [`kafka_beside`](Self::kafka_beside), but passes the warning about each unusable broker to `warn`.
+    pub async fn kafka_with_warnings(
+        &self,
+        zookeeper: &ZooKeeperAdmin,
+        warn: impl FnMut(String),
+    ) -> Result<KafkaAdmin, Failure> {
+        let Settings { connect, security, .. } = self.settings()?;
+        if let Some(servers) = self.bootstrap()? {
+            return Ok(KafkaAdmin::connect(servers, connect.clone()).await?);
         }
+        let (brokers, warnings) = zookeeper.brokers(security.protocol()).await?;
+        warnings.into_iter().for_each(warn);
+        Ok(KafkaAdmin::from_brokers(brokers, connect.clone()).verified().await?)
     }
 
     /// Parses `--zookeeper`, which is required.
@@ -127,10 +146,10 @@ impl Servers {
     }
 
     /// Reads `--command-config`, and fills in the defaults.
-    pub fn settings(&self) -> Result<Settings, Failure> {
+    pub fn settings(&self) -> Result<&Settings, Failure> {
         match self.settings.get() {
-            Some(settings) => Ok(settings.clone()),
-            None => self.read_settings().map(|read| self.settings.get_or_init(|| read).clone()),
+            Some(settings) => Ok(settings),
+            None => self.read_settings().map(|read| self.settings.get_or_init(|| read)),
         }
     }
 
@@ -148,18 +167,6 @@ impl Servers {
             report.iter().filter(|it| ["ssl.", "sasl."].iter().any(|part| it.key().contains(part)));
         about_security.take(MAX_WARNINGS).for_each(|notice| say!("{notice}"));
         Ok(Settings::from(&config))
-    }
-}
-
-async fn brokers_of(zookeeper: &ZooKeeperAdmin, settings: &Settings) -> Result<KafkaAdmin, Failure> {
-    let (brokers, warnings) = zookeeper.brokers(settings.security.protocol()).await?;
-    warnings.iter().for_each(|warning| say!("skipped: {warning}"));
-    Ok(KafkaAdmin::from_brokers(brokers, settings.connect_options()).verified().await?)
-}
-
-impl Settings {
-    pub fn connect_options(&self) -> ConnectOptions {
-        self.connect.clone()
     }
 }
 

@@ -68,9 +68,7 @@ impl From<Reason> for Problem {
 
 /// Verifies a group. Problems go to stdout and the verdict to stderr, or the reverse under the name of Kafka's tool.
 pub async fn run(args: Args, output: Output) -> Outcome {
-    let zookeeper = args.servers.zookeeper().await?;
-    let answer = answer(&args, output, &zookeeper).await;
-    zookeeper.close().await;
+    let answer = args.servers.with_zookeeper(async |zookeeper| answer(&args, output, zookeeper).await).await;
     let verdict = match (output, &answer) {
         (Output::Old(_), Ok(Answer::Yes)) => SUCCESSFUL,
         (Output::Old(_), Ok(Answer::No)) => FAILED,
@@ -116,16 +114,11 @@ async fn absent(args: &Args, zookeeper: &ZooKeeperAdmin, error: AdminError) -> O
         Err(why) => Some(format!("cannot check whether the group exists in Kafka: {why}")),
     };
     match (what, error) {
-        (None, error @ AdminError::Name { .. }) => Err(error.into()),
-        (None, error) => {
-            say!("{error}");
-            Ok(Answer::No)
-        }
-        (Some(what), _) => {
-            say!("the group {:?} does not exist in ZooKeeper: {what}", args.group);
-            Ok(Answer::No)
-        }
+        (None, error @ AdminError::Name { .. }) => return Err(error.into()),
+        (None, error) => say!("{error}"),
+        (Some(what), _) => say!("the group {:?} does not exist in ZooKeeper: {what}", args.group),
     }
+    Ok(Answer::No)
 }
 
 /// A note on the Kafka group of that name, if there is one.

@@ -4,7 +4,7 @@ use futures_util::stream::{self, StreamExt};
 use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroupListing, MoveStage, ZooKeeperAdmin};
 use serde::Serialize;
 
-use super::places::{Places, of_kafka};
+use super::places::{Places, described};
 use super::snapshot::shows_members;
 use super::{AT_A_TIME, Coordination};
 use crate::exit::{Answer, Failure, Outcome, finish};
@@ -67,13 +67,12 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         }
     }
     if let Some(kafka) = &places.kafka {
-        match in_kafka(kafka).await {
-            Ok((listed, why)) => {
+        match places.kafka_groups().await {
+            Ok((groups, missing)) => {
+                let (listed, why) = in_kafka(kafka, groups).await;
                 rows.extend(listed);
-                failed = first(failed, why);
+                failed = first(failed, first(missing, why.map(Failure::from)));
             }
-            // 0.8 brokers coordinate no groups
-            Err(AdminError::Unsupported { .. }) if places.zookeeper.is_some() => {}
             Err(why) => failed.replace(why.into()).into_iter().for_each(|why| say!("{why}")),
         }
     }
@@ -141,14 +140,11 @@ async fn in_zookeeper(admin: &ZooKeeperAdmin) -> Result<(Vec<Listed>, Option<Adm
     Ok((rows, first))
 }
 
-/// The groups in Kafka, and a failure if the list may be incomplete.
-async fn in_kafka(admin: &KafkaAdmin) -> Result<(Vec<Listed>, Option<Failure>), AdminError> {
-    let (groups, missing) = of_kafka(admin).await?;
+/// The rows for groups in Kafka, including those that cannot be described, and the first such error.
+async fn in_kafka(admin: &KafkaAdmin, groups: Vec<KafkaGroupListing>) -> (Vec<Listed>, Option<AdminError>) {
     let rows = groups.into_iter().map(|group| kafka_group(admin, group));
-    let listed: Vec<_> = stream::iter(rows).buffered(AT_A_TIME).collect().await;
-    let (rows, errors): (Vec<_>, Vec<_>) = listed.into_iter().unzip();
-    let why = errors.into_iter().flatten().next().map(Failure::from);
-    Ok((rows, first(missing, why)))
+    let (rows, errors): (Vec<_>, Vec<_>) = stream::iter(rows).buffered(AT_A_TIME).unzip().await;
+    (rows, errors.into_iter().flatten().next())
 }
 
 /// Returns the first failure, and reports the second on stderr.
@@ -160,10 +156,9 @@ fn first(one: Option<Failure>, other: Option<Failure>) -> Option<Failure> {
 
 /// The row for a group, and the error if the group cannot be described.
 async fn kafka_group(admin: &KafkaAdmin, listed: KafkaGroupListing) -> (Listed, Option<AdminError>) {
-    let (described, why) = match admin.describe(&listed.name).await {
-        Ok(described) => (Some(described), None),
-        // the group was deleted meanwhile, or the broker cannot describe it
-        Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => (None, None),
+    // the group may have been deleted meanwhile
+    let (described, why) = match described(admin, &listed.name).await {
+        Ok(described) => (described, None),
         Err(why) => (None, Some(why)),
     };
     let members =

@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use crate::exit::Outcome;
 use crate::output::Output;
+pub use places::described;
 
 #[derive(clap::Subcommand)]
 pub enum Command {

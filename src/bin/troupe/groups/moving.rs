@@ -57,10 +57,7 @@ pub struct Args {
 
 /// Shows or makes the move.
 pub async fn run(args: Args, output: Output) -> Outcome {
-    let zookeeper = args.servers.zookeeper().await?;
-    let plan = last_plan(&args, &zookeeper).await;
-    zookeeper.close().await;
-    let plan = plan?;
+    let plan = args.servers.with_zookeeper(async |zookeeper| last_plan(&args, zookeeper).await).await?;
     let printed = print(&args, &plan, output);
     let within = args.within;
     match plan.step {

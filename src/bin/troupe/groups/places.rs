@@ -1,6 +1,6 @@
 //! Connects to the systems that hold groups: ZooKeeper, Kafka, or both.
 
-use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroupListing, ZooKeeperAdmin};
+use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroup, KafkaGroupListing, ZooKeeperAdmin};
 
 use crate::exit::Failure;
 use crate::servers::Servers;
@@ -30,24 +30,36 @@ impl Places {
 
     /// The distinct names of all groups, and a failure if the list may be incomplete.
     pub async fn names(&self) -> Result<(Vec<String>, Option<Failure>), AdminError> {
-        let (mut names, mut failed) = (Vec::new(), None);
+        let mut names = Vec::new();
         if let Some(zookeeper) = &self.zookeeper {
             names.extend(zookeeper.groups().await?);
         }
-        if let Some(kafka) = &self.kafka {
-            match of_kafka(kafka).await {
-                Ok((groups, why)) => {
-                    names.extend(groups.into_iter().map(|group| group.name));
-                    failed = why;
-                }
-                // 0.8 brokers coordinate no groups
-                Err(AdminError::Unsupported { .. }) if self.zookeeper.is_some() => {}
-                Err(why) => return Err(why),
-            }
-        }
+        let (groups, failed) = self.kafka_groups().await?;
+        names.extend(groups.into_iter().map(|group| group.name));
         names.sort_unstable();
         names.dedup();
         Ok((names, failed))
+    }
+
+    /// The consumer groups of the brokers that respond, and a failure if any broker does not.
+    pub async fn kafka_groups(&self) -> Result<(Vec<KafkaGroupListing>, Option<Failure>), AdminError> {
+        let Some(kafka) = &self.kafka else { return Ok((Vec::new(), None)) };
+        let (mut groups, silent) = match kafka.groups().await {
+            // 0.8 brokers coordinate no groups
+            Err(AdminError::Unsupported { .. }) if self.zookeeper.is_some() => return Ok((Vec::new(), None)),
+            listed => listed?,
+        };
+        for other in
+            groups.extract_if(.., |group| !CONSUMER_PROTOCOLS.contains(&group.protocol_type.as_str()))
+        {
+            say!(
+                "group {:?} is left out: it is a {} group, not a consumer group",
+                other.name,
+                other.protocol_type
+            );
+        }
+        let missing = format!("groups may be missing: {}", silent.join("; "));
+        Ok((groups, (!silent.is_empty()).then(|| Failure::work(missing))))
     }
 
     /// Closes the ZooKeeper session.
@@ -61,16 +73,11 @@ impl Places {
 /// The protocol types of consumer groups, as opposed to Kafka Connect's, for example.
 const CONSUMER_PROTOCOLS: [&str; 4] = ["", "consumer", "share", "streams"];
 
-/// The consumer groups of the brokers that respond, and a failure if any broker does not.
-pub async fn of_kafka(kafka: &KafkaAdmin) -> Result<(Vec<KafkaGroupListing>, Option<Failure>), AdminError> {
-    let (mut groups, silent) = kafka.groups().await?;
-    for other in groups.extract_if(.., |group| !CONSUMER_PROTOCOLS.contains(&group.protocol_type.as_str())) {
-        say!(
-            "group {:?} is left out: it is a {} group, not a consumer group",
-            other.name,
-            other.protocol_type
-        );
+/// The description of a group that Kafka coordinates, or `None` if there is no such group.
+pub async fn described(kafka: &KafkaAdmin, group: &str) -> Result<Option<KafkaGroup>, AdminError> {
+    match kafka.describe(group).await {
+        // 0.8 brokers coordinate no groups
+        Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => Ok(None),
+        described => described.map(Some),
     }
-    let missing = format!("groups may be missing: {}", silent.join("; "));
-    Ok((groups, (!silent.is_empty()).then(|| Failure::work(missing))))
 }

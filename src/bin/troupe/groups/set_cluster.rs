@@ -35,10 +35,7 @@ pub struct Args {
 
 /// Shows or makes the change.
 pub async fn run(args: Args, output: Output) -> Outcome {
-    let zookeeper = args.servers.zookeeper().await?;
-    let outcome = set(&args, &zookeeper, output).await;
-    zookeeper.close().await;
-    outcome
+    args.servers.with_zookeeper(async |zookeeper| set(&args, zookeeper, output).await).await
 }
 
 async fn set(args: &Args, zookeeper: &ZooKeeperAdmin, output: Output) -> Outcome {

@@ -12,7 +12,7 @@ use kafka_troupe::proto::zk::offsets_file::OffsetLine;
 use kafka_troupe::proto::zk::paths::GroupPaths;
 use serde::Serialize;
 
-use crate::exit::{Answer, Failure, Outcome, finish};
+use crate::exit::{self, Failure, Outcome, finish};
 use crate::offset_row::left_out;
 use crate::output::progress::Progress;
 use crate::output::{Output, print_json};
@@ -42,10 +42,8 @@ pub struct Args {
 
 /// Exports offsets.
 pub async fn run(args: Args, output: Output) -> Outcome {
-    let zookeeper = args.servers.zookeeper().await?;
-    let exported = read(&zookeeper, &args.group).await;
-    zookeeper.close().await;
-    let Exported { lines, problems, failure } = exported?;
+    let exported = args.servers.with_zookeeper(async |zookeeper| read(zookeeper, &args.group).await);
+    let Exported { lines, problems, failure } = exported.await?;
     problems.iter().for_each(|why| say!("{why}"));
     let printed = match &args.output_file {
         Some(path) => {
@@ -55,12 +53,8 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         }
         None => print(&lines, output),
     };
-    let outcome = match failure {
-        Some(why) => Err(Failure::work(format!("not every group could be read: {why}"))),
-        None if problems.is_empty() => Ok(Answer::Yes),
-        None => Ok(Answer::No),
-    };
-    finish(printed, outcome)
+    let failure = failure.map(|why| Failure::work(format!("not every group could be read: {why}")));
+    finish(printed, exit::outcome(failure, problems.is_empty()))
 }
 
 #[derive(Default)]
@@ -207,6 +201,6 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let error = write(&folder.path().join("none/offsets"), "", true).unwrap_err();
         assert!(error.to_string().contains("none/offsets.partial: "), "{error}");
-        assert!(matches!(finish(Err(error), Ok(Answer::Yes)), Err(Failure::Work(_))));
+        assert!(matches!(finish(Err(error), Ok(exit::Answer::Yes)), Err(Failure::Work(_))));
     }
 }

@@ -10,9 +10,9 @@ use kafka_troupe::proto::TopicPartition;
 use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
 use kafka_troupe::proto::zk::offsets_file::{self, OffsetLine};
 
-use crate::exit::{Answer, Failure, Outcome, finish};
+use crate::exit::{Failure, Outcome};
 use crate::input_file;
-use crate::offset_row::OffsetRow;
+use crate::offset_row::{Changes, OffsetRow};
 use crate::output::Output;
 use crate::output::progress::Progress;
 use crate::pipeline;
@@ -45,33 +45,8 @@ pub struct Args {
 /// Imports offsets.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let lines = input_file::offsets(&args.input_file, FileKind::ExportedOffsets, offsets_file::read)?;
-    let zookeeper = args.servers.zookeeper().await?;
-    if args.dry_run
-        && let Err(why) = check_logs(&args.servers, &zookeeper, &lines).await
-    {
-        say!("warning: could not compare the offsets with the logs: {why}");
-    }
-    let imported = import(&zookeeper, &args, lines).await;
-    zookeeper.close().await;
-    let Imported { rows, problems, failure } = imported?;
-    let printed = match output {
-        // ImportZkOffsets prints nothing
-        Output::Old(_) => {
-            rows.iter().for_each(OffsetRow::report_note);
-            Ok(())
-        }
-        _ => output.print(&rows),
-    };
-    problems.iter().for_each(|why| say!("{why}"));
-    if args.dry_run {
-        say!("dry run: no offset was set; omit --dry-run to apply the changes");
-    }
-    let outcome = match failure {
-        Some(failure) => Err(failure),
-        None if problems.is_empty() => Ok(Answer::Yes),
-        None => Ok(Answer::No),
-    };
-    finish(printed, outcome)
+    let imported = args.servers.with_zookeeper(async |zookeeper| import(zookeeper, &args, lines).await);
+    imported.await?.report(output, args.dry_run)
 }
 
 /// Warns of each offset from which a consumer could not resume. Only a dry run does this, so that an import does not
@@ -105,22 +80,15 @@ async fn check_logs(
     Ok(())
 }
 
-struct Imported {
-    rows: Vec<OffsetRow>,
-    /// A message for each group that is in use.
-    problems: Vec<String>,
-    /// The first write error.
-    failure: Option<Failure>,
-}
-
 /// The existing offset znodes, by group and partition.
 type Nodes = BTreeMap<(String, TopicPartition), OffsetNode>;
 
-async fn import(
-    zookeeper: &ZooKeeperAdmin,
-    args: &Args,
-    lines: Vec<OffsetLine>,
-) -> Result<Imported, Failure> {
+async fn import(zookeeper: &ZooKeeperAdmin, args: &Args, lines: Vec<OffsetLine>) -> Result<Changes, Failure> {
+    if args.dry_run
+        && let Err(why) = check_logs(&args.servers, zookeeper, &lines).await
+    {
+        say!("warning: could not compare the offsets with the logs: {why}");
+    }
     let groups: BTreeSet<&String> = lines.iter().map(|line| &line.group).collect();
     let mut nodes = Nodes::new();
     let found: Vec<_> =
@@ -128,11 +96,8 @@ async fn import(
     for (group, found) in groups.iter().zip(found) {
         nodes.extend(found.into_iter().map(|node| (((*group).clone(), node.key.clone()), node)));
     }
-    let mut imported = Imported {
-        rows: lines.iter().map(|line| row(line, &nodes)).collect(),
-        problems: Vec::new(),
-        failure: None,
-    };
+    let rows = lines.iter().map(|line| row(line, &nodes)).collect();
+    let mut imported = Changes { rows, problems: Vec::new(), failure: None };
     if !args.force {
         let members = members(zookeeper, &groups).await?;
         let why = |it| format!("nothing was set: {it} first, or use --force");

@@ -59,10 +59,9 @@ async fn asked(servers: &Servers) -> Result<NonZeroU32, Failure> {
         let topics = servers.kafka().await?.topics_including([OFFSETS_TOPIC]).await?;
         topics.get(OFFSETS_TOPIC).map(|topic| topic.partitions.len())
     } else if servers.zookeeper.is_some() {
-        let zookeeper = servers.zookeeper().await?;
-        let partitions = zookeeper.partitions(OFFSETS_TOPIC).await;
-        zookeeper.close().await;
-        partitions?.map(|partitions| partitions.len())
+        let partitions =
+            servers.with_zookeeper(async |zookeeper| Ok(zookeeper.partitions(OFFSETS_TOPIC).await?));
+        partitions.await?.map(|partitions| partitions.len())
     } else {
         return Ok(DEFAULT_COUNT);
     };

@@ -201,13 +201,10 @@ impl Write for Diagnostics {
             Some(held) => {
                 held.push_back(text.to_vec());
                 held.drain(..held.len().saturating_sub(KEPT));
-                Ok(text.len())
             }
-            None => {
-                write(text);
-                Ok(text.len())
-            }
+            None => write(text),
         }
+        Ok(text.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::places::Places;
 use super::{AT_A_TIME, Coordination};
-use crate::exit::{self, Answer, Failure, Outcome, finish};
+use crate::exit::{self, Failure, Outcome, finish};
 use crate::output::old::{OldFormat, print_lines};
 use crate::output::{Column, Output, Row, or_dash};
 use crate::pipeline;
@@ -100,12 +100,8 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     if printed.is_err() || old_lines.is_some() {
         rows.iter().for_each(Deleted::report);
     }
-    let outcome = match rows.iter().all(|row| row.deleted) {
-        _ if failed => Err(Failure::work("some deletions failed; see the reasons above")),
-        true => Ok(Answer::Yes),
-        false => Ok(Answer::No),
-    };
-    finish(printed, outcome)
+    let failure = failed.then(|| Failure::work("some deletions failed; see the reasons above"));
+    finish(printed, exit::outcome(failure, rows.iter().all(|row| row.deleted)))
 }
 
 /// The groups without members that have offsets of a topic in ZooKeeper.

@@ -164,23 +164,17 @@ async fn in_zookeeper(
     brokers: Option<&KafkaAdmin>,
     group: &str,
 ) -> Result<Option<Snapshot>, AdminError> {
-    if !is_there(zookeeper, group).await? {
-        return Ok(None);
-    }
+    match zookeeper.group_exists(group).await {
+        // a name that is invalid in ZooKeeper may still be a group in Kafka, so it is not an error
+        Ok(false) | Err(AdminError::Name { .. }) => return Ok(None),
+        exists => exists?,
+    };
     let (snapshot, others) =
         tokio::join!(Snapshot::read_zookeeper(zookeeper, brokers, group), left_out(zookeeper, group));
     let mut snapshot = snapshot?;
     // the view lists the same nodes, and reports a listing that fails
     snapshot.view.errors.extend(others.unwrap_or_default());
     Ok(Some(snapshot))
-}
-
-/// A name that is invalid in ZooKeeper may still be a group in Kafka, so it is not an error.
-async fn is_there(zookeeper: &ZooKeeperAdmin, group: &str) -> Result<bool, AdminError> {
-    match zookeeper.group_exists(group).await {
-        Err(AdminError::Name { .. }) => Ok(false),
-        exists => exists,
-    }
 }
 
 /// Keeps only the partitions of `topics`, if any are given. Returns whether every topic matched.

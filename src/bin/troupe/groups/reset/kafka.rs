@@ -1,11 +1,11 @@
 //! Resets a group that Kafka coordinates. The group coordinator accepts outside commits only for an empty group.
 
-use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroup};
-use kafka_troupe::proto::TopicPartition;
+use kafka_troupe::admin::{KafkaAdmin, KafkaGroup};
 use kafka_troupe::proto::group::reset::StoredOffsets;
 
 use super::plan::{Found, Plan, Written};
 use crate::exit::Failure;
+use crate::groups::described;
 
 /// The group types whose offsets can be reset.
 const TYPES: [&str; 2] = ["classic", "consumer"];
@@ -23,13 +23,9 @@ pub async fn find(kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
 
 /// The group's state if Kafka coordinates it, and the reasons why it cannot be reset.
 pub async fn users(kafka: &KafkaAdmin, group: &str) -> Result<(Option<String>, Vec<String>), Failure> {
-    let KafkaGroup { group_type, state, members, .. } = match kafka.describe(group).await {
-        Ok(described) => described,
-        // a new group may be given start offsets, and 0.8 brokers coordinate no groups
-        Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => {
-            return Ok((None, Vec::new()));
-        }
-        Err(error) => return Err(error.into()),
+    let Some(KafkaGroup { group_type, state, members, .. }) = described(kafka, group).await? else {
+        // a new group may be given start offsets
+        return Ok((None, Vec::new()));
     };
     let why = match state.as_str() {
         _ if !TYPES.contains(&group_type.as_str()) => {
@@ -44,30 +40,15 @@ pub async fn users(kafka: &KafkaAdmin, group: &str) -> Result<(Option<String>, V
     Ok((Some(state), vec![why]))
 }
 
-/// Sets the offsets.
-pub async fn write(kafka: &KafkaAdmin, plan: &Plan) -> Written {
-    let mut written = Written::default();
-    commit(kafka, &plan.group, &plan.offsets(), &mut written).await;
-    written
-}
-
-/// Sets offsets in Kafka.
-pub async fn commit(
-    kafka: &KafkaAdmin,
-    group: &str,
-    offsets: &[(TopicPartition, i64)],
-    written: &mut Written,
-) {
-    match kafka.commit(group, offsets).await {
+/// Sets the offsets in Kafka.
+pub async fn write(kafka: &KafkaAdmin, plan: &Plan, written: &mut Written) {
+    match kafka.commit(&plan.group, &plan.offsets()).await {
         Ok(answers) => {
-            let refused: Vec<_> =
-                answers.into_iter().filter_map(|(key, answer)| Some((key, answer.err()?))).collect();
-            if !refused.is_empty() {
+            if answers.values().any(Result::is_err) {
                 written.failures.push("Kafka rejected some offsets".to_owned());
             }
-            written
-                .errors
-                .extend(refused.into_iter().map(|(key, why)| (key, format!("not set in Kafka: {why}"))));
+            let refused = answers.into_iter().filter_map(|(key, answer)| Some((key, answer.err()?)));
+            written.errors.extend(refused.map(|(key, why)| (key, format!("not set in Kafka: {why}"))));
         }
         Err(error) => written.failures.push(format!("the offsets may not have been set in Kafka: {error}")),
     }

@@ -19,12 +19,12 @@ use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe::proto::group::reset::file::ResetRow;
 
 use super::AT_A_TIME;
-use crate::exit::{Answer, Failure, Outcome, finish};
+use crate::exit::{self, Failure, Outcome, finish};
 use crate::offset_row::OffsetRow;
 use crate::output::Output;
 use crate::output::old::print_lines;
 use crate::servers::Servers;
-use plan::{Found, Plan, Written};
+use plan::{Plan, Written};
 use scope::Scope;
 use target::Target;
 
@@ -71,118 +71,86 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     names.sort_unstable();
     names.dedup();
     target.check(&names)?;
-    let places = Places::of(&args.servers).await?;
-    let done = reset(&places, &names, &scope, &target, args.execute).await;
-    if let Some(zookeeper) = places.zookeeper {
+    args.servers.require_one()?;
+    let (zookeeper, kafka) = if args.servers.zookeeper.is_some() {
+        let zookeeper = args.servers.zookeeper().await?;
+        let kafka = args.servers.kafka_beside(&zookeeper).await?;
+        (Some(zookeeper), kafka)
+    } else {
+        (None, args.servers.kafka().await?)
+    };
+    let resets =
+        names.iter().map(|name| reset(zookeeper.as_ref(), &kafka, name, &scope, &target, args.execute));
+    let results = stream::iter(resets).buffered(AT_A_TIME).collect().await;
+    if let Some(zookeeper) = zookeeper {
         zookeeper.close().await;
     }
-    done.end(&args, names.len() > 1, output)
+    report(&args, results, output)
 }
 
-struct Places {
-    /// Set if the groups are coordinated through ZooKeeper.
-    zookeeper: Option<ZooKeeperAdmin>,
-    kafka: KafkaAdmin,
-}
-
-impl Places {
-    async fn of(servers: &Servers) -> Result<Self, Failure> {
-        servers.require_one()?;
-        if servers.zookeeper.is_none() {
-            return Ok(Self { zookeeper: None, kafka: servers.kafka().await? });
-        }
-        let zookeeper = servers.zookeeper().await?;
-        let kafka = servers.kafka_beside(&zookeeper).await?;
-        Ok(Self { zookeeper: Some(zookeeper), kafka })
-    }
-
-    async fn find(&self, group: &str) -> Result<Found, Failure> {
-        match &self.zookeeper {
-            Some(zookeeper) => zookeeper::find(zookeeper, &self.kafka, group).await,
-            None => kafka::find(&self.kafka, group).await,
-        }
-    }
-
-    async fn write(&self, plan: &Plan) -> Written {
-        match &self.zookeeper {
-            Some(zookeeper) => zookeeper::write(zookeeper, &self.kafka, plan).await,
-            None => kafka::write(&self.kafka, plan).await,
-        }
-    }
-}
-
-/// The results of all groups.
-#[derive(Default)]
-struct Done {
-    plans: Vec<Plan>,
-    failures: Vec<Failure>,
-}
-
-/// Resets each group independently, so that one failure neither stops nor hides the others.
-async fn reset(places: &Places, names: &[String], scope: &Scope, target: &Target, execute: bool) -> Done {
-    let mut done = Done::default();
-    let resets = names.iter().map(async |name| {
-        let mut plan = plan(places, name, scope, target).await?;
-        if execute && plan.refusals.is_empty() {
-            plan.note(places.write(&plan).await);
-        }
-        Ok(plan)
-    });
-    for reset in stream::iter(resets).buffered(AT_A_TIME).collect::<Vec<_>>().await {
-        match reset {
-            Ok(plan) => done.plans.push(plan),
-            Err(failure) => done.failures.push(failure),
-        }
-    }
-    done
-}
-
-async fn plan(places: &Places, group: &str, scope: &Scope, target: &Target) -> Result<Plan, Failure> {
-    let found = places.find(group).await?;
-    let (keys, missing) = scope.keys(group, &found, target, &places.kafka).await?;
-    let mut plan = Plan::of(group, found, target, keys, &places.kafka).await;
+/// Resets one group, which is coordinated through `zookeeper` if that is set. Each group has its own result, so that
+/// one failure neither stops nor hides the others.
+async fn reset(
+    zookeeper: Option<&ZooKeeperAdmin>,
+    kafka: &KafkaAdmin,
+    group: &str,
+    scope: &Scope,
+    target: &Target,
+    execute: bool,
+) -> Result<Plan, Failure> {
+    let found = match zookeeper {
+        Some(zookeeper) => zookeeper::find(zookeeper, kafka, group).await?,
+        None => kafka::find(kafka, group).await?,
+    };
+    let (keys, missing) = scope.keys(group, &found, target, kafka).await?;
+    let mut plan = Plan::of(group, found, target, keys, kafka).await;
     plan.refusals.extend(missing);
+    if execute && plan.refusals.is_empty() {
+        let mut written = Written::default();
+        match zookeeper {
+            Some(zookeeper) => zookeeper::write(zookeeper, kafka, &plan, &mut written).await,
+            None => kafka::write(kafka, &plan, &mut written).await,
+        }
+        plan.note(written);
+    }
     Ok(plan)
 }
 
-impl Done {
-    fn end(mut self, args: &Args, of_several: bool, output: Output) -> Outcome {
-        let rows: Vec<_> = self.plans.iter().flat_map(|plan| plan.rows.iter().cloned()).collect();
-        let printed = match output {
-            Output::Old(_) if args.export => {
-                export(&rows, of_several).and_then(|()| print_lines(&[String::new()]))
-            }
-            _ if args.export => export(&rows, of_several),
-            _ if self.plans.is_empty() => Ok(()),
-            Output::Old(format) => print_lines(&old::lines(&self.plans, format)),
-            _ => output.print(&rows),
-        };
-        if args.export || matches!(output, Output::Old(_)) {
-            rows.iter().for_each(OffsetRow::report_note);
+/// Prints the results of all groups.
+fn report(args: &Args, results: Vec<Result<Plan, Failure>>, output: Output) -> Outcome {
+    let (of_several, mut failures) = (results.len() > 1, Vec::new());
+    let plans: Vec<_> =
+        results.into_iter().filter_map(|it| it.map_err(|why| failures.push(why)).ok()).collect();
+    let rows: Vec<_> = plans.iter().flat_map(|plan| plan.rows.iter().cloned()).collect();
+    let printed = match output {
+        Output::Old(_) if args.export => {
+            export(&rows, of_several).and_then(|()| print_lines(&[String::new()]))
         }
-        for Plan { group, refusals, written, .. } in &self.plans {
-            refusals.iter().for_each(|why| say!("{group}: not reset: {why}"));
-            written.in_use.iter().for_each(|why| say!("{group}: {why}"));
-            self.failures.extend(written.failures.iter().map(|why| Failure::work(format!("{group}: {why}"))));
-        }
-        for Plan { group, .. } in self.plans.iter().filter(|plan| plan.creates_group()) {
-            match args.execute {
-                true => say!("{group}: the group did not exist and was created"),
-                false => say!("{group}: the group does not exist; --execute would create it"),
-            }
-        }
-        if !args.execute && self.plans.iter().any(|plan| plan.refusals.is_empty()) {
-            say!("dry run: no offset was set; add --execute to apply the changes");
-        }
-        let last = self.failures.pop();
-        self.failures.iter().for_each(|why| say!("{why}"));
-        let outcome = match last {
-            Some(failure) => Err(failure),
-            None if self.plans.iter().all(Plan::is_ok) => Ok(Answer::Yes),
-            None => Ok(Answer::No),
-        };
-        finish(printed, outcome)
+        _ if args.export => export(&rows, of_several),
+        _ if plans.is_empty() => Ok(()),
+        Output::Old(format) => print_lines(&old::lines(&plans, format)),
+        _ => output.print(&rows),
+    };
+    if args.export || matches!(output, Output::Old(_)) {
+        rows.iter().for_each(OffsetRow::report_note);
     }
+    for Plan { group, refusals, written, .. } in &plans {
+        refusals.iter().for_each(|why| say!("{group}: not reset: {why}"));
+        written.in_use.iter().for_each(|why| say!("{group}: {why}"));
+        failures.extend(written.failures.iter().map(|why| Failure::work(format!("{group}: {why}"))));
+    }
+    for Plan { group, .. } in plans.iter().filter(|plan| plan.creates_group()) {
+        match args.execute {
+            true => say!("{group}: the group did not exist and was created"),
+            false => say!("{group}: the group does not exist; --execute would create it"),
+        }
+    }
+    if !args.execute && plans.iter().any(|plan| plan.refusals.is_empty()) {
+        say!("dry run: no offset was set; add --execute to apply the changes");
+    }
+    let last = failures.pop();
+    failures.iter().for_each(|why| say!("{why}"));
+    finish(printed, exit::outcome(last, plans.iter().all(Plan::is_ok)))
 }
 
 /// Prints the CSV that `--from-file` reads.

@@ -27,13 +27,6 @@ pub struct Found {
     pub odd: BTreeMap<TopicPartition, String>,
 }
 
-impl Found {
-    /// Explains why no offsets were found.
-    pub fn nothing(&self) -> &'static str {
-        if self.exists { "it has no offsets" } else { "it does not exist" }
-    }
-}
-
 /// The problems that occurred while writing.
 #[derive(Debug, Default)]
 pub struct Written {

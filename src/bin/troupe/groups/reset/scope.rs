@@ -43,10 +43,8 @@ impl Scope {
     ) -> Result<(Vec<TopicPartition>, Vec<String>), Failure> {
         let topics = match self {
             Self::Stored if found.stored.is_empty() => {
-                return Ok((
-                    Vec::new(),
-                    vec![format!("{}, so --all-topics selects nothing", found.nothing())],
-                ));
+                let why = if found.exists { "it has no offsets" } else { "it does not exist" };
+                return Ok((Vec::new(), vec![format!("{why}, so --all-topics selects nothing")]));
             }
             Self::Stored => return Ok((found.stored.keys().cloned().collect(), Vec::new())),
             Self::File => return Ok((target.keys(group), Vec::new())),

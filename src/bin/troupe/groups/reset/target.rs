@@ -52,13 +52,11 @@ pub enum Target {
 impl TargetArgs {
     /// Resolves the flags, reading the file or the clock if necessary.
     pub fn read(&self) -> Result<Target, Failure> {
-        let flags = [
-            (self.to_earliest, ResetTarget::Earliest),
-            (self.to_latest, ResetTarget::Latest),
-            (self.to_current, ResetTarget::Current),
-        ];
-        let by_flag = flags.into_iter().find_map(|(is_set, target)| is_set.then_some(target));
-        let rule = by_flag
+        let rule = self
+            .to_earliest
+            .then_some(ResetTarget::Earliest)
+            .or(self.to_latest.then_some(ResetTarget::Latest))
+            .or(self.to_current.then_some(ResetTarget::Current))
             .or(self.to_offset.map(ResetTarget::Offset))
             .or(self.shift_by.map(ResetTarget::Shift))
             .or(self.to_datetime.map(ResetTarget::Time))

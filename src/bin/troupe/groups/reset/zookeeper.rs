@@ -76,33 +76,26 @@ async fn users(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> R
 }
 
 /// Sets the offsets in the stores that the group has offsets in.
-pub async fn write(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, plan: &Plan) -> Written {
+pub async fn write(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, plan: &Plan, written: &mut Written) {
     let stores = match plan.found.is_moved {
         true => Stores { zookeeper: false, kafka: true },
         false => Stores::of(plan.found.stored.values()),
     };
-    let mut written = Written::default();
     match users(zookeeper, kafka, &plan.group).await {
         Ok(users) if users.is_empty() => {}
         Ok(users) => {
-            written
-                .in_use
-                .extend(users.iter().map(|why| format!("not reset: the group became active: {why}")));
-            return written;
+            let refusals = users.iter().map(|why| format!("not reset: the group became active: {why}"));
+            return written.in_use.extend(refusals);
         }
-        Err(why) => {
-            written.failures.push(format!("not reset: {why}"));
-            return written;
-        }
+        Err(why) => return written.failures.push(format!("not reset: {why}")),
     }
-    if stores.zookeeper && !set(zookeeper, plan, &mut written).await {
-        return written;
+    if stores.zookeeper && !set(zookeeper, plan, written).await {
+        return;
     }
     if stores.kafka {
-        super::kafka::commit(kafka, &plan.group, &plan.offsets(), &mut written).await;
+        super::kafka::write(kafka, plan, written).await;
     }
-    recheck((zookeeper, kafka), plan, stores, &mut written).await;
-    written
+    recheck((zookeeper, kafka), plan, stores, written).await;
 }
 
 /// Pipelines the writes to ZooKeeper, and starts none after a failure. Returns whether all succeeded.

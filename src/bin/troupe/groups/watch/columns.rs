@@ -7,9 +7,8 @@ use crate::output::shown::shown;
 pub struct Column {
     head: &'static str,
     cells: Vec<String>,
+    /// Numbers are right-aligned. Other cells may be shortened in the middle.
     is_number: bool,
-    /// Whether cells may be shortened in the middle.
-    shrinks: bool,
     /// Columns with a higher value are hidden first; 0 is never hidden.
     leaves: u8,
 }
@@ -22,12 +21,12 @@ impl Column {
     /// A left-aligned column that may be shortened.
     pub fn names(head: &'static str, leaves: u8, cells: impl Iterator<Item = String>) -> Self {
         let cells = cells.map(|cell| shown(&cell).into_owned()).collect();
-        Self { head, cells, is_number: false, shrinks: true, leaves }
+        Self { head, cells, is_number: false, leaves }
     }
 
     /// A right-aligned column of short values.
     pub fn numbers(head: &'static str, leaves: u8, cells: impl Iterator<Item = String>) -> Self {
-        Self { head, cells: cells.collect(), is_number: true, shrinks: false, leaves }
+        Self { head, cells: cells.collect(), is_number: true, leaves }
     }
 
     fn natural(&self) -> usize {
@@ -51,7 +50,8 @@ pub fn lines(mut columns: Vec<Column>, room: usize) -> (String, Vec<String>) {
 
 /// Hides columns until the rest fit at their minimum widths, then shrinks the widest.
 fn fit(columns: &mut Vec<Column>, room: usize) -> Vec<usize> {
-    let least = |column: &Column| if column.shrinks { column.natural().min(LEAST) } else { column.natural() };
+    let least =
+        |column: &Column| if column.is_number { column.natural() } else { column.natural().min(LEAST) };
     while total(columns.iter().map(least)) > room {
         let Some(first) = columns.iter().map(|it| it.leaves).max().filter(|leaves| *leaves > 0) else {
             break;
@@ -60,7 +60,7 @@ fn fit(columns: &mut Vec<Column>, room: usize) -> Vec<usize> {
     }
     let mut widths: Vec<_> = columns.iter().map(Column::natural).collect();
     while total(widths.iter().copied()) > room {
-        let shrinking = (0..columns.len()).filter(|at| columns[*at].shrinks && widths[*at] > LEAST);
+        let shrinking = (0..columns.len()).filter(|at| !columns[*at].is_number && widths[*at] > LEAST);
         let Some(widest) = shrinking.max_by_key(|at| widths[*at]) else { break };
         widths[widest] -= 1;
     }

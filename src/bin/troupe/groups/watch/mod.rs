@@ -22,7 +22,7 @@ mod sample;
 mod screen;
 mod view;
 
-use std::io::{self, ErrorKind, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use tokio::sync::mpsc::{self, Receiver};
@@ -91,10 +91,7 @@ async fn print(
     for left in (0..iterations).rev() {
         let Some(read) = reads.recv().await else { break };
         view.take(read, now_ms());
-        match plain::print(&mut io::stdout().lock(), output, group, &view) {
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(Answer::Yes),
-            printed => printed?,
-        }
+        plain::print(&mut io::stdout().lock(), output, group, &view)?;
         match &view.failure {
             Some(failure) if left == 0 => return Err(Failure::work(&failure.why)),
             Some(failure) => say!("troupe: {}", shown(&failure.why)),

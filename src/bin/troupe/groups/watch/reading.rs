@@ -2,21 +2,18 @@
 
 use std::time::Duration;
 
-use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
-use kafka_troupe::proto::config::ServerAddress;
+use kafka_troupe::admin::ZooKeeperAdmin;
 use tokio::sync::mpsc::Sender;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::super::Coordination;
 use crate::exit::Failure;
 use crate::groups::snapshot::Snapshot;
-use crate::servers::{Servers, Settings};
+use crate::servers::Servers;
 
 pub struct Reader {
     servers: Servers,
     group: String,
-    settings: Settings,
-    bootstrap: Option<Vec<ServerAddress>>,
     /// The open session, which is closed after any failure.
     zookeeper: Option<ZooKeeperAdmin>,
 }
@@ -28,8 +25,9 @@ impl Reader {
         if servers.zookeeper.is_some() {
             servers.connect_string()?;
         }
-        let (settings, bootstrap) = (servers.settings()?, servers.bootstrap()?);
-        Ok(Self { servers, group, settings, bootstrap, zookeeper: None })
+        servers.settings()?;
+        servers.bootstrap()?;
+        Ok(Self { servers, group, zookeeper: None })
     }
 
     /// Sends snapshots until the receiver is dropped.
@@ -63,11 +61,13 @@ impl Reader {
     }
 
     async fn read(&mut self) -> Result<Snapshot, Failure> {
-        if self.servers.zookeeper.is_none() {
-            return self.of_kafka().await;
+        if self.servers.zookeeper.is_some() {
+            let in_zookeeper = self.of_zookeeper().await?;
+            if in_zookeeper.exists || self.servers.bootstrap_server.is_none() {
+                return Ok(in_zookeeper);
+            }
         }
-        let in_zookeeper = self.of_zookeeper().await?;
-        if in_zookeeper.exists || self.bootstrap.is_none() { Ok(in_zookeeper) } else { self.of_kafka().await }
+        Ok(Snapshot::read_kafka(&self.servers.kafka().await?, &self.group).await?)
     }
 
     async fn of_zookeeper(&mut self) -> Result<Snapshot, Failure> {
@@ -80,38 +80,12 @@ impl Reader {
             return Ok(Snapshot::absent(&self.group, Coordination::ZooKeeper));
         }
         // look up the brokers each time, because their registrations change
-        let (brokers, warnings) = match &self.bootstrap {
-            Some(servers) => bootstrapped(servers, &self.settings).await,
-            None => registered(zookeeper, &self.settings).await,
-        };
+        let mut warnings = Vec::new();
+        let brokers = self.servers.kafka_with_warnings(zookeeper, |warning| warnings.push(warning)).await;
+        // unreachable brokers are only a warning: the data in ZooKeeper is useful without them
+        let brokers = brokers.map_err(|why| warnings = vec![why.to_string()]).ok();
         let mut snapshot = Snapshot::read_zookeeper(zookeeper, brokers.as_ref(), &self.group).await?;
         snapshot.view.errors.splice(0..0, warnings);
         Ok(snapshot)
-    }
-
-    async fn of_kafka(&self) -> Result<Snapshot, Failure> {
-        let servers = self.bootstrap.clone().unwrap_or_default();
-        let kafka = KafkaAdmin::connect(servers, self.settings.connect_options()).await?;
-        Ok(Snapshot::read_kafka(&kafka, &self.group).await?)
-    }
-}
-
-/// Unreachable brokers are only a warning: the data in ZooKeeper is useful without them.
-async fn bootstrapped(servers: &[ServerAddress], settings: &Settings) -> (Option<KafkaAdmin>, Vec<String>) {
-    match KafkaAdmin::connect(servers.to_vec(), settings.connect_options()).await {
-        Ok(kafka) => (Some(kafka), Vec::new()),
-        Err(why) => (None, vec![why.to_string()]),
-    }
-}
-
-async fn registered(zookeeper: &ZooKeeperAdmin, settings: &Settings) -> (Option<KafkaAdmin>, Vec<String>) {
-    match zookeeper.brokers(settings.security.protocol()).await {
-        Ok((brokers, warnings)) => {
-            match KafkaAdmin::from_brokers(brokers, settings.connect_options()).verified().await {
-                Ok(kafka) => (Some(kafka), warnings),
-                Err(why) => (None, vec![why.to_string()]),
-            }
-        }
-        Err(why) => (None, vec![why.to_string()]),
     }
 }

@@ -7,6 +7,7 @@ use kafka_troupe::proto::schemas::group::{PartitionProblem, per_second};
 use serde::Serialize;
 
 use super::super::snapshot::{Snapshot, non_empty};
+use crate::output::joined;
 
 #[derive(Debug, Serialize)]
 pub struct Member<'a> {
@@ -111,8 +112,7 @@ impl<'a> Row<'a> {
 
 /// Formats partitions by topic, with consecutive numbers as ranges.
 fn owns(topics: &BTreeMap<&str, Vec<i32>>) -> String {
-    let topics = topics.iter().map(|(topic, numbers)| format!("{topic} {}", runs(numbers)));
-    topics.collect::<Vec<_>>().join(", ")
+    joined(topics.iter().map(|(topic, numbers)| format!("{topic} {}", runs(numbers))), ", ")
 }
 
 fn runs(numbers: &[i32]) -> String {
@@ -124,5 +124,5 @@ fn runs(numbers: &[i32]) -> String {
         [only] => only.to_string(),
         [] => String::new(),
     });
-    text.collect::<Vec<_>>().join(" ")
+    joined(text, " ")
 }

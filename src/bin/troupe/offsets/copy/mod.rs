@@ -10,9 +10,10 @@ use kafka_troupe::admin::{AdminError, KafkaAdmin, OffsetNode, ZooKeeperAdmin};
 use kafka_troupe::proto::TopicPartition;
 use kafka_troupe::proto::group::offsets_copy::{Copying, Step};
 
-use crate::exit::{Answer, Failure, Outcome, finish, is_answer};
-use crate::offset_row::{OffsetRow, left_out};
-use crate::output::Output;
+use crate::exit::{Failure, Outcome, is_answer};
+use crate::groups::described;
+use crate::offset_row::{Changes, OffsetRow, left_out};
+use crate::output::{Output, joined};
 use crate::pipeline;
 use crate::servers::Servers;
 
@@ -64,29 +65,12 @@ pub async fn run(args: Args, output: Output) -> Outcome {
             "--from and --to name the same store: one must be zookeeper, the other kafka",
         ));
     }
-    let zookeeper = args.servers.zookeeper().await?;
-    let copied = copy(&args, &zookeeper).await;
-    zookeeper.close().await;
-    let Copied { rows, problems, failed } = copied?;
-    let printed = output.print(&rows);
-    problems.iter().for_each(|why| say!("{why}"));
-    if args.dry_run {
-        say!("dry run: no offset was set; omit --dry-run to apply the changes");
-    }
-    let outcome = match problems.is_empty() {
-        _ if failed => Err(Failure::work("not every offset could be set: see above")),
-        true => Ok(Answer::Yes),
-        false => Ok(Answer::No),
-    };
-    finish(printed, outcome)
+    let copied = args.servers.with_zookeeper(async |zookeeper| copy(&args, zookeeper).await);
+    copied.await?.report(output, args.dry_run)
 }
 
-struct Copied {
-    rows: Vec<OffsetRow>,
-    problems: Vec<String>,
-    /// Whether any of the problems is a server failure.
-    failed: bool,
-}
+/// The failure for any problem that a server caused.
+const FAILED: &str = "not every offset could be set: see above";
 
 /// The state of both stores before the copy.
 struct Found {
@@ -129,17 +113,13 @@ impl Used {
         (!self.unowned.is_empty()).then(|| {
             format!(
                 "nothing was set: group {group:?} has members, but {} has no owner; try again after the rebalance",
-                joined(&self.unowned)
+                joined(&self.unowned, ", ")
             )
         })
     }
 }
 
-fn joined(all: &[impl ToString]) -> String {
-    all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-}
-
-async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Copied, Failure> {
+async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Changes, Failure> {
     let kafka = args.servers.kafka_beside(zookeeper).await?;
     let found = find(args, zookeeper, &kafka).await?;
     let (from, to) = (args.from.name(), args.to.name());
@@ -151,7 +131,7 @@ async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Copied, Failure
     {
         say!("group {:?} has no offsets for topic {topic} in {from}", args.group);
     }
-    let mut problems = kafka_members(&kafka, &args.group).await?;
+    let mut problems = Vec::from_iter(kafka_members(&kafka, &args.group).await?);
     if args.from == Store::Zookeeper && zookeeper.is_moved(&args.group).await? {
         let why = "has moved to the brokers, so its offsets in ZooKeeper may be out of date";
         problems.push(format!("nothing was set: group {:?} {why}; use `troupe groups reset`", args.group));
@@ -162,7 +142,7 @@ async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Copied, Failure
         Err(keys) => {
             problems.push(one_sided(args, &found.copying.members, &keys));
             let rows = keys.iter().map(|key| bare(args, &found, key)).collect();
-            return Ok(Copied { rows, problems, failed: false });
+            return Ok(Changes { rows, problems, failure: None });
         }
     };
     let rows: Vec<_> = steps.into_iter().map(|(key, step)| row(args, &found, &key, step)).collect();
@@ -170,7 +150,7 @@ async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Copied, Failure
     if rows.is_empty() {
         problems.push(format!("group {:?} has no offsets in {from} to copy to {to}", args.group));
     }
-    let mut copied = Copied { rows, problems, failed: false };
+    let mut copied = Changes { rows, problems, failure: None };
     if copied.problems.is_empty() && !args.dry_run {
         write(args, zookeeper, &kafka, &found, &mut copied).await?;
     }
@@ -214,21 +194,12 @@ async fn find(args: &Args, zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin) -> Re
 }
 
 /// The refusal for a group with members in Kafka: brokers reject outside commits, and the offsets keep moving.
-async fn kafka_members(kafka: &KafkaAdmin, group: &str) -> Result<Vec<String>, Failure> {
-    let members = match kafka.describe(group).await {
-        Ok(described) => described.members,
-        // brokers before 0.9 coordinate no groups
-        Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => Vec::new(),
-        Err(error) => return Err(error.into()),
-    };
-    let ids: Vec<_> = members.into_iter().map(|member| member.id).collect();
-    Ok(match ids.is_empty() {
-        true => Vec::new(),
-        false => vec![format!(
-            "nothing was set: group {group:?} has members that brokers coordinate: stop {} first",
-            ids.join(", ")
-        )],
-    })
+async fn kafka_members(kafka: &KafkaAdmin, group: &str) -> Result<Option<String>, Failure> {
+    let members = described(kafka, group).await?.map(|it| it.members).unwrap_or_default();
+    let ids = joined(members.iter().map(|member| &member.id), ", ");
+    let why =
+        format!("nothing was set: group {group:?} has members that brokers coordinate: stop {ids} first");
+    Ok((!members.is_empty()).then_some(why))
 }
 
 fn one_sided(args: &Args, members: &[String], keys: &[TopicPartition]) -> String {
@@ -237,8 +208,8 @@ fn one_sided(args: &Args, members: &[String], keys: &[TopicPartition]) -> String
          stores. Stop {} first, or restart them with offsets.storage=kafka and dual.commit.enabled=true",
         args.group,
         args.to.name(),
-        joined(keys),
-        joined(members)
+        joined(keys, ", "),
+        members.join(", ")
     )
 }
 
@@ -276,7 +247,7 @@ async fn write(
     zookeeper: &ZooKeeperAdmin,
     kafka: &KafkaAdmin,
     found: &Found,
-    copied: &mut Copied,
+    copied: &mut Changes,
 ) -> Result<(), Failure> {
     let offsets = copied.rows.iter().filter_map(|row| Some((row.key(), row.new_offset?)));
     let offsets: Vec<_> = offsets.collect();
@@ -295,7 +266,7 @@ async fn write(
             to_zookeeper(&offsets, set).await
         }
     };
-    copied.note(outcomes);
+    note(copied, outcomes);
     // offsets in Kafka are not fenced, and a member that joined meanwhile may have read the old ones
     match Used::look(zookeeper, kafka, &args.group).await {
         Ok(used) if used == found.used => {}
@@ -304,7 +275,7 @@ async fn write(
             copied.problems.push(format!("group {:?}: {why}, and copy them again", args.group));
         }
         Err(why) => {
-            copied.failed = true;
+            copied.failure = Some(Failure::work(FAILED));
             copied.problems.push(format!("cannot check whether a member joined meanwhile: {why}"));
         }
     }
@@ -350,18 +321,18 @@ async fn to_zookeeper(
     offsets.iter().map(|(key, _)| key.clone()).zip(outcomes).collect()
 }
 
-impl Copied {
-    fn note(&mut self, mut outcomes: Outcomes) {
-        let silent = || "not set: missing from the group coordinator's response".to_owned();
-        for row in self.rows.iter_mut().filter(|row| row.new_offset.is_some()) {
-            let key = row.key();
-            let outcome =
-                outcomes.remove(&key).unwrap_or_else(|| Err(NotSet { why: silent(), failed: true }));
-            if let Err(NotSet { why, failed }) = outcome {
-                row.new_offset = None;
-                row.add(&why);
-                self.problems.push(format!("{key} is {why}"));
-                self.failed |= failed;
+/// Records the outcome of each write.
+fn note(copied: &mut Changes, mut outcomes: Outcomes) {
+    let silent = || "not set: missing from the group coordinator's response".to_owned();
+    for row in copied.rows.iter_mut().filter(|row| row.new_offset.is_some()) {
+        let key = row.key();
+        let outcome = outcomes.remove(&key).unwrap_or_else(|| Err(NotSet { why: silent(), failed: true }));
+        if let Err(NotSet { why, failed }) = outcome {
+            row.new_offset = None;
+            row.add(&why);
+            copied.problems.push(format!("{key} is {why}"));
+            if failed {
+                copied.failure = Some(Failure::work(FAILED));
             }
         }
     }

@@ -9,7 +9,7 @@ fn offsets() -> Vec<(TopicPartition, i64)> {
 }
 
 /// Copies four offsets, of which the second fails with `error`. Also returns the partitions that were attempted.
-async fn copied(error: AdminError) -> (Vec<i32>, Copied) {
+async fn copied(error: AdminError) -> (Vec<i32>, Changes) {
     let tried = RefCell::new(Vec::new());
     let all = offsets();
     let outcomes = to_zookeeper(&all, async |key: TopicPartition, _| {
@@ -22,8 +22,8 @@ async fn copied(error: AdminError) -> (Vec<i32>, Copied) {
         row.new_offset = Some(offset);
         row
     });
-    let mut copied = Copied { rows: rows.collect(), problems: Vec::new(), failed: false };
-    copied.note(outcomes);
+    let mut copied = Changes { rows: rows.collect(), problems: Vec::new(), failure: None };
+    note(&mut copied, outcomes);
     (tried.into_inner(), copied)
 }
 
@@ -32,7 +32,7 @@ async fn writing_stops_after_a_connection_loss() {
     let away = ZkError::ConnectionLoss(ZkCall::new("set", "/consumers/g/offsets/t/1"));
     let (tried, copied) = copied(away.into()).await;
     assert_eq!(tried, [0, 1]);
-    assert!(copied.failed && copied.problems.len() == 3, "{:?}", copied.problems);
+    assert!(copied.failure.is_some() && copied.problems.len() == 3, "{:?}", copied.problems);
     let set: Vec<_> = copied.rows.iter().map(|row| row.new_offset).collect();
     assert_eq!(set, [Some(5), None, None, None]);
 }
@@ -42,7 +42,7 @@ async fn a_version_conflict_does_not_stop_the_other_writes() {
     let changed = AdminError::Changed { group: "g".to_owned(), key: TopicPartition::new("t", 1) };
     let (tried, copied) = copied(changed).await;
     assert_eq!(tried, [0, 1, 2, 3]);
-    assert!(!copied.failed && copied.problems.len() == 1, "{:?}", copied.problems);
+    assert!(copied.failure.is_none() && copied.problems.len() == 1, "{:?}", copied.problems);
 }
 
 #[test]
