@@ -122,30 +122,15 @@ impl<T> RecordValue<T> {
 
 /// Decodes a record's key and value. Unknown or malformed data is returned as raw bytes; see [`OffsetsRecord`].
 pub fn decode(key: Option<&[u8]>, value: Option<Bytes>) -> OffsetsRecord {
-    let error = match read_key(key) {
-        Ok(Key::Offset(group, partition)) => {
-            let value = read_value(value, CommittedOffset::decode);
-            return OffsetsRecord::Offset { group, partition, value };
-        }
-        Ok(Key::Group(group)) => {
-            return OffsetsRecord::Group { group, value: read_value(value, GroupMetadata::decode) };
-        }
-        Ok(Key::Unknown(version)) => {
-            let key = Bytes::copy_from_slice(key.unwrap_or_default());
-            return OffsetsRecord::Unknown { version, key, value };
-        }
-        Err(error) => error,
-    };
-    OffsetsRecord::Damaged { key: key.map(Bytes::copy_from_slice), value, error }
+    read_record(key, value.clone()).unwrap_or_else(|error| OffsetsRecord::Damaged {
+        key: key.map(Bytes::copy_from_slice),
+        value,
+        error,
+    })
 }
 
-enum Key {
-    Offset(Arc<str>, TopicPartition),
-    Group(Arc<str>),
-    Unknown(i16),
-}
-
-fn read_key(key: Option<&[u8]>) -> Result<Key, WireError> {
+/// Decodes a record. Fails only if the key is missing or malformed.
+fn read_record(key: Option<&[u8]>, value: Option<Bytes>) -> Result<OffsetsRecord, WireError> {
     let what = "OffsetsRecord.key";
     let key = key.ok_or(WireError { what, at: 0, problem: WireProblem::Length(-1) })?;
     let mut r = Reader::new(key);
@@ -153,10 +138,14 @@ fn read_key(key: Option<&[u8]>) -> Result<Key, WireError> {
         0 | 1 => {
             let group = r.string("OffsetCommitKey.group")?;
             let topic = r.string("OffsetCommitKey.topic")?;
-            Key::Offset(group, TopicPartition::new(topic, r.i32("OffsetCommitKey.partition")?))
+            let partition = TopicPartition::new(topic, r.i32("OffsetCommitKey.partition")?);
+            OffsetsRecord::Offset { group, partition, value: read_value(value, CommittedOffset::decode) }
         }
-        2 => Key::Group(r.string("GroupMetadataKey.group")?),
-        version => Key::Unknown(version),
+        2 => {
+            let group = r.string("GroupMetadataKey.group")?;
+            OffsetsRecord::Group { group, value: read_value(value, GroupMetadata::decode) }
+        }
+        version => OffsetsRecord::Unknown { version, key: Bytes::copy_from_slice(key), value },
     })
 }
 
