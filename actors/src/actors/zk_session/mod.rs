@@ -245,11 +245,6 @@ impl ZkSession {
         }
     }
 
-    /// The error for a request that arrives while there is no session.
-    fn no_session(&self, call: ZkCall) -> ZkError {
-        self.failure.clone().unwrap_or(ZkError::ConnectionLoss(call))
-    }
-
     /// Runs `work` on the current client's runtime, for up to three operation timeouts plus `patience`.
     fn run<T, W>(
         &self,
@@ -262,17 +257,14 @@ impl ZkSession {
         W: Future<Output = Result<T, ZkError>> + Send + 'static,
     {
         let Some(live) = self.holder.live() else {
-            let error = self.no_session(call);
+            let error = self.failure.clone().unwrap_or(ZkError::ConnectionLoss(call));
             return Box::pin(async move { Err(error) });
         };
         let (reply, answer) = oneshot::channel();
-        let work = operations::within(
-            self.config.operation_timeout * 3 + patience,
-            call.clone(),
-            work(live.clone()),
-        );
+        let after = self.config.operation_timeout * 3 + patience;
+        let (work, timed_out) = (work(live.clone()), ZkError::Timeout { call: call.clone(), after });
         live.client.spawn(Box::pin(async move {
-            let _ = reply.send(work.await);
+            let _ = reply.send(timeout(after, work).await.unwrap_or(Err(timed_out)));
         }));
         // the task is dropped only when the client, and thus the session, ends
         Box::pin(async move { answer.await.unwrap_or(Err(ZkError::SessionExpired(call))) })

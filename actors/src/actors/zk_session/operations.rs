@@ -1,8 +1,8 @@
 //! Composes the session actor's requests from single client operations. Each request runs within one session.
-use std::future::Future;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use kafka_troupe_proto::zk::paths::parents;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::holder::Live;
 use super::watches::{WatchKey, WatchKind, Watches};
@@ -16,15 +16,6 @@ const RETRY: Duration = Duration::from_millis(100);
 const LAST_BACKOFF: Duration = Duration::from_millis(400);
 /// The number of attempts when a node is created or deleted between two operations.
 const ATTEMPTS: usize = 8;
-
-/// Runs `work`, failing with `Timeout` after `limit`.
-pub(super) async fn within<T>(
-    limit: Duration,
-    call: ZkCall,
-    work: impl Future<Output = Result<T, ZkError>>,
-) -> Result<T, ZkError> {
-    timeout(limit, work).await.unwrap_or(Err(ZkError::Timeout { call, after: limit }))
-}
 
 /// Lists a node's children. With `watch`, a missing node is watched for creation.
 pub(super) async fn read_children(live: &Live, path: &str, watch: bool) -> Result<Vec<String>, ZkError> {
@@ -181,7 +172,7 @@ impl Drop for Doubt<'_> {
 /// Creates the missing parents of `path` as empty persistent nodes. Never creates the chroot.
 async fn make_parents(live: &Live, path: &str) -> Result<(), ZkError> {
     let mut missing = Vec::new();
-    for parent in ancestors(path) {
+    for parent in parents(path).into_iter().rev() {
         match settled(|| live.client.exists(parent, false)).await {
             // recent servers apply the ACL of an existing node to `exists`
             Ok(Some(_)) | Err(ZkError::NoAuth(_)) => break,
@@ -196,13 +187,6 @@ async fn make_parents(live: &Live, path: &str) -> Result<(), ZkError> {
         }
     }
     Ok(())
-}
-
-/// The parents of `path`, nearest first, without the root.
-fn ancestors(path: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(Some(path), |path| path.rsplit_once('/').map(|(parent, _)| parent))
-        .skip(1)
-        .take_while(|parent| !parent.is_empty())
 }
 
 /// Creates a persistent node and its parents. A caller that retries after a lost reply may get `NodeExists`.
@@ -297,15 +281,4 @@ pub(super) async fn still_registered(live: &Live) -> Result<bool, ZkError> {
     let stat = settled(|| live.client.exists(&path, true)).await?;
     let ours = stat.is_some_and(|stat| Some(stat.ephemeral_owner) == live.id());
     Ok(ours || !live.forget_registered(&path))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::ancestors;
-
-    #[test]
-    fn ancestors_end_below_the_root() {
-        assert_eq!(ancestors("/a/b/c").collect::<Vec<_>>(), ["/a/b", "/a"]);
-        assert_eq!(ancestors("/a").count(), 0);
-    }
 }

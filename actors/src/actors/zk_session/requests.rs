@@ -36,7 +36,7 @@ impl Handler<ReadChildren> for ZkSession {
         });
         Box::pin(async move {
             let read = read.await;
-            Seen::children(&read).filter(|_| watch).map(|seen| holder.watches.saw(&key, seen));
+            Seen::children(&read).ok().filter(|_| watch).map(|seen| holder.watches.saw(&key, seen));
             read
         })
     }
@@ -57,7 +57,7 @@ impl Handler<ReadData> for ZkSession {
         });
         Box::pin(async move {
             let read = read.await;
-            Seen::data(&read).filter(|_| watch).map(|seen| holder.watches.saw(&key, seen));
+            Seen::data(&read).ok().filter(|_| watch).map(|seen| holder.watches.saw(&key, seen));
             read
         })
     }

@@ -50,24 +50,21 @@ pub(super) enum Seen {
 }
 
 impl Seen {
-    pub(super) fn children(read: &Result<Vec<String>, ZkError>) -> Option<Self> {
-        match read {
-            Ok(names) => Some(Self::Children(names.clone())),
-            Err(ZkError::NoNode(_)) => Some(Self::Missing),
-            Err(_) => None,
-        }
+    pub(super) fn children(read: &Result<Vec<String>, ZkError>) -> Result<Self, ZkError> {
+        read.as_ref().map(|names| Self::Children(names.clone())).or_else(Self::missing)
     }
 
     pub(super) fn of(stat: &Stat) -> Self {
         Self::Data { czxid: stat.czxid, mzxid: stat.mzxid }
     }
 
-    pub(super) fn data(read: &Result<(Vec<u8>, Stat), ZkError>) -> Option<Self> {
-        match read {
-            Ok((_, stat)) => Some(Self::of(stat)),
-            Err(ZkError::NoNode(_)) => Some(Self::Missing),
-            Err(_) => None,
-        }
+    pub(super) fn data(read: &Result<(Vec<u8>, Stat), ZkError>) -> Result<Self, ZkError> {
+        read.as_ref().map(|(_, stat)| Self::of(stat)).or_else(Self::missing)
+    }
+
+    /// `NoNode` is the only error that shows a node's state.
+    fn missing(error: &ZkError) -> Result<Self, ZkError> {
+        if matches!(error, ZkError::NoNode(_)) { Ok(Self::Missing) } else { Err(error.clone()) }
     }
 }
 
@@ -142,19 +139,13 @@ pub(super) async fn reread(live: Arc<Live>, holder: Arc<ClientHolder>) {
 
 async fn reread_one(live: &Live, holder: &ClientHolder, key: WatchKey) {
     let seen = match key.kind {
-        WatchKind::Children => {
-            let read = operations::read_children(live, &key.path, true).await;
-            Seen::children(&read).ok_or(read.err())
-        }
-        WatchKind::Data => {
-            let read = operations::read_data(live, &key.path, true).await;
-            Seen::data(&read).ok_or(read.err())
-        }
+        WatchKind::Children => Seen::children(&operations::read_children(live, &key.path, true).await),
+        WatchKind::Data => Seen::data(&operations::read_data(live, &key.path, true).await),
     };
     let changed = match seen {
         Ok(seen) => holder.watches.saw(&key, seen),
         // the next connection or session rereads the node
-        Err(Some(ZkError::ConnectionLoss(_) | ZkError::SessionExpired(_))) => false,
+        Err(ZkError::ConnectionLoss(_) | ZkError::SessionExpired(_)) => false,
         // the watch is not set, so report a change to make the subscriber read the node again
         Err(_) => true,
     };

@@ -36,12 +36,8 @@ pub(crate) type Started = BTreeMap<TopicPartition, Generation>;
 struct CallHistory {
     /// Started, and neither released nor lost since.
     started: Started,
-    asked: u64,
-    late: u64,
-    failed: u64,
-    last_error: String,
-    /// The error of the last call, until the listener replies to it or to a later call.
-    failing: String,
+    /// The statistics. `failing` is the error of the last call, until the listener replies to it or to a later call.
+    calls: status::RebalanceListener,
 }
 
 /// The member and rebalance to which a listener call belongs.
@@ -141,25 +137,26 @@ impl RebalanceListener {
         let mut answer = Box::pin(answer);
         let in_time = timeout(limit, answer.as_mut()).await;
         let mut history = self.history();
-        history.asked += 1;
+        let calls = &mut history.calls;
+        calls.asked += 1;
         let why = match in_time {
             Ok(Ok(())) => {
-                history.failing.clear();
+                calls.failing.clear();
                 return;
             }
             Err(_) => {
-                history.late += 1;
+                calls.late += 1;
                 format!("no answer within {} ms", limit.as_millis())
             }
             Ok(Err(_)) => {
-                history.failed += 1;
+                calls.failed += 1;
                 "the listener panicked or stopped".to_owned()
             }
         };
         let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
         let partitions = partitions.join(", ");
         let error = format!("before the {step} of {partitions}: {why}");
-        (history.last_error, history.failing) = (error.clone(), error.clone());
+        (calls.last_error, calls.failing) = (error.clone(), error.clone());
         drop(history);
         if in_time.is_err() {
             actix::spawn(Arc::clone(self).await_late_reply(error, answer));
@@ -179,22 +176,14 @@ impl RebalanceListener {
         answer: impl Future<Output = Result<(), MailboxError>>,
     ) {
         let answered = answer.await.is_ok();
-        let mut history = self.history();
-        if answered && history.failing == error {
-            history.failing.clear();
+        let calls = &mut self.history().calls;
+        if answered && calls.failing == error {
+            calls.failing.clear();
         }
     }
 
     pub(crate) fn describe(&self) -> status::RebalanceListener {
-        let history = self.history();
-        status::RebalanceListener {
-            name: self.name.to_owned(),
-            asked: history.asked,
-            late: history.late,
-            failed: history.failed,
-            last_error: history.last_error.clone(),
-            failing: history.failing.clone(),
-        }
+        status::RebalanceListener { name: self.name.to_owned(), ..self.history().calls.clone() }
     }
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::{AdminError, ZooKeeperAdmin};
-use crate::clients::zookeeper::ZkError;
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::cluster::GroupCluster;
 use crate::services::topic_metadata::Picture;
@@ -62,16 +61,13 @@ impl ZooKeeperAdmin {
         let path = nodes.paths.cluster();
         match &change.to {
             None => self.client.delete(&path, None).await?,
-            Some(id) => match self.client.create(&path, id.as_bytes()).await {
-                Err(ZkError::NodeExists(_)) => self.client.set(&path, id.as_bytes(), None).await.map(drop)?,
-                created => created?,
-            },
+            Some(id) => self.client.create_or_set(&path, id.as_bytes()).await?,
         }
         // a member that joined meanwhile may still read the former cluster
         self.check_stopped(group).await.map(|()| change)
     }
 
-    async fn check_stopped(&self, group: &str) -> Result<(), AdminError> {
+    pub(super) async fn check_stopped(&self, group: &str) -> Result<(), AdminError> {
         match self.group_exists(group).await? {
             true => self.check_idle(group).await,
             false => Err(AdminError::NoSuchGroup { group: group.to_owned() }),

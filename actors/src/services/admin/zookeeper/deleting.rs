@@ -62,10 +62,7 @@ impl ZooKeeperAdmin {
     pub async fn delete_group_topic(&self, group: &str, topic: &str) -> Result<(), AdminError> {
         let paths = self.group(group)?;
         let topic = named("topic", topic)?;
-        if !self.group_exists(group).await? {
-            return Err(AdminError::NoSuchGroup { group: group.to_owned() });
-        }
-        self.check_idle(group).await?;
+        self.check_stopped(group).await?;
         let topics = self.topics(&paths).await?;
         // a group without topics is unrelated to this topic, and must remain
         if !topics.is_empty() && topics.iter().all(|it| it == topic) && !self.is_moved(group).await? {

@@ -28,7 +28,7 @@ impl ZooKeeperAdmin {
     pub async fn offsets(&self, group: &str) -> Result<Vec<OffsetNode>, AdminError> {
         let paths = self.group(group)?;
         let nodes = self.nodes(group);
-        let mut keys = self.list_offsets(group).await?.keys;
+        let mut keys = self.list_partitions(&paths.offsets()).await?.keys;
         keys.sort_unstable();
         let read = nodes.each(keys, async |key: TopicPartition| {
             let path = paths.offset(&key);
@@ -47,12 +47,12 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// ZooKeeper does not respond, or the group's name is invalid.
     pub async fn unrecognized_offset_nodes(&self, group: &str) -> Result<Vec<String>, AdminError> {
-        Ok(self.list_offsets(group).await?.unrecognized)
+        Ok(self.list_partitions(&self.group(group)?.offsets()).await?.unrecognized)
     }
 
-    async fn list_offsets(&self, group: &str) -> Result<Listing, AdminError> {
-        let (nodes, root) = (self.nodes(group), self.group(group)?.offsets());
-        let listing = self.client.unless_silent(&root, partitions_below(&nodes, &root)).await?;
+    /// Lists the nodes `<topic>/<partition>` below `root`. Fails if any topic cannot be listed.
+    pub(super) async fn list_partitions(&self, root: &str) -> Result<Listing, AdminError> {
+        let listing = self.client.unless_silent(root, partitions_below(&self.nodes(""), root)).await?;
         match listing.errors.first() {
             Some(error) => Err(error.clone().into()),
             None => Ok(listing),
@@ -114,14 +114,8 @@ impl ZooKeeperAdmin {
         named("topic", &key.topic)?;
         let text = format_offset(offset);
         match self.client.set(&path, text.as_bytes(), None).await {
-            Err(ZkError::NoNode(_)) => {}
-            set => return Ok(set.map(drop)?),
-        }
-        match self.client.create(&path, text.as_bytes()).await {
-            Err(ZkError::NodeExists(_)) => {
-                Ok(self.client.set(&path, text.as_bytes(), None).await.map(drop)?)
-            }
-            made => Ok(made?),
+            Err(ZkError::NoNode(_)) => Ok(self.client.create_or_set(&path, text.as_bytes()).await?),
+            set => Ok(set.map(drop)?),
         }
     }
 }

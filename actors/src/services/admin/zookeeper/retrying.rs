@@ -100,6 +100,14 @@ impl RetryingClient {
         }
     }
 
+    /// Creates a persistent node and its parents, or sets the node's data if it exists.
+    pub(super) async fn create_or_set(&self, path: &str, data: &[u8]) -> Result<(), ZkError> {
+        match self.create(path, data).await {
+            Err(ZkError::NodeExists(_)) => self.set(path, data, None).await.map(drop),
+            created => created,
+        }
+    }
+
     /// Sets a node's data. A version conflict on a retry may be caused by the first attempt, so it is reported as
     /// `ConnectionLoss`: the outcome is unknown.
     pub(super) async fn set(&self, path: &str, data: &[u8], version: Option<i32>) -> Result<Stat, ZkError> {

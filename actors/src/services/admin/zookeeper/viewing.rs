@@ -12,7 +12,7 @@ use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 use super::{AdminError, ZooKeeperAdmin};
 use crate::services::admin::group::assembled::{Found, Taking};
 use crate::services::admin::group::brokers::reported;
-use crate::services::admin::group::reading::{Known, Reading, TopicsFrom, partitions_below};
+use crate::services::admin::group::reading::{Known, Reading, TopicsFrom};
 use crate::services::admin::{Committed, KafkaAdmin};
 
 impl ZooKeeperAdmin {
@@ -70,10 +70,7 @@ impl ZooKeeperAdmin {
     /// ZooKeeper does not respond or denies access, or the group's name is invalid.
     pub async fn owners(&self, group: &str) -> Result<BTreeMap<TopicPartition, String>, AdminError> {
         let (nodes, root) = (self.nodes(group), self.group(group)?.owners());
-        let listing = self.client.unless_silent(&root, partitions_below(&nodes, &root)).await?;
-        if let Some(error) = listing.errors.into_iter().next() {
-            return Err(error.into());
-        }
+        let listing = self.list_partitions(&root).await?;
         let read = nodes.each(listing.keys, async |key: TopicPartition| {
             (nodes.data(&nodes.paths.owner(&key)).await, key)
         });
