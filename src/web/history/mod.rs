@@ -1,6 +1,6 @@
 //! # History: samples the systems and publishes changes to open pages
 //!
-//! - *Mailbox*: requests `Follow`, `Samples`, `Close`; internal `Sampled`.
+//! - *Mailbox*: requests `Follow`, `Samples`, `Close`.
 //! - *State*: each system's last observation, a bounded history per group, and the state last sent to pages.
 //! - *Supervision*: none; consuming does not depend on this actor.
 //! - *Talks to*: the systems, every 2 s until they shut down; pages, by a broadcast. A page that falls behind gets the
@@ -59,11 +59,6 @@ pub(super) struct Samples {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(super) struct Close;
-
-/// The result of one sample, for each system.
-#[derive(Message)]
-#[rtype(result = "()")]
-struct Sampled(Vec<Answer>);
 
 enum Answer {
     Ended,
@@ -138,7 +133,37 @@ impl History {
         let group = self.is_seen() || self.has_rebalanced || self.turn.is_multiple_of(UNSEEN);
         let answers = self.ask(group);
         self.turn += 1;
-        answers.into_actor(self).map(|answers, this, ctx| this.handle(Sampled(answers), ctx)).spawn(ctx);
+        answers.into_actor(self).map(|answers, this, _| this.note(answers)).spawn(ctx);
+    }
+
+    /// Takes in one sample's answer from each system.
+    fn note(&mut self, answers: Vec<Answer>) {
+        self.asking = false;
+        self.sampled = Some(Instant::now());
+        let now = now_ms();
+        for (system, answer) in self.systems.iter_mut().zip(answers) {
+            system.silent = matches!(answer, Answer::Silent);
+            match answer {
+                Answer::Observed(told) => system.keep(*told),
+                Answer::Ended => system.ended = system.ended.or(Some(now)),
+                Answer::Silent => {}
+            }
+        }
+        let observed: Vec<_> = self.systems.iter().map(Watched::observed).collect();
+        let mut new = picture(now, &observed, &mut self.keys);
+        for (key, group) in &mut new {
+            let its =
+                observed.iter().flatten().filter(|system| system.is_in(group) && system.ended.is_none());
+            let problems = its.flat_map(|system| problems(&system.observation.status)).collect();
+            self.memory.entry(key.clone()).or_default().note(group, problems);
+        }
+        let before = std::mem::replace(&mut self.rebalances, count(&observed));
+        self.has_rebalanced = self.rebalances != before;
+        drop(observed);
+        self.publish(new);
+        if self.systems.iter().all(|system| system.ended.is_some()) {
+            self.end("ended");
+        }
     }
 
     /// Stores the new state, and sends open pages a patch and each group's latest totals.
@@ -180,39 +205,6 @@ impl Actor for History {
     fn started(&mut self, ctx: &mut Self::Context) {
         self.sample(ctx);
         ctx.run_interval(EVERY, Self::sample);
-    }
-}
-
-impl Handler<Sampled> for History {
-    type Result = ();
-
-    fn handle(&mut self, Sampled(answers): Sampled, _: &mut Self::Context) {
-        self.asking = false;
-        self.sampled = Some(Instant::now());
-        let now = now_ms();
-        for (system, answer) in self.systems.iter_mut().zip(answers) {
-            system.silent = matches!(answer, Answer::Silent);
-            match answer {
-                Answer::Observed(told) => system.keep(*told),
-                Answer::Ended => system.ended = system.ended.or(Some(now)),
-                Answer::Silent => {}
-            }
-        }
-        let observed: Vec<_> = self.systems.iter().map(Watched::observed).collect();
-        let mut new = picture(now, &observed, &mut self.keys);
-        for (key, group) in &mut new {
-            let its =
-                observed.iter().flatten().filter(|system| system.is_in(group) && system.ended.is_none());
-            let problems = its.flat_map(|system| problems(&system.observation.status)).collect();
-            self.memory.entry(key.clone()).or_default().note(group, problems);
-        }
-        let before = std::mem::replace(&mut self.rebalances, count(&observed));
-        self.has_rebalanced = self.rebalances != before;
-        drop(observed);
-        self.publish(new);
-        if self.systems.iter().all(|system| system.ended.is_some()) {
-            self.end("ended");
-        }
     }
 }
 

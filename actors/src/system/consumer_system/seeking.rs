@@ -1,16 +1,13 @@
 //! Changes the position of a partition while the member runs.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 
-use super::{ConsumerHandle, ConsumerSystem};
-use crate::actors::offset_committer::{CommitError, CommitSeek, OffsetCommitter};
-use crate::actors::stream_queue::{Clear, Streams};
-use crate::base::supervise::Slot;
-use crate::data::registry::TopicRegistry;
+use super::{ConsumerHandle, ConsumerSystem, Parts};
+use crate::actors::offset_committer::{CommitError, CommitSeek};
+use crate::actors::stream_queue::Clear;
 
 /// Moves a partition to another offset; see [`ConsumerHandle::seek`].
 #[derive(Message, Clone, Debug)]
@@ -60,16 +57,10 @@ impl Handler<Seek> for ConsumerSystem {
 
     fn handle(&mut self, seek: Seek, _: &mut Self::Context) -> Self::Result {
         self.forget_ended();
-        let (parts, added) = (&self.parts, self.added.clone());
-        let seeking = Seeking {
-            registry: Arc::clone(&parts.registry),
-            streams: Arc::clone(&parts.streams),
-            committer: parts.committer.clone(),
-            drain_timeout: parts.config.drain_timeout,
-        };
+        let (own, added) = (seek_own(&self.parts, seek.clone()), self.added.clone());
         let partition = seek.partition.clone();
         let sought = async move {
-            match seeking.seek(&seek).await {
+            match own.await {
                 Err(SeekError::NotOwned(_)) => seek_in(&added, seek).await,
                 outcome => outcome,
             }
@@ -94,33 +85,29 @@ async fn seek_in(added: &[ConsumerHandle], Seek { partition, offset }: Seek) -> 
     Err(SeekError::NotOwned(partition))
 }
 
-struct Seeking {
-    registry: Arc<TopicRegistry>,
-    streams: Arc<Streams>,
-    committer: Slot<OffsetCommitter>,
-    drain_timeout: Duration,
-}
-
-impl Seeking {
-    /// Replaces the claim with one at the new position, so that chunks and records of the old claim have no effect.
-    async fn seek(&self, Seek { partition, offset }: &Seek) -> Result<(), SeekError> {
-        let (partition, offset) = (partition.clone(), *offset);
+/// Replaces the claim with one at the new position, so that chunks and records of the old claim have no effect.
+fn seek_own(
+    parts: &Parts,
+    Seek { partition, offset }: Seek,
+) -> impl Future<Output = Result<(), SeekError>> + use<> {
+    let (registry, streams) = (Arc::clone(&parts.registry), Arc::clone(&parts.streams));
+    let (committer, drain_timeout) = (parts.committer.clone(), parts.config.drain_timeout);
+    async move {
         if offset < 0 {
             return Err(SeekError::Negative { partition, offset });
         }
         // retry if a stream restart renewed the claim meanwhile
         loop {
-            let claim =
-                self.registry.get(&partition).ok_or_else(|| SeekError::NotOwned(partition.clone()))?;
+            let claim = registry.get(&partition).ok_or_else(|| SeekError::NotOwned(partition.clone()))?;
             claim.gate.close();
-            if let Some(stream) = self.streams.of(&partition.topic, claim.thread.index()) {
+            if let Some(stream) = streams.of(&partition.topic, claim.thread.index()) {
                 stream.queue.do_send(Clear(vec![partition.clone()]));
             }
-            if !claim.gate.drained(self.drain_timeout).await {
+            if !claim.gate.drained(drain_timeout).await {
                 tracing::warn!(%partition, why = "seek", "timed out waiting for the handler; seeking anyway");
             }
             let sought = CommitSeek { claim: Arc::clone(&claim), offset };
-            match self.committer.send(sought).await.unwrap_or(Err(CommitError::NotRunning)) {
+            match committer.send(sought).await.unwrap_or(Err(CommitError::NotRunning)) {
                 Ok(Some(_)) => {
                     tracing::info!(%partition, old = claim.positions.acked(), new = offset, why = "seek", "position set");
                     return Ok(());
@@ -128,7 +115,7 @@ impl Seeking {
                 Ok(None) => {}
                 Err(source) => {
                     // continue at the old position
-                    self.registry.renew(&claim, Arc::new(claim.renewed()));
+                    registry.renew(&claim, Arc::new(claim.renewed()));
                     return Err(SeekError::NotStored { partition, offset, source });
                 }
             }
