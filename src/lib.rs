@@ -71,10 +71,13 @@
 //! # Design and stability
 //!
 //! This crate is a facade over [`actors`] (mailboxes, sockets, timers and supervision) and [`proto`] (wire codecs,
-//! znode formats and the group protocol, without I/O). Pure state machines in [`proto::group`] decide every
-//! rebalance, and a model checker runs the same ones as production.
+//! znode formats and the group protocol, without I/O). Their pages hold the less common types that appear in this
+//! crate's signatures. Three pure step functions decide every rebalance, and a model checker runs the same ones as
+//! production.
 //!
-//! Programs written for any 0.1 release keep working, including those that use the lower-level crates [`actors`] and [`proto`].
+//! Programs written for any 0.1 release keep working, including those that use items which are now hidden from the
+//! documentation. An item that is hidden from its first release on is public only for Troupe's own crates, and may
+//! change at any time.
 #![deny(missing_docs)]
 
 pub mod broker_groups;
@@ -102,32 +105,30 @@ pub use kafka_troupe_proto as proto;
 
 pub use kafka_troupe_actors::admin;
 pub use kafka_troupe_actors::consumer_system::{
-    Builder, Commit, Group, GroupMembership, Metrics, Offsets, Pause, PauseError, PauseTopic, Resume,
-    ResumeTopic, Seek, SeekError, Shutdown, StatusDetails, Subscribed,
+    Builder, Commit, Group, GroupMembership, Offsets, Pause, PauseError, PauseTopic, Resume, ResumeTopic,
+    Seek, SeekError, Shutdown, Status, Subscribed,
 };
-pub use kafka_troupe_actors::dead_letters::{DeadLetterError, DeadLetterProblem};
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub use kafka_troupe_actors::consumer_system::{Metrics, StatusDetails};
 #[cfg(feature = "json")]
 pub use kafka_troupe_actors::decoder::Json;
 pub use kafka_troupe_actors::decoder::{self, Decoder, Protobuf, Utf8};
-pub use kafka_troupe_actors::group_view::GroupViewError;
-pub use kafka_troupe_actors::offset_committer::{CommitError, CommitOutcome, CommittedOffset, ToCommit};
 pub use kafka_troupe_actors::rebalance_listener::{
     BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason,
 };
 pub use kafka_troupe_actors::{
-    Attach, BlockingStream, ConsumeError, ConsumerHandle, ConsumerSystem, DecodeError, HandlerError,
+    Attach, BlockingStream, CommitError, CommitOutcome, CommittedOffset, ConsumeError, ConsumerHandle,
+    ConsumerSystem, DeadLetterError, DeadLetterProblem, DecodeError, GroupViewError, HandlerError,
     HandlerResult, Header, KafkaStream, PullError, Record, RecordBatch, ShutdownOutcome, StartError,
-    Subscription, TimestampType,
+    Subscription, TimestampType, ToCommit,
 };
-pub use kafka_troupe_proto::TopicPartition;
 pub use kafka_troupe_proto::config::{
     Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupProtocol, KerberosConfig,
     OAuthConfig, OAuthToken, SaslConfig, Secret, SecurityConfig, Store, TlsConfig, TlsVersion, TokenEndpoint,
     ZooKeeperSasl, ZooKeeperSecurity,
 };
-pub use kafka_troupe_proto::group::{FailurePolicy, InFlight, Then};
 pub use kafka_troupe_proto::health::Health;
 pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 pub use kafka_troupe_proto::schemas::group::v1::GroupView;
 pub use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
-pub use kafka_troupe_proto::zk::topic_filter::{TopicFilter, TopicFilterError};
+pub use kafka_troupe_proto::{FailurePolicy, InFlight, Then, TopicFilter, TopicFilterError, TopicPartition};

@@ -1,15 +1,8 @@
 //! The actors of Troupe: mailboxes, sockets and timers around the pure decisions of `kafka-troupe-proto`. Applications
 //! use the crate `kafka-troupe`, whose `docs/architecture.md` describes this one.
 //!
-//! A [`ConsumerSystem`] supervises five kinds of actor:
-//!
-//! | Actor | Job |
-//! |---|---|
-//! | [`zk_session`] | Holds the ZooKeeper session and its watches, and renews the [`lease`]. |
-//! | [`coordinator`] | Runs the rebalance machine, which decides which partitions the member owns. |
-//! | [`broker_fetcher`] | Fetches from one broker, as directed by the [`fetcher_manager`]. |
-//! | [`stream_queue`] | Delivers the records of one consumer thread to a handler or a [`KafkaStream`]. |
-//! | [`offset_committer`] | Commits the acknowledged positions in the [`registry`]. |
+//! These pages show only what an application needs: the items that `kafka-troupe` re-exports, and the types in their
+//! signatures. To read about the actors themselves, pass `--document-private-items` to `cargo doc`.
 #![deny(missing_docs)]
 
 // The layers, from the bottom. Each imports only those before it, which `layer_tests` checks.
@@ -26,6 +19,7 @@ mod actors;
 mod system;
 
 #[cfg(feature = "chaos")]
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod chaos;
 mod compat;
 #[cfg(test)]
@@ -33,18 +27,39 @@ mod layer_tests;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 
-pub use actors::{broker_fetcher, coordinator, fetcher_manager, stream_queue, zk_session};
-pub use base::supervise;
-pub use clients::broker_connection;
-pub use compat::offset_committer;
-pub use data::record::{batch as record_batch, decoder};
-pub use data::{lease, registry};
-pub use services::{admin, dead_letters, rebalance_listener, topic_metadata};
-pub use system::{consumer_system, group_view, subscription};
+/// The interface of a ZooKeeper client, for [`Builder::connector`](consumer_system::Builder::connector), and its errors.
+pub mod zookeeper {
+    pub use crate::zk_session::port::*;
+    pub use crate::zk_session::{
+        SessionConfig, SessionEpoch, ZOOKEEPER_LOG_FILTER, ZkCall, ZkError, ZooKeeperAsync,
+    };
+}
 
+pub use data::record::{batch as record_batch, decoder};
+pub use services::{admin, rebalance_listener};
+pub use system::{consumer_system, subscription};
+
+pub use broker_connection::{ConnectOptions, Transport};
 pub use consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, ShutdownOutcome, StartError};
 pub use data::record::{ConsumeError, HandlerError, HandlerResult, Header, Record, TimestampType};
+pub use dead_letters::{DeadLetterError, DeadLetterProblem};
 pub use decoder::{DecodeError, Decoder};
+pub use fetcher_manager::BrokerAddress;
+pub use group_view::GroupViewError;
+pub use offset_committer::{CommitError, CommitOutcome, CommittedOffset, ToCommit};
 pub use record_batch::RecordBatch;
-pub use stream_queue::{Attach, BlockingStream, KafkaStream, PullError};
+pub use stream_queue::{Attach, BlockingStream, KafkaStream, PullError, ReadOptions};
 pub use subscription::Subscription;
+pub use topic_metadata::KnownTopic;
+
+// Internal modules that were released.
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub use {
+    actors::{broker_fetcher, coordinator, fetcher_manager, stream_queue, zk_session},
+    base::supervise,
+    clients::broker_connection,
+    compat::offset_committer,
+    data::{lease, registry},
+    services::{dead_letters, topic_metadata},
+    system::group_view,
+};

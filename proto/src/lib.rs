@@ -4,28 +4,42 @@
 //! all run the same code. The one exception is that [`config`] reads the environment variables and files to which a
 //! property refers.
 //!
-//! - [`kafka`]: codecs for requests, responses and record batches.
-//! - [`zk`]: znode paths and formats, and topic filters.
-//! - [`group`]: partition assignment, the rebalance state machine and failure policies.
-//! - [`config`]: properties, with their defaults and validation.
-//! - [`schemas`]: Protobuf messages for status, rebalances, dead letters and groups.
-//! - [`health`]: a member's health, derived from its status.
-//! - [`input`]: size limits and encodings of the files that users supply.
-//! - [`offset_lines`]: shared parsing and errors for files with one offset per line.
-//! - [`java`]: the Java hash arithmetic that Kafka uses.
+//! These pages show only what an application needs. `cargo doc --document-private-items` also shows the hidden modules:
+//!
+//! - `kafka`: codecs for requests, responses and record batches.
+//! - `zk`: znode paths and formats, and topic filters.
+//! - `group`: partition assignment, the three step functions and failure policies.
+//! - `input`, `offset_lines`: size limits, encodings and errors of the files that users supply.
+//! - `java`: the Java hash arithmetic that Kafka uses.
 #![deny(missing_docs)]
 
 pub mod config;
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod group;
 pub mod health;
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod input;
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod java;
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod kafka;
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod offset_lines;
 pub mod schemas;
 mod secrets;
 mod servers;
 mod topic_partition;
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod zk;
 
+pub use group::{Decision, FailurePolicy, Generation, InFlight, Then, assignor::Plan};
+pub use input::{FileKind, InputError};
+pub use kafka::compression::{Compression, CompressionError};
+pub use kafka::error_code::{Disposition, ErrorCode};
+pub use kafka::list_offsets::{EARLIEST, LATEST};
+pub use kafka::metadata::TopicId;
+pub use kafka::records::{DecodeOptions, NewRecord, RecordsError, RecordsProblem};
 pub use topic_partition::TopicPartition;
+pub use zk::connect_string::{ConnectString, ConnectStringError};
+pub use zk::consumer_id::{ConsumerThreadId, ThreadIdError};
+pub use zk::topic_filter::{TopicFilter, TopicFilterError};

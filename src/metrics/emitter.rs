@@ -1,19 +1,18 @@
 //! Adds a member's labels to each of its series.
 
-use std::borrow::Cow;
-
 use ::metrics::Label;
 
 /// Passes one member's values to the current recorder.
 pub(super) struct Emitter {
-    /// Escapes a label value.
-    value: fn(&str) -> Cow<'_, str>,
+    /// Whether to double the backslashes in label values. The Prometheus exporter escapes quotes and newlines, but treats
+    /// a backslash before a quote or another backslash as an existing escape.
+    escapes: bool,
     member: Vec<Label>,
 }
 
 impl Emitter {
-    pub(super) fn new(group: &str, consumer_id: &str, value: fn(&str) -> Cow<'_, str>) -> Self {
-        let emitter = Self { value, member: Vec::new() };
+    pub(super) fn new(group: &str, consumer_id: &str, escapes: bool) -> Self {
+        let emitter = Self { escapes, member: Vec::new() };
         let member = emitter.labels(&[("group", group), ("consumer_id", consumer_id)]);
         Self { member, ..emitter }
     }
@@ -27,7 +26,8 @@ impl Emitter {
     }
 
     fn labels(&self, labels: &[(&'static str, &str)]) -> Vec<Label> {
-        let own = labels.iter().map(|(name, value)| Label::new(*name, (self.value)(value).into_owned()));
+        let escaped = |value: &str| if self.escapes { value.replace('\\', "\\\\") } else { value.to_owned() };
+        let own = labels.iter().map(|(name, value)| Label::new(*name, escaped(value)));
         self.member.iter().cloned().chain(own).collect()
     }
 }

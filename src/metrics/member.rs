@@ -1,4 +1,4 @@
-//! Maps the fields of a snapshot to series.
+//! Maps the fields of a status to series.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::proto::schemas::status::v1::{
     ActorStatus, Broker, Commits, DeadLetters, HealthState, OwnedPartition, RebalanceListener, Rebalances,
     Session, SessionState, Stream, TopicMetadata,
 };
-use crate::{GroupMembership, StatusDetails, StatusSnapshot};
+use crate::{GroupMembership, Status, StatusSnapshot};
 
 const HEALTH: [HealthState; 4] =
     [HealthState::Healthy, HealthState::Rebalancing, HealthState::Suspended, HealthState::Failing];
@@ -42,7 +42,7 @@ pub(super) fn emit(member: &StatusSnapshot, to: &Emitter) {
     }
 }
 
-pub(super) fn emit_details(details: &StatusDetails, to: &Emitter) {
+pub(super) fn emit_details(details: &Status, to: &Emitter) {
     to.counter("troupe_skipping_resets_total", &[], details.skipping_resets);
     to.counter("troupe_reset_skipped_records_total", &[], details.records_skipped_by_reset);
     for (partition, age) in &details.lag_ages {

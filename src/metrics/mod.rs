@@ -7,8 +7,8 @@
 //! # }
 //! ```
 //!
-//! [`scrape`] takes a [`StatusSnapshot`] of each system and [`render`]s it, keeping no state between calls. [`emit`]
-//! passes a snapshot to the application's recorder instead. A recorder keeps stale series, so give it an idle timeout
+//! [`scrape`] renders the [`Status`] of each system, keeping no state between calls. [`emit_status`] passes a status
+//! to the application's recorder instead. A recorder keeps stale series, so give it an idle timeout
 //! (`PrometheusBuilder::idle_timeout`) and emit more often than that. See also the recommended
 //! [alerts](crate::observing#alerts).
 //!
@@ -17,56 +17,63 @@
 mod emitter;
 mod member;
 
-use std::borrow::Cow;
+use std::slice::from_ref;
 
-use futures_util::future::{join_all, try_join};
+use futures_util::future::join_all;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
-use crate::{ConsumerHandle, StatusDetails, StatusSnapshot};
+use crate::{ConsumerHandle, Status, StatusSnapshot};
 use emitter::Emitter;
 
-/// The `Content-Type` of [`render`]'s text.
+/// The `Content-Type` of [`scrape`]'s text.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Returns the current metrics of `systems` as Prometheus text. A system that has shut down has no series.
 pub async fn scrape(systems: impl IntoIterator<Item = &ConsumerHandle>) -> String {
-    let answers = join_all(systems.into_iter().map(status_of)).await;
-    let (snapshots, details): (Vec<_>, Vec<_>) = answers.into_iter().flatten().unzip();
-    render_with(&snapshots, &details.concat())
+    let mut all: Vec<_> =
+        join_all(systems.into_iter().map(ConsumerHandle::status)).await.into_iter().flatten().collect();
+    let snapshots: Vec<_> = all.iter_mut().map(|status| std::mem::take(&mut status.snapshot)).collect();
+    render_with(&snapshots, &all)
 }
 
-/// A system's snapshot and details; `None` once it has shut down.
-pub(crate) async fn status_of(system: &ConsumerHandle) -> Option<(StatusSnapshot, Vec<StatusDetails>)> {
-    try_join(system.metrics(), system.details()).await.ok()
+/// Records a status, including its added members, with the current recorder of the [`metrics`] crate.
+pub fn emit_status(status: &Status) {
+    record(from_ref(&status.snapshot), from_ref(status), false);
 }
 
-/// Renders snapshots, including their added members, as Prometheus text (version 0.0.4).
+/// Renders the series of the snapshots alone.
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub fn render(snapshots: &[StatusSnapshot]) -> String {
     render_with(snapshots, &[])
 }
 
-/// Like [`render`], with the series of the members' details.
-pub(crate) fn render_with(snapshots: &[StatusSnapshot], details: &[StatusDetails]) -> String {
+/// Records the series of a snapshot alone.
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub fn emit(snapshot: &StatusSnapshot) {
+    record(from_ref(snapshot), &[], false);
+}
+
+/// Records the series that are not in the snapshots.
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub fn emit_details(details: &[Status]) {
+    record(&[], details, false);
+}
+
+/// Renders what [`record`] records as Prometheus text (version 0.0.4).
+pub(crate) fn render_with(snapshots: &[StatusSnapshot], details: &[Status]) -> String {
     // a reused recorder would keep stale series
     let recorder = PrometheusBuilder::new().build_recorder();
-    ::metrics::with_local_recorder(&recorder, || {
-        describe();
-        snapshots.iter().for_each(|snapshot| emit_as(snapshot, escaped));
-        details.iter().for_each(|details| emit_details_as(details, escaped));
-    });
+    ::metrics::with_local_recorder(&recorder, || record(snapshots, details, true));
     recorder.handle().render()
 }
 
-/// Records a snapshot, including its added members, with the current recorder of the [`metrics`] crate.
-pub fn emit(snapshot: &StatusSnapshot) {
+/// Records the series of `snapshots`, and those of the other fields of `details`. Both include their added members.
+fn record(snapshots: &[StatusSnapshot], details: &[Status], escapes: bool) {
     describe();
-    emit_as(snapshot, |label| Cow::Borrowed(label));
-}
-
-/// Records the result of [`ConsumerHandle::details`] with the current recorder of the [`metrics`] crate.
-pub fn emit_details(details: &[StatusDetails]) {
-    describe();
-    details.iter().for_each(|details| emit_details_as(details, |label| Cow::Borrowed(label)));
+    snapshots.iter().for_each(|snapshot| emit_as(snapshot, escapes));
+    for status in details.iter().flat_map(Status::members) {
+        member::emit_details(status, &Emitter::new(&status.group, &status.consumer_id, escapes));
+    }
 }
 
 /// Registers the help texts, which are kept in the tables of the metrics page.
@@ -81,17 +88,7 @@ fn describe() {
     }
 }
 
-fn emit_details_as(details: &StatusDetails, label: fn(&str) -> Cow<'_, str>) {
-    member::emit_details(details, &Emitter::new(&details.group, &details.consumer_id, label));
-}
-
-fn emit_as(snapshot: &StatusSnapshot, label: fn(&str) -> Cow<'_, str>) {
-    member::emit(snapshot, &Emitter::new(&snapshot.group, &snapshot.consumer_id, label));
-    snapshot.added.iter().for_each(|added| emit_as(added, label));
-}
-
-/// Doubles backslashes. The exporter escapes quotes and newlines, but treats a backslash before a quote or another
-/// backslash as an existing escape.
-fn escaped(label: &str) -> Cow<'_, str> {
-    if label.contains('\\') { Cow::Owned(label.replace('\\', "\\\\")) } else { Cow::Borrowed(label) }
+fn emit_as(snapshot: &StatusSnapshot, escapes: bool) {
+    member::emit(snapshot, &Emitter::new(&snapshot.group, &snapshot.consumer_id, escapes));
+    snapshot.added.iter().for_each(|added| emit_as(added, escapes));
 }

@@ -200,7 +200,7 @@ impl TestCluster {
     pub fn expire_session(&self, member: &ConsumerHandle) -> impl Future<Output = ()> {
         let asked_at = std::panic::Location::caller();
         async move {
-            let Ok(status) = member.metrics().await else { panic!("{asked_at}: the member has shut down") };
+            let Ok(status) = member.status().await else { panic!("{asked_at}: the member has shut down") };
             let node = GroupPaths::new(&status.group).id(&status.consumer_id);
             let is_evicted = self.brokers().evict(&status.group, &status.consumer_id);
             match self.servers.zookeeper.node(&node) {
@@ -219,7 +219,7 @@ impl TestCluster {
     pub fn kill(&self, member: &ConsumerHandle) -> impl Future<Output = ()> {
         let asked_at = std::panic::Location::caller();
         async move {
-            let Ok(status) = member.metrics().await else { panic!("{asked_at}: the member has shut down") };
+            let Ok(status) = member.status().await else { panic!("{asked_at}: the member has shut down") };
             if let Some(node) = self.zookeeper().node(&GroupPaths::new(&status.group).id(&status.consumer_id))
             {
                 self.zookeeper().abandon(node.stat.ephemeral_owner);

@@ -108,7 +108,7 @@
 //! | any other condition | [`until`], [`until_async`] |
 //! | owners, committed offsets, lag | [`TestGroup::owner`], [`TestGroup::committed`], [`TestGroup::lag`] |
 //! | a topic's records and dead letters | [`TestCluster::records`], [`StoredRecord::dead_letter`] |
-//! | health, errors, restarts | [`ConsumerHandle::metrics`](crate::ConsumerHandle::metrics) |
+//! | health, errors, restarts | [`ConsumerHandle::status`](crate::ConsumerHandle::status) |
 //!
 //! # The clock
 //!

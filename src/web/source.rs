@@ -11,15 +11,14 @@ use kafka_troupe_proto::schemas::group::v1::GroupView;
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use tokio::time::timeout;
 
-use crate::metrics::status_of;
-use crate::{ConsumerHandle, StatusDetails};
+use crate::{ConsumerHandle, Status};
 
 /// How long to wait for a fresh group view before using the previous one.
 const PROMPT: Duration = Duration::from_secs(1);
 
 type Answer = Pin<Box<dyn Future<Output = Option<Observation>> + Send>>;
 
-/// One sample of a system's state.
+/// One sample of a system's state. Create it from a [`Status`], or from a snapshot that another process has sent.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Observation {
@@ -27,15 +26,23 @@ pub struct Observation {
     pub status: StatusSnapshot,
     /// The whole group; `None` if it was not requested or is unavailable.
     pub group: Option<GroupView>,
-    /// The result of [`ConsumerHandle::details`]. If it is empty, the age of the lag is not shown, and a member without
-    /// ZooKeeper is not recognised in the group view.
-    pub details: Vec<StatusDetails>,
+    /// Each member's figures that are not in its snapshot.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
+    pub details: Vec<Status>,
 }
 
 impl Observation {
-    /// Creates an observation without details.
+    /// Creates an observation from a snapshot alone. The dashboard then does not show the age of the lag, and does not
+    /// recognise a member without ZooKeeper in the group view.
     pub fn new(status: StatusSnapshot, group: Option<GroupView>) -> Self {
         Self { status, group, details: Vec::new() }
+    }
+}
+
+impl From<Status> for Observation {
+    fn from(mut status: Status) -> Self {
+        let snapshot = std::mem::take(&mut status.snapshot);
+        Self { status: snapshot, group: None, details: status.members().into_iter().cloned().collect() }
     }
 }
 
@@ -90,8 +97,8 @@ impl From<ConsumerHandle> for Source {
             let (system, view) = (system.clone(), Arc::clone(&view));
             async move {
                 let read = async { if group { view.read(&system).await } else { None } };
-                let (status, group) = tokio::join!(status_of(&system), read);
-                status.map(|(status, details)| Observation { status, group, details })
+                let (status, group) = tokio::join!(system.status(), read);
+                Some(Observation { group, ..status.ok()?.into() })
             }
         })
     }

@@ -22,11 +22,11 @@ async fn join(cluster: &TestCluster, id: &str, topic: &str) -> (ConsumerHandle, 
 }
 
 async fn membership(member: &ConsumerHandle) -> GroupMembership {
-    member.details().await.unwrap().remove(0).membership.unwrap()
+    member.status().await.unwrap().membership.unwrap()
 }
 
 #[test]
-fn details_and_metrics_describe_the_membership_and_never_mention_zookeeper() {
+fn status_and_metrics_describe_the_membership_and_never_mention_zookeeper() {
     under_both_protocols(async |cluster, protocol| {
         let (a, _stream) = join(cluster, "a", "orders").await;
         cluster.expire_session(&a).await;

@@ -63,7 +63,7 @@ fn a_silent_leader_ages_only_its_own_lag_and_a_new_leader_is_found() {
             (0..2).for_each(|partition| produce_to(cluster, partition, &["more"]));
             sleep(MAX_AGE).await;
             assert_eq!(ends(&handle).await, [0, end]);
-            let ages = handle.details().await.unwrap().remove(0).lag_ages;
+            let ages = handle.status().await.unwrap().lag_ages;
             assert!(ages[&orders(0)] > MAX_AGE && ages[&orders(1)] <= MAX_AGE, "{ages:?}");
         }
         cluster.brokers().set_leader(&orders(0), Some(1));

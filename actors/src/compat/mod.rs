@@ -2,3 +2,4 @@
 
 pub mod offset_committer;
 mod owned_partition;
+mod status;

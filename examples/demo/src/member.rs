@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
+use kafka_troupe::actors::zookeeper::ZOOKEEPER_LOG_FILTER;
 use kafka_troupe::{
     Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, StatusSnapshot,
 };
@@ -93,8 +93,8 @@ pub fn log_to(path: &Path) -> Result<(), Box<dyn Error>> {
 
 /// Copies the status of a member in this process to the board until the member stops.
 pub async fn watch(consumer: ConsumerHandle, name: String, board: Arc<Board>) {
-    while let Ok(snapshot) = consumer.metrics().await {
-        board.update(&name, snapshot);
+    while let Ok(status) = consumer.status().await {
+        board.update(&name, status.snapshot);
         sleep(REPORT_INTERVAL).await;
     }
 }
@@ -110,7 +110,7 @@ pub async fn serve(args: MemberArgs) -> Result<(), Box<dyn Error>> {
             _ = &mut end => break,
             () = sleep(REPORT_INTERVAL) => {}
         }
-        if send(&consumer.metrics().await?).is_err() {
+        if send(&consumer.status().await?.snapshot).is_err() {
             break;
         }
     }

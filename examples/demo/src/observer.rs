@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use kafka_troupe::TopicPartition;
-use kafka_troupe::actors::zk_session::port::{ConnectSpec, ZkClient, ZkConnector};
-use kafka_troupe::actors::zk_session::{SessionConfig, SessionEpoch, ZkError, ZooKeeperAsync};
+use kafka_troupe::actors::zookeeper::{
+    ConnectSpec, SessionConfig, SessionEpoch, ZkClient, ZkConnector, ZkError, ZooKeeperAsync,
+};
 use kafka_troupe::admin::KafkaAdmin;
-use kafka_troupe::proto::zk::offset::parse_offset;
-use kafka_troupe::proto::zk::paths::GroupPaths;
 use kafka_troupe::testkit::TestGroup;
 
 use crate::Result;
@@ -31,8 +30,8 @@ impl Observer {
         let key = TopicPartition::new(TOPIC, partition);
         Ok(match self {
             Self::Zookeeper(client) => {
-                let data = data(&**client, &GroupPaths::new(GROUP).owner(&key)).await?;
-                data.map(|thread| name_of(&String::from_utf8_lossy(&thread)))
+                let data = data(&**client, &format!("/consumers/{GROUP}/owners/{TOPIC}/{partition}")).await?;
+                data.as_deref().map(name_of)
             }
             Self::Brokers(admin) => {
                 let mut members = admin.describe(GROUP).await?.members.into_iter();
@@ -47,8 +46,9 @@ impl Observer {
         let key = TopicPartition::new(TOPIC, partition);
         Ok(match self {
             Self::Zookeeper(client) => {
-                let path = GroupPaths::new(GROUP).offset(&key);
-                data(&**client, &path).await?.map(|data| parse_offset(&path, &data)).transpose()?.flatten()
+                let data =
+                    data(&**client, &format!("/consumers/{GROUP}/offsets/{TOPIC}/{partition}")).await?;
+                data.map(|text| text.parse()).transpose()?.filter(|offset: &i64| *offset >= 0)
             }
             Self::Brokers(admin) => admin.committed(GROUP, None).await?.get(&key).map(|it| it.offset),
             Self::InMemory(group) => group.committed(TOPIC, partition),
@@ -63,9 +63,9 @@ impl Observer {
     }
 }
 
-async fn data(client: &dyn ZkClient, path: &str) -> Result<Option<Vec<u8>>> {
+async fn data(client: &dyn ZkClient, path: &str) -> Result<Option<String>> {
     match client.data(path, false).await {
-        Ok((data, _)) => Ok(Some(data)),
+        Ok((data, _)) => Ok(Some(String::from_utf8(data)?)),
         Err(ZkError::NoNode(_)) => Ok(None),
         Err(error) => Err(error.into()),
     }

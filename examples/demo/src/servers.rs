@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe::actors::broker_connection::{ConnectOptions, Transport};
+use kafka_troupe::actors::{ConnectOptions, Transport};
 use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe::testkit::TestCluster;
 use kafka_troupe::{ConsumerHandle, ConsumerSystem, TopicPartition};

@@ -29,6 +29,7 @@ mod declare;
 mod errors;
 mod file_check;
 mod iso_duration;
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod java_properties;
 mod nearest;
 mod offset_reset;
@@ -46,8 +47,11 @@ pub use choices::{
     RoundRobinPeers,
 };
 pub use errors::{ConfigError, ConfigErrors, PropertyNotice};
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub use file_check::{CheckedProperty, Treatment, check_file};
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub use iso_duration::parse as parse_duration;
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub use nearest::nearest;
 pub use offset_reset::OffsetReset;
 pub use property::{Effect, Property, RENAMED, properties};

@@ -10,7 +10,7 @@ use kafka_troupe_proto::schemas::status::v1::{OwnedPartition, StatusSnapshot};
 use serde::Serialize;
 
 use super::LocalIds;
-use crate::StatusDetails;
+use crate::Status;
 
 type Topics = BTreeMap<String, BTreeMap<i32, Partition>>;
 
@@ -63,7 +63,7 @@ impl Partition {
 }
 
 /// Adds the age of each lag, from details that were taken `elapsed_ms` ago.
-pub(super) fn add_ages(topics: &mut Topics, details: &[StatusDetails], elapsed_ms: i64) {
+pub(super) fn add_ages(topics: &mut Topics, details: &[Status], elapsed_ms: i64) {
     for (key, age) in details.iter().flat_map(|member| &member.lag_ages) {
         if let Some(partition) = topics.get_mut(&*key.topic).and_then(|all| all.get_mut(&key.partition)) {
             partition.age = i64::try_from(age.as_millis()).ok().map(|ms| (ms + elapsed_ms.max(0)) / 1000);

@@ -48,7 +48,7 @@ fn probes_wait_for_no_server_and_metrics_show_skipped_records_and_the_age_of_the
         let text = String::from_utf8(test::read_body(get!(app, "/metrics")).await.to_vec()).unwrap();
         let documented = include_str!("../../../docs/metrics.md")
             .lines()
-            .skip_while(|line| *line != "## Detail series")
+            .skip_while(|line| *line != "## Series that a snapshot lacks")
             .take_while(|line| *line != "## Broker group series")
             .filter(|line| line.starts_with("| `troupe_"));
         let values = documented.map(|row| {

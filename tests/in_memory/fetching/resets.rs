@@ -69,7 +69,7 @@ fn a_member_resumes_at_its_committed_offset_when_the_stored_one_vanishes() {
                 assert_eq!(committed(cluster, 0), Some(5), "{bootstrap} {generation:?} {policy}");
                 assert_eq!(next(&mut stream).await, "5");
                 assert!(has_warned(&log, "the stored offset has vanished"));
-                assert_eq!(handle.details().await.unwrap()[0].skipping_resets, 0);
+                assert_eq!(handle.status().await.unwrap().skipping_resets, 0);
                 handle.shutdown().await;
             });
         }
@@ -146,7 +146,7 @@ fn a_remembered_offset_lost_to_retention_is_reset_and_reported() {
             wipe(cluster, meanwhile).await;
             assert_eq!(committed(cluster, 0), Some(stored));
             assert!(has_warned(&log, &format!("skipped={skipped}")), "{policy}");
-            let details = handle.details().await.unwrap().remove(0);
+            let details = handle.status().await.unwrap();
             assert_eq!((details.skipping_resets, details.records_skipped_by_reset), (1, skipped));
             handle.shutdown().await;
         });

@@ -122,7 +122,7 @@ fn every_family_is_exported_as_documented() {
     let text = Exposition::of(&render(&[full("g", "g_a", "t")]));
     let documented: Vec<Vec<&str>> = include_str!("../../../docs/metrics.md")
         .lines()
-        .take_while(|line| *line != "## Detail series")
+        .take_while(|line| *line != "## Series that a snapshot lacks")
         .filter(|line| line.starts_with("| `troupe_"))
         .map(|line| line.split('|').map(|cell| cell.trim().trim_matches('`')).skip(1).collect())
         .collect();

@@ -78,6 +78,7 @@ impl KafkaStream {
     }
 
     /// Creates a stream that reads from a standalone queue, without a member.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn of(queue: Slot<StreamQueue>, options: ReadOptions) -> Self {
         Self::new(queue, options, Tally::default(), None)
     }

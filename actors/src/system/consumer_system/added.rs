@@ -4,11 +4,10 @@ use std::future::Future;
 
 use actix::prelude::*;
 use futures_util::future::join_all;
-use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use tokio::time::timeout;
 
 use super::metrics::DESCRIBE;
-use super::{ConsumerHandle, ConsumerSystem, StartError};
+use super::{ConsumerHandle, ConsumerSystem, StartError, Status};
 
 /// Attaches a second member before it registers, so before its handlers can request a commit.
 #[derive(Message)]
@@ -36,13 +35,13 @@ impl ConsumerSystem {
         self.added.retain(|member| member.address().connected());
     }
 
-    /// Collects the snapshots of the added members, omitting any that time out.
-    pub(super) fn describe_added(&mut self) -> impl Future<Output = Vec<StatusSnapshot>> + use<> {
+    /// Collects the status of each added member, omitting any that time out.
+    pub(super) fn describe_added(&mut self) -> impl Future<Output = Vec<Status>> + use<> {
         self.forget_ended();
         let added = self.added.clone();
         async move {
             // each member first waits for its own actors
-            let asked = added.iter().map(|member| timeout(2 * DESCRIBE, member.metrics()));
+            let asked = added.iter().map(|member| timeout(2 * DESCRIBE, member.status()));
             join_all(asked).await.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()
         }
     }

@@ -3,8 +3,7 @@
 use actix::prelude::*;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 
-use super::ConsumerSystem;
-use super::details::Details;
+use super::{ConsumerSystem, GetStatus};
 use crate::system::group_view::{GroupViewError, ReadGroup};
 
 /// Asks for a [`GroupView`]; see [`ConsumerHandle::group`](super::ConsumerHandle::group).
@@ -19,10 +18,10 @@ impl Handler<Group> for ConsumerSystem {
         self.forget_ended();
         let added = self.added.iter().map(|member| &member.consumer_id);
         let mut own: Vec<_> = added.chain([&self.parts.consumer_id]).map(ToString::to_string).collect();
-        let (details, reader) = (self.handle(Details, ctx), self.parts.group_reader.clone());
+        let (status, reader) = (self.handle(GetStatus, ctx), self.parts.group_reader.clone());
         let group = self.parts.config.group_id.clone();
         Box::pin(async move {
-            own.extend(details.await.into_iter().filter_map(|it| it.membership?.member_id));
+            own.extend(status.await.members().iter().filter_map(|it| it.membership.clone()?.member_id));
             let why = "the group reader is being restarted; try again";
             reader.send(ReadGroup { own }).await.unwrap_or_else(|_| Err(GroupViewError::new(&group, why)))
         })

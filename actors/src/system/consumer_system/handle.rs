@@ -10,13 +10,12 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::health::Health;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
-use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use kafka_troupe_proto::zk::ConsumerId;
 use tokio::time::timeout;
 
 use super::life::Life;
 use super::ports::Ports;
-use super::{Builder, ConsumerSystem, Group, Metrics, Offsets, Seek, SeekError};
+use super::{Builder, ConsumerSystem, GetStatus, Group, Offsets, Seek, SeekError, Status};
 use crate::actors::offset_committer::{CommitError, CommitOutcome};
 use crate::actors::stream_queue::{CommitAfter, KafkaStream, StreamHandle, Streams, Tally};
 use crate::data::record::ReadOptions;
@@ -24,7 +23,7 @@ use crate::data::registry::TopicRegistry;
 use crate::system::group_view::GroupViewError;
 use crate::system::subscription::subscribed::Subscribed;
 
-/// A system that returns no snapshot in this time is hung: it waits only 1 s for a child and 2 s for an added member.
+/// A system that returns no status in this time is hung: it waits only 1 s for a child and 2 s for an added member.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle to a running member. Dropping the handle does not stop the member: it runs until
@@ -53,7 +52,7 @@ impl fmt::Debug for ConsumerHandle {
 }
 
 impl ConsumerHandle {
-    /// The actor's address, to send [`Metrics`] or [`Shutdown`](super::Shutdown) from other actors.
+    /// The actor's address, to send [`Commit`](super::Commit) or [`Shutdown`](super::Shutdown) from other actors.
     pub fn address(&self) -> &Addr<ConsumerSystem> {
         &self.system
     }
@@ -92,7 +91,7 @@ impl ConsumerHandle {
     /// Other members do not watch a registration for changes, so the new subscriptions join the group as a second
     /// member. That member has its own session, fetchers, streams and consumer id (`<consumer.id>.1` and so on, if one
     /// is configured). `group.instance.id` gets the same suffix.
-    /// This handle's [`metrics`](Self::metrics), [`commit`](Self::commit) and
+    /// This handle's [`status`](Self::status), [`commit`](Self::commit) and
     /// [`shutdown`](Self::shutdown) include it. Use the new handle to get its streams or to shut it down separately.
     ///
     /// If both members subscribe to a topic, they share its partitions like any two members. The new member inherits
@@ -106,12 +105,12 @@ impl ConsumerHandle {
         Builder::new(config).commit_after(commit_after).add_to(self.system.clone(), self.ports.clone())
     }
 
-    /// Returns a snapshot of the member's session, partitions, streams, actors and rebalances.
+    /// Returns the member's status: its session, partitions, lag, streams, actors and rebalances.
     ///
     /// # Errors
     /// [`MailboxError`] when the system has shut down.
-    pub async fn metrics(&self) -> Result<StatusSnapshot, MailboxError> {
-        self.system.send(Metrics).await
+    pub async fn status(&self) -> Result<Status, MailboxError> {
+        self.system.send(GetStatus).await
     }
 
     /// Returns the whole group, including other processes and clients: the members, and each
@@ -129,8 +128,8 @@ impl ConsumerHandle {
     /// [`health`](kafka_troupe_proto::health) defines the states. The result is [`Health::Ended`] if the system has
     /// shut down or does not respond within 5 s.
     pub async fn health(&self) -> Health {
-        match timeout(HEALTH_TIMEOUT, self.metrics()).await {
-            Ok(Ok(snapshot)) => Health::of(&snapshot),
+        match timeout(HEALTH_TIMEOUT, self.status()).await {
+            Ok(Ok(status)) => Health::of(&status),
             _ => Health::Ended,
         }
     }

@@ -1,4 +1,4 @@
-//! Builds the member's status snapshot from the actors' replies and the streams' shared reports.
+//! Builds the member's status from the actors' replies and the streams' shared reports.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -12,10 +12,11 @@ use kafka_troupe_proto::health::Health;
 use kafka_troupe_proto::schemas::rebalance::v1::Partition;
 use kafka_troupe_proto::schemas::status::v1 as status;
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
+use tokio::join;
 use tokio::time::{Instant, timeout};
 
 use super::sessions::{add_membership, describe_session};
-use super::{ConsumerSystem, Metrics, Parts, children};
+use super::{ConsumerSystem, GetStatus, GroupMembership, Metrics, Parts, Status, children};
 use crate::actors::coordinator;
 use crate::actors::coordinator::GroupStatus;
 use crate::actors::fetcher_manager;
@@ -36,7 +37,16 @@ use crate::system::group_view;
 impl Handler<Metrics> for ConsumerSystem {
     type Result = ResponseFuture<StatusSnapshot>;
 
-    fn handle(&mut self, _: Metrics, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, _: Metrics, ctx: &mut Self::Context) -> Self::Result {
+        let status = self.handle(GetStatus, ctx);
+        Box::pin(async { status.await.snapshot })
+    }
+}
+
+impl Handler<GetStatus> for ConsumerSystem {
+    type Result = ResponseFuture<Status>;
+
+    fn handle(&mut self, _: GetStatus, _: &mut Self::Context) -> Self::Result {
         let added = self.describe_added();
         let parts = &self.parts;
         let session = ask(parts.session.send(zk_session::Describe));
@@ -46,8 +56,9 @@ impl Handler<Metrics> for ConsumerSystem {
         let committer = ask(parts.committer.send(offset_committer::Describe));
         let fetchers = ask(parts.fetchers.send(fetcher_manager::Describe));
         let letters = ask(parts.letters.send(dead_letters::Describe));
-        let group_reader = ask(parts.group_reader.send(group_view::Describe));
-        let mut snapshot = begin(parts);
+        let reader = ask(parts.group_reader.send(group_view::Describe));
+        let (own, config) = (begin(parts), Arc::clone(&parts.config));
+        let mut snapshot = own.snapshot;
         let streams = parts.streams.describe(&parts.registry);
         snapshot.stuck = self.stuck.describe();
         self.stalls.describe(&mut snapshot.partitions);
@@ -55,35 +66,17 @@ impl Handler<Metrics> for ConsumerSystem {
         let restarts: Vec<_> = self.lives.iter().map(|(child, life)| (child.clone(), life - 1)).collect();
         let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
         Box::pin(async move {
-            let (session, member, topics, group, committer, fetchers, letters, group_reader, added) = tokio::join!(
-                session,
-                member,
-                topics,
-                group,
-                committer,
-                fetchers,
-                letters,
-                group_reader,
-                added
-            );
-            let asked = Replies {
-                session,
-                member,
-                topics,
-                group,
-                committer,
-                fetchers,
-                letters,
-                group_reader,
-                streams,
-            };
+            let all = join!(session, member, topics, group, committer, fetchers, letters, reader, added);
+            let (session, member, topics, group, committer, fetchers, letters, reader, added) = all;
+            let asked =
+                Replies { session, member, topics, group, committer, fetchers, letters, reader, streams };
             snapshot.actors =
                 restarts.into_iter().map(|(name, restarts)| asked.describe(name, restarts)).collect();
             asked.fill(&mut snapshot);
             asked.member.iter().for_each(|(member, _)| add_membership(&mut snapshot, member, &lease));
             describe_unwritten(&mut snapshot, &registry);
             (snapshot.records, snapshot.bytes) = registry.counted();
-            snapshot.added = added;
+            snapshot.added = added.iter().map(|it| it.snapshot.clone()).collect();
             if is_leaving {
                 // actors that the shutdown has stopped do not reply, which must not count as a failure
                 snapshot.phase = "leaving".to_owned();
@@ -91,29 +84,32 @@ impl Handler<Metrics> for ConsumerSystem {
                 snapshot.phase = "starting".to_owned();
             }
             snapshot.health = Some(Health::of(&snapshot).into());
-            snapshot
+            let membership = asked.member.map(|(member, _)| GroupMembership::new(&config, member));
+            Status { snapshot, membership, added, ..own }
         })
     }
 }
 
-/// The part of the snapshot that comes from shared state.
-fn begin(parts: &Parts) -> StatusSnapshot {
-    StatusSnapshot {
-        group: parts.config.group_id.clone(),
-        consumer_id: parts.consumer_id.as_str().to_owned(),
+/// The part of the status that comes from shared state.
+fn begin(parts: &Parts) -> Status {
+    let (group, consumer_id) = (parts.config.group_id.clone(), parts.consumer_id.as_str().to_owned());
+    let claims = parts.registry.all();
+    let snapshot = StatusSnapshot {
+        group: group.clone(),
+        consumer_id: consumer_id.clone(),
         client_id: parts.config.client_id.clone(),
-        partitions: parts
-            .registry
-            .all()
-            .iter()
-            .map(|partition| describe(&parts.registry, partition))
-            .collect(),
-        halted: parts.registry.all().iter().flat_map(|partition| describe_halts(partition)).collect(),
-        retried: parts.registry.all().iter().filter_map(|it| describe_retried(parts, it)).collect(),
+        partitions: claims.iter().map(|claim| describe(&parts.registry, claim)).collect(),
+        halted: claims.iter().flat_map(|claim| describe_halts(claim)).collect(),
+        retried: claims.iter().filter_map(|claim| describe_retried(parts, claim)).collect(),
         listener: parts.listener.as_ref().map(|listener| listener.describe()),
         taken_ms: millis(clock::now()),
         ..StatusSnapshot::default()
-    }
+    };
+    let mut status = Status { group, consumer_id, snapshot, ..Status::default() };
+    (status.skipping_resets, status.records_skipped_by_reset) = parts.registry.skipped.totals();
+    let with_lag = claims.iter().filter(|claim| claim.lag().is_some());
+    status.lag_ages = with_lag.map(|it| (it.topic_partition.clone(), it.log.high_watermark_age())).collect();
+    status
 }
 
 /// How long an actor may take to describe itself.
@@ -137,7 +133,7 @@ struct Replies {
     committer: Answer<CommitterStatus>,
     fetchers: Answer<FetchingStatus>,
     letters: Answer<dead_letters::WriterStatus>,
-    group_reader: Answer<u64>,
+    reader: Answer<u64>,
     streams: Vec<StreamStatus>,
 }
 
@@ -153,7 +149,7 @@ impl Replies {
                 self.committer.as_ref().map(|(committer, took)| (committer.messages, took))
             }
             children::LETTERS => self.letters.as_ref().map(|(writer, took)| (writer.messages, took)),
-            children::GROUP_READER => self.group_reader.as_ref().map(|(messages, took)| (*messages, took)),
+            children::GROUP_READER => self.reader.as_ref().map(|(messages, took)| (*messages, took)),
             stream => {
                 let its =
                     self.streams.iter().find(|it| stream.strip_prefix(children::STREAM) == Some(&it.name));

@@ -1,12 +1,12 @@
 //! # ConsumerSystem: starts, supervises and monitors one member of a group
 //!
-//! - *Mailbox*: requests [`Metrics`], [`Group`], [`Commit`], [`Seek`], [`Pause`], [`Resume`], [`PauseTopic`],
-//!   [`ResumeTopic`], [`Shutdown`], `WatchJoin`, `Details`; events [`ChildExited`],
+//! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], [`Pause`], [`Resume`], [`PauseTopic`],
+//!   [`ResumeTopic`], [`Shutdown`], `WatchJoin`; events `ChildExited`,
 //!   `CommitDue`, `MemberRefused`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
 //!   (`stuck.rs`), stalled partitions (`stalls.rs`), connections that refresh the lag (`lag.rs`), and a guard that
 //!   stops the threads when this actor is dropped (`life.rs`).
-//! - *Supervision*: restarts any child that panics. The [`ZkSession`] takes over the live client, the rebalance
+//! - *Supervision*: restarts any child that panics. The `ZkSession` takes over the live client, the rebalance
 //!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
 //!   receives all partitions again, and a stream resumes at the acknowledged position. The dead-letter writer and the
 //!   group reader start from scratch. So does the `GroupSession`, which loses all partitions.
@@ -21,7 +21,6 @@ mod added;
 mod application;
 mod builder;
 pub(crate) mod children;
-mod details;
 mod first_join;
 mod group;
 mod handle;
@@ -35,6 +34,7 @@ mod seeking;
 mod sessions;
 mod shutdown;
 mod stalls;
+mod status;
 mod stuck;
 mod terminated;
 mod threads;
@@ -51,7 +51,6 @@ use kafka_troupe_proto::zk::registration::Subscription;
 
 pub use crate::system::subscription::Subscribed;
 pub use builder::{Builder, StartError};
-pub use details::StatusDetails;
 pub use group::Group;
 pub use handle::ConsumerHandle;
 pub use life::ShutdownOutcome;
@@ -60,6 +59,9 @@ pub use pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};
 pub use seeking::{Seek, SeekError};
 pub use sessions::GroupMembership;
 pub use shutdown::Shutdown;
+pub use status::Status;
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub use status::Status as StatusDetails;
 
 use crate::actors::coordinator::RebalanceCoordinator;
 use crate::actors::fetcher_manager::FetcherManager;
@@ -83,7 +85,13 @@ use ports::Ports;
 use stalls::Stalls;
 use stuck::StuckHandlers;
 
-/// Asks for a [`StatusSnapshot`], gathered from the actors by message.
+/// Asks for the [`Status`], gathered from the actors by message.
+#[derive(Message)]
+#[rtype(result = "Status")]
+struct GetStatus;
+
+/// Asks for [`Status::snapshot`].
+#[cfg_attr(not(semver_checks), doc(hidden))]
 #[derive(Message)]
 #[rtype(result = "StatusSnapshot")]
 pub struct Metrics;
@@ -207,6 +215,7 @@ impl Actor for ConsumerSystem {
     }
 }
 
+#[cfg_attr(not(semver_checks), doc(hidden))]
 impl Handler<ChildExited> for ConsumerSystem {
     type Result = ();
 

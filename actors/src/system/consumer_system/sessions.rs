@@ -10,7 +10,7 @@ use crate::actors::group_session::{MembershipState, MembershipStatus};
 use crate::actors::zk_session::{SessionState, SessionStatus};
 use crate::data::lease::Lease;
 
-/// A member's place in a group that brokers coordinate. Part of [`StatusDetails`](super::StatusDetails).
+/// A member's place in a group that brokers coordinate. Part of [`Status`](super::Status).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMembership {

@@ -12,7 +12,7 @@
 //!
 //! A partition's records are delivered in order, each after the previous one is acknowledged, unless you set
 //! [`Subscription::in_flight`]. Automatic commits cover only acknowledged records. The partitions of a stream take
-//! [turns](crate::stream_queue#scheduling) of 100 ms, and one that waits for a retry or a dead letter delays no other.
+//! turns of 100 ms, and one that waits for a retry or a dead letter delays no other.
 //!
 //! ```
 //! use actix::prelude::*;

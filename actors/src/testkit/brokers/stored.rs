@@ -118,6 +118,7 @@ impl MemoryBrokers {
     }
 
     /// Returns the partitions that the members of `group` believe they own, in the order in which the members started.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn owned(&self, group: &str) -> Vec<Arc<OwnedPartition>> {
         let state = self.state();
         let members = state.members.0.iter().filter(|(its, ..)| its == group);

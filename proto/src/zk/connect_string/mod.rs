@@ -45,7 +45,7 @@ pub enum ConnectStringError {
 }
 
 impl ConnectString {
-    /// The servers, in the order given; there is at least one. A port that is not given is [`DEFAULT_PORT`].
+    /// The servers, in the order given; there is at least one. A port that is not given is 2181.
     pub fn hosts(&self) -> &[ServerAddress] {
         &self.hosts
     }

@@ -57,13 +57,14 @@ pub enum TopicFilterError {
 }
 
 impl TopicFilter {
-    /// Allows the topics whose whole name matches `filter`, which is normalised first (see [`normalise`]).
+    /// Allows the topics whose whole name matches `filter`. Commas mean `|`, and spaces and surrounding quotes
+    /// are removed.
     pub fn white_list(filter: &str) -> Result<Self, TopicFilterError> {
         Self::new(Kind::WhiteList, filter)
     }
 
     /// Allows the topics whose whole name does not match `filter`, which is normalised first (see
-    /// [`normalise`]).
+    /// [`white_list`](Self::white_list)).
     pub fn black_list(filter: &str) -> Result<Self, TopicFilterError> {
         Self::new(Kind::BlackList, filter)
     }

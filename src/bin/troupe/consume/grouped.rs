@@ -141,15 +141,14 @@ impl Source for Membership {
     }
 
     async fn timed_out(&mut self) {
-        let Ok(status) = self.system.metrics().await else { return };
+        let Ok(status) = self.system.status().await else { return };
         if status.phase != "stable" {
             say!("warning: the output may be incomplete: the rebalance has not finished ({})", status.phase);
         }
-        let details = self.system.details().await.unwrap_or_default();
         let limit = self.system.config().fetch_wait_max + SILENCE;
         for it in &status.partitions {
             let key = TopicPartition::new(it.topic.as_str(), it.partition);
-            let is_silent = details.iter().filter_map(|it| it.lag_ages.get(&key)).any(|age| *age > limit);
+            let is_silent = status.lag_ages.get(&key).is_some_and(|age| *age > limit);
             let why = match it.lag {
                 _ if !it.unfetched.is_empty() => it.unfetched.clone(),
                 None => "its leader has not responded".to_owned(),

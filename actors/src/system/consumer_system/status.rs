@@ -1,0 +1,56 @@
+//! The status that a member reports to the application.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
+
+use super::GroupMembership;
+
+/// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later releases add
+/// fields.
+///
+/// A status dereferences to its [`StatusSnapshot`], so `status.partitions`, `status.streams` and the snapshot's other
+/// fields read like the fields below.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The consumer group.
+    pub group: String,
+    /// The member's id.
+    pub consumer_id: String,
+    /// The part of the status that has a Protobuf and a JSON form: session, partitions, streams, actors and rebalances.
+    pub snapshot: StatusSnapshot,
+    /// Offset resets that skipped records, since the member started. The log names each partition and range.
+    pub skipping_resets: u64,
+    /// Records that offset resets skipped, since the member started.
+    pub records_skipped_by_reset: u64,
+    /// For each owned partition whose lag is known, the age of the end offset that the lag is computed from. At most
+    /// 10 s while the partition's leader responds.
+    pub lag_ages: BTreeMap<TopicPartition, Duration>,
+    /// The member's place in the broker group. `None` with `troupe.coordination=zookeeper`, or while the actor that
+    /// keeps the membership is not responding.
+    pub membership: Option<GroupMembership>,
+    /// The status of each member that was [added](super::ConsumerHandle::subscribe) to this one and responded in time.
+    pub added: Vec<Status>,
+}
+
+// the snapshot has no floating-point field
+impl Eq for Status {}
+
+impl Status {
+    /// Returns this status, followed by those of all added members.
+    pub fn members(&self) -> Vec<&Self> {
+        std::iter::once(self).chain(self.added.iter().flat_map(Self::members)).collect()
+    }
+}
+
+impl Deref for Status {
+    type Target = StatusSnapshot;
+
+    fn deref(&self) -> &StatusSnapshot {
+        &self.snapshot
+    }
+}
