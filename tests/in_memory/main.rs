@@ -4,6 +4,7 @@ mod bridge;
 mod broker_groups;
 mod broker_status;
 mod commits;
+mod connections;
 mod deadlines;
 mod failure_policies;
 mod fetching;

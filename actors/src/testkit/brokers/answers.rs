@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::connection::HungUp;
 use super::generation::{Generation, Reaction};
 use super::groups::Sender;
-use super::{Fate, MemoryBrokers, PORT, Partition, RequestSeen, State, TopicAccess, host_of};
+use super::{Fate, MemoryBrokers, PORT, Partition, RequestSeen, State, TopicAccess};
 
 /// An invalid or unsupported request, which closes the connection.
 #[derive(Debug, thiserror::Error)]
@@ -339,7 +339,7 @@ impl State {
         let brokers = self.up().filter(|_| self.without_peers != Some(broker)).map(|id| {
             wire::metadata_response::MetadataResponseBroker::default()
                 .with_node_id(BrokerId(id))
-                .with_host(StrBytes::from_string(host_of(id)))
+                .with_host(StrBytes::from_string(self.host(id)))
                 .with_port(PORT.into())
         });
         wire::MetadataResponse::default()

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::groups::Groups;
 use super::offsets::Stored;
-use super::{Fate, MemoryBrokers, PORT, State, host_of};
+use super::{Fate, MemoryBrokers, PORT, State};
 
 #[derive(Default)]
 pub(super) struct Coordinator {
@@ -133,7 +133,7 @@ impl State {
         match broker {
             Ok(broker) => found
                 .with_node_id(BrokerId(broker))
-                .with_host(StrBytes::from_string(host_of(broker)))
+                .with_host(StrBytes::from_string(self.host(broker)))
                 .with_port(PORT.into()),
             Err(code) => found.with_error_code(code).with_node_id(BrokerId(-1)).with_port(-1),
         }

@@ -84,6 +84,8 @@ struct State {
     generations: BTreeMap<i32, Generation>,
     /// The cluster id that each broker reports, if any.
     cluster_ids: BTreeMap<i32, String>,
+    /// The host names that brokers advertise instead of their own.
+    advertised: BTreeMap<i32, String>,
     watch: Option<RequestWatch>,
     script: Option<script::Script>,
     sessions: Sessions,
@@ -356,9 +358,13 @@ impl MemoryBrokers {
     async fn dial(&self, host: &str, port: u16, client: &str, process: Arc<str>) -> io::Result<DuplexStream> {
         let arrival = self.state().arrival();
         pause_until(arrival).await;
+        if host.starts_with("silent-") {
+            // such a host drops all packets
+            std::future::pending::<()>().await;
+        }
         let mut state = self.state();
         state.dials += 1;
-        let broker = state.up().find(|id| host == host_of(*id) && port == PORT);
+        let broker = state.up().find(|id| (host == host_of(*id) || host == state.host(*id)) && port == PORT);
         let broker = broker.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused))?;
         let (ours, theirs) = tokio::io::duplex(WINDOW);
         let serve = connection::serve(self.clone(), broker, state.dials, Arc::clone(&process), theirs);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::MemoryBrokers;
+use super::{MemoryBrokers, State, host_of};
 
 pub(super) type Script = Arc<dyn Fn(&ScriptedRequest) -> Fate + Send + Sync>;
 
@@ -78,6 +78,12 @@ impl MemoryBrokers {
         self.state().script = Some(Arc::new(script));
     }
 
+    /// Makes a broker advertise another host name. It stays reachable under its own.
+    #[doc(hidden)]
+    pub fn advertise(&self, broker: i32, host: &str) {
+        self.state().advertised.insert(broker, host.to_owned());
+    }
+
     /// Returns the number of open connections.
     #[doc(hidden)]
     pub fn open_connections(&self) -> usize {
@@ -89,5 +95,12 @@ impl MemoryBrokers {
         let Ok(header) = super::answers::header(&mut body) else { return Fate::Close };
         let (api, version) = (header.request_api_key, header.request_api_version);
         script(&ScriptedRequest { broker, connection, api, version, body, process: Arc::clone(process) })
+    }
+}
+
+impl State {
+    /// The host name that a broker advertises.
+    pub(super) fn host(&self, broker: i32) -> String {
+        self.advertised.get(&broker).cloned().unwrap_or_else(|| host_of(broker))
     }
 }
