@@ -1,4 +1,4 @@
-//! FindCoordinator 0: the broker that keeps a group's offsets.
+//! FindCoordinator 0 and 1: the broker that coordinates a group or a producer's transactions.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -13,7 +13,31 @@ pub struct FindCoordinatorRequest {
     pub group: Arc<str>,
 }
 
-/// The group coordinator. The id, host and port are valid only if there is no error.
+/// What a coordinator coordinates. As a request it needs version 1 (Kafka 0.11); [`FindCoordinatorRequest`] finds a
+/// group's coordinator on any broker.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum CoordinatorKey {
+    /// Kafka property `group.id`.
+    Group(Arc<str>),
+    /// Kafka property `transactional.id`.
+    Transaction(Arc<str>),
+}
+
+impl Request for CoordinatorKey {
+    const API: ApiKey = ApiKey::FindCoordinator;
+    const NAME: &'static str = "FindCoordinatorRequest";
+    const VERSIONS: VersionRange = VersionRange::new(1, 1);
+    type Response = FindCoordinatorResponse;
+
+    fn encode(&self, _version: i16, out: &mut Writer) {
+        let (Self::Group(key) | Self::Transaction(key)) = self;
+        out.string("FindCoordinatorRequest.key", key);
+        out.i8(matches!(self, Self::Transaction(_)).into());
+    }
+}
+
+/// The coordinator. The id, host and port are valid only if there is no error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FindCoordinatorResponse {
@@ -40,10 +64,17 @@ impl Request for FindCoordinatorRequest {
 
 impl Response for FindCoordinatorResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        FindCoordinatorRequest::VERSIONS.check("FindCoordinatorResponse", version)?;
+        VersionRange::new(0, 1).check("FindCoordinatorResponse", version)?;
         let mut r = Reader::new(body);
+        if version >= 1 {
+            r.i32("FindCoordinatorResponse.throttle_time_ms")?;
+        }
+        let error = r.i16("FindCoordinatorResponse.error_code")?.into();
+        if version >= 1 {
+            r.nullable_string("FindCoordinatorResponse.error_message")?;
+        }
         let response = Self {
-            error: r.i16("FindCoordinatorResponse.error_code")?.into(),
+            error,
             id: r.i32("FindCoordinatorResponse.node_id")?,
             host: r.string("FindCoordinatorResponse.host")?,
             port: r.i32("FindCoordinatorResponse.port")?,

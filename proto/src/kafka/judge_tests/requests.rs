@@ -1,7 +1,7 @@
 use super::{judge_decode, text};
 use crate::kafka::api_versions::ApiVersionsRequest;
 use crate::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
-use crate::kafka::find_coordinator::FindCoordinatorRequest;
+use crate::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
 use crate::kafka::list_offsets::{ListOffsetsRequest, ListOffsetsTopic};
 use crate::kafka::offset_commit::{CommitPartition, CommitTopic, MemberCommitRequest, OffsetCommitRequest};
 use crate::kafka::offset_fetch::{OffsetFetchRequest, StableOffsetFetchRequest};
@@ -146,6 +146,10 @@ proptest! {
         let judged: judge::FindCoordinatorRequest =
             judge_decode(&FindCoordinatorRequest { group: group.clone() }, 0);
         prop_assert_eq!(&*judged.key, &*group);
+        for (kind, key) in (0..).zip([CoordinatorKey::Group, CoordinatorKey::Transaction]) {
+            let judged: judge::FindCoordinatorRequest = judge_decode(&key(group.clone()), 1);
+            prop_assert_eq!((judged.key_type, &*judged.key), (kind, &*group));
+        }
     }
 }
 

@@ -238,16 +238,16 @@ proptest! {
     }
 
     #[test]
-    fn find_coordinator((error, id, port) in any::<(i16, i32, i32)>(), host in text()) {
+    fn find_coordinator(version in 0..=1_i16, (error, id, port) in any::<(i16, i32, i32)>(), host in text()) {
         let encoded = judge::FindCoordinatorResponse::default()
             .with_error_code(error)
             .with_node_id(id.into())
             .with_host(judge_text(&host))
             .with_port(port);
-        let body = judge_encode(&encoded, 0);
-        let decoded = FindCoordinatorResponse::decode(0, body.clone()).expect("we decode");
+        let body = judge_encode(&encoded, version);
+        let decoded = FindCoordinatorResponse::decode(version, body.clone()).expect("we decode");
         prop_assert_eq!((decoded.error.code(), decoded.id, decoded.host, decoded.port), (error, id, host, port));
-        cuts_fail::<FindCoordinatorResponse>(0, &body);
+        cuts_fail::<FindCoordinatorResponse>(version, &body);
     }
 
     #[test]
