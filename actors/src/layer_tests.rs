@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// All modules, from the bottom. A module may import only those before it.
 const ORDER: &str = "
-    base::sync base::clock base::deadline base::supervise
+    base::sync base::clock base::deadline base::retry base::supervise
     data::lease data::membership data::registry data::record
     clients::tls clients::sasl clients::broker_connection clients::brokers clients::zookeeper
     services::topic_metadata services::dead_letters services::rebalance_listener services::admin

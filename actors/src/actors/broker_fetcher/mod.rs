@@ -54,7 +54,7 @@ use tracing::Instrument;
 
 use crate::base::supervise::ExitGuard;
 use crate::clients::broker_connection::BrokerConnection;
-use crate::clients::brokers::BrokerAddress;
+use crate::clients::brokers::{BURST, BrokerAddress};
 use crate::data::registry::{Credit, CreditGranted};
 pub use budget::Budget;
 use budget::Reservation;
@@ -253,7 +253,7 @@ impl BrokerFetcher {
     /// Returns the partitions of a pipe whose connection has failed.
     fn abandon(&mut self, at: usize, why: &str, ctx: &mut Context<Self>) {
         let failed = self.pipes[at].rotation.fail_all(Disposition::FindLeader, why);
-        if self.stats.failed(why) {
+        if self.settings.cluster.is_news(self.broker.id, why, BURST) & self.stats.failed(why) {
             tracing::warn!(
                 broker = self.broker.id,
                 fetcher = self.index,

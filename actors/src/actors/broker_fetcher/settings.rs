@@ -7,6 +7,7 @@ use kafka_troupe_proto::config::{ConsumerConfig, IsolationLevel, OffsetReset};
 
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::Cluster;
 use crate::services::topic_metadata::TopicMetadata;
 
 /// The settings of all fetchers of one member.
@@ -48,6 +49,8 @@ pub struct FetchSettings {
     pub(crate) adaptive_max_bytes: i32,
     /// `troupe.fetch.adaptive.connection` (true): whether a fetcher may open a second connection.
     pub(crate) adaptive_connection: bool,
+    /// What the member knows about its brokers.
+    pub(crate) cluster: Arc<Cluster>,
 }
 
 impl From<&ConsumerConfig> for FetchSettings {
@@ -56,6 +59,7 @@ impl From<&ConsumerConfig> for FetchSettings {
         let bytes = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
         Self {
             connect: ConnectOptions::from(config),
+            cluster: Arc::default(),
             fetchers: config.num_consumer_fetchers,
             wait_max: config.fetch_wait_max,
             min_bytes: bytes(config.fetch_min_bytes),

@@ -72,7 +72,7 @@ fn read(core: &Core) -> impl Future<Output = Result<Read, String>> + use<> {
         if let Reading::Metadata(_, _, picture, _) = &reading
             && let Some(id) = &picture.cluster_id
         {
-            parts.connect.cluster.set(Arc::clone(id));
+            parts.client.options.cluster.set(Arc::clone(id));
         }
         let filtered = parts.subscription.topic_filter().is_some();
         let names = if filtered { reading.names(&parts.config).await? } else { Vec::new() };
@@ -195,7 +195,7 @@ impl BrokerGroup {
     /// Expands the subscription and passes it to the group session.
     fn join(core: &Core, generation: Generation, ctx: &mut Ctx) {
         let (parts, source, session) = (Arc::clone(&core.parts), core.source.clone(), core.session);
-        let (read, until) = (read(core), Instant::now() + BOOTSTRAP.min(parts.connect.socket_timeout));
+        let (read, until) = (read(core), Instant::now() + BOOTSTRAP.min(parts.client.options.socket_timeout));
         let io = async move {
             loop {
                 let has_metadata = source.open(session).await.is_ok();

@@ -47,8 +47,7 @@ impl Core {
     }
 
     pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
-        self.parts.brokers.set(&brokers);
-        self.parts.committer.do_send(SetBrokers(brokers.clone()));
+        self.parts.client.cluster.set(&brokers);
         self.parts.fetchers.do_send(SetBrokers(brokers));
     }
 

@@ -68,8 +68,7 @@ use crate::actors::stream_queue::Streams;
 use crate::actors::zk_session::ZkSession;
 use crate::base::deadline::Deadline;
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
-use crate::clients::broker_connection::ConnectOptions;
-use crate::clients::brokers::KnownBrokers;
+use crate::clients::brokers::ClusterClient;
 use crate::data::lease::{Lease, SessionEpoch};
 use crate::data::membership::Membership;
 use crate::data::registry::TopicRegistry;
@@ -147,10 +146,8 @@ pub(crate) struct CoordinatorParts {
     pub(crate) metadata: Slot<TopicMetadata>,
     pub(crate) fetchers: Slot<FetcherManager>,
     pub(crate) committer: Slot<OffsetCommitter>,
-    /// Updated here for components that contact brokers occasionally.
-    pub(crate) brokers: Arc<KnownBrokers>,
-    /// How the member connects to brokers.
-    pub(crate) connect: ConnectOptions,
+    /// The member's cluster client, whose list of brokers is updated here.
+    pub(crate) client: ClusterClient,
     /// The outcome of the security check, which runs once per member.
     pub(crate) security_check: Arc<OnceLock<Result<(), String>>>,
     pub(crate) listener: Option<Arc<RebalanceListener>>,

@@ -16,7 +16,7 @@ pub(super) async fn check(
     if let Some(outcome) = parts.security_check.get() {
         return outcome.clone();
     }
-    let mut connect = parts.connect.clone();
+    let mut connect = parts.client.options.clone();
     connect.cluster = ExpectedCluster::default();
     let outcome = match source {
         Source::Metadata(..) if has_metadata => Ok(()),

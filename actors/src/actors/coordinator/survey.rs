@@ -65,7 +65,11 @@ impl Core {
     pub(super) fn stamp_now(&self, topic: &str) -> Stamp {
         let topic = self.topics.get(topic);
         let count = topic.and_then(|it| it.partitions.last()).map_or(i32::MAX, |last| last.saturating_add(1));
-        Stamp::new(count, topic.and_then(|it| it.identity), self.parts.connect.cluster.get().as_deref())
+        Stamp::new(
+            count,
+            topic.and_then(|it| it.identity),
+            self.parts.client.options.cluster.get().as_deref(),
+        )
     }
 }
 
@@ -75,9 +79,7 @@ async fn group_offsets(parts: Arc<CoordinatorParts>) -> Result<GroupOffsets, Str
     if config.offsets_storage == OffsetsStorage::Zookeeper || resets == [OffsetReset::Smallest; 2] {
         return Ok(found);
     }
-    let kafka = KafkaAdmin::from_brokers(parts.brokers.rotated(), parts.connect.clone())
-        .asking_once()
-        .of_groups_in_kafka();
+    let kafka = KafkaAdmin::with(parts.client.clone()).asking_once().of_groups_in_kafka();
     let (kafka, group) = (kafka.with_timeout(config.offsets_channel_socket_timeout), config.group_id.clone());
     // a local task that ends with this future, because the admin client's futures are not `Send`
     let mut task = JoinSet::new();

@@ -20,7 +20,9 @@ use crate::actors::offset_committer::TopicNodes;
 use crate::base::supervise::Slot;
 use crate::clients::brokers::{BrokerAddress, topic_denial};
 use crate::data::lease::SessionEpoch;
-use crate::services::topic_metadata::{Changes, Outdated, Picture, ReadTopics, TopicMetadata, Watch};
+use crate::services::topic_metadata::{
+    Changes, Follow, Outdated, Picture, ReadFollowed, Scope, TopicMetadata, Watch, read,
+};
 
 /// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them, or by a counter without
 /// ZooKeeper. A recreated topic has a higher value.
@@ -92,16 +94,28 @@ impl Source {
     pub(super) async fn open(&self, session: SessionEpoch) -> Result<Reading, String> {
         match self {
             Self::ZooKeeper(znodes, protocol) => Ok(Reading::ZooKeeper(znodes.clone(), *protocol)),
-            Self::Metadata(ids, metadata) => {
-                let picture = metadata.send(ReadTopics).await;
-                let picture = picture.map_err(|_| "the topic metadata actor is not running".to_owned())?;
-                Ok(Reading::Metadata(ids.clone(), session, picture?, metadata.clone()))
-            }
+            Self::Metadata(ids, metadata) => Ok(Reading::Metadata(
+                ids.clone(),
+                session,
+                read(metadata, ReadFollowed).await?,
+                metadata.clone(),
+            )),
         }
     }
 }
 
 impl Reading {
+    /// Makes this read and the member's polls of metadata cover `scope`.
+    pub(super) async fn follow(&mut self, scope: Scope) -> Result<(), String> {
+        if let Self::Metadata(_, _, picture, metadata) = self {
+            metadata.do_send(Follow(scope.clone()));
+            if !picture.covers(&scope) {
+                *picture = read(metadata, ReadFollowed).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the brokers with a usable address. Others are logged and skipped.
     pub(super) async fn brokers(&self) -> Result<Vec<BrokerAddress>, String> {
         match self {

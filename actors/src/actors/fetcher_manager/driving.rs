@@ -7,7 +7,7 @@ use super::*;
 use crate::actors::broker_fetcher::{AddPartitions, NameNoReplica};
 use crate::actors::fetcher_manager::placements::{Found, InDoubt, Reported};
 use crate::actors::fetcher_manager::positions::{Outcome, Resolution, resolve};
-use crate::clients::brokers::{Leaders, Led, find_leaders};
+use crate::clients::brokers::{BURST, Led, MEMORY};
 
 /// How long the last lookup is reused for starting partitions. If a leader has moved, the first fetch fails and
 /// triggers a new lookup.
@@ -31,14 +31,15 @@ impl FetcherManager {
         self.set_timer(ctx);
     }
 
-    /// Places newly started partitions from the cached lookup.
+    /// Places newly started partitions from the cached lookups. A rebalance starts partitions one by one, and each would
+    /// otherwise need a lookup.
     fn place_known(&mut self, ctx: &mut Context<Self>) {
-        if let Some((_, leaders)) = self.known.as_ref().filter(|(at, _)| at.elapsed() < LEADER_CACHE_TTL) {
-            let has_address = |led: &Led| self.brokers.contains_key(&led.broker);
-            let leader_of = |key: &TopicPartition| leaders.of(key).ok().filter(has_address);
-            let found = self.placements.leaders_known(leader_of, Instant::now());
-            self.place(found, ctx);
-        }
+        let leader_of = |key: &TopicPartition| {
+            let leaders = self.client.cluster.leaders(&key.topic, LEADER_CACHE_TTL)?;
+            reachable(&leaders, key, &self.brokers).ok()
+        };
+        let found = self.placements.leaders_known(leader_of, Instant::now());
+        self.place(found, ctx);
     }
 
     fn set_timer(&mut self, ctx: &mut Context<Self>) {
@@ -64,44 +65,22 @@ impl FetcherManager {
             return;
         }
         self.looking_up = true;
-        let brokers = self.in_turn(self.ask_first, &self.placements.suspects());
-        let lookup = find_leaders(brokers, self.settings.connect.clone(), topics.clone());
+        let lookup = self.client.clone().leaders(topics.clone(), self.placements.suspects());
         ctx.spawn(lookup.into_actor(self).map(move |found, act, ctx| {
             act.looking_up = false;
             match found {
-                Ok((answered, leaders)) => {
-                    act.leaders_found(answered, &leaders, &topics, ctx);
-                    act.known = Some((Instant::now(), leaders));
-                }
+                Ok(leaders) => act.leaders_found(&leaders, &topics, ctx),
                 Err(why) => act.lookup_failed(&why),
             }
             act.drive(ctx);
         }));
     }
 
-    /// The brokers in the order in which to ask them: from `first` on, with suspects and unregistered brokers last.
-    pub(super) fn in_turn(&self, first: i32, suspects: &BTreeSet<i32>) -> Vec<BrokerAddress> {
-        let mut brokers: Vec<_> = self.brokers.values().cloned().collect();
-        brokers.sort_by_key(|it| {
-            (!self.registered.contains_key(&it.id), suspects.contains(&it.id), it.id < first)
-        });
-        brokers
-    }
-
-    fn leaders_found(
-        &mut self,
-        answered: i32,
-        leaders: &Leaders,
-        topics: &BTreeSet<Arc<str>>,
-        ctx: &mut Context<Self>,
-    ) {
-        // if another lookup is needed, this answer may have been stale
-        self.ask_first = answered.saturating_add(1);
-        self.lookup_error = None;
+    fn leaders_found(&mut self, leaders: &Leaders, topics: &BTreeSet<Arc<str>>, ctx: &mut Context<Self>) {
         for broker in leaders.brokers.clone() {
             self.learn_address(broker, "metadata");
         }
-        let leader_of = |key: &TopicPartition| leaders.among(key, &self.brokers);
+        let leader_of = |key: &TopicPartition| reachable(leaders, key, &self.brokers);
         let needs_repair = |topic: &Arc<str>| {
             leaders.refusal(topic).is_some_and(|error| error.disposition() == Disposition::Fatal)
         };
@@ -112,12 +91,9 @@ impl FetcherManager {
     }
 
     fn lookup_failed(&mut self, why: &str) {
-        if self.lookup_error.as_deref() != Some(why) {
+        if self.client.cluster.is_news("lookup", why, MEMORY) {
             tracing::warn!(why, "leader lookup failed at every broker; retrying");
-            self.lookup_error = Some(why.to_owned());
         }
-        // the next round begins with another broker
-        self.ask_first = self.ask_first.saturating_add(1);
         self.placements.lookup_failed(Instant::now(), self.retry_at(), why);
     }
 
@@ -126,11 +102,14 @@ impl FetcherManager {
             // the topic may have been deleted or recreated
             self.settings.metadata.do_send(PollNow);
         }
-        for partition in found.newly_behind {
-            tracing::info!(%partition, "metadata reports a stale leader epoch; asking other brokers");
+        if let Some(partition) = found.newly_behind.first() {
+            tracing::info!(%partition, partitions = found.newly_behind.len(), "metadata reports a stale leader epoch; asking other brokers");
         }
         for (partition, why) in found.leaderless {
-            tracing::warn!(%partition, why, "partition waits for a leader");
+            match self.client.cluster.is_news("leader", &why, BURST) {
+                true => tracing::warn!(%partition, why, "partition waits for a leader"),
+                false => tracing::debug!(%partition, why, "partition waits for a leader"),
+            }
         }
         for (broker, partitions) in found.fetch {
             self.assign(broker, partitions, false, ctx);
@@ -190,7 +169,8 @@ impl FetcherManager {
     fn resolve_positions(&mut self, broker: i32, in_doubt: Vec<InDoubt>, ctx: &mut Context<Self>) {
         // partitions are placed only at brokers with a known address
         let Some(address) = self.brokers.get(&broker).cloned() else { return };
-        let made = resolve(address, Arc::clone(&self.settings), self.store.clone(), in_doubt);
+        let made =
+            resolve(self.client.clone(), address, Arc::clone(&self.settings), self.store.clone(), in_doubt);
         ctx.spawn(made.into_actor(self).map(move |resolutions, act, ctx| {
             for resolution in resolutions {
                 act.resolved(broker, resolution, ctx);
@@ -241,15 +221,18 @@ impl FetcherManager {
         };
         let given_back = self.placements.failed(at, partition, disposition, why, retry_at);
         let key = &partition.topic_partition;
-        match (given_back, disposition) {
-            (Reported::Stale | Reported::Repeated, _) => {}
-            (Reported::New, Disposition::Fatal) => {
-                tracing::error!(partition = %key, why, "partition failed; it is retried until the cause is repaired");
-            }
-            (Reported::New, _) if retry_at > self.retry_at() => {
-                tracing::error!(partition = %key, why, "partition cannot be fetched now");
-            }
-            (Reported::New, _) => tracing::warn!(partition = %key, ?disposition, why, "partition failed"),
+        let (&(Place::Fetching { broker } | Place::Resolving { broker }), Reported::New) = (at, given_back)
+        else {
+            return given_back;
+        };
+        if disposition != Disposition::Fatal && retry_at > self.retry_at() {
+            tracing::error!(partition = %key, why, "partition cannot be fetched now");
+        } else if !self.client.cluster.is_news(broker, why, BURST) {
+            tracing::debug!(partition = %key, broker, why, "partition failed");
+        } else if disposition == Disposition::Fatal {
+            tracing::error!(partition = %key, why, "partition failed; it is retried until the cause is repaired");
+        } else {
+            tracing::warn!(partition = %key, broker, ?disposition, why, "partition failed");
         }
         given_back
     }
@@ -257,11 +240,9 @@ impl FetcherManager {
     /// Updates the registered brokers. A broker whose registration is unchanged keeps its address from metadata, which
     /// may belong to another listener.
     pub(super) fn registered(&mut self, brokers: Vec<BrokerAddress>, ctx: &mut Context<Self>) {
+        self.client.cluster.set(&brokers);
         let before = std::mem::take(&mut self.registered);
         self.registered = brokers.into_iter().map(|broker| (broker.id, broker)).collect();
-        if self.registered != before {
-            self.known = None;
-        }
         if before.keys().any(|id| !self.registered.contains_key(id)) {
             self.refresh_in(self.settings.leader_backoff, ctx);
         } else if self.refreshing.is_none() {
@@ -283,4 +264,15 @@ impl FetcherManager {
         }
         self.brokers.insert(broker.id, broker);
     }
+}
+
+/// The leader of a partition if it is one of `brokers`, or why it cannot be reached.
+pub(super) fn reachable(
+    leaders: &Leaders,
+    key: &TopicPartition,
+    brokers: &BTreeMap<i32, BrokerAddress>,
+) -> Result<Led, String> {
+    let led = leaders.of(key)?;
+    let is_known = brokers.contains_key(&led.broker);
+    if is_known { Ok(led) } else { Err(format!("its leader {} has no known address", led.broker)) }
 }

@@ -7,8 +7,6 @@ use std::time::Duration;
 use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, ArbiterHandle, Context, Handler, Message};
 
-use kafka_troupe_proto::config::ServerAddress;
-
 use super::sharing::{FetcherId, Sharing};
 use super::{BrokerAddress, BrokerStatus, FetchSettings, FetcherManager};
 use crate::actors::broker_fetcher::{BrokerFetcher, Budget, FetcherStats, Manager, Stop};
@@ -81,7 +79,7 @@ impl Fetchers {
         let life = self.last_life;
         let guard = ExitGuard::new(self.sharing().name_of(id), life, manager.clone().recipient());
         let history = self.histories.entry(id).or_default();
-        history.address = ServerAddress::new(&address.host, address.port).to_string();
+        history.address = address.address().to_string();
         let new_budget = || Arc::new(Budget::new(self.settings.fetchers));
         let budget = Arc::clone(self.budgets.entry(id.broker).or_insert_with(new_budget));
         let (broker, settings, stats) =

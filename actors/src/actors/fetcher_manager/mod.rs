@@ -11,15 +11,15 @@
 //!   `drive` starts the work that is due. `Drive` combines a burst of starts into one such call.
 //! - *Supervision*: a child of the consumer system. The partitions of a fetcher that exits restart from their
 //!   fetched offsets. The fetchers stop whenever the manager does.
-//! - *Talks to*: brokers (Metadata, ListOffsets and OffsetForLeaderEpoch, on short-lived connections); its fetchers;
+//! - *Talks to*: brokers (Metadata, ListOffsets and OffsetForLeaderEpoch, through the cluster client); its fetchers;
 //!   the [`OffsetCommitter`](crate::offset_committer) ([`CommitReset`](crate::offset_committer::CommitReset));
 //!   [`TopicMetadata`](crate::topic_metadata) ([`PollNow`]).
 //!
 //! # Rules
 //! * A failed partition waits `refresh.leader.backoff.ms`, then its leader is looked up; other partitions continue. The
 //!   wait is at least 3 s if the error needs an operator. Only the policy `none` stops a partition until a seek.
-//! * One lookup runs at a time, and each starts at the next broker. If that broker fails or is silent for 3 s, the next
-//!   is tried too. The result is reused for 10 s for starting partitions that have not failed. Lookups create no topics.
+//! * One lookup runs at a time, and each starts at the next broker. The result is reused for 10 s for starting
+//!   partitions that have not failed.
 //! * Leaders are also refreshed every `metadata.max.age.ms`, and when a broker deregisters (`refreshing.rs`).
 //! * An offset that the leader's log contains is never reset, nor is a remembered one whose stored copy has vanished.
 //! * A position is reset if it is missing or out of range, the topic was recreated, or the log was truncated
@@ -55,8 +55,8 @@ pub use crate::actors::broker_fetcher::{
     Assigned, FailedPartition, FetchSettings, PartitionsFailed, ReplicaPreferred,
 };
 use crate::base::supervise::{ChildExited, ExitGuard};
-use crate::clients::brokers::Leaders;
 pub use crate::clients::brokers::{BrokerAddress, KnownBrokers, SetBrokers};
+use crate::clients::brokers::{ClusterClient, Leaders};
 use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::PollNow;
 pub use describe::{BrokerStatus, Describe, FetchingStatus, WaitingPartition};
@@ -109,18 +109,14 @@ pub struct FetcherManager {
     fetchers: Fetchers,
     /// A Metadata request is in flight.
     looking_up: bool,
-    /// The last lookup and its time. A rebalance starts partitions one by one, and each would otherwise need a lookup.
-    known: Option<(Instant, Leaders)>,
     /// Whether a [`Drive`] is queued.
     driving: bool,
-    /// The broker to ask first: the one after the broker that answered last.
-    ask_first: i32,
-    /// The broker to ask first in the next refresh.
-    refresh_first: i32,
+    /// The client for lookups and position checks.
+    client: ClusterClient,
+    /// The client for refreshes, which has a rotation of its own.
+    refresher: ClusterClient,
     /// The timer of the next refresh, or the refresh in flight.
     refreshing: Option<SpawnHandle>,
-    /// Why the last lookup failed, so that it is logged once.
-    lookup_error: Option<String>,
     /// The timer of the next lookup.
     timer: Option<SpawnHandle>,
     /// Messages handled, for the metrics.
@@ -130,8 +126,22 @@ pub struct FetcherManager {
 impl FetcherManager {
     /// Creates a manager with no partitions or brokers. Its fetchers run on `arbiter`.
     pub fn new(settings: FetchSettings, store: ResetStore, arbiter: ArbiterHandle, guard: ExitGuard) -> Self {
+        // clones of the settings may serve managers of other clusters
+        Self::with(FetchSettings { cluster: Arc::default(), ..settings }, store, arbiter, guard)
+    }
+
+    /// Creates a manager that shares the cluster client in `settings` with its member's other actors.
+    pub(crate) fn with(
+        settings: FetchSettings,
+        store: ResetStore,
+        arbiter: ArbiterHandle,
+        guard: ExitGuard,
+    ) -> Self {
         let settings = Arc::new(settings);
+        let client = || ClusterClient::new(&settings.cluster, settings.connect.clone());
         Self {
+            client: client(),
+            refresher: client().routine(),
             fetchers: Fetchers::new(Arc::clone(&settings), arbiter),
             settings,
             store,
@@ -140,12 +150,8 @@ impl FetcherManager {
             brokers: BTreeMap::new(),
             registered: BTreeMap::new(),
             looking_up: false,
-            known: None,
             driving: false,
-            ask_first: i32::MIN,
-            refresh_first: i32::MIN,
             refreshing: None,
-            lookup_error: None,
             timer: None,
             messages: 0,
         }
@@ -167,6 +173,8 @@ impl FetcherManager {
         partitions: Vec<TopicPartition>,
         place: impl Fn(&mut Placements, &TopicPartition) -> Option<i32>,
     ) {
+        // the cause may be a recreation, after which the cached leader epochs would mislead the next claims
+        partitions.iter().for_each(|key| self.client.cluster.forget_leaders(&key.topic));
         let taken = partitions.into_iter().filter_map(|key| Some((place(&mut self.placements, &key)?, key)));
         let taken: Vec<_> = taken.collect();
         self.remove_from_fetchers(taken);
@@ -247,7 +255,6 @@ impl Handler<TopicsRemade> for FetcherManager {
 
     fn handle(&mut self, TopicsRemade(partitions): TopicsRemade, ctx: &mut Context<Self>) {
         self.messages += 1;
-        self.known = None;
         let now = Instant::now();
         self.take_from_fetchers(partitions, |placements, partition| {
             placements.topic_recreated(partition, now)

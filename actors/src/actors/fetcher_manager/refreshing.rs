@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use super::driving::reachable;
 use super::*;
-use crate::clients::brokers::find_leaders;
 
 /// The shortest interval between refreshes where brokers answer with all topics of the cluster (before 0.11).
 const ALL_TOPICS_INTERVAL: Duration = Duration::from_secs(30);
@@ -31,13 +31,11 @@ impl FetcherManager {
         if topics.is_empty() {
             return self.refresh_in(next.min(interval), ctx);
         }
-        let brokers = self.in_turn(self.refresh_first, &BTreeSet::new());
-        let lookup = find_leaders(brokers, self.settings.connect.clone(), topics.clone());
+        let lookup = self.refresher.clone().leaders(topics.clone(), BTreeSet::new());
         self.refreshing = Some(ctx.spawn(lookup.into_actor(self).map(move |found, act, ctx| {
             act.refreshing = None;
             match found {
-                Ok((answered, leaders)) => {
-                    act.refresh_first = answered.saturating_add(1);
+                Ok(leaders) => {
                     if leaders.has_other_topics(&topics) {
                         interval = interval.max(ALL_TOPICS_INTERVAL);
                     }
@@ -54,16 +52,11 @@ impl FetcherManager {
         for broker in &leaders.brokers {
             self.brokers.entry(broker.id).or_insert_with(|| broker.clone());
         }
-        let leader_of = |key: &TopicPartition| leaders.among(key, &self.brokers);
+        let leader_of = |key: &TopicPartition| reachable(leaders, key, &self.brokers);
         let is_registered = |broker| self.registered.contains_key(&broker);
         let (deposed, found) = self.placements.refreshed(leader_of, is_registered, Instant::now());
-        if deposed.is_empty() {
-            return;
-        }
-        for (broker, partition) in &deposed {
-            tracing::info!(%partition, broker, "the leader has changed; fetching from this broker stops");
-        }
-        self.known = None;
+        let Some((broker, partition)) = deposed.first() else { return };
+        tracing::info!(%partition, partitions = deposed.len(), broker, "the leader has changed; fetching from this broker stops");
         self.settings.metadata.do_send(PollNow);
         self.remove_from_fetchers(deposed);
         self.place(found, ctx);
@@ -73,10 +66,8 @@ impl FetcherManager {
     fn leave_followers(&mut self, leaders: &Leaders, ctx: &mut Context<Self>) {
         let is_out_of_sync = |key: &TopicPartition, replica| leaders.is_out_of_sync(key, replica);
         let left = self.placements.leave_followers(is_out_of_sync, Instant::now());
-        for (replica, partition) in &left {
-            tracing::warn!(%partition, replica, "the replica is not in sync; fetching from the leader");
-        }
-        if !left.is_empty() {
+        if let Some((replica, partition)) = left.first() {
+            tracing::warn!(%partition, partitions = left.len(), replica, "the replica is not in sync; fetching from the leader");
             self.remove_from_fetchers(left);
             self.drive(ctx);
         }

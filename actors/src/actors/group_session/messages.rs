@@ -8,6 +8,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::Grant;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 
+use crate::clients::brokers::BrokerAddress;
 use crate::data::lease::{BootInstant, SessionEpoch};
 use crate::data::membership::Identity;
 
@@ -77,8 +78,8 @@ pub(crate) enum MembershipState {
 pub(crate) struct MembershipStatus {
     pub state: MembershipState,
     pub identity: Option<Identity>,
-    /// The group coordinator's `host:port`, while it is known. In a session, the broker that last accepted a heartbeat.
-    pub coordinator: Option<String>,
+    /// The group coordinator, while it is known. In a session, the broker that last accepted a heartbeat.
+    pub coordinator: Option<BrokerAddress>,
     /// The assignor that a classic group selected, or `group.remote.assignor` under KIP-848.
     pub assignor: Option<String>,
     /// Whether this member computes the assignment of a classic group.

@@ -4,7 +4,7 @@
 //! is idle until it receives [`Join`].
 //!
 //! - *Mailbox*: [`Join`], [`Revoked`], [`Holding`], [`CommitAnswered`], [`Leave`], [`DescribeMembership`], [`Stop`].
-//! - *State*: the machine, its timer, and up to two connections to the group coordinator, because JoinGroup blocks one.
+//! - *State*: the machine, its timer, and up to two requests in flight, because the broker holds JoinGroup back.
 //! - *Supervision*: a panic closes the lease, so all partitions are lost. The restarted actor joins under the previous
 //!   member id, so a classic group does not wait for the session timeout.
 //! - *Talks to*: the group coordinator, also for metadata; the rebalance coordinator ([`MembershipEvent`]); the
@@ -28,17 +28,14 @@ use tokio::sync::oneshot;
 use self::link::Link;
 pub(crate) use self::messages::*;
 use crate::base::supervise::{ExitGuard, Inbox};
-use crate::clients::broker_connection::ConnectOptions;
-use crate::clients::brokers::KnownBrokers;
+use crate::clients::brokers::{BrokerAddress, ClusterClient};
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};
 use crate::data::membership::{Identity, Membership};
 
 /// The arguments of [`GroupSession::new`].
 pub(crate) struct GroupSessionParts {
     pub config: Arc<ConsumerConfig>,
-    pub connect: ConnectOptions,
-    /// The brokers to ask for the group coordinator, before those of `bootstrap.servers`.
-    pub brokers: Arc<KnownBrokers>,
+    pub client: ClusterClient,
     pub lease: Arc<Lease>,
     pub membership: Arc<Membership>,
     /// Whether the lease needs accepted commits as well as heartbeats.
@@ -53,7 +50,9 @@ pub(crate) struct GroupSession {
     machine: MembershipMachine,
     link: Rc<Link>,
     session: Option<SessionEpoch>,
-    /// The latest request of each lane.
+    /// The broker whose responses the session rests on.
+    assigner: Option<BrokerAddress>,
+    /// The latest request of each track.
     requests: [Option<AbortHandle>; 2],
     /// The next tick and its time.
     timer: Option<(u64, SpawnHandle)>,
@@ -76,11 +75,8 @@ impl GroupSession {
     pub fn new(parts: GroupSessionParts) -> Self {
         Self {
             machine: setup::machine(&parts),
-            link: Rc::new(Link::new(
-                Arc::clone(&parts.config),
-                parts.connect.clone(),
-                Arc::clone(&parts.brokers),
-            )),
+            link: Rc::new(Link::new(Arc::clone(&parts.config), parts.client.clone())),
+            assigner: None,
             parts,
             session: None,
             requests: [None, None],
@@ -92,7 +88,10 @@ impl GroupSession {
 
     fn step(&mut self, input: Input, ctx: &mut Context<Self>) {
         self.messages += 1;
-        for effect in self.machine.step(now(), input) {
+        let effects = self.machine.step(now(), input);
+        let is_assigner = |it: &BrokerAddress| self.machine.coordinator() == Some(&it.address().to_string());
+        self.assigner = self.assigner.take().into_iter().chain(self.link.coordinator()).find(is_assigner);
+        for effect in effects {
             self.perform(effect, ctx);
         }
         let wake_at = self.machine.wake_at();
@@ -113,10 +112,10 @@ impl GroupSession {
         // the machine emits the effects that need a session only after `Joined`
         let session = self.session.unwrap_or_default();
         match effect {
-            Effect::Send { lane, request, timeout } => {
+            Effect::Send { lane: track, request, timeout } => {
                 let (link, timeout) = (Rc::clone(&self.link), Duration::from_millis(timeout));
-                let (call, handle) = abortable(async move { link.call(lane, request, timeout).await });
-                self.requests[lane as usize] = Some(handle);
+                let (call, handle) = abortable(async move { link.call(track, request, timeout).await });
+                self.requests[track as usize] = Some(handle);
                 ctx.spawn(call.into_actor(self).map(|outcome, this, ctx| {
                     if let Ok(input) = outcome {
                         tracing::trace!(?input, "a request to the group coordinator has ended");
@@ -290,7 +289,7 @@ impl Handler<DescribeMembership> for GroupSession {
                 None => MembershipState::Idle,
             },
             identity: membership.identity(),
-            coordinator: machine.coordinator().map(str::to_owned).or_else(|| self.link.coordinator()),
+            coordinator: if self.session.is_some() { self.assigner.clone() } else { self.link.coordinator() },
             assignor: machine.assignor().map(str::to_owned),
             is_leader: machine.is_leader(),
             sessions: membership.sessions(),

@@ -24,7 +24,7 @@ use kafka_troupe_proto::kafka::sync_group::SyncGroupRequest;
 use kafka_troupe_proto::kafka::wire::WireError;
 
 use crate::clients::broker_connection::{BrokerConnection, ConnectionError};
-use crate::clients::brokers::leaders::CREATES_NOTHING;
+use crate::clients::brokers::CREATES_NOTHING;
 
 /// The group's setting for the session timeout of KIP-848 members.
 const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";

@@ -8,7 +8,8 @@ use tokio::time::{Instant, sleep};
 use super::*;
 use crate::base::supervise::{ChildExited, Slot};
 use crate::base::sync::lock;
-use crate::clients::broker_connection::Transport;
+use crate::clients::broker_connection::{ConnectOptions, Transport};
+use crate::clients::brokers::Cluster;
 use crate::testkit::{Fate, Generation, MemoryBrokers, clock};
 
 const CLASSIC: &str = "group.protocol=classic";
@@ -46,10 +47,10 @@ impl Member {
         let mut connect = ConnectOptions::from(&config);
         connect.transport = Transport::Memory { brokers: brokers.clone(), client: name.to_owned() };
         let (session, events) = (self.session.clone(), Arc::clone(&self.events));
+        let cluster = Cluster::with_seeds(BrokerAddress::seeds(config.bootstrap_servers.addresses()));
         let parts = GroupSessionParts {
             config: Arc::new(config),
-            connect,
-            brokers: Arc::default(),
+            client: ClusterClient::new(&cluster, connect),
             lease: Arc::clone(&self.lease),
             membership: Arc::clone(&self.membership),
             needs_commits: false,
@@ -161,7 +162,7 @@ fn a_join_that_hangs_at_a_former_coordinator_moves_to_the_new_one() {
         sleep(SECOND).await;
         brokers.set_coordinator(Some(1), Duration::ZERO);
         assert!(a.holds(4).await < 10 * SECOND);
-        assert_eq!(a.status().await.coordinator.as_deref(), Some("broker-1:9092"));
+        assert_eq!(a.status().await.coordinator.map(|it| it.id), Some(1));
     });
 }
 

@@ -1,28 +1,24 @@
 //! The commit lock, and the state that survives a restart of the committer.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
 
 use crate::base::sync::lock;
-use crate::clients::brokers::BrokerAddress;
+use crate::clients::brokers::Cluster;
 
 /// The state shared by successive instances of a member's committer: the commit lock, because writes in progress
-/// outlive a panic, and the broker list, because it is only sent during a rebalance.
+/// outlive a panic, and what the member knows about its brokers.
 #[derive(Debug, Default)]
 pub struct Inherited {
     pub(super) commit_lock: CommitLock,
-    brokers: Mutex<Vec<BrokerAddress>>,
+    pub(super) cluster: Arc<Cluster>,
 }
 
 impl Inherited {
-    pub(super) fn set_brokers(&self, brokers: &[BrokerAddress]) {
-        brokers.clone_into(&mut lock(&self.brokers));
-    }
-
-    pub(super) fn brokers(&self) -> Vec<BrokerAddress> {
-        lock(&self.brokers).clone()
+    pub(crate) fn new(cluster: &Arc<Cluster>) -> Self {
+        Self { commit_lock: CommitLock::default(), cluster: Arc::clone(cluster) }
     }
 }
 

@@ -18,6 +18,7 @@ use super::{CommitError, CommitOutcome, CommittedOffset, CommitterStatus, Failin
 use crate::base::clock;
 use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
+use crate::clients::brokers::BURST;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
 /// The offset stores, with the commit lock and statistics.
@@ -66,11 +67,12 @@ impl CommitQueue {
     }
 
     pub(super) fn describe(&self) -> CommitterStatus {
+        let Stores { zookeeper, kafka, .. } = &self.stores;
         CommitterStatus {
             commits: self.commits.load(Relaxed),
-            to_zookeeper: self.stores.written.to_zookeeper.load(Relaxed),
-            to_kafka: self.stores.written.to_kafka.load(Relaxed),
-            coordinator: self.stores.coordinator(),
+            to_zookeeper: zookeeper.as_ref().map_or(0, |it| it.written.load(Relaxed)),
+            to_kafka: kafka.as_ref().map_or(0, |it| it.written.load(Relaxed)),
+            coordinator: kafka.as_ref().and_then(|it| it.channel.coordinator()),
             failures: self.failures.load(Relaxed),
             messages: 0,
             last_error: lock(&self.last_error).clone(),
@@ -127,7 +129,7 @@ impl CommitQueue {
     /// request in flight is still awaited.
     pub(super) async fn flush(&self, partitions: Vec<Arc<OwnedPartition>>, until: Instant) {
         let _for_those_before_us = self.commit_lock().flush_until(until);
-        let _for_retries = self.stores.flush_until(until);
+        let _for_retries = self.stores.kafka.as_ref().map(|it| it.channel.flush_until(until));
         let _guard = self.commit_lock().for_flush().await;
         let offsets = partitions.into_iter().map(|claim| (claim.positions.acked(), claim)).collect();
         // a failure is logged, and the uncommitted records are redelivered
@@ -204,7 +206,7 @@ impl CommitQueue {
 
     pub(super) fn failed(&self, partition: &TopicPartition, error: CommitError, why: &str) -> CommitError {
         let text = error.to_string();
-        if self.is_new_failure(partition, &text) {
+        if self.is_new_failure(partition, &text) && self.inherited.cluster.is_news("commit", &text, BURST) {
             tracing::warn!(%error, why, "commit failed");
         } else {
             tracing::debug!(%error, why, "commit failed again");

@@ -5,66 +5,31 @@
 //! offsets are written too, because brokers expire them after `offsets.retention.minutes` (KAFKA-1510).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::start::InKafka;
-use tokio::time::Instant;
-
-use super::offsets_channel::{Commit, FlushDeadline, OffsetsChannel};
+use super::offsets_channel::{Commit, OffsetsChannel};
+use super::sink::{Sink, Write};
 use super::stores::Purpose;
 use super::{CommitError, CommitReset};
-use crate::clients::brokers::BrokerAddress;
-use crate::data::lease::SessionEpoch;
-use crate::data::registry::{NO_OFFSET, OwnedPartition};
+use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
 
 /// Reads and writes the group's offsets through the channel.
 pub(super) struct KafkaStore {
-    channel: OffsetsChannel,
+    pub(super) channel: OffsetsChannel,
+    /// Whether no other store shows that a topic was recreated.
+    is_only_store: bool,
+    /// The number of offsets that commits have written.
+    pub(super) written: AtomicU64,
 }
 
 impl KafkaStore {
-    pub(super) fn new(channel: OffsetsChannel) -> Self {
-        Self { channel }
-    }
-
-    /// Sets the brokers through which the group coordinator is looked up.
-    pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
-        self.channel.set_brokers(brokers);
-    }
-
-    /// The group coordinator's address, while connected.
-    pub(super) fn coordinator(&self) -> Option<String> {
-        self.channel.coordinator()
-    }
-
-    /// Limits commit retries to `until` while the guard is held.
-    pub(super) fn flush_until(&self, until: Instant) -> FlushDeadline {
-        self.channel.flush_until(until)
-    }
-
-    /// The stored offset.
-    pub(super) async fn read(&self, partition: &TopicPartition) -> Result<InKafka, CommitError> {
-        self.channel.read(partition).await
-    }
-
-    /// Writes `offset` or the stored offset, whichever is larger. Returns whether it wrote.
-    pub(super) async fn commit(&self, claim: &Arc<OwnedPartition>, offset: i64) -> Result<bool, CommitError> {
-        // an unconfirmed reset from this offset may have been stored, and this commit would undo it
-        let may_stand = claim.commits.unanswered_reset(offset).is_some_and(|made| made > offset);
-        let offset = claim.commits.raised_for_kafka(offset);
-        if offset < 0 || may_stand || !claim.commits.may_commit() {
-            return Ok(false);
-        }
-        let written = self.write(claim, claim.commits.incarnation.number(), offset, Purpose::Commit).await?;
-        if written {
-            claim.commits.set_in_kafka(offset);
-        }
-        Ok(written)
+    pub(super) fn new(channel: OffsetsChannel, is_only_store: bool) -> Self {
+        Self { channel, is_only_store, written: AtomicU64::new(0) }
     }
 
     /// Leaves evidence of a recreation until the claim has a position in the new topic. Brokers have deleted the
     /// offsets of the old one, so a new member would take the group for a new group.
-    pub(super) async fn note_recreation(&self, claim: &Arc<OwnedPartition>) {
+    async fn note_recreation(&self, claim: &Arc<OwnedPartition>) {
         let (topic, commits) = (claim.commits.incarnation.number(), &claim.commits);
         let is_due = commits.incarnation.is_outdated() && commits.unanswered().is_none();
         if is_due
@@ -81,11 +46,6 @@ impl KafkaStore {
         self.write(claim, claim.commits.incarnation.number(), NO_OFFSET, Purpose::Proof).await.map(drop)
     }
 
-    /// When the last accepted commit of `session` was sent.
-    pub(super) fn last_accepted(&self, session: SessionEpoch) -> Option<Instant> {
-        self.channel.last_accepted(session)
-    }
-
     /// Rewrites the stored offset with its metadata and epoch, where it could expire. It is read first, because a claim
     /// forgets it after an uncommitted seek, and the application may commit through another client.
     pub(super) async fn refresh(&self, claim: &Arc<OwnedPartition>) -> Result<(), CommitError> {
@@ -96,7 +56,7 @@ impl KafkaStore {
         {
             return Ok(());
         }
-        let found = self.read(&claim.topic_partition).await?;
+        let found = self.channel.read(&claim.topic_partition).await?;
         let stored = found.offset.unwrap_or(claim.commits.in_kafka());
         // An unanswered reset or seek may have lowered it on purpose. Otherwise dual commit copies ZooKeeper's.
         let offset = match claim.commits.unanswered() {
@@ -111,27 +71,6 @@ impl KafkaStore {
         self.channel.commit(Commit::new(claim, topic, offset, Purpose::Refresh).keeping(kept)).await.map(drop)
     }
 
-    /// Stores the result of a reset unconditionally.
-    pub(super) async fn reset(&self, asked: &CommitReset, offset: i64) -> Result<(), CommitError> {
-        let CommitReset { partition: claim, instead_of, topic, .. } = asked;
-        self.write(claim, *topic, offset, Purpose::Reset { instead_of: *instead_of }).await?;
-        claim.commits.set_in_kafka(offset);
-        Ok(())
-    }
-
-    /// Stores the target of a seek. `sought` will replace `claim`.
-    pub(super) async fn seek(
-        &self,
-        claim: &Arc<OwnedPartition>,
-        sought: &OwnedPartition,
-        offset: i64,
-    ) -> Result<(), CommitError> {
-        // only `claim` is notified if the topic is recreated
-        self.write(claim, sought.commits.incarnation.number(), offset, Purpose::Seek).await?;
-        sought.commits.set_in_kafka(offset);
-        Ok(())
-    }
-
     async fn write(
         &self,
         claim: &Arc<OwnedPartition>,
@@ -140,5 +79,51 @@ impl KafkaStore {
         purpose: Purpose,
     ) -> Result<bool, CommitError> {
         self.channel.commit(Commit::new(claim, topic, offset, purpose)).await
+    }
+}
+
+impl Sink for KafkaStore {
+    fn commit<'a>(&'a self, claim: &'a Arc<OwnedPartition>, offset: i64) -> Write<'a, bool> {
+        Box::pin(async move {
+            if self.is_only_store {
+                self.note_recreation(claim).await;
+            }
+            // an unconfirmed reset from this offset may have been stored, and this commit would undo it
+            let may_stand = claim.commits.unanswered_reset(offset).is_some_and(|made| made > offset);
+            let offset = claim.commits.raised_for_kafka(offset);
+            if offset < 0 || may_stand || !claim.commits.may_commit() {
+                return Ok(false);
+            }
+            let written =
+                self.write(claim, claim.commits.incarnation.number(), offset, Purpose::Commit).await?;
+            if written {
+                claim.commits.set_in_kafka(offset);
+                self.written.fetch_add(1, Relaxed);
+            }
+            Ok(written)
+        })
+    }
+
+    fn reset<'a>(&'a self, asked: &'a CommitReset, offset: i64) -> Write<'a, i64> {
+        let &CommitReset { partition: ref claim, instead_of, topic, .. } = asked;
+        Box::pin(async move {
+            claim.commits.set_unanswered(topic, Some(Unanswered::Reset { instead_of, made: offset }));
+            self.write(claim, topic, offset, Purpose::Reset { instead_of }).await?;
+            claim.commits.set_in_kafka(offset);
+            Ok(offset)
+        })
+    }
+
+    fn seek<'a>(
+        &'a self,
+        claim: &'a Arc<OwnedPartition>,
+        sought: &'a OwnedPartition,
+        offset: i64,
+    ) -> Write<'a, ()> {
+        Box::pin(async move {
+            self.write(claim, sought.commits.incarnation.number(), offset, Purpose::Seek).await?;
+            sought.commits.set_in_kafka(offset);
+            Ok(())
+        })
     }
 }

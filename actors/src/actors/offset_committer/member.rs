@@ -10,10 +10,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::config::ServerAddress;
-
 use crate::actors::group_session::{DescribeMembership, GroupSession};
 use crate::base::supervise::Slot;
+use crate::clients::brokers::BrokerAddress;
 use crate::data::membership::{Identity, Membership};
 use crate::data::registry::OwnedPartition;
 
@@ -29,8 +28,8 @@ pub(crate) struct GroupMember {
 
 impl GroupMember {
     /// The group coordinator that the session uses, while it knows one.
-    pub(super) async fn coordinator(&self) -> Option<ServerAddress> {
-        self.session.send(DescribeMembership).await.ok()?.coordinator?.parse().ok()
+    pub(super) async fn coordinator(&self) -> Option<BrokerAddress> {
+        self.session.send(DescribeMembership).await.ok()?.coordinator
     }
 }
 

@@ -11,7 +11,7 @@
 //!
 //! - *Mailbox*: requests [`ReadPosition`], `ReadStores`, [`CommitNow`], [`FlushGeneration`], [`CommitReset`],
 //!   [`CommitSeek`], `ProveMembership`, `TagOffsets`, [`SetBrokers`], [`Describe`], [`Stop`].
-//! - *State*: the commit lock and the broker list survive a panic ([`Inherited`]). The offsets channel does not, and
+//! - *State*: the commit lock and the cluster client survive a panic ([`Inherited`]). The offsets channel does not, and
 //!   its pending requests fail with [`CommitError::NotRunning`]. Offsets and versions are kept with the claims in the
 //!   [`TopicRegistry`], so a restarted committer continues from them. A request for an obsolete claim has no effect.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic.
@@ -19,7 +19,7 @@
 //!   that runs in its context; the rebalance coordinator ([`PartitionsLost`]).
 //!
 //! Commits run one at a time, and reply once the stores have responded. A commit that is queued behind a seek or a
-//! reset writes the resulting position.
+//! reset writes the resulting position. Every offset is written through a sink (`sink.rs`), of which each store is one.
 
 mod commit_lock;
 mod commit_queue;
@@ -33,6 +33,7 @@ mod reading;
 mod resetting;
 mod rewriting;
 mod seeking;
+mod sink;
 mod stores;
 mod zookeeper_store;
 
@@ -40,7 +41,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{FutureExt, LocalBoxFuture};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
@@ -61,7 +62,6 @@ use crate::base::supervise::{ExitGuard, Inbox, Slot};
 use crate::clients::brokers::SetBrokers;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 use commit_queue::CommitQueue;
-use kafka_store::KafkaStore;
 use offsets_channel::OffsetsChannel;
 use rewriting::Rewriter;
 use stores::Stores;
@@ -190,16 +190,11 @@ impl OffsetCommitter {
         let has_zookeeper = parts.member.as_ref().is_none_or(|member| member.bridge);
         let zookeeper =
             has_zookeeper.then(|| ZookeeperStore::new(parts.paths.clone(), parts.session.clone()));
-        let (stores, channel) = match parts.kafka.clone() {
-            None => (Stores::new(zookeeper, None, false), None),
-            Some(settings) => {
-                let dual = settings.dual;
-                let (channel, task) = OffsetsChannel::new(settings, parts.member.clone());
-                let stores = Stores::new(zookeeper, Some(KafkaStore::new(channel)), dual);
-                (stores, Some(Box::pin(task) as LocalBoxFuture<'static, ()>))
-            }
-        };
-        stores.set_brokers(parts.inherited.brokers());
+        let dual = parts.kafka.as_ref().is_some_and(|settings| settings.dual);
+        let open = |settings| OffsetsChannel::new(settings, &parts.inherited.cluster, parts.member.clone());
+        let (channel, task) = parts.kafka.clone().map(open).unzip();
+        let stores = Stores::new(zookeeper, channel, dual);
+        let channel = task.map(FutureExt::boxed_local);
         let queue = Arc::new(CommitQueue::new(stores, Arc::clone(&parts.lost), Arc::clone(&parts.inherited)));
         let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&parts.registry)));
         Self { parts, queue, rewriter, channel, is_committing: false, messages: 0 }
@@ -293,8 +288,7 @@ impl Handler<SetBrokers> for OffsetCommitter {
 
     fn handle(&mut self, SetBrokers(brokers): SetBrokers, _: &mut Self::Context) {
         self.messages += 1;
-        self.parts.inherited.set_brokers(&brokers);
-        self.queue.stores.set_brokers(brokers);
+        self.parts.inherited.cluster.set(&brokers);
     }
 }
 

@@ -51,7 +51,7 @@ impl Rewriter {
                 return;
             };
             let (now, period) = (Instant::now(), identity.session_timeout / 6);
-            let mut next = kafka.last_accepted(identity.session).map_or(now, |sent| sent + period);
+            let mut next = kafka.channel.last_accepted(identity.session).map_or(now, |sent| sent + period);
             if next <= now {
                 let mut claims = self.registry.all();
                 claims.retain(|claim| proof_offset(claim).is_some());

@@ -11,19 +11,17 @@
 //! nevertheless, because ZooKeeper has the offset.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::{self, Evidence, InKafka, InZookeeper, Stamp};
-use tokio::time::Instant;
 
 use super::kafka_store::KafkaStore;
-use super::offsets_channel::FlushDeadline;
+use super::offsets_channel::OffsetsChannel;
+use super::sink::Sink;
 use super::zookeeper_store::{ZookeeperStore, has_no_position};
 use super::{CommitError, CommitReset, Found, Stored, TopicNodes};
-use crate::clients::brokers::BrokerAddress;
-use crate::data::registry::{NO_OFFSET, OwnedPartition, Position, Unanswered};
+use crate::data::registry::{NO_OFFSET, OwnedPartition, Position};
 
 /// The reason for a write, which determines how a conflicting stored value is handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,50 +47,31 @@ pub(super) enum Purpose {
 /// The stores in use.
 pub(super) struct Stores {
     /// None in a group without ZooKeeper.
-    zookeeper: Option<ZookeeperStore>,
+    pub(super) zookeeper: Option<Arc<ZookeeperStore>>,
     /// None with `offsets.storage=zookeeper`.
-    pub(super) kafka: Option<KafkaStore>,
+    pub(super) kafka: Option<Arc<KafkaStore>>,
     /// Whether offsets are stored in ZooKeeper. Topic nodes are read from it in either case.
     in_zookeeper: bool,
-    pub(super) written: Written,
-}
-
-/// Offsets written, by store (the old consumer's meters `ZooKeeperCommitsPerSec` and `KafkaCommitsPerSec`).
-#[derive(Default)]
-pub(super) struct Written {
-    pub(super) to_zookeeper: AtomicU64,
-    pub(super) to_kafka: AtomicU64,
+    /// Where offsets are written, in this order. An offset that one sink refuses does not reach the next.
+    sinks: Vec<Arc<dyn Sink>>,
 }
 
 /// A claim and the result of its commit: whether anything was written.
 type Outcome = (Arc<OwnedPartition>, Result<bool, CommitError>);
 
 impl Stores {
-    /// Stores offsets in ZooKeeper if there is no `kafka`, and with `dual` in both.
-    pub(super) fn new(zookeeper: Option<ZookeeperStore>, kafka: Option<KafkaStore>, dual: bool) -> Self {
-        Self { zookeeper, in_zookeeper: dual || kafka.is_none(), kafka, written: Written::default() }
-    }
-
-    /// ZooKeeper, if offsets are stored there.
-    fn offset_nodes(&self) -> Option<&ZookeeperStore> {
-        self.zookeeper.as_ref().filter(|_| self.in_zookeeper)
-    }
-
-    /// Sets the brokers through which the group coordinator is looked up.
-    pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
-        if let Some(kafka) = &self.kafka {
-            kafka.set_brokers(brokers);
-        }
-    }
-
-    /// The group coordinator's address, while connected.
-    pub(super) fn coordinator(&self) -> Option<String> {
-        self.kafka.as_ref()?.coordinator()
-    }
-
-    /// Limits commit retries to `until` while the guard is held.
-    pub(super) fn flush_until(&self, until: Instant) -> Option<FlushDeadline> {
-        Some(self.kafka.as_ref()?.flush_until(until))
+    /// Stores offsets in ZooKeeper if there is no `channel` to Kafka, and with `dual` in both.
+    pub(super) fn new(
+        zookeeper: Option<ZookeeperStore>,
+        channel: Option<OffsetsChannel>,
+        dual: bool,
+    ) -> Self {
+        let (zookeeper, in_zookeeper) = (zookeeper.map(Arc::new), dual || channel.is_none());
+        let kafka = channel.map(|channel| Arc::new(KafkaStore::new(channel, !in_zookeeper)));
+        let mut sinks = Vec::<Arc<dyn Sink>>::new();
+        sinks.extend(zookeeper.clone().filter(|_| in_zookeeper).map(|it| it as _));
+        sinks.extend(kafka.clone().map(|it| it as _));
+        Self { zookeeper, kafka, in_zookeeper, sinks }
     }
 
     /// Reads the stores. ZooKeeper's offset is read even where it is no longer written, if Kafka has none.
@@ -107,7 +86,7 @@ impl Stores {
         let version = position.version;
         // read Kafka second, so that a topic recreated between the reads is detected as newer
         let in_kafka = match &self.kafka {
-            Some(kafka) => kafka.read(partition).await?,
+            Some(kafka) => kafka.channel.read(partition).await?,
             None => InKafka::default(),
         };
         if !self.in_zookeeper && in_kafka.offset.is_none() {
@@ -148,32 +127,24 @@ impl Stores {
 
     /// Commits `offsets`. ZooKeeper is written only where the offset advanced; Kafka also where it is unchanged.
     pub(super) async fn commit(&self, offsets: Vec<(i64, Arc<OwnedPartition>)>) -> Vec<Outcome> {
-        let to_zookeeper = offsets.into_iter().map(async |(offset, claim)| {
-            let written = match self.offset_nodes() {
-                Some(zookeeper) => zookeeper.commit(&claim, offset).await,
-                None => Ok(false),
-            };
-            self.written.to_zookeeper.fetch_add(u64::from(written == Ok(true)), Relaxed);
-            (offset, claim, written)
-        });
-        // finish all ZooKeeper writes first, so that the Kafka commits share one request
-        let to_kafka = join_all(to_zookeeper).await.into_iter().map(async |(offset, claim, written)| {
-            let (Ok(before), Some(kafka)) = (&written, &self.kafka) else { return (claim, written) };
-            if !self.in_zookeeper {
-                kafka.note_recreation(&claim).await;
-            }
-            let written = kafka.commit(&claim, offset).await;
-            self.written.to_kafka.fetch_add(u64::from(written == Ok(true)), Relaxed);
-            (claim, written.map(|written| written | before))
-        });
-        join_all(to_kafka).await
+        let mut outcomes: Vec<_> = offsets.iter().map(|(_, claim)| (Arc::clone(claim), Ok(false))).collect();
+        // finish all writes to one sink first, so that those to the next share one request
+        for sink in &self.sinks {
+            let writes = offsets.iter().zip(&mut outcomes).map(async |((offset, claim), (_, outcome))| {
+                if let Ok(before) = *outcome {
+                    *outcome = sink.commit(claim, *offset).await.map(|written| written | before);
+                }
+            });
+            join_all(writes).await;
+        }
+        outcomes
     }
 
     /// For a claim without a position, reads any late commit that the previous owner made in Kafka for this topic.
     pub(super) async fn late_commit(&self, claim: &OwnedPartition) -> Result<Option<i64>, CommitError> {
         match &self.kafka {
             Some(kafka) if has_no_position(claim) => {
-                let InKafka { offset, metadata, .. } = kafka.read(&claim.topic_partition).await?;
+                let InKafka { offset, metadata, .. } = kafka.channel.read(&claim.topic_partition).await?;
                 let stamps = Stamp::parse(&metadata).zip(claim.evidence.stamp());
                 Ok(offset
                     .filter(|_| stamps.is_none_or(|(late, own)| late.is_of_other_topic(&own) != Some(true))))
@@ -192,20 +163,15 @@ impl Stores {
         asked: &CommitReset,
         late_commit: Option<i64>,
     ) -> Result<i64, CommitError> {
-        let CommitReset { partition: claim, instead_of, topic, offset } = asked;
+        let CommitReset { partition: claim, instead_of, offset, .. } = asked;
         let before = claim.commits.unanswered_reset(*instead_of).filter(|before| before < offset);
         let mut position = late_commit.unwrap_or(before.unwrap_or(*offset));
         // an intervening commit found that the earlier reset was stored
         if self.kafka.is_none() && before == Some(claim.commits.in_zookeeper()) {
             return Ok(position);
         }
-        if let Some(zookeeper) = self.offset_nodes() {
-            position = zookeeper.reset(asked, position).await?.max(late_commit.unwrap_or(NO_OFFSET));
-        }
-        if let Some(kafka) = &self.kafka {
-            let made = Unanswered::Reset { instead_of: *instead_of, made: position };
-            claim.commits.set_unanswered(*topic, Some(made));
-            kafka.reset(asked, position).await?;
+        for sink in &self.sinks {
+            position = sink.reset(asked, position).await?.max(late_commit.unwrap_or(NO_OFFSET));
         }
         Ok(position)
     }
@@ -217,12 +183,9 @@ impl Stores {
         sought: &OwnedPartition,
         offset: i64,
     ) -> Result<(), CommitError> {
-        if let Some(zookeeper) = self.offset_nodes() {
-            zookeeper.seek(claim, sought, offset).await?;
+        for sink in &self.sinks {
+            sink.seek(claim, sought, offset).await?;
         }
-        match &self.kafka {
-            Some(kafka) => kafka.seek(claim, sought, offset).await,
-            None => Ok(()),
-        }
+        Ok(())
     }
 }

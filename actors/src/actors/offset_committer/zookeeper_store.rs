@@ -1,10 +1,14 @@
 //! Stores offsets in ZooKeeper. Each partition's node holds the next offset to consume, in decimal.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::commit::{self, Resolution};
 use kafka_troupe_proto::group::{Owner, SessionNumber};
 use kafka_troupe_proto::zk::{offset, paths, paths::GroupPaths, topic_ids};
 
+use super::sink::{Sink, Write};
 use super::stores::Purpose;
 use super::{CommitError, CommitReset, Stored, TopicNodes};
 use crate::actors::zk_session::{CreatePersistent, ReadData, ReadStat, SetData, ZkSession};
@@ -20,11 +24,49 @@ const ATTEMPTS: usize = 4;
 pub(super) struct ZookeeperStore {
     paths: GroupPaths,
     session: Slot<ZkSession>,
+    /// The number of offsets that commits have written.
+    pub(super) written: AtomicU64,
+}
+
+impl Sink for ZookeeperStore {
+    /// Writes only if the offset is ahead of the stored one or undoes a failed seek.
+    fn commit<'a>(&'a self, claim: &'a Arc<OwnedPartition>, offset: i64) -> Write<'a, bool> {
+        Box::pin(async move {
+            let takes_back = matches!(claim.commits.unanswered(), Some(Unanswered::Seek(_)));
+            let offset = commit::to_write(offset, claim.commits.in_zookeeper(), takes_back);
+            // a deleted topic's offset, if written now, would be attributed to the recreated topic
+            let Some(offset) = offset.filter(|_| claim.commits.may_commit()) else { return Ok(false) };
+            self.write(claim, claim.commits.incarnation.number(), offset, Purpose::Commit).await?;
+            self.written.fetch_add(1, Relaxed);
+            Ok(true)
+        })
+    }
+
+    fn reset<'a>(&'a self, asked: &'a CommitReset, offset: i64) -> Write<'a, i64> {
+        let purpose = Purpose::Reset { instead_of: asked.instead_of };
+        Box::pin(self.write(&asked.partition, asked.topic, offset, purpose))
+    }
+
+    /// Retries once if the outcome is unknown.
+    fn seek<'a>(
+        &'a self,
+        claim: &'a Arc<OwnedPartition>,
+        sought: &'a OwnedPartition,
+        offset: i64,
+    ) -> Write<'a, ()> {
+        let seek = move || self.write(sought, claim.commits.incarnation.number(), offset, Purpose::Seek);
+        Box::pin(async move {
+            match seek().await {
+                Err(CommitError::Store { .. }) => seek().await.map(drop),
+                outcome => outcome.map(drop),
+            }
+        })
+    }
 }
 
 impl ZookeeperStore {
     pub(super) fn new(paths: GroupPaths, session: Slot<ZkSession>) -> Self {
-        Self { paths, session }
+        Self { paths, session, written: AtomicU64::new(0) }
     }
 
     /// Reads the offset and its node's version. A failed read or an invalid value is an error, never "no offset".
@@ -85,43 +127,6 @@ impl ZookeeperStore {
             }
             Err(ZkError::NoNode(_)) => Ok((Position::NONE, None)),
             Err(error) => Err(failed(error.to_string())),
-        }
-    }
-
-    /// Stores an offset if it is ahead of the stored one or undoes a failed seek. Returns whether it wrote.
-    pub(super) async fn commit(&self, partition: &OwnedPartition, offset: i64) -> Result<bool, CommitError> {
-        // a deleted topic's offset, if written now, would be attributed to the recreated topic
-        if !partition.commits.may_commit() {
-            return Ok(false);
-        }
-        let takes_back = matches!(partition.commits.unanswered(), Some(Unanswered::Seek(_)));
-        let Some(offset) = commit::to_write(offset, partition.commits.in_zookeeper(), takes_back) else {
-            return Ok(false);
-        };
-        self.write(partition, partition.commits.incarnation.number(), offset, Purpose::Commit)
-            .await
-            .map(|_| true)
-    }
-
-    /// Stores a position chosen by `auto.offset.reset`, possibly below the stored one. Returns the effective position:
-    /// `offset`, or an offset stored since the claim.
-    pub(super) async fn reset(&self, asked: &CommitReset, offset: i64) -> Result<i64, CommitError> {
-        let purpose = Purpose::Reset { instead_of: asked.instead_of };
-        self.write(&asked.partition, asked.topic, offset, purpose).await
-    }
-
-    /// Stores the target of a seek, retrying once if the outcome is unknown. `sought` will replace `claim`, but only
-    /// `claim` is notified if the topic is recreated.
-    pub(super) async fn seek(
-        &self,
-        claim: &OwnedPartition,
-        sought: &OwnedPartition,
-        offset: i64,
-    ) -> Result<(), CommitError> {
-        let seek = || self.write(sought, claim.commits.incarnation.number(), offset, Purpose::Seek);
-        match seek().await {
-            Err(CommitError::Store { .. }) => seek().await.map(drop),
-            outcome => outcome.map(drop),
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use kafka_troupe_proto::TopicPartition;
 
 use crate::base::clock;
+use crate::base::retry::backoff;
 use crate::data::record::ConsumeError;
 use crate::data::registry::OwnedPartition;
 
@@ -66,5 +67,5 @@ impl UnreadablePartitions {
 
 /// The backoff before the next refetch.
 pub(super) fn pause_after(attempts: u32) -> Duration {
-    RETRY_FIRST.saturating_mul(1 << (attempts - 1).min(10)).min(RETRY_MOST)
+    backoff(RETRY_FIRST, attempts, RETRY_MOST)
 }

@@ -1,4 +1,4 @@
-//! Refuses brokers of another Kafka cluster. An address can start to lead elsewhere at any time, so every new
+//! Refuses brokers of another Kafka cluster. An address can start to lead elsewhere at any time, so every
 //! connection is checked before it carries a fetch, a commit or a dead letter.
 
 use std::sync::{Arc, Mutex};
@@ -26,21 +26,22 @@ impl ExpectedCluster {
 }
 
 impl BrokerConnection {
-    /// Requests the broker's cluster id and checks it, if one is expected and the broker can report one.
-    pub(super) async fn verify_cluster(mut self) -> Result<Self, ConnectionError> {
+    /// Requests the broker's cluster id and checks it, unless none is expected or the broker has reported that one.
+    pub(super) async fn verify_cluster(&mut self) -> Result<(), ConnectionError> {
         let reports_id = self.versions.choose_for::<MetadataRequest>() >= Some(WITH_CLUSTER_ID);
-        if reports_id && self.options.cluster.get().is_some() {
+        if reports_id && self.options.cluster.get().is_some_and(|it| Some(it) != self.cluster_id) {
             let response = self.call(&MetadataRequest { topics: Some(Vec::new()) }).await?;
             self.check_cluster(&response)?;
         }
-        Ok(self)
+        Ok(())
     }
 
     /// Fails if `response` names another cluster than the expected one.
-    pub(crate) fn check_cluster(&self, response: &MetadataResponse) -> Result<(), ConnectionError> {
+    pub(crate) fn check_cluster(&mut self, response: &MetadataResponse) -> Result<(), ConnectionError> {
+        self.cluster_id.clone_from(&response.cluster_id);
         match self.options.cluster.get().zip(response.cluster_id.clone()) {
             Some((expected, found)) if expected != found => {
-                Err(self.error(ConnectionProblem::OtherCluster { expected, found }))
+                self.ended(Err(ConnectionProblem::OtherCluster { expected, found }))
             }
             _ => Ok(()),
         }

@@ -100,6 +100,9 @@ pub enum ConnectionProblem {
     /// TLS or authentication failed because of a setting, a certificate or a credential, which the text names.
     #[error("{0}")]
     Security(String),
+    /// The broker has just started, and has not received the cluster's metadata from its controller.
+    #[error("its metadata lists no brokers yet")]
+    NoMetadata,
 }
 
 impl ConnectionProblem {

@@ -14,7 +14,7 @@ use kafka_troupe_proto::kafka::fetch::{
 };
 use kafka_troupe_proto::kafka::records::{ControlType, DecodeOptions, RecordBatches, extent};
 
-use super::{BrokerConnection, ConnectionError, ConnectionProblem, MAX_RESPONSE_BYTES};
+use super::{BrokerConnection, ConnectionError, ConnectionProblem, Exchange, MAX_RESPONSE_BYTES};
 use crate::base::sync::lock;
 
 /// Bytes read ahead for the small fields between record sets. Record bytes among them are copied to their buffer.
@@ -67,8 +67,10 @@ impl BrokerConnection {
     /// # Errors
     /// Fails like [`call`](Self::call), or if the response is far larger than requested. Drop the connection then.
     pub async fn fetch(&mut self, request: &FetchRequest) -> Result<FetchAnswer, ConnectionError> {
+        self.exchange = Exchange::Pending;
         let mut reader = self.begin_fetch(request, usize::MAX).await?;
-        Ok(FetchAnswer { partitions: self.read_fetched(&mut reader).await?, head: reader.head })
+        let partitions = self.read_fetched(&mut reader).await?;
+        self.ended(Ok(FetchAnswer { partitions, head: reader.head }))
     }
 
     /// Sends a fetch request and waits for the head of the response. The rest must be read with

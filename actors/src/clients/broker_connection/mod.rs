@@ -22,9 +22,11 @@ mod security;
 mod transport;
 mod versions;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures_util::FutureExt;
 use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::api_versions::ApiVersions;
 use kafka_troupe_proto::kafka::frame::{self, ApiKey, Request, Response};
@@ -55,6 +57,19 @@ const MUTES_FROM_FETCH: i16 = 8;
 /// Sending early is harmless: the broker delays the request itself.
 const MAX_THROTTLE: Duration = Duration::from_secs(60);
 
+/// How long a server or an address may be silent before others are tried too. RFC 8305 suggests this for addresses.
+pub(crate) const SHORT_WAIT: Duration = Duration::from_millis(250);
+
+/// How far the last request on a connection has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Exchange {
+    /// The response was read, so the connection can carry another request.
+    Complete,
+    /// The response is outstanding, or the request was cancelled.
+    Pending,
+    Failed,
+}
+
 /// An open connection to a broker whose supported API versions are known.
 #[derive(Debug)]
 pub struct BrokerConnection {
@@ -63,6 +78,9 @@ pub struct BrokerConnection {
     stream: Socket,
     versions: ApiVersions,
     next_correlation_id: i32,
+    pub(crate) exchange: Exchange,
+    /// The cluster id that the broker has reported.
+    cluster_id: Option<Arc<str>>,
     /// The end of the throttle time, before which the broker reads no request.
     muted_until: Option<Instant>,
     /// Whether any byte has arrived since the last request was sent.
@@ -87,14 +105,28 @@ impl BrokerConnection {
                 ConnectionProblem::Security(why),
             )
         })?;
+        let dialling = Dialling { host, port, options };
+        let mut connection = match () {
+            #[cfg(feature = "sasl")]
+            () if dialling.options.sasl.is_some() => Box::pin(dialling.connect_with_sasl()).await?,
+            () => dialling.connect().await?,
+        };
+        connection.verify_cluster().await?;
+        connection.exchange = Exchange::Complete;
+        Ok(connection)
+    }
+
+    /// Whether the broker has neither closed an idle connection nor sent anything on it.
+    pub(crate) fn is_open(&mut self) -> bool {
+        self.stream.read_u8().now_or_never().is_none()
+    }
+
+    /// Prepares an idle connection for a sender with these `options`, so that nothing precedes its next request.
+    pub(crate) async fn reuse(&mut self, options: &ConnectOptions) -> Result<(), ConnectionError> {
+        self.options.clone_from(options);
         #[cfg(feature = "sasl")]
-        if let (Some(Ok(client)), Transport::Tcp) = (options.sasl.clone(), &options.transport) {
-            return Box::pin(Dialling { host, port, options }.connect_with_sasl(client))
-                .await?
-                .verify_cluster()
-                .await;
-        }
-        Dialling { host, port, options }.connect().await?.verify_cluster().await
+        self.renew_session().await.map_err(|problem| self.error(problem))?;
+        self.verify_cluster().await
     }
 
     /// Opens a connection without negotiating versions.
@@ -108,6 +140,8 @@ impl BrokerConnection {
             options,
             versions: ApiVersions::default(),
             next_correlation_id: 0,
+            exchange: Exchange::Complete,
+            cluster_id: None,
             muted_until: None,
             has_received: false,
             has_served: false,
@@ -147,8 +181,15 @@ impl BrokerConnection {
     /// Fails on an I/O error, a timeout, an unsupported request or an invalid response. Drop the connection then.
     pub async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, ConnectionError> {
         let version = self.version_of::<R>()?;
+        self.exchange = Exchange::Pending;
         let answered = self.exchange(request, version).await;
-        answered.map_err(|problem| self.error(problem))
+        self.ended(answered)
+    }
+
+    /// Records the outcome of a request.
+    fn ended<T>(&mut self, outcome: Result<T, ConnectionProblem>) -> Result<T, ConnectionError> {
+        self.exchange = if outcome.is_ok() { Exchange::Complete } else { Exchange::Failed };
+        outcome.map_err(|problem| self.error(problem))
     }
 
     /// Like [`Self::call`] for a request that the broker holds back, such as JoinGroup: waits `timeout` instead of
@@ -159,6 +200,7 @@ impl BrokerConnection {
         timeout: Duration,
     ) -> Result<R::Response, ConnectionError> {
         let version = self.version_of::<R>()?;
+        self.exchange = Exchange::Pending;
         let answered = async {
             let id = self.send(request, version).await?;
             let usual = std::mem::replace(&mut self.options.socket_timeout, timeout);
@@ -171,7 +213,8 @@ impl BrokerConnection {
             }
             self.read_response(version, head?).await
         };
-        answered.await.map_err(|problem| self.error(problem))
+        let answered = answered.await;
+        self.ended(answered)
     }
 
     async fn exchange<R: Request>(

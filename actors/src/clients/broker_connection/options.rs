@@ -7,6 +7,7 @@ use std::time::Duration;
 use kafka_troupe_proto::config::{ConsumerConfig, SecurityConfig};
 
 use super::record_buffers::RecordBuffers;
+use super::transport::Routes;
 use super::versions::OldBrokers;
 use super::{ExpectedCluster, Transport};
 use crate::base::sync::lock;
@@ -30,6 +31,7 @@ pub struct ConnectOptions {
     pub(super) old_brokers: OldBrokers,
     /// Addresses that have answered more than ApiVersions, and so require neither TLS nor SASL.
     pub(super) served_by: Arc<Mutex<BTreeSet<String>>>,
+    pub(super) routes: Arc<Routes>,
     /// One pool for all connections, so that its memory does not grow with their number.
     pub(super) record_buffers: Arc<Mutex<RecordBuffers>>,
     /// Connections to brokers of any other cluster are refused.
@@ -58,6 +60,7 @@ impl ConnectOptions {
             transport: Transport::default(),
             old_brokers: OldBrokers::default(),
             served_by: Arc::default(),
+            routes: Arc::default(),
             record_buffers: Arc::default(),
             cluster: ExpectedCluster::default(),
             security: Arc::default(),

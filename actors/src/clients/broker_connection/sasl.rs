@@ -14,7 +14,7 @@ use kafka_troupe_proto::kafka::frame::{ApiKey, SIZE_PREFIX};
 use kafka_troupe_proto::kafka::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use tokio::time::{Instant, sleep_until};
 
-use super::{BrokerConnection, ConnectionError, ConnectionProblem, Dialling, within};
+use super::{BrokerConnection, ConnectionError, ConnectionProblem, Dialling, Transport, within};
 use crate::clients::sasl::{LoginError, SaslClient, Step};
 
 /// Brokers refuse to re-authenticate a connection more often than this.
@@ -46,10 +46,10 @@ type Reply = Result<(Bytes, i64), String>;
 
 impl Dialling<'_> {
     /// Connects and logs in, unless the broker has just rejected a login.
-    pub(super) async fn connect_with_sasl(
-        self,
-        client: Arc<SaslClient>,
-    ) -> Result<BrokerConnection, ConnectionError> {
+    pub(super) async fn connect_with_sasl(self) -> Result<BrokerConnection, ConnectionError> {
+        let (Some(Ok(client)), Transport::Tcp) = (self.options.sasl.clone(), &self.options.transport) else {
+            return self.connect().await;
+        };
         let (host, address) = (self.host.to_owned(), ServerAddress::new(self.host, self.port).to_string());
         client.check_backoff(&address).map_err(|error| ConnectionError::new(&address, error.into()))?;
         let mut connection = self.connect().await?;
@@ -60,7 +60,7 @@ impl Dialling<'_> {
 
 impl BrokerConnection {
     /// Logs in again if the session is about to expire, or has expired.
-    pub(crate) async fn renew_session(&mut self) -> Result<(), ConnectionProblem> {
+    pub(super) async fn renew_session(&mut self) -> Result<(), ConnectionProblem> {
         let Some(session) = self.session.take_if(|session| session.renew_at <= Instant::now()) else {
             return Ok(());
         };

@@ -37,7 +37,7 @@ impl ConnectOptions {
 
     /// Opens the byte stream to a broker. The pipe to an in-memory broker is never encrypted.
     pub(super) async fn open(&self, host: &str, port: u16) -> std::io::Result<Socket> {
-        let socket = self.transport.dial(host, port).await?;
+        let socket = self.transport.dial(host, port, &self.routes).await?;
         #[cfg(feature = "tls")]
         let socket = match (&self.tls, socket) {
             (Some(tls), Socket::Tcp(stream)) => Box::pin(Socket::encrypt(tls, host, stream)).await?,

@@ -1,4 +1,4 @@
-//! Names the ACL behind an authorization error, and tells denied topics from missing ones.
+//! Names the ACL or the remedy for a refusal, and tells denied topics from missing ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,4 +55,15 @@ pub(crate) async fn denied_topics(
     let mut topics = connection.call(&ListOffsetsRequest { read_committed: false, topics }).await?.topics;
     topics.retain(|topic| topic.partitions.iter().any(|it| it.error == ErrorCode::TopicAuthorizationFailed));
     Ok(topics.into_iter().map(|it| it.topic).collect())
+}
+
+/// Returns the remedy to append to a permanent error of a commit, or an empty string.
+pub(crate) fn hint(error: ErrorCode) -> &'static str {
+    match error {
+        // Kafka accepts a commit without generation and member id only while the group has no members there
+        ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress => {
+            "; consumers of Kafka's own group protocol (such as the Java consumer) are active under this group.id: stop them, or use another group.id"
+        }
+        _ => "",
+    }
 }

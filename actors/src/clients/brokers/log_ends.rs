@@ -10,8 +10,8 @@ use kafka_troupe_proto::kafka::list_offsets::{
 };
 use tokio::time::timeout;
 
-use super::BrokerAddress;
-use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError};
+use super::Connection;
+use crate::clients::broker_connection::ConnectionError;
 
 /// The timeout for log start offsets that are needed only for reporting.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -31,21 +31,12 @@ pub(crate) struct Ends {
 
 /// A connection to a leader for offset queries.
 pub(crate) struct LeaderConnection {
-    pub(crate) connection: BrokerConnection,
-    read_committed: bool,
+    pub(crate) connection: Connection,
+    /// Whether the end of a log is its last stable offset.
+    pub(crate) read_committed: bool,
 }
 
 impl LeaderConnection {
-    /// Connects to `broker`. With `read_committed`, the end of a log is its last stable offset.
-    pub(crate) async fn connect(
-        broker: &BrokerAddress,
-        options: ConnectOptions,
-        read_committed: bool,
-    ) -> Result<Self, ConnectionError> {
-        let connection = BrokerConnection::connect(&broker.host, broker.port, options).await?;
-        Ok(Self { connection, read_committed })
-    }
-
     /// Looks up one offset per partition: `EARLIEST`, `LATEST`, or a timestamp in milliseconds since the Unix epoch.
     ///
     /// A timestamp yields the first record at or after that time, or the log end if there is none. Brokers before

@@ -1,21 +1,48 @@
-//! The brokers of a cluster, and the lookups that several actors need: leaders, log offsets and the group coordinator.
+//! # The cluster client: how a member or a tool reaches its brokers
+//!
+//! One [`Cluster`] holds what is known about brokers, leaders and coordinators, and the idle connections. Each actor
+//! has a [`ClusterClient`] for it. Every request goes through that client, except those of the fetchers, which keep
+//! their own connections.
+//!
+//! # Rules
+//! * A request that any broker can answer goes to the broker that answered last, or after a
+//!   [rotation](ClusterClient::rotate) to the next one. While brokers are silent, more are asked side by side.
+//! * A connection is opened only if all those to its broker are in use.
+//! * A request that changes nothing is repeated on a new connection if a reused one fails or is silent. The sender of
+//!   any other request decides whether to repeat it, and backs off between attempts.
+//! * Metadata is requested by name, except from brokers before 0.11, which would create the named topics.
+//! * A failure is logged once per broker and cause ([`Cluster::is_news`]).
 
 mod acl;
-mod group_coordinator;
-mod known;
-pub(crate) mod leaders;
+mod client;
+mod cluster;
+mod leaders;
 pub(crate) mod log_ends;
+mod lookups;
+mod pool;
 mod security_check;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use actix::Message;
 use kafka_troupe_proto::config::ServerAddress;
+use kafka_troupe_proto::kafka::metadata::MetadataResponse;
 
-pub(crate) use acl::{Acl, denied_topics, topic_denial};
-pub(crate) use group_coordinator::{find_coordinator, hint};
-pub use known::KnownBrokers;
-pub(crate) use leaders::{Leaders, Led, PATIENCE, ask_metadata, find_leaders, in_turn};
+pub(crate) use acl::{Acl, denied_topics, hint, topic_denial};
+pub(crate) use client::{ClusterClient, Unanswered};
+pub use cluster::Cluster as KnownBrokers;
+pub(crate) use cluster::{BURST, Cluster, MEMORY};
+pub(crate) use leaders::{Leaders, Led};
 pub(crate) use log_ends::{LeaderConnection, Listed};
+pub(crate) use lookups::CREATES_NOTHING;
+pub(crate) use pool::Connection;
 pub(crate) use security_check::check_security;
+
+/// Topic names.
+pub(crate) type Topics = BTreeSet<Arc<str>>;
 
 /// A broker's address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +62,28 @@ impl BrokerAddress {
             .zip(servers)
             .map(|(number, it)| Self { id: -number, host: it.host.clone(), port: it.port })
             .collect()
+    }
+
+    /// The brokers of a response that advertise a valid address, sorted by id.
+    pub(crate) fn listed(response: &MetadataResponse) -> Vec<Self> {
+        let brokers = response.brokers.iter().filter_map(|it| Self::advertised(it.id, &it.host, it.port));
+        let mut brokers: Vec<_> = brokers.collect();
+        brokers.sort_unstable_by_key(|broker| broker.id);
+        brokers
+    }
+
+    fn advertised(id: i32, host: &str, port: i32) -> Option<Self> {
+        let port = u16::try_from(port).ok().filter(|port| *port != 0 && !host.is_empty())?;
+        Some(Self { id, host: host.to_owned(), port })
+    }
+
+    pub(crate) fn address(&self) -> ServerAddress {
+        ServerAddress::new(&self.host, self.port)
+    }
+
+    /// Whether both have the same host and port, whatever their ids.
+    pub(crate) fn is_at(&self, other: &Self) -> bool {
+        self.port == other.port && self.host == other.host
     }
 }
 

@@ -6,18 +6,18 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use kafka_troupe_proto::kafka::wire::{WireError, WireProblem};
 
-use super::{BrokerAddress, in_turn};
+use super::BrokerAddress;
+use crate::base::retry::first_success;
 use crate::base::sync::lock;
-use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionProblem, Transport};
+use crate::clients::broker_connection::{
+    BrokerConnection, ConnectOptions, ConnectionProblem, SHORT_WAIT, Transport,
+};
 
 /// The longest that the check delays a start.
 const LIMIT: Duration = Duration::from_millis(3500);
-/// How long to wait for a broker before the next one is tried as well.
-const STAGGER: Duration = Duration::from_millis(500);
 /// The check fails after this many refusals. Each may count towards locking the account.
 const MAX_REFUSALS: usize = 3;
 /// How many connections in a row must be closed in the same way, to rule out a broker that is starting or stopping.
@@ -38,13 +38,14 @@ pub(crate) async fn check_security(
         return Ok(());
     }
     let refusals = Mutex::new(Vec::new());
-    let accepted = in_turn(brokers, STAGGER, |broker| async {
-        match Box::pin(judge(broker, options)).await {
+    let accepted = first_success(brokers.to_vec(), SHORT_WAIT, |broker| async {
+        let broker = broker;
+        match Box::pin(judge(&broker, options)).await {
             Verdict::Accepted => Ok(true),
             Verdict::Unreachable => Err(()),
             Verdict::Refused(why) => {
                 let mut refusals = lock(&refusals);
-                refusals.push(format!("broker at {}: {why}", ServerAddress::new(&broker.host, broker.port)));
+                refusals.push(format!("broker at {}: {why}", broker.address()));
                 if refusals.len() < MAX_REFUSALS || options.is_plain() { Err(()) } else { Ok(false) }
             }
         }

@@ -1,22 +1,21 @@
-//! [`KafkaAdmin`]: the choice of a broker, coordinator lookup and retries.
+//! [`KafkaAdmin`]: connecting, topics, coordinators and the time limit of a call.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
+use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
 use kafka_troupe_proto::kafka::offsets_topic::OFFSETS_TOPIC;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::AdminError;
-use crate::clients::broker_connection::{
-    BrokerConnection, ConnectOptions, ConnectionError, ConnectionProblem,
-};
+use crate::clients::broker_connection::{ConnectOptions, ConnectionError, ConnectionProblem};
 use crate::clients::brokers::{
-    Acl, BrokerAddress, KnownBrokers, PATIENCE, ask_metadata, check_security, find_coordinator, in_turn,
+    Acl, BrokerAddress, Cluster, ClusterClient, Connection, Topics, Unanswered, check_security,
 };
 use crate::services::topic_metadata::{KnownTopic, Picture};
 
@@ -25,18 +24,12 @@ pub(super) const BACKOFF: Duration = Duration::from_millis(100);
 
 /// A client for topics, log offsets, groups and committed offsets on Kafka brokers.
 ///
-/// Each call opens its own connections and retries transient errors (a leader or coordinator that moves, loads or
+/// Clones share their connections. Each call retries transient errors (a leader or coordinator that moves, loads or
 /// restarts) until the [timeout](Self::with_timeout). No call creates a topic, except that [`commit`](Self::commit) and
 /// [`coordinator_of`](Self::coordinator_of) make the brokers create `__consumer_offsets`.
 #[derive(Clone, Debug)]
 pub struct KafkaAdmin {
-    /// The bootstrap brokers.
-    seeds: Vec<BrokerAddress>,
-    /// The brokers in the latest metadata.
-    known: Arc<KnownBrokers>,
-    /// The index in `brokers()` of the broker to ask first.
-    first: Arc<AtomicUsize>,
-    pub(super) options: ConnectOptions,
+    pub(super) client: ClusterClient,
     pub(super) limit: Duration,
     /// Disables retries.
     pub(super) once: bool,
@@ -73,6 +66,12 @@ impl From<ConnectionError> for AttemptError {
     }
 }
 
+impl From<Unanswered> for AttemptError {
+    fn from(errors: Unanswered) -> Self {
+        Self::Retriable(errors.into())
+    }
+}
+
 impl From<ErrorCode> for AttemptError {
     fn from(error: ErrorCode) -> Self {
         Self::refused(error, error)
@@ -104,33 +103,27 @@ impl KafkaAdmin {
     /// [`AdminError::Unreachable`] if no server responds; [`AdminError::Security`] for a wrong security setting.
     pub async fn connect(servers: Vec<ServerAddress>, options: ConnectOptions) -> Result<Self, AdminError> {
         let admin = Self::from_brokers(BrokerAddress::seeds(&servers), options).verified().await?;
-        let asked = ask_metadata(admin.brokers(), admin.options.clone(), None).await;
-        if asked.is_err() && admin.options.is_plain() {
+        let Err(errors) = admin.client.metadata(Some(&Topics::new())).await else { return Ok(admin) };
+        // a broker that is starting will have the metadata soon
+        if errors.0.iter().any(|it| matches!(it.problem, ConnectionProblem::NoMetadata)) {
+            return Ok(admin);
+        }
+        if admin.client.options.is_plain() {
             // the ports may require TLS or SASL
             admin.check_security().await?;
         }
-        let (source, response) = asked.map_err(|why| AdminError::Unreachable { why })?;
-        if let Ok(picture) = Picture::next(None, response) {
-            admin.learn(source, &picture.brokers);
-        }
-        Ok(admin)
+        Err(AdminError::Unreachable { why: errors.into() })
     }
 
     /// Creates a client for known brokers, such as those registered in ZooKeeper, without connecting.
     pub fn from_brokers(brokers: Vec<BrokerAddress>, options: ConnectOptions) -> Self {
-        let limit = options.socket_timeout;
-        let (known, first) = (Arc::default(), Arc::default());
-        Self {
-            seeds: brokers,
-            known,
-            first,
-            options,
-            limit,
-            once: false,
-            read_committed: false,
-            is_used: false,
-            saw_offsets_topic: Arc::default(),
-        }
+        Self::with(ClusterClient::new(&Cluster::with_seeds(brokers), options))
+    }
+
+    /// Creates a client that shares the brokers and connections of `client`.
+    pub(crate) fn with(client: ClusterClient) -> Self {
+        let (limit, saw_offsets_topic) = (client.options.socket_timeout, Arc::default());
+        Self { client, limit, once: false, read_committed: false, is_used: false, saw_offsets_topic }
     }
 
     /// Tries the TLS and SASL settings, if there are any, so that a wrong one is not retried until the timeout.
@@ -138,7 +131,7 @@ impl KafkaAdmin {
     /// # Errors
     /// [`AdminError::Security`]. Brokers that are unreachable cause no error.
     pub async fn verified(self) -> Result<Self, AdminError> {
-        if !self.options.is_plain() {
+        if !self.client.options.is_plain() {
             self.check_security().await?;
         }
         Ok(self)
@@ -146,8 +139,8 @@ impl KafkaAdmin {
 
     async fn check_security(&self) -> Result<(), AdminError> {
         let refused = |why| AdminError::Security { why };
-        self.options.prepare().await.map_err(refused)?;
-        check_security(&self.seeds, &self.options).await.map_err(refused)
+        self.client.options.prepare().await.map_err(refused)?;
+        check_security(&self.brokers(), &self.client.options).await.map_err(refused)
     }
 
     /// Sets the timeout of each call, including retries. The default is the options' `socket.timeout.ms` (30 s).
@@ -173,38 +166,16 @@ impl KafkaAdmin {
 
     /// The brokers in the latest metadata, followed by the remaining bootstrap brokers.
     pub fn brokers(&self) -> Vec<BrokerAddress> {
-        let mut all = self.known.get();
-        let is_new = |seed: &&BrokerAddress| !all.iter().any(|it| is_same(it, seed));
-        let seeds: Vec<_> = self.seeds.iter().filter(is_new).cloned().collect();
-        all.extend(seeds);
+        let mut all = self.client.cluster.others(&[]);
+        let mut ids = BTreeSet::new();
+        all.retain(|it| it.id < 0 || ids.insert(it.id));
         all
     }
 
-    /// The brokers in the order in which to ask them.
-    pub(super) fn candidates(&self) -> Vec<BrokerAddress> {
-        let mut all = self.brokers();
-        let first = self.first().checked_rem(all.len()).unwrap_or(0);
-        all.rotate_left(first);
-        all
-    }
-
-    pub(super) fn first(&self) -> usize {
-        self.first.load(Relaxed)
-    }
-
-    /// Pauses after a failed attempt that began at index `first`. The retry begins with the next broker, because the
-    /// metadata of that one may be stale.
-    pub(super) async fn back_off(&self, first: usize) {
+    /// Pauses after a failed attempt. The retry begins at the next broker, because the last one may be stale.
+    pub(super) async fn back_off(&self) {
         sleep(BACKOFF).await;
-        self.first.store(first.wrapping_add(1), Relaxed);
-    }
-
-    /// Stores the brokers that `source` reported, and asks `source` first from now on: the others may be unreachable.
-    fn learn(&self, source: i32, brokers: &[BrokerAddress]) {
-        let source = self.brokers().into_iter().find(|it| it.id == source);
-        self.known.set(brokers);
-        let is_source = |it: &BrokerAddress| source.as_ref().is_some_and(|source| is_same(it, source));
-        self.first.store(self.brokers().iter().position(is_source).unwrap_or(0), Relaxed);
+        self.client.rotate();
     }
 
     /// Lists all topics that the client may describe, including internal ones.
@@ -216,25 +187,14 @@ impl KafkaAdmin {
         self.retry("topics", asked).await
     }
 
-    /// Fetches metadata for all topics and updates the known brokers.
+    /// Fetches metadata for all topics.
     pub(super) async fn picture(&self) -> Result<Picture, AttemptError> {
-        let asked = ask_metadata(self.candidates(), self.options.clone(), None).await;
-        let (source, response) = asked.map_err(AttemptError::Retriable)?;
-        let picture = Picture::next(None, response).map_err(AttemptError::Retriable)?;
-        self.learn(source, &picture.brokers);
-        Ok(picture)
-    }
-
-    pub(super) async fn dial(&self, broker: &BrokerAddress) -> Result<BrokerConnection, ConnectionError> {
-        BrokerConnection::connect(&broker.host, broker.port, self.options.clone()).await
+        Ok(Picture::of(None, self.client.metadata(None).await?))
     }
 
     /// Connects to the group's coordinator, or returns `None` if the group cannot have stored anything in Kafka. That
     /// check comes first because a coordinator lookup makes the brokers create the offsets topic.
-    pub(super) async fn coordinator_if_any(
-        &self,
-        group: &str,
-    ) -> Result<Option<BrokerConnection>, AttemptError> {
+    pub(super) async fn coordinator_if_any(&self, group: &str) -> Result<Option<Connection>, AttemptError> {
         match self.is_used || self.may_have(group).await? {
             true => self.coordinator(group).await.map(Some),
             false => Ok(None),
@@ -277,12 +237,8 @@ impl KafkaAdmin {
     }
 
     /// Looks up the group's coordinator and connects to it.
-    pub(super) async fn coordinator(&self, group: &str) -> Result<BrokerConnection, AttemptError> {
-        let (asked, found) = self.locate(group).await?;
-        match asked.address() == ServerAddress::new(&found.host, found.port).to_string() {
-            true => Ok(asked),
-            false => Ok(self.dial(&found).await?),
-        }
+    pub(super) async fn coordinator(&self, group: &str) -> Result<Connection, AttemptError> {
+        Ok(self.client.connect(&self.locate(group).await?).await?)
     }
 
     /// The broker that coordinates a group. The request makes brokers create `__consumer_offsets` if it is missing.
@@ -291,30 +247,17 @@ impl KafkaAdmin {
     /// [`AdminError::TimedOut`] without a coordinator; [`AdminError::Refused`] if access to the group is denied.
     pub async fn coordinator_of(&self, group: &str) -> Result<BrokerAddress, AdminError> {
         let what = format!("coordinator of group {group:?}");
-        self.retry_for_group(what, group, async || Ok(self.locate(group).await?.1)).await
+        self.retry_for_group(what, group, async || self.locate(group).await).await
     }
 
-    /// The connection to the broker that answered, and the coordinator that it named.
-    async fn locate(&self, group: &str) -> Result<(BrokerConnection, BrokerAddress), AttemptError> {
-        let group = Arc::from(group);
-        // one unresponsive broker must not use up the whole timeout
-        let patience = PATIENCE.min(self.limit / 3);
-        let brokers = self.candidates();
-        let asked = in_turn(&brokers, patience, async |broker| {
-            match find_coordinator(broker, &group, self.options.clone()).await {
-                Err(error) if !matches!(error.problem, ConnectionProblem::Refused { .. }) => Err(error),
-                answer => Ok(answer),
+    async fn locate(&self, group: &str) -> Result<BrokerAddress, AttemptError> {
+        let found = self.client.find_coordinator(&CoordinatorKey::Group(group.into())).await;
+        found.map_err(|mut errors| match errors.refusal() {
+            Some((_, error @ ErrorCode::GroupAuthorizationFailed)) => {
+                AttemptError::needing(Acl::Describe, group, error)
             }
-        });
-        let unanswered = |errors: Vec<ConnectionError>| {
-            let refusals: Vec<_> = errors.iter().map(ToString::to_string).collect();
-            AttemptError::Retriable(format!("no coordinator: {}", refusals.join("; ")))
-        };
-        asked.await.map_err(unanswered)?.map_err(|failed| match failed.problem {
-            ConnectionProblem::Refused { error: error @ ErrorCode::GroupAuthorizationFailed, .. } => {
-                AttemptError::needing(Acl::Describe, &group, error)
-            }
-            _ => failed.into(),
+            Some(_) => errors.0.remove(0).into(),
+            None => AttemptError::Retriable(format!("no coordinator: {}", String::from(errors))),
         })
     }
 
@@ -338,7 +281,6 @@ impl KafkaAdmin {
         let deadline = Instant::now() + limit;
         let mut last = "the brokers are not responding".to_owned();
         loop {
-            let first = self.first();
             let error = match timeout_at(deadline, ask()).await {
                 Ok(Ok(done)) => return Ok(done),
                 Ok(Err(error)) => error,
@@ -356,11 +298,7 @@ impl KafkaAdmin {
             if Instant::now() + BACKOFF >= deadline {
                 return Err(AdminError::TimedOut { what, limit, why: last });
             }
-            self.back_off(first).await;
+            self.back_off().await;
         }
     }
-}
-
-fn is_same(one: &BrokerAddress, other: &BrokerAddress) -> bool {
-    one.host == other.host && one.port == other.port || one.id == other.id
 }

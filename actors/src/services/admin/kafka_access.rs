@@ -9,8 +9,7 @@ use kafka_troupe_proto::kafka::list_groups::ListGroupsRequest;
 
 use super::kafka::AttemptError;
 use super::{AdminError, KafkaAdmin};
-use crate::clients::broker_connection::ConnectionError;
-use crate::clients::brokers::{Acl, BrokerAddress, PATIENCE, denied_topics, in_turn, topic_denial};
+use crate::clients::brokers::{Acl, BrokerAddress, Connection, denied_topics, topic_denial};
 use crate::services::topic_metadata::KnownTopic;
 
 impl KafkaAdmin {
@@ -40,13 +39,11 @@ impl KafkaAdmin {
             return Ok(());
         }
         self.retry("topics", async || {
-            let (brokers, topics) = (self.candidates(), &topics);
-            let ask =
-                |broker| async move { denied_topics(&mut self.dial(broker).await?, topics.clone()).await };
-            let unanswered = |errors: Vec<ConnectionError>| {
-                AttemptError::Retriable(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+            let topics = &topics;
+            let request = |mut connection: Connection| async move {
+                denied_topics(&mut connection, topics.clone()).await
             };
-            let denied = in_turn(&brokers, PATIENCE, ask).await.map_err(unanswered)?;
+            let (_, denied) = self.client.ask_any(self.client.candidates(), request).await?;
             let denials: Vec<_> = denied.iter().map(|topic| topic_denial(topic)).collect();
             if denials.is_empty() { Ok(()) } else { Err(AttemptError::Permanent(denials.join("; "))) }
         })
@@ -59,7 +56,7 @@ impl KafkaAdmin {
         broker: &BrokerAddress,
         group: &str,
     ) -> Result<bool, AttemptError> {
-        let mut connection = self.dial(broker).await?;
+        let mut connection = self.client.connect(broker).await?;
         let listed = connection.call(&ListGroupsRequest).await?;
         // before Kafka 2.1, the list needs an ACL on the cluster; later, it omits denied groups
         if listed.error == ErrorCode::ClusterAuthorizationFailed

@@ -16,7 +16,7 @@ use super::kafka::AttemptError;
 use super::kafka_describe::{consumers_at, describe_at};
 use super::{AdminError, KafkaAdmin};
 use crate::clients::broker_connection::BrokerConnection;
-use crate::clients::brokers::{Acl, BrokerAddress, find_leaders};
+use crate::clients::brokers::{Acl, BrokerAddress, Topics};
 
 /// The type of groups that use the protocol from before KIP-848.
 pub(super) const CLASSIC: &str = "classic";
@@ -80,10 +80,12 @@ impl KafkaAdmin {
     /// [`AdminError::Unsupported`] if all brokers run 0.8; [`AdminError::Unreachable`] if no broker lists its groups;
     /// [`AdminError::Refused`] if access is denied.
     pub async fn groups(&self) -> Result<(Vec<KafkaGroupListing>, Vec<String>), AdminError> {
-        let brokers = self.retry("brokers", async || self.picture().await.map(|it| it.brokers)).await?;
+        let brokers =
+            self.retry("brokers", async || Ok(self.client.metadata(Some(&Topics::new())).await?)).await?;
+        let brokers = BrokerAddress::listed(&brokers);
         let asked = join_all(brokers.iter().map(async |broker| {
             let what = format!("groups of broker {}", broker.id);
-            self.retry(what, async || self.groups_at(broker).await).await
+            self.retry(what, async || list(&mut *self.client.connect(broker).await?).await).await
         }));
         let (mut groups, mut errors) = (BTreeMap::new(), Vec::new());
         for reported in asked.await {
@@ -111,22 +113,13 @@ impl KafkaAdmin {
 
     /// Reports leaderless partitions of the offsets topic: the only sign that a stopped broker's groups are missing.
     async fn leaderless(&self) -> Result<Option<String>, AttemptError> {
-        if !self.picture().await?.topics.contains_key(OFFSETS_TOPIC) {
-            return Ok(None);
-        }
-        let topics = BTreeSet::from([Arc::from(OFFSETS_TOPIC)]);
-        let found = find_leaders(self.candidates(), self.options.clone(), topics).await;
-        let (_, leaders) = found.map_err(AttemptError::Retriable)?;
+        let found = self.client.clone().leaders([OFFSETS_TOPIC.into()].into(), BTreeSet::new()).await;
+        let leaders = found.map_err(AttemptError::Retriable)?;
         let count = leaders.partitions_of(OFFSETS_TOPIC);
         let keys = (0..i32::try_from(count).unwrap_or(0)).map(|it| TopicPartition::new(OFFSETS_TOPIC, it));
         let without = keys.filter(|key| leaders.of(key).is_err()).count();
         let why = || format!("{without} of {count} partitions of {OFFSETS_TOPIC} have no leader");
         Ok((without > 0).then(why))
-    }
-
-    async fn groups_at(&self, broker: &BrokerAddress) -> Result<Vec<KafkaGroupListing>, AttemptError> {
-        let mut connection = self.dial(broker).await?;
-        list(&mut connection).await
     }
 
     /// Describes a group's state and members.

@@ -1,6 +1,6 @@
 //! Log start and end offsets, offsets by timestamp, and the cleanup policy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -9,10 +9,10 @@ use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 
-use super::kafka::{AttemptError, BACKOFF};
+use super::kafka::BACKOFF;
 use super::{AdminError, KafkaAdmin};
 use crate::clients::broker_connection::ConnectionError;
-use crate::clients::brokers::{Acl, BrokerAddress, LeaderConnection, Leaders, Listed, find_leaders};
+use crate::clients::brokers::{Acl, BrokerAddress, Connection, LeaderConnection, Leaders, Listed};
 
 /// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
 pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
@@ -53,9 +53,9 @@ impl KafkaAdmin {
         let keys = Some(vec![CLEANUP_POLICY.into()]);
         let request = DescribeConfigsRequest { resource_type: TOPIC, name: topic.into(), keys };
         self.retry(CLEANUP_POLICY, async || {
-            let broker = self.candidates().into_iter().next();
-            let broker = broker.ok_or_else(|| AttemptError::Permanent("no broker is known".to_owned()))?;
-            let response = self.dial(&broker).await?.call(&request).await?;
+            let request = &request;
+            let request = |mut connection: Connection| async move { connection.call(request).await };
+            let (_, response) = self.client.ask_any(self.client.candidates(), request).await?;
             Ok(response.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact")))
         })
         .await
@@ -65,119 +65,88 @@ impl KafkaAdmin {
         let deadline = Instant::now() + self.limit;
         let (mut reported, mut open) = (LogOffsets::new(), keys.to_vec());
         loop {
-            let first = self.first();
-            let round = self.ask_round(&open, question, deadline).await;
-            reported.extend(round.reported);
-            // these errors are the result unless a retry replaces them
-            reported.extend(round.retriable.iter().map(|(key, why)| (key.clone(), Err(why.clone()))));
-            open = round.retriable.into_keys().collect();
+            for (key, outcome) in self.ask_round(std::mem::take(&mut open), question, deadline).await {
+                open.extend(matches!(outcome, Err((_, true))).then(|| key.clone()));
+                // an error is the result unless a retry replaces it
+                reported.insert(key, outcome.map_err(|(why, _)| why));
+            }
             if open.is_empty() || self.once || Instant::now() + BACKOFF >= deadline {
                 return reported;
             }
-            self.back_off(first).await;
+            self.back_off().await;
         }
     }
 
     /// Queries the leaders concurrently. Each times out separately, so that a hung one does not lose the other results.
-    async fn ask_round(&self, keys: &[TopicPartition], question: Question, deadline: Instant) -> Round {
-        let mut round = Round::default();
+    async fn ask_round(
+        &self,
+        keys: Vec<TopicPartition>,
+        question: Question,
+        deadline: Instant,
+    ) -> Vec<(TopicPartition, Outcome)> {
         let topics = keys.iter().map(|key| Arc::clone(&key.topic)).collect();
-        let found = timeout_at(deadline, find_leaders(self.candidates(), self.options.clone(), topics)).await;
-        let leaders = match found.unwrap_or_else(|_| Err("the brokers are not responding".to_owned())) {
-            Ok((_, leaders)) => leaders,
-            Err(why) => {
-                round.retriable = keys.iter().map(|key| (key.clone(), why.clone())).collect();
-                return round;
+        let found = timeout_at(deadline, self.client.clone().leaders(topics, BTreeSet::new())).await;
+        let found = found.unwrap_or_else(|_| Err("the brokers are not responding".to_owned()));
+        let (mut outcomes, mut by_leader) = (Vec::new(), BTreeMap::new());
+        for key in keys {
+            match found.as_ref().map_err(|why| (why.clone(), true)).and_then(|leaders| leader(leaders, &key))
+            {
+                Ok(broker) => by_leader.entry(broker.id).or_insert((broker, Vec::new())).1.push(key),
+                Err(failure) => outcomes.push((key, Err(failure))),
             }
-        };
-        let by_leader = round.by_leader(keys, &leaders);
-        let asked = by_leader.into_iter().map(async |(broker, keys)| {
-            let address = leaders.brokers.iter().find(|it| it.id == broker);
-            let Some(address) = address else { return (keys, Err(format!("broker {broker} is not up"))) };
-            let listed = timeout_at(deadline, self.ask_leader(address, &keys, question)).await;
-            let listed = listed.map(|listed| listed.map_err(|error| error.to_string()));
-            (keys, listed.unwrap_or_else(|_| Err(format!("broker {broker} is not responding"))))
-        });
-        for (keys, listed) in join_all(asked).await {
-            round.sort(keys, listed);
         }
-        round
+        let asked = by_leader.into_values().map(async |(broker, keys)| {
+            let requests = |connection| self.ask_leader(connection, &keys, question);
+            let listed = match timeout_at(deadline, self.client.ask(broker, requests)).await {
+                Ok(listed) => listed.map_err(|error| error.to_string()),
+                Err(_) => Err(format!("broker {} is not responding", broker.id)),
+            };
+            keys.iter().map(|key| (key.clone(), outcome(&listed, key))).collect::<Vec<_>>()
+        });
+        outcomes.extend(join_all(asked).await.into_iter().flatten());
+        outcomes
     }
 
     async fn ask_leader(
         &self,
-        leader: &BrokerAddress,
+        connection: Connection,
         keys: &[TopicPartition],
         question: Question,
     ) -> Result<Listed, ConnectionError> {
-        let mut connection =
-            LeaderConnection::connect(leader, self.options.clone(), self.read_committed).await?;
+        let mut leader = LeaderConnection { connection, read_committed: self.read_committed };
         let at = |time| keys.iter().map(|key| (key.clone(), time)).collect::<Vec<_>>();
         match question {
-            Question::Listed(time) => connection.list(at(time)).await,
-            Question::Position(time) => connection.list_ends(&at(time)).await.map(|ends| ends.asked),
+            Question::Listed(time) => leader.list(at(time)).await,
+            Question::Position(time) => leader.list_ends(&at(time)).await.map(|ends| ends.asked),
         }
     }
 }
 
-/// The permanent error for a partition, if any: it does not exist, or its topic has a fatal error.
-fn missing(leaders: &Leaders, key: &TopicPartition) -> Option<String> {
-    match (leaders.refusal(&key.topic), leaders.partitions_of(&key.topic)) {
-        (None, 0) | (Some(ErrorCode::UnknownTopicOrPartition), _) => {
-            Some("there is no such topic".to_owned())
-        }
+/// An error message, and whether a retry may help.
+type Failure = (String, bool);
+
+/// The result of one attempt for one partition.
+type Outcome = Result<Option<i64>, Failure>;
+
+fn leader<'a>(leaders: &'a Leaders, key: &TopicPartition) -> Result<&'a BrokerAddress, Failure> {
+    let permanent = match (leaders.refusal(&key.topic), leaders.partitions_of(&key.topic)) {
+        (None, 0) | (Some(ErrorCode::UnknownTopicOrPartition), _) => "there is no such topic".to_owned(),
         (Some(error), _) if error.disposition() == Disposition::Fatal => {
-            Some(Acl::Describe.explain(error, &key.topic))
+            Acl::Describe.explain(error, &key.topic)
         }
         (None, count) if !leaders.includes(key) => {
-            Some(format!("there is no such partition: the topic has {count}"))
+            format!("there is no such partition: the topic has {count}")
         }
-        _ => None,
-    }
+        _ => return leaders.broker_of(key).map(|(_, broker)| broker).map_err(|why| (why, true)),
+    };
+    Err((permanent, false))
 }
 
-/// The results of one attempt.
-#[derive(Default)]
-struct Round {
-    reported: LogOffsets,
-    retriable: BTreeMap<TopicPartition, String>,
-}
-
-impl Round {
-    /// Groups the partitions by leader, and records an error for each that has none.
-    fn by_leader(
-        &mut self,
-        keys: &[TopicPartition],
-        leaders: &Leaders,
-    ) -> BTreeMap<i32, Vec<TopicPartition>> {
-        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-        for key in keys {
-            match (missing(leaders, key), leaders.of(key)) {
-                (Some(why), _) => drop(self.reported.insert(key.clone(), Err(why))),
-                (None, Ok(led)) => by_leader.entry(led.broker).or_default().push(key.clone()),
-                (None, Err(why)) => drop(self.retriable.insert(key.clone(), why)),
-            }
-        }
-        by_leader
-    }
-
-    fn sort(&mut self, keys: Vec<TopicPartition>, listed: Result<Listed, String>) {
-        let mut listed = match listed {
-            Ok(listed) => listed,
-            Err(why) => return self.retriable.extend(keys.into_iter().map(|key| (key, why.clone()))),
-        };
-        for key in keys {
-            match listed.remove(&key).map(|listed| (listed.error, listed.offset)) {
-                None => {
-                    self.retriable.insert(key, "the partition is missing from the response".to_owned());
-                }
-                Some((ErrorCode::None, offset)) => drop(self.reported.insert(key, Ok(offset))),
-                Some((error, _)) if error.disposition() == Disposition::Fatal => {
-                    let why = Acl::Describe.explain(error, &key.topic);
-                    self.reported.insert(key, Err(why));
-                }
-                Some((error, _)) => drop(self.retriable.insert(key, error.to_string())),
-            }
-        }
-    }
+fn outcome(listed: &Result<Listed, String>, key: &TopicPartition) -> Outcome {
+    let listed = listed.as_ref().map_err(|why| (why.clone(), true))?.get(key);
+    let listed = listed.ok_or_else(|| ("the partition is missing from the response".to_owned(), true))?;
+    let failure = |error: ErrorCode| {
+        (Acl::Describe.explain(error, &key.topic), error.disposition() != Disposition::Fatal)
+    };
+    listed.error.ok().map(|()| listed.offset).map_err(failure)
 }

@@ -5,7 +5,7 @@
 //! the leader. Only then is the record acknowledged, so no commit covers a record that is neither handled nor stored.
 //!
 //! - *Mailbox*: requests [`Write`], [`Describe`], [`Stop`]. Streams send through [`DeadLetters`].
-//! - *State*: cached leaders of the dead-letter partitions, and one connection per leader (`writing`).
+//! - *State*: its counters. Leaders and connections are those of the cluster client (`writing`).
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. Pending writes fail, and their senders retry them.
 //! - *Talks to*: brokers (Metadata, Produce). Runs only if a subscription has a dead-letter topic.
 //!
@@ -115,7 +115,7 @@ impl DeadLetterWriter {
     /// Creates the writer without starting it.
     pub fn new(parts: WriterParts) -> Self {
         let WriterParts { topics, settings, brokers, guard } = parts;
-        Self { writing: Arc::new(Writing::new(topics, settings, brokers)), guard, messages: 0 }
+        Self { writing: Arc::new(Writing::new(topics, settings, &brokers)), guard, messages: 0 }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Finds the leader of a dead letter's partition, and produces the letter with retries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -14,9 +14,10 @@ use tokio::time::sleep;
 
 use super::packing::Packing;
 use super::{DeadLetterError, DeadLetterProblem as Problem, Write, Written};
+use crate::base::retry::backoff;
 use crate::base::sync::lock;
-use crate::clients::broker_connection::{BrokerConnection, ConnectOptions};
-use crate::clients::brokers::{BrokerAddress, KnownBrokers, Leaders, find_leaders};
+use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::{Cluster, ClusterClient, Leaders, MEMORY};
 
 /// All in-sync replicas (`acks=all`).
 const ALL: i16 = -1;
@@ -42,17 +43,12 @@ impl From<&ConsumerConfig> for WriteSettings {
     }
 }
 
-/// The connection to one broker, locked for the duration of a request.
-type Lane = Arc<tokio::sync::Mutex<Option<BrokerConnection>>>;
-
 /// The state that concurrent writes share.
 pub(super) struct Writing {
-    settings: WriteSettings,
-    brokers: Arc<KnownBrokers>,
-    /// Cached leaders by topic. A failed write evicts its topic.
-    leaders: Mutex<BTreeMap<Arc<str>, Arc<Leaders>>>,
-    /// Connections by broker id.
-    lanes: Mutex<BTreeMap<i32, Lane>>,
+    backoff: Duration,
+    client: ClusterClient,
+    /// A lock for each broker id, held for the duration of a request.
+    turns: Mutex<BTreeMap<i32, Arc<tokio::sync::Mutex<()>>>>,
     status: Mutex<status::DeadLetters>,
 }
 
@@ -63,8 +59,9 @@ struct Addressed {
 }
 
 impl Addressed {
-    /// Returns the problem if the metadata from `broker` has no partition of the topic.
-    fn without_partitions(&self, leaders: &Leaders, broker: String) -> Option<Problem> {
+    /// Returns the problem if `leaders` has no partition of the topic.
+    fn without_partitions(&self, leaders: &Leaders) -> Option<Problem> {
+        let broker = format!("broker {} at {}", leaders.source.id, leaders.source.address());
         match leaders.refusal(&self.topic) {
             Some(ErrorCode::UnknownTopicOrPartition) => Some(Problem::UnknownTopic { brokers: broker }),
             _ if leaders.partitions_of(&self.topic) > 0 => None,
@@ -82,12 +79,6 @@ impl Addressed {
             error => Problem::Refused { broker: broker.to_owned(), error },
         }
     }
-}
-
-/// The leader of a letter's partition.
-struct Destination {
-    partition: i32,
-    broker: BrokerAddress,
 }
 
 /// A failed attempt.
@@ -118,9 +109,10 @@ impl Failed {
 }
 
 impl Writing {
-    pub(super) fn new(topics: Vec<String>, settings: WriteSettings, brokers: Arc<KnownBrokers>) -> Self {
+    pub(super) fn new(topics: Vec<String>, settings: WriteSettings, brokers: &Arc<Cluster>) -> Self {
         let status = Mutex::new(status::DeadLetters { topics, ..status::DeadLetters::default() });
-        Self { settings, brokers, leaders: Mutex::default(), lanes: Mutex::default(), status }
+        let client = ClusterClient::new(brokers, settings.connect);
+        Self { backoff: settings.backoff, client, turns: Mutex::default(), status }
     }
 
     pub(super) fn describe(&self) -> status::DeadLetters {
@@ -132,8 +124,7 @@ impl Writing {
         let (partition, offset) =
             (TopicPartition::new(letter.topic.as_str(), letter.partition), letter.offset);
         let letter = Addressed { topic: Arc::clone(&topic), envelope: Arc::new(letter) };
-        let mut packing = None;
-        let (mut tries, mut pause) = (0, self.settings.backoff);
+        let (mut packing, mut tries) = (None, 0);
         loop {
             let Failed { problem, retry } = match self.try_once(&letter, &mut packing).await {
                 Ok(written) => {
@@ -149,7 +140,7 @@ impl Writing {
                 packing = Some(smaller);
                 continue;
             }
-            lock(&self.leaders).remove(&topic);
+            self.client.cluster.forget_leaders(&topic);
             if retry == Retry::AtOnce {
                 continue;
             }
@@ -160,8 +151,7 @@ impl Writing {
             if retry == Retry::BySender || tries == TRIES {
                 return Err(error);
             }
-            sleep(pause).await;
-            pause *= 2;
+            sleep(backoff(self.backoff, tries, Duration::MAX)).await;
         }
     }
 
@@ -172,7 +162,9 @@ impl Writing {
     }
 
     fn failed(&self, error: &DeadLetterError) {
-        tracing::warn!(why = %error, "dead letter not written yet; retrying");
+        if self.client.cluster.is_news(&error.topic, &error.problem.to_string(), MEMORY) {
+            tracing::warn!(why = %error, "dead letter not written yet; retrying");
+        }
         let mut status = lock(&self.status);
         status.failures += 1;
         status.last_error = error.to_string();
@@ -180,20 +172,21 @@ impl Writing {
 
     /// Sends the letter in the form `packing`. The first try chooses it, by the broker's message format.
     async fn try_once(&self, letter: &Addressed, packing: &mut Option<Packing>) -> Result<Written, Failed> {
-        let Destination { partition, broker } = self.leader(letter).await?;
-        let lane = Arc::clone(lock(&self.lanes).entry(broker.id).or_default());
-        let mut lane = lane.lock().await;
-        let kept = lane.take().filter(|kept| is_at(kept, &broker));
-        let was_kept = kept.is_some();
-        let mut connection = match kept {
-            Some(connection) => connection,
-            None => self.dial(&broker).await?,
-        };
+        let leaders = self.leaders(letter).await?;
+        let count = i32::try_from(leaders.partitions_of(&letter.topic)).unwrap_or(i32::MAX).max(1);
+        let key = TopicPartition::new(Arc::clone(&letter.topic), letter.envelope.partition.rem_euclid(count));
+        // not `NoAnswer`: nothing was sent, so the letter cannot have been written
+        let no_leader = |why: String| Failed::later(Problem::NoLeader { why });
+        let (_, broker) = leaders.broker_of(&key).map_err(|why| no_leader(format!("{key}: {why}")))?;
+        let (partition, turn) = (key.partition, Arc::clone(lock(&self.turns).entry(broker.id).or_default()));
+        let _turn = turn.lock().await;
+        let mut connection =
+            self.client.connect(broker).await.map_err(|error| no_leader(error.to_string()))?;
         let no_answer = |why: String| Failed::of(Problem::NoAnswer { why });
         let version = connection.version_of::<ProduceRequest>();
         let version = version.map_err(|error| no_answer(error.to_string()))?;
         // the broker's wait for replicas must end before the socket timeout
-        let patience = self.settings.connect.socket_timeout / 4 * 3;
+        let patience = self.client.options.socket_timeout / 4 * 3;
         let timeout_ms = i32::try_from(patience.as_millis()).unwrap_or(i32::MAX);
         let magic = magic_of(version);
         let packing = packing.get_or_insert_with(|| Packing::first(&letter.envelope, magic));
@@ -203,11 +196,10 @@ impl Writing {
             vec![ProduceTopic { topic: Arc::clone(&letter.topic), partitions: vec![(partition, records)] }];
         let request = ProduceRequest { acks: ALL, timeout_ms, topics };
         let answer = connection.call(&request).await.map_err(|error| {
-            let retry = if was_kept && error.problem.is_hang_up() { Retry::AtOnce } else { Retry::Later };
+            let retry = if connection.was_stale(&error) { Retry::AtOnce } else { Retry::Later };
             Failed { problem: Problem::NoAnswer { why: error.to_string() }, retry }
         })?;
-        let address = connection.address().to_owned();
-        *lane = Some(connection);
+        let address = connection.address();
         let produced = answer.topics.iter().flat_map(|topic| &topic.partitions);
         let mut produced = produced.filter(|it| it.partition == partition);
         let batch = produced.next().ok_or_else(|| no_answer(format!("{address} omitted the partition")))?;
@@ -215,57 +207,19 @@ impl Writing {
         if matches!(error, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) {
             return Err(Failed::of(Problem::TooLarge { bytes, error }));
         }
-        error.ok().map_err(|error| Failed::of(letter.refused(&address, error)))?;
+        error.ok().map_err(|error| Failed::of(letter.refused(address, error)))?;
         Ok(Written { partition, offset: base_offset })
     }
 
-    async fn dial(&self, broker: &BrokerAddress) -> Result<BrokerConnection, Failed> {
-        let options = self.settings.connect.clone();
-        let dialled = BrokerConnection::connect(&broker.host, broker.port, options).await;
-        // not `NoAnswer`: nothing was sent, so the letter cannot have been written
-        dialled.map_err(|error| Failed::later(Problem::NoLeader { why: error.to_string() }))
-    }
-
-    /// Chooses the letter's partition and finds its leader.
-    async fn leader(&self, letter: &Addressed) -> Result<Destination, Failed> {
-        let known = lock(&self.leaders).get(&letter.topic).cloned();
-        let leaders = match known {
-            Some(leaders) => leaders,
-            None => self.look_up(letter).await?,
+    /// The leaders of the letter's topic, which has partitions.
+    async fn leaders(&self, letter: &Addressed) -> Result<Arc<Leaders>, Failed> {
+        let leaders = match self.client.cluster.leaders(&letter.topic, MEMORY) {
+            Some(cached) => cached,
+            None => {
+                let found = self.client.clone().leaders([Arc::clone(&letter.topic)].into(), BTreeSet::new());
+                found.await.map_err(|why| Failed::later(Problem::Unreached { why }))?
+            }
         };
-        let count = i32::try_from(leaders.partitions_of(&letter.topic)).unwrap_or(i32::MAX).max(1);
-        let partition = letter.envelope.partition.rem_euclid(count);
-        let no_leader = |why: String| Failed::later(Problem::NoLeader { why });
-        let led = leaders.of(&TopicPartition::new(Arc::clone(&letter.topic), partition));
-        let led = led.map_err(|why| no_leader(format!("{}-{partition}: {why}", letter.topic)))?;
-        let broker = leaders.brokers.iter().find(|broker| broker.id == led.broker).cloned();
-        let broker = broker.ok_or_else(|| no_leader(format!("broker {} is not up", led.broker)))?;
-        Ok(Destination { partition, broker })
+        letter.without_partitions(&leaders).map_or(Ok(leaders), |problem| Err(Failed::of(problem)))
     }
-
-    async fn look_up(&self, letter: &Addressed) -> Result<Arc<Leaders>, Failed> {
-        let unreached = |why: String| Failed::later(Problem::Unreached { why });
-        let brokers = self.brokers.rotated();
-        if brokers.is_empty() {
-            return Err(unreached("no broker is known yet".to_owned()));
-        }
-        let options = self.settings.connect.clone();
-        let found = find_leaders(brokers.clone(), options, [Arc::clone(&letter.topic)].into()).await;
-        let (asked, leaders) = found.map_err(unreached)?;
-        let broker = brokers.iter().find(|broker| broker.id == asked);
-        let broker = broker
-            .map_or("the cluster".to_owned(), |it| format!("broker {} at {}:{}", it.id, it.host, it.port));
-        if let Some(problem) = letter.without_partitions(&leaders, broker) {
-            return Err(Failed::of(problem));
-        }
-        let leaders = Arc::new(leaders);
-        lock(&self.leaders).insert(Arc::clone(&letter.topic), Arc::clone(&leaders));
-        Ok(leaders)
-    }
-}
-
-/// Whether the connection uses the broker's current address, which a restart may change.
-fn is_at(connection: &BrokerConnection, broker: &BrokerAddress) -> bool {
-    let address = kafka_troupe_proto::config::ServerAddress::new(&broker.host, broker.port);
-    connection.address() == address.to_string()
 }

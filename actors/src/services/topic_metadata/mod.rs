@@ -3,17 +3,18 @@
 //! Replaces the watches on `/brokers` in ZooKeeper when `bootstrap.servers` is set. Sends a Metadata request every
 //! `metadata.max.age.ms`, when the group is read, and when fetching fails, and reports the changes.
 //!
-//! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: `Watch`.
-//! - *State*: the last snapshot ([`Picture`]) and its age, the connection, and the readers that wait for a poll.
+//! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: `Follow`,
+//!   `ReadFollowed`, `ReadScope`, `Watch`.
+//! - *State*: the last snapshot ([`Picture`]) and its age, the topics to poll, and the readers that wait for a poll.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new actor starts empty, polls at once, and
 //!   reports the first response as a change.
-//! - *Talks to*: brokers (Metadata, on one persistent connection); the `RebalanceCoordinator` ([`Changes`]).
+//! - *Talks to*: brokers (Metadata, through the cluster client); the `RebalanceCoordinator` ([`Changes`]).
 //!
 //! # Rules
 //! * After a failed poll, readers get the previous snapshot. Before the first response they get an error and must
 //!   retry.
-//! * A poll tries the last responder, the other `bootstrap.servers`, then the discovered brokers. If all fail, it is
-//!   retried after `refresh.leader.backoff.ms`, doubling up to `metadata.max.age.ms`.
+//! * A poll that fails at all brokers is retried after
+//!   `refresh.leader.backoff.ms`, doubling up to `metadata.max.age.ms`.
 //! * A broker may have stale metadata, so the next one takes over after six polls, or when a [`PollNow`] finds no
 //!   change. A new topic id in its first response needs the same confirmation as a missing topic.
 //! * A lagging broker may omit topics or partitions. They count as deleted when a second broker, polled after
@@ -21,28 +22,29 @@
 //!   broker, because a bootstrap name may be an alias for any of them. Meanwhile the topics that the usual broker reports
 //!   as created, grown or recreated take effect.
 //! * A response without brokers counts as a failure: its sender has not received any metadata yet.
-//! * Polls request all topics and name none, so they never auto-create a topic.
+//! * A member's polls name the topics that its assignment depends on. They cover all topics only for a topic filter.
 //! * Brokers omit the topics that an ACL denies. If a subscribed topic is missing, the poll checks for that.
 
-mod addresses;
-mod asking;
+mod messages;
 mod snapshot;
+mod sources;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe_proto::config::{ConsumerConfig, ServerAddress};
-use kafka_troupe_proto::kafka::metadata::TopicId;
+use kafka_troupe_proto::config::ServerAddress;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::base::supervise::ExitGuard;
-use crate::clients::broker_connection::{BrokerConnection, ConnectOptions};
-use addresses::{Addresses, Missing};
-use asking::{Answered, ask};
+use crate::base::retry::backoff;
+use crate::base::supervise::Slot;
+use crate::clients::broker_connection::ConnectionError;
+use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient, Connection, Topics, denied_topics};
+pub use messages::*;
+use snapshot::covers;
 pub use snapshot::{Changes, KnownTopic, Picture};
+use sources::{Missing, Sources};
 
 /// A snapshot younger than this is served without a poll.
 const FRESH: Duration = Duration::from_secs(1);
@@ -51,102 +53,16 @@ const READER_PATIENCE: Duration = Duration::from_secs(1);
 /// The longest wait for one broker; `socket.timeout.ms` if that is shorter.
 const BROKER_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Requests the current topics and brokers. A snapshot older than one second is refreshed first, and is returned only
-/// if that fails or takes over a second. Fails if no broker has responded yet.
-#[derive(Message)]
-#[rtype(result = "Result<Arc<Picture>, String>")]
-pub struct ReadTopics;
-
-/// Requests an early poll, because a topic may have been deleted or recreated. Such polls are at least
-/// `refresh.leader.backoff.ms` apart.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub struct PollNow;
-
-/// Reports that the group knows a topic id to be outdated, because the topic was recreated. Brokers that still report
-/// this id are polled last, until a response no longer has it.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub struct Outdated {
-    /// The name of the topic.
-    pub topic: Arc<str>,
-    /// The id of the deleted topic.
-    pub id: TopicId,
-}
-
-/// Names the topics whose absence is checked for a denial.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct Watch(pub(crate) BTreeSet<Arc<str>>);
-
-/// Requests the actor's [`TopicMetadataStatus`].
-#[derive(Message)]
-#[rtype(result = "TopicMetadataStatus")]
-pub struct Describe;
-
-/// Stops the metadata actor.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub struct Stop;
-
-/// The status of a [`TopicMetadata`] actor.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct TopicMetadataStatus {
-    /// Messages that this actor has handled.
-    pub messages: u64,
-    /// The number of polls whose response was accepted.
-    pub polls: u64,
-    /// The age of the snapshot; `None` before the first response.
-    pub age: Option<Duration>,
-    /// The error of the last failed poll, until a poll succeeds.
-    pub last_error: Option<String>,
-}
-
-/// The arguments of [`TopicMetadata::new`].
-pub struct TopicMetadataParts {
-    /// `bootstrap.servers`: the initial broker addresses.
-    pub servers: Vec<ServerAddress>,
-    /// The options for broker connections.
-    pub connect: ConnectOptions,
-    /// `metadata.max.age.ms`: the interval between regular polls.
-    pub interval: Duration,
-    /// `refresh.leader.backoff.ms`: pause after the first failure.
-    pub backoff: Duration,
-    /// The callback for metadata changes.
-    pub tell: Box<dyn Fn(Changes) + Send>,
-    /// Notifies the supervisor of a panic.
-    pub guard: ExitGuard,
-}
-
-impl TopicMetadataParts {
-    /// Creates the arguments, taking the addresses and intervals from `config`.
-    pub fn new(
-        config: &ConsumerConfig,
-        connect: ConnectOptions,
-        tell: impl Fn(Changes) + Send + 'static,
-        guard: ExitGuard,
-    ) -> Self {
-        Self {
-            servers: config.bootstrap_servers.addresses().to_vec(),
-            connect,
-            interval: config.metadata_max_age,
-            backoff: config.refresh_leader_backoff,
-            tell: Box::new(tell),
-            guard,
-        }
-    }
-}
-
 /// The actor that polls brokers for cluster metadata. See the [module documentation](self).
 pub struct TopicMetadata {
     parts: TopicMetadataParts,
     /// The last snapshot and when it arrived.
     known: Option<(Arc<Picture>, Instant)>,
-    /// The idle connection; `None` during a poll.
-    connection: Option<(ServerAddress, BrokerConnection)>,
-    addresses: Addresses,
-    watched: BTreeSet<Arc<str>>,
+    client: ClusterClient,
+    sources: Sources,
+    /// The topics that polls request.
+    scope: Scope,
+    watched: Topics,
     polling: bool,
     /// Whether an early poll was requested during the current one.
     wanted: bool,
@@ -168,14 +84,21 @@ pub struct TopicMetadata {
 
 impl TopicMetadata {
     /// Creates the actor without starting it.
-    pub fn new(mut parts: TopicMetadataParts) -> Self {
-        parts.connect.socket_timeout = parts.connect.socket_timeout.min(BROKER_PATIENCE);
+    pub fn new(parts: TopicMetadataParts) -> Self {
+        let cluster = Cluster::with_seeds(BrokerAddress::seeds(&parts.servers));
+        Self::with(parts, &cluster, None)
+    }
+
+    /// Creates an actor that polls the topics of `scope` through a member's cluster client.
+    pub(crate) fn with(parts: TopicMetadataParts, cluster: &Arc<Cluster>, scope: Scope) -> Self {
+        let options = parts.connect.clone().with_timeout(parts.connect.socket_timeout.min(BROKER_PATIENCE));
         Self {
-            addresses: Addresses::new(parts.servers.clone()),
+            client: ClusterClient::new(cluster, options),
+            sources: Sources::default(),
+            scope,
             parts,
             known: None,
-            connection: None,
-            watched: BTreeSet::new(),
+            watched: Topics::new(),
             polling: false,
             wanted: false,
             prompted: false,
@@ -189,8 +112,9 @@ impl TopicMetadata {
         }
     }
 
-    fn is_fresh(&self) -> bool {
-        self.known.as_ref().is_some_and(|(_, at)| at.elapsed() < FRESH)
+    /// The last snapshot and when it arrived, if it covers the topics to poll.
+    fn current(&self) -> Option<&(Arc<Picture>, Instant)> {
+        self.known.as_ref().filter(|(picture, _)| picture.covers(&self.scope))
     }
 
     fn poll(&mut self, ctx: &mut Context<Self>) {
@@ -201,68 +125,69 @@ impl TopicMetadata {
             ctx.cancel_future(timer);
         }
         let known = self.known.as_ref().map(|(picture, _)| Arc::clone(picture));
-        let addresses = self.addresses.in_turn(known.as_deref(), self.missing.as_ref());
-        let kept = self.connection.take().filter(|(address, _)| addresses.first() == Some(address));
-        let asked = ask(
-            kept.map(|(_, kept)| kept),
-            addresses,
-            self.parts.connect.clone(),
-            known,
-            self.watched.clone(),
-        );
+        let client = if known.is_some() { self.client.routine() } else { self.client.clone() };
+        let (mut brokers, scope, watched) = (client.candidates(), self.scope.clone(), self.watched.clone());
+        self.sources.sort(&mut brokers, self.missing.as_ref());
+        let asked = async move {
+            client.ask_any(brokers, |connection| ask(connection, known.as_deref(), &scope, &watched)).await
+        };
         ctx.spawn(asked.into_actor(self).map(|outcome, this, ctx| {
             this.polling = false;
-            match outcome.map(|answered| this.answered(answered)) {
+            match outcome.map(|(broker, picture)| this.answered(broker.address(), picture)) {
+                // the scope has grown during the poll
+                Ok(true) if this.current().is_none() => this.poll(ctx),
                 Ok(true) => {
                     let wanted = std::mem::take(&mut this.wanted);
                     this.end_poll(if wanted { this.parts.backoff } else { this.parts.interval }, ctx);
                 }
                 Ok(false) => this.poll_in(this.parts.backoff, ctx),
-                Err(why) => this.failed(why, ctx),
+                Err(errors) => this.failed(errors.into(), ctx),
             }
         }));
     }
 
     /// Applies a response. Returns `false` instead if it shows a removal or recreation that is not yet confirmed.
-    fn answered(&mut self, Answered { picture, address, connection }: Answered) -> bool {
+    fn answered(&mut self, address: ServerAddress, picture: Picture) -> bool {
+        // a topic that has left the scope was not deleted
+        if let Some((known, _)) = self.known.as_mut().filter(|(known, _)| known.scope != picture.scope) {
+            Arc::make_mut(known).restrict(&picture.scope);
+        }
         let known = self.known.as_ref().map(|(picture, _)| picture);
-        let is_new_source = self.addresses.has_just_rotated();
-        if known.is_some_and(|known| picture.lacks(known) || (is_new_source && picture.recreates(known))) {
+        let is_doubted = self.sources.doubts(&address);
+        if let Some(known) =
+            known.filter(|known| picture.lacks(known) || (is_doubted && picture.recreates(known)))
+        {
             let now = Instant::now();
             let missing = self.missing.get_or_insert_with(|| Missing::since(now));
             if !missing.confirm(picture.broker_at(&address), now) {
-                if let Some(known) = known.filter(|_| !is_new_source && self.addresses.is_first(&address)) {
-                    self.publish(known.with_additions(&picture));
+                if self.sources.is_usual(&address) {
+                    self.publish(Arc::new(known.with_additions(&picture)));
                 }
                 return false;
             }
         }
-        if self.addresses.answered(address.clone(), &picture) {
-            self.connection = Some((address, connection));
+        let picture = Arc::new(picture);
+        let did_not_help = !self.publish(Arc::clone(&picture)) & std::mem::take(&mut self.prompted);
+        if self.sources.answered(address, &picture, did_not_help) {
+            self.client.rotate();
         }
-        self.take(picture);
-        true
-    }
-
-    fn take(&mut self, picture: Picture) {
-        let (picture, has_changed) = self.publish(picture);
-        self.addresses.rotate(&picture, std::mem::take(&mut self.prompted) && !has_changed);
         if self.last_error.take().is_some() {
             tracing::info!("cluster metadata is available again");
         }
         (self.missing, self.failures) = (None, 0);
         self.polls += 1;
+        true
     }
 
-    /// Replaces the snapshot. Returns it, and whether it has changed.
-    fn publish(&mut self, picture: Picture) -> (Arc<Picture>, bool) {
+    /// Replaces the snapshot, and returns whether it has changed.
+    fn publish(&mut self, picture: Arc<Picture>) -> bool {
         let changes = picture.changes(self.known.as_ref().map(|(known, _)| known.as_ref()));
-        let (picture, has_changed) = (Arc::new(picture), !changes.is_empty());
-        self.known = Some((Arc::clone(&picture), Instant::now()));
+        let has_changed = !changes.is_empty();
+        self.known = Some((picture, Instant::now()));
         if has_changed {
             (self.parts.tell)(changes);
         }
-        (picture, has_changed)
+        has_changed
     }
 
     fn failed(&mut self, why: String, ctx: &mut Context<Self>) {
@@ -276,9 +201,8 @@ impl TopicMetadata {
         }
         self.last_error = Some(why);
         self.missing = None;
-        let pause = self.parts.backoff.saturating_mul(1 << self.failures.min(16));
-        self.failures += 1;
-        self.end_poll(pause.min(self.parts.interval), ctx);
+        self.failures = self.failures.saturating_add(1);
+        self.end_poll(backoff(self.parts.backoff, self.failures, self.parts.interval), ctx);
     }
 
     fn end_poll(&mut self, next: Duration, ctx: &mut Context<Self>) {
@@ -309,12 +233,35 @@ impl TopicMetadata {
     }
 
     fn read(&self) -> Result<Arc<Picture>, String> {
-        match (&self.known, &self.last_error) {
+        match (self.current(), &self.last_error) {
             (Some((picture, _)), _) => Ok(Arc::clone(picture)),
             (None, Some(why)) => Err(format!("cannot get metadata from bootstrap.servers: {why}")),
             (None, None) => Err("the brokers of bootstrap.servers have not answered yet".to_owned()),
         }
     }
+}
+
+/// Sends one of the messages that request a snapshot.
+pub(crate) async fn read<M>(actor: &Slot<TopicMetadata>, message: M) -> Result<Arc<Picture>, String>
+where
+    M: Message<Result = Result<Arc<Picture>, String>> + Send + Unpin + 'static,
+    TopicMetadata: Handler<M> + Actor<Context = Context<TopicMetadata>>,
+{
+    actor.send(message).await.map_err(|_| "the topic metadata actor is not running".to_owned())?
+}
+
+/// Requests a snapshot of `scope` from one broker, and checks the `watched` topics that it lacks for a denial.
+async fn ask(
+    mut connection: Connection,
+    known: Option<&Picture>,
+    scope: &Scope,
+    watched: &Topics,
+) -> Result<Picture, ConnectionError> {
+    let mut picture = Picture::of(known, connection.metadata(scope.as_ref()).await?);
+    picture.restrict(scope);
+    let missing = watched.iter().filter(|name| picture.is_without(name)).cloned().collect();
+    picture.denied = denied_topics(&mut connection, missing).await?;
+    Ok(picture)
 }
 
 impl Actor for TopicMetadata {
@@ -325,12 +272,48 @@ impl Actor for TopicMetadata {
     }
 }
 
-impl Handler<ReadTopics> for TopicMetadata {
-    type Result = ResponseActFuture<Self, Result<Arc<Picture>, String>>;
+type Read = ResponseActFuture<TopicMetadata, Result<Arc<Picture>, String>>;
 
-    fn handle(&mut self, _: ReadTopics, ctx: &mut Self::Context) -> Self::Result {
+impl Handler<ReadTopics> for TopicMetadata {
+    type Result = Read;
+
+    fn handle(&mut self, _: ReadTopics, ctx: &mut Self::Context) -> Read {
+        self.handle(ReadScope(None), ctx)
+    }
+}
+
+impl Handler<ReadScope> for TopicMetadata {
+    type Result = Read;
+
+    fn handle(&mut self, ReadScope(scope): ReadScope, ctx: &mut Self::Context) -> Read {
+        if covers(&self.scope, &scope) {
+            return self.handle(ReadFollowed, ctx);
+        }
         self.messages += 1;
-        if self.is_fresh() {
+        let (client, watched) = (self.client.clone(), self.watched.clone());
+        Box::pin(fut::wrap_future(async move {
+            let asked =
+                client.ask_any(client.candidates(), |connection| ask(connection, None, &scope, &watched));
+            Ok(Arc::new(asked.await?.1))
+        }))
+    }
+}
+
+impl Handler<Follow> for TopicMetadata {
+    type Result = ();
+
+    fn handle(&mut self, Follow(scope): Follow, _: &mut Self::Context) {
+        self.messages += 1;
+        self.scope = scope;
+    }
+}
+
+impl Handler<ReadFollowed> for TopicMetadata {
+    type Result = Read;
+
+    fn handle(&mut self, _: ReadFollowed, ctx: &mut Self::Context) -> Read {
+        self.messages += 1;
+        if self.current().is_some_and(|(_, at)| at.elapsed() < FRESH) {
             return Box::pin(fut::ready(self.read()));
         }
         let (done, polled) = oneshot::channel();
@@ -356,7 +339,7 @@ impl Handler<Outdated> for TopicMetadata {
 
     fn handle(&mut self, Outdated { topic, id }: Outdated, ctx: &mut Self::Context) {
         self.messages += 1;
-        self.addresses.mark_outdated(topic, id, self.known.as_ref().map(|(known, _)| known.as_ref()));
+        self.sources.mark_outdated(topic, id, self.known.as_ref().map(|(known, _)| known.as_ref()));
         self.poll_soon(ctx);
     }
 }

@@ -1,9 +1,9 @@
 use std::sync::Mutex;
 
 use super::*;
-use crate::base::supervise::ChildExited;
+use crate::base::supervise::{ChildExited, ExitGuard};
 use crate::base::sync::lock;
-use crate::clients::broker_connection::Transport;
+use crate::clients::broker_connection::{ConnectOptions, Transport};
 use crate::testkit::{MemoryBrokers, clock};
 
 /// The reported changes, oldest first.

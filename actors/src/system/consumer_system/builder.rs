@@ -16,10 +16,12 @@ use super::first_join::StartGuard;
 use super::life::{Alive, Guard, Life};
 use super::ports::Ports;
 use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts};
+use crate::actors::offset_committer::Inherited;
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::ClientHolder;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::{BrokerAddress, Cluster};
 use crate::clients::zookeeper::{ZkError, port::ZkConnector};
 use crate::data::lease::Lease;
 use crate::data::record::Record;
@@ -251,6 +253,7 @@ impl Builder {
         }
         let mut connect = ConnectOptions::from(&self.config);
         connect.transport = self.ports.transport.clone();
+        let brokers = Cluster::with_seeds(BrokerAddress::seeds(self.config.bootstrap_servers.addresses()));
         connect.prepare().await.map_err(StartError::Security)?;
         let life = Life::new(self.config.shutdown_timeout);
         let application = Application::current(&life)?;
@@ -294,8 +297,8 @@ impl Builder {
             group_reader: Slot::default(),
             letters: Slot::default(),
             dead_letter_topics: subscribed::dead_letter_topics(&self.subscribed),
-            brokers: Arc::default(),
-            inherited: Arc::default(),
+            inherited: Arc::new(Inherited::new(&brokers)),
+            brokers,
             connect,
             security_check: Arc::default(),
         };

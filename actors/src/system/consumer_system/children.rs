@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use actix::prelude::*;
-use kafka_troupe_proto::config::{Coordination, OffsetsStorage};
+use kafka_troupe_proto::config::Coordination;
 use kafka_troupe_proto::group::bridge;
+use kafka_troupe_proto::zk::paths::GroupPaths;
+use kafka_troupe_proto::zk::registration::Subscription;
 
 use super::{ConsumerSystem, Shutdown};
 use crate::actors::broker_fetcher::{Assigned, FetchSettings};
@@ -21,7 +23,6 @@ use crate::data::registry::OwnedPartition;
 use crate::services::dead_letters::{DeadLetterWriter, WriteSettings, WriterParts};
 use crate::services::topic_metadata::{Changes, TopicMetadata, TopicMetadataParts};
 use crate::system::group_view::{GroupReader, ReaderParts};
-use kafka_troupe_proto::zk::paths::GroupPaths;
 
 // the children's names as the status shows them; `proto::health` lists the essential ones
 pub(crate) const SESSION: &str = "zk-session";
@@ -67,13 +68,7 @@ impl ConsumerSystem {
                 self.fetch_again(|_| true);
                 self.parts.coordinator.do_send(ActorRestarted);
             }
-            COMMITTER => {
-                self.start_committer(ctx);
-                if self.parts.config.offsets_storage == OffsetsStorage::Kafka {
-                    // the new committer needs the broker list
-                    self.parts.coordinator.do_send(ActorRestarted);
-                }
-            }
+            COMMITTER => self.start_committer(ctx),
             LETTERS => self.start_letters(ctx),
             GROUP_READER => self.start_group_reader(ctx),
             stream => self.restart_stream(stream, ctx),
@@ -108,15 +103,14 @@ impl ConsumerSystem {
         }
         let guard = self.guard(GROUP_SESSION, ctx);
         let parts = &self.parts;
-        let (mut connect, mut lease) = (parts.connect(), &parts.lease);
+        let (mut client, mut lease) = (parts.client(), &parts.lease);
         if parts.config.coordination == Coordination::Bridge {
-            connect.client_id = bridge::client_id(parts.consumer_id.as_str());
+            client.options.client_id = bridge::client_id(parts.consumer_id.as_str());
             lease = &parts.membership.bridge_lease;
         }
         let session = GroupSessionParts {
             config: Arc::clone(&parts.config),
-            connect,
-            brokers: Arc::clone(&parts.brokers),
+            client,
             lease: Arc::clone(lease),
             membership: Arc::clone(&parts.membership),
             needs_commits: parts.commits_automatically(),
@@ -136,8 +130,15 @@ impl ConsumerSystem {
         let parts = &self.parts;
         let coordinator = parts.coordinator.clone();
         let tell = move |changes| coordinator.do_send::<Changes>(changes);
-        let metadata = TopicMetadataParts::new(&parts.config, parts.connect(), tell, guard);
-        let start = move |_: &mut Context<TopicMetadata>| TopicMetadata::new(metadata);
+        let metadata = TopicMetadataParts::new(&parts.config, parts.connect.clone(), tell, guard);
+        let scope = match &parts.subscription {
+            Subscription::Static(topics) => {
+                Some(topics.iter().map(|(name, _)| name.as_str().into()).collect())
+            }
+            _ => None,
+        };
+        let cluster = Arc::clone(&parts.brokers);
+        let start = move |_: &mut Context<TopicMetadata>| TopicMetadata::with(metadata, &cluster, scope);
         parts.metadata.set(TopicMetadata::start_in_arbiter(&parts.control, start));
     }
 
@@ -158,8 +159,7 @@ impl ConsumerSystem {
             metadata: parts.metadata.clone(),
             fetchers: parts.fetchers.clone(),
             committer: parts.committer.clone(),
-            brokers: Arc::clone(&parts.brokers),
-            connect: parts.connect(),
+            client: parts.client(),
             security_check: Arc::clone(&parts.security_check),
             listener: parts.listener.clone(),
         };
@@ -173,7 +173,7 @@ impl ConsumerSystem {
         let parts = &self.parts;
         let mut kafka = ChannelSettings::of(&parts.config);
         if let Some(kafka) = &mut kafka {
-            kafka.connect = parts.connect().with_timeout(kafka.connect.socket_timeout);
+            kafka.connect = parts.connect.clone().with_timeout(kafka.connect.socket_timeout);
         }
         let committer = CommitterSetup {
             kafka,
@@ -199,11 +199,12 @@ impl ConsumerSystem {
         let guard = self.guard(FETCHERS, ctx);
         let parts = &self.parts;
         let mut settings = FetchSettings::from(&*parts.config);
-        settings.connect = parts.connect();
+        settings.connect = parts.connect.clone();
+        settings.cluster = Arc::clone(&parts.brokers);
         settings.metadata = parts.metadata.clone();
         let (store, arbiter) = (ResetStore::slot(parts.committer.clone()), parts.fetching.clone());
         let start =
-            move |_: &mut Context<FetcherManager>| FetcherManager::new(settings, store, arbiter, guard);
+            move |_: &mut Context<FetcherManager>| FetcherManager::with(settings, store, arbiter, guard);
         parts.fetchers.set(FetcherManager::start_in_arbiter(&parts.control, start));
     }
 
@@ -215,7 +216,7 @@ impl ConsumerSystem {
         let guard = self.guard(LETTERS, ctx);
         let parts = &self.parts;
         let mut settings = WriteSettings::from(&*parts.config);
-        settings.connect = parts.connect();
+        settings.connect = parts.connect.clone();
         let (topics, brokers) = (parts.dead_letter_topics.clone(), Arc::clone(&parts.brokers));
         let writer = WriterParts { topics, settings, brokers, guard };
         let start = move |_: &mut Context<DeadLetterWriter>| DeadLetterWriter::new(writer);
@@ -231,7 +232,7 @@ impl ConsumerSystem {
             session: parts.session.clone(),
             metadata: parts.metadata.clone(),
             brokers: Arc::clone(&parts.brokers),
-            connect: parts.connect(),
+            connect: parts.connect.clone(),
             guard,
         };
         let start = move |_: &mut Context<GroupReader>| GroupReader::new(reader);

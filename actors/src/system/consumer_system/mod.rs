@@ -71,7 +71,7 @@ use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::{ClientHolder, ZkSession};
 use crate::base::supervise::{ChildExited, RestartBudget, Slot};
 use crate::clients::broker_connection::ConnectOptions;
-use crate::clients::brokers::KnownBrokers;
+use crate::clients::brokers::{Cluster, ClusterClient};
 use crate::data::lease::Lease;
 use crate::data::membership::Membership;
 use crate::data::registry::TopicRegistry;
@@ -137,8 +137,8 @@ pub(crate) struct Parts {
     pub(crate) letters: Slot<DeadLetterWriter>,
     /// The dead-letter topics that subscriptions name.
     dead_letter_topics: Vec<String>,
-    /// The brokers that the rebalance coordinator read last.
-    brokers: Arc<KnownBrokers>,
+    /// The state of the cluster client.
+    brokers: Arc<Cluster>,
     /// The committer state that survives its restarts.
     inherited: Arc<Inherited>,
     /// All actors clone these options, and so share certificates and tokens.
@@ -148,11 +148,9 @@ pub(crate) struct Parts {
 }
 
 impl Parts {
-    /// The options for broker connections.
-    fn connect(&self) -> ConnectOptions {
-        let mut connect = self.connect.clone();
-        connect.cluster = self.brokers.cluster.clone();
-        connect
+    /// A new handle to the member's cluster client.
+    fn client(&self) -> ClusterClient {
+        ClusterClient::new(&self.brokers, self.connect.clone())
     }
 
     fn commits_automatically(&self) -> bool {
@@ -189,13 +187,13 @@ impl ConsumerSystem {
 
     fn new(parts: Parts, alive: Alive) -> Self {
         Self {
+            lag: LagRefresh::new(&parts),
             parts: Arc::new(parts),
             budgets: BTreeMap::new(),
             lives: BTreeMap::new(),
             added: Vec::new(),
             stuck: StuckHandlers::default(),
             stalls: Stalls::default(),
-            lag: LagRefresh::default(),
             stopping: false,
             alive,
         }

@@ -55,7 +55,7 @@ impl GroupMembership {
             instance_id: config.group_instance_id.clone(),
             generation: status.identity.map(|it| it.generation),
             assignor: status.assignor,
-            coordinator: status.coordinator,
+            coordinator: status.coordinator.map(|it| it.address().to_string()),
             is_leader: status.is_leader,
             sessions: status.sessions,
             lost_sessions: status.losses,

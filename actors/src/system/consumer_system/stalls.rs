@@ -156,7 +156,7 @@ impl ConsumerSystem {
     /// Asks ZooKeeper, or the brokers if the topic has no node there.
     fn read_cleanup_policy(&self, key: TopicPartition, ctx: &mut Context<Self>) {
         let read = self.parts.session.send(ReadData { path: paths::topic_config(&key.topic), watch: false });
-        let brokers = KafkaAdmin::from_brokers(self.parts.brokers.get(), self.parts.connect());
+        let brokers = KafkaAdmin::with(self.parts.client());
         let name = Arc::clone(&key.topic);
         let is_compacted = async move {
             match read.await {

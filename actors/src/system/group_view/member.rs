@@ -8,6 +8,7 @@ use kafka_troupe_proto::schemas::group::v1::GroupView;
 
 use super::{GroupViewError, PATIENCE, ReaderParts};
 use crate::base::supervise::ExitGuard;
+use crate::clients::brokers::ClusterClient;
 use crate::services::admin::group::assembled::{Found, Taking};
 use crate::services::admin::group::brokers::Brokers;
 use crate::services::admin::group::nodes::Nodes;
@@ -33,17 +34,17 @@ impl MembersReading {
             },
             shows_left_offsets: false,
         };
-        let brokers = Brokers::new(&config, connect, brokers);
+        let brokers = Brokers::new(&config, ClusterClient::new(&brokers, connect).routine());
         (Self { config, consumer_id, reading, brokers }, guard)
     }
 
     /// Fails only if the members cannot be listed. Other errors are part of the view.
     pub(super) async fn read(&self) -> Result<GroupView, GroupViewError> {
         let (taking, group) = (Taking::begun(), &self.config.group_id);
-        let kafka = self.brokers.admin();
+        let kafka = &self.brokers.admin;
         let read = match self.config.zookeeper() {
-            Some(_) => self.reading.read(BTreeMap::new(), Some(&kafka)).await,
-            None => self.reading.read_without_nodes(&kafka).await,
+            Some(_) => self.reading.read(BTreeMap::new(), Some(kafka)).await,
+            None => self.reading.read_without_nodes(kafka).await,
         };
         let (mut found, known) = read.map_err(|why| GroupViewError::new(group, why))?;
         self.ask_brokers(&known, &mut found).await;

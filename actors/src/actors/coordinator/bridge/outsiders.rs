@@ -18,12 +18,8 @@ const LIMIT: Duration = Duration::from_secs(10);
 const PERIOD: Duration = Duration::from_secs(15);
 
 /// Returns the client id and host of an outsider, if there is one.
-async fn find(
-    parts: Arc<CoordinatorParts>,
-    brokers: Vec<BrokerAddress>,
-) -> Result<Option<String>, AdminError> {
-    let kafka =
-        KafkaAdmin::from_brokers(brokers, parts.connect.clone()).with_timeout(LIMIT).of_groups_in_kafka();
+async fn find(parts: Arc<CoordinatorParts>) -> Result<Option<String>, AdminError> {
+    let kafka = KafkaAdmin::with(parts.client.clone()).with_timeout(LIMIT).of_groups_in_kafka();
     let members =
         kafka.consumers(&parts.config.group_id).await?.map(|group| group.members).unwrap_or_default();
     let outsider = members.iter().find(|member| consumer_id(&member.client_id).is_none());
@@ -32,7 +28,8 @@ async fn find(
 
 /// Returns the mode of a group without a marker.
 pub(super) async fn mode(parts: Arc<CoordinatorParts>, brokers: Vec<BrokerAddress>) -> Mode {
-    match find(parts, brokers).await {
+    parts.client.cluster.set(&brokers);
+    match find(parts).await {
         Ok(None) => Mode::Unmarked,
         Ok(Some(outsider)) => Mode::Blocked(format!(
             "cannot use ZooKeeper's assignment while {outsider} is in the broker group and is not a bridge; \
@@ -58,7 +55,7 @@ impl BridgeGroup {
                 this.report_outsiders(None);
                 return Self::watch_outsiders(core, ctx);
             }
-            let find = find(Arc::clone(&core.parts), core.parts.brokers.rotated());
+            let find = find(Arc::clone(&core.parts));
             Self::after(find, ctx, |this, core, found, ctx| {
                 match found {
                     Ok(found) => this.outsiders_checked(core, found, ctx),

@@ -1,5 +1,5 @@
 //! Keeps a member on its group's Kafka cluster. It is checked before the member registers and at every read of the
-//! group; from then on every new broker connection checks the id itparts.
+//! group; from then on every new broker connection checks the id itself.
 //!
 //! Only members with `bootstrap.servers` record the id. For the others, Kafka's `/cluster/id` beside the group is the
 //! record, and the group's nodes stay exactly those of the Scala consumer.
@@ -17,6 +17,7 @@ use crate::clients::zookeeper::ZkError;
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::cluster::GroupCluster;
 use crate::services::admin::group::nodes::Nodes;
+use crate::services::topic_metadata::{ReadScope, read};
 
 /// Longest wait for log ends, which only a group without a cluster id needs.
 const LOG_ENDS: Duration = Duration::from_secs(5);
@@ -30,7 +31,7 @@ pub(super) async fn verify(
 ) -> Result<Option<Arc<str>>, String> {
     let nodes = Nodes::new(&parts.config.group_id, Arc::new(parts.session.clone()));
     let group = GroupCluster::read(&nodes).await.map_err(|error| error.to_string())?;
-    let Reading::Metadata(_, _, picture, ..) = reading else {
+    let Reading::Metadata(_, _, picture, metadata) = reading else {
         expect(parts, group.recorded.as_ref().or(group.local.as_ref()));
         return group.refusal_by_id(group.local.as_deref()).map_or(Ok(None), Err);
     };
@@ -40,8 +41,17 @@ pub(super) async fn verify(
     let own = Member::expand("", &parts.subscription, &names, parts.config.kept_out_topics());
     let topics = own.map_err(|error| error.to_string())?.topics.into_keys().chain(also.iter().cloned());
     let topics: Vec<_> = topics.filter(|name| picture.topics.contains_key(name)).collect();
-    let kafka = KafkaAdmin::from_brokers(picture.brokers.clone(), parts.connect.clone());
-    let refusal = group.refusal(picture, &topics, &kafka.with_timeout(LOG_ENDS).asking_once()).await;
+    let mut picture = Arc::clone(picture);
+    if group.recorded.is_none() || picture.cluster_id.is_none() {
+        // the id of any topic that the group has read can confirm the brokers
+        let recorded = nodes.children(&nodes.paths.topics()).await.map_err(|error| error.to_string())?;
+        let scope = Some(recorded.into_iter().map(Arc::from).chain(topics.iter().cloned()).collect());
+        if !picture.covers(&scope) {
+            picture = read(metadata, ReadScope(scope)).await?;
+        }
+    }
+    let kafka = KafkaAdmin::with(parts.client.clone()).with_timeout(LOG_ENDS).asking_once();
+    let refusal = group.refusal(&picture, &topics, &kafka).await;
     // a cluster without any of the topics may well be the wrong one
     let due = picture.cluster_id.clone().filter(|_| group.recorded.is_none() && !topics.is_empty());
     refusal.map_err(|error| error.to_string())?.map_or(Ok(due), Err)
@@ -71,6 +81,6 @@ pub(super) async fn bind(
 
 fn expect(parts: &CoordinatorParts, id: Option<&Arc<str>>) {
     if let Some(id) = id {
-        parts.connect.cluster.set(Arc::clone(id));
+        parts.client.options.cluster.set(Arc::clone(id));
     }
 }

@@ -65,17 +65,24 @@ impl ZooKeeperGroup {
         let (znodes, before) = (self.znodes.in_session(session), core.topics.clone());
         let accepts_marker = self.accepts_marker;
         async move {
-            let reading = source.open(session).await?;
+            let mut reading = source.open(session).await?;
             let brokers = reading.brokers().await?;
             let (registrations, marker) = registrations(&znodes, true, accepts_marker).await?;
             let filtered = registrations.iter().any(|(_, it)| it.topic_filter().is_some());
-            let names = if filtered { reading.names(&parts.config).await? } else { Vec::new() };
+            let mut names = Vec::new();
+            if filtered {
+                reading.follow(None).await?;
+                names = reading.names(&parts.config).await?;
+            }
             let members = registrations.iter().map(|(id, subscription)| {
                 let member = Member::expand(id, subscription, &names, parts.config.kept_out_topics());
                 member.map_err(|error| unusable(&znodes, id, &error))
             });
             let members = members.collect::<Result<Vec<_>, _>>()?;
             let wanted = wanted_topics(&members, own_member(&parts, &names)?, &parts.config);
+            if !filtered {
+                reading.follow(Some(wanted.clone())).await?;
+            }
             cluster::bind(&parts, &reading, &wanted, &znodes).await?;
             let topics = reading.topics(wanted, &before).await?;
             Ok((Read { members, brokers, topics, filtered }, marker))

@@ -78,7 +78,7 @@ async fn has_offsets(parts: Arc<CoordinatorParts>, znodes: Znodes) -> Result<boo
     if !topics.is_empty() || parts.config.offsets_storage != OffsetsStorage::Zookeeper {
         return Ok(!topics.is_empty());
     }
-    let kafka = KafkaAdmin::from_brokers(parts.brokers.rotated(), parts.connect.clone()).asking_once();
+    let kafka = KafkaAdmin::with(parts.client.clone()).asking_once();
     let check = tokio::task::spawn_local(has_offsets_in_kafka(parts.config.group_id.clone(), kafka));
     Ok(matches!(timeout(OTHER_STORE, check).await, Ok(Ok(true))))
 }

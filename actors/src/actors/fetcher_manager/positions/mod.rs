@@ -19,8 +19,8 @@ use super::truncation::{self, EpochEnds, Verdict, epoch_ends, may_be_truncated};
 use super::{BrokerAddress, FetchSettings};
 use crate::base::clock;
 use crate::clients::broker_connection::ConnectionError;
-use crate::clients::brokers::Acl;
 use crate::clients::brokers::log_ends::{Ends, LeaderConnection, Listed};
+use crate::clients::brokers::{Acl, ClusterClient};
 use crate::data::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition, Recalled, Resume};
 pub use storing::ResetStore;
 use storing::{NewPosition, persist};
@@ -78,6 +78,7 @@ struct Answers {
 
 /// Validates or resets the positions of partitions that `broker` leads.
 pub(super) async fn resolve(
+    client: ClusterClient,
     broker: BrokerAddress,
     settings: Arc<FetchSettings>,
     store: ResetStore,
@@ -87,7 +88,9 @@ pub(super) async fn resolve(
     if open.is_empty() {
         return done;
     }
-    match ask(&broker, &settings, &open).await {
+    let read_committed = settings.read_committed();
+    match client.ask(&broker, |connection| ask(LeaderConnection { connection, read_committed }, &open)).await
+    {
         Ok(answers) => {
             // unlike `join_all`, this polls only the resets that have progressed
             let resets: FuturesOrdered<_> =
@@ -158,13 +161,7 @@ fn forbidden(rule: ResetRule, old: i64) -> Outcome {
     ))
 }
 
-async fn ask(
-    broker: &BrokerAddress,
-    settings: &FetchSettings,
-    open: &[Pending],
-) -> Result<Answers, ConnectionError> {
-    let mut leader =
-        LeaderConnection::connect(broker, settings.connect.clone(), settings.read_committed()).await?;
+async fn ask(mut leader: LeaderConnection, open: &[Pending]) -> Result<Answers, ConnectionError> {
     let epochs = epoch_ends(&mut leader, open.iter().map(|open| &open.it)).await?;
     let with_candidate = open.iter().filter(|open| open.candidate.is_some());
     let keys: Vec<_> = with_candidate.map(|open| open.it.partition.topic_partition.clone()).collect();

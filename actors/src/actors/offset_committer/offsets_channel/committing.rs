@@ -79,11 +79,11 @@ impl Task {
         let limit = self.settings.timeout().min(identity.session_timeout * 2 / 3);
         let (sent, began) = (BootInstant::now(), Instant::now());
         let outcomes = requests::committed(self.ask_while_allowed(&request, jobs, limit).await?, role);
-        if let (Some(error), Some(coordinator)) = (outcomes.verdict(), self.coordinator.address()) {
+        if let (Some(error), Some(coordinator)) = (outcomes.verdict(), self.coordinator.connection()) {
             if error == ErrorCode::None {
                 *lock(&self.accepted) = Some((identity.session, began));
             }
-            let (identity, coordinator) = (identity.clone(), coordinator.into());
+            let (identity, coordinator) = (identity.clone(), coordinator.address().into());
             member.session.do_send(CommitAnswered { identity, coordinator, sent, error });
         }
         Ok(outcomes)

@@ -1,10 +1,10 @@
-//! # The offsets channel: the connection to the group coordinator, for offsets in Kafka
+//! # The offsets channel: the requests to the group coordinator, for offsets in Kafka
 //!
 //! Batches per-partition reads and commits, so that starting a thousand partitions takes few requests. One request is
 //! in flight at a time.
 //!
-//! - The group coordinator is looked up through any known broker, and kept until the connection fails or it reports
-//!   that it is no longer the coordinator. A member of a broker-coordinated group reads only from its session's broker.
+//! - The cluster client finds the group coordinator, and keeps it until a request fails or it reports that it is no
+//!   longer the coordinator. A member of a broker-coordinated group reads only from its session's broker.
 //! - Failures are retried, except permanent ones: a missing ACL, an eviction or, in a ZooKeeper group, active consumers
 //!   of Kafka's own group protocol with the same `group.id`. An error is never treated as "no offset".
 //! - A commit for an unknown topic is not retried, because a recreated topic would accept it.
@@ -54,7 +54,7 @@ use tokio::time::Instant;
 use super::{CommitError, GroupMember};
 use crate::base::sync::lock;
 use crate::clients::broker_connection::ConnectOptions;
-use crate::clients::brokers::BrokerAddress;
+use crate::clients::brokers::Cluster;
 use crate::data::lease::SessionEpoch;
 pub(super) use jobs::{Commit, proof_offset};
 use jobs::{CommitJob, Job, ReadJob};
@@ -95,7 +95,6 @@ impl ChannelSettings {
 
 /// A message to the channel's task.
 enum Command {
-    Brokers(Vec<BrokerAddress>),
     Read(ReadJob),
     Commit(CommitJob),
     /// Adds a deadline for commit retries, because partitions are being revoked.
@@ -120,12 +119,13 @@ impl OffsetsChannel {
     /// Returns a handle and the task, which the caller must spawn.
     pub(super) fn new(
         settings: ChannelSettings,
+        cluster: &Arc<Cluster>,
         member: Option<GroupMember>,
-    ) -> (Self, impl Future<Output = ()>) {
+    ) -> (Self, impl Future<Output = ()> + use<>) {
         let (commands, inbox) = mpsc::unbounded_channel();
         let (coordinator, accepted, keeps_offsets) = Default::default();
         let handle = Self { commands, coordinator, accepted, keeps_offsets };
-        let task = Task::new(settings, inbox, member, &handle);
+        let task = Task::new(settings, cluster, inbox, member, &handle);
         (handle, task.run())
     }
 
@@ -137,11 +137,6 @@ impl OffsetsChannel {
     /// Whether a read has shown that the group's offsets do not expire while it has members (KIP-211).
     pub(super) fn keeps_offsets(&self) -> bool {
         self.keeps_offsets.load(Relaxed)
-    }
-
-    /// Sets the brokers through which the group coordinator is looked up.
-    pub(super) fn set_brokers(&self, brokers: Vec<BrokerAddress>) {
-        self.send(Command::Brokers(brokers));
     }
 
     /// The `host:port` of the group coordinator, while connected.

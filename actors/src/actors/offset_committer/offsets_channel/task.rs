@@ -16,9 +16,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::group_coordinator::GroupCoordinator;
-use super::jobs::{Commit, Failure, Queue, RetryPolicy};
+use super::jobs::{Commit, Failure, Queue, Retry, RetryPolicy};
 use super::{Accepted, ChannelSettings, Command, OffsetsChannel, requests};
 use crate::actors::offset_committer::GroupMember;
+use crate::clients::brokers::{BrokerAddress, Cluster};
 use crate::data::membership::Identity;
 
 /// The minimum time to connect, even past a drain deadline.
@@ -32,6 +33,7 @@ type Identities = Option<watch::Receiver<Option<Identity>>>;
 
 pub(super) struct Task {
     inbox: UnboundedReceiver<Command>,
+    brokers: watch::Receiver<Vec<BrokerAddress>>,
     pub(super) settings: ChannelSettings,
     pub(super) member: Option<GroupMember>,
     pub(super) identities: Identities,
@@ -49,13 +51,15 @@ pub(super) struct Task {
 impl Task {
     pub(super) fn new(
         settings: ChannelSettings,
+        cluster: &Arc<Cluster>,
         inbox: UnboundedReceiver<Command>,
         member: Option<GroupMember>,
         handle: &OffsetsChannel,
     ) -> Self {
         Self {
             inbox,
-            coordinator: GroupCoordinator::new(settings.clone(), Arc::clone(&handle.coordinator)),
+            brokers: cluster.watch(),
+            coordinator: GroupCoordinator::new(&settings, cluster, Arc::clone(&handle.coordinator)),
             accepted: Arc::clone(&handle.accepted),
             keeps_offsets: Arc::clone(&handle.keeps_offsets),
             stamps: member.as_ref().is_none_or(|member| !member.bridge),
@@ -87,14 +91,15 @@ impl Task {
         }
     }
 
-    /// Waits for a new identity, a command or a due job, then applies all pending commands. Returns `None` if no handle
-    /// is left.
+    /// Waits for a new identity, new brokers, a command or a due job, then applies all pending commands. Returns `None`
+    /// if no handle is left.
     async fn receive(&mut self) -> Option<()> {
         let due = self.commits.next_due().into_iter().chain(self.reads.next_due()).min();
         let due = due.map(|due| due.max(self.backoff_until()));
         select! {
             biased;
             () = identity_changed(&mut self.identities) => self.commits.resume(),
+            _ = self.brokers.changed() => self.coordinator.brokers_changed(),
             command = self.inbox.recv() => self.take(command?),
             () = reached(due) => {}
         }
@@ -106,7 +111,6 @@ impl Task {
 
     fn take(&mut self, command: Command) {
         match command {
-            Command::Brokers(brokers) => self.coordinator.set_brokers(brokers),
             Command::Read(read) => self.reads.push(read),
             Command::Commit(commit) => self.commits.push(commit),
             Command::Flushing(until) => {
@@ -123,7 +127,7 @@ impl Task {
 
     /// The end of the backoff, capped by the earliest drain deadline.
     fn backoff_until(&self) -> Instant {
-        let backoff = self.coordinator.backoff_until();
+        let backoff = self.coordinator.backoff_until;
         self.flush_until().map_or(backoff, |until| backoff.min(until))
     }
 
@@ -147,7 +151,9 @@ impl Task {
         let request = requests::fetch(Arc::clone(&self.settings.group), &due);
         // the previous owner may have committed in a transaction that is still open
         let answered = self.ask_unless_flushing(&StableOffsetFetchRequest(request)).await;
-        if let Some(version) = self.coordinator.version_of::<StableOffsetFetchRequest>() {
+        if let Some(Ok(version)) =
+            self.coordinator.connection().map(|it| it.version_of::<StableOffsetFetchRequest>())
+        {
             let is_member = self.member.as_ref().is_some_and(|member| !member.bridge);
             self.keeps_offsets.store(is_member && version >= KEEPS_OFFSETS, Relaxed);
         }
@@ -199,15 +205,15 @@ impl Task {
         cut.unwrap_or_else(|why| Err(self.coordinator.timed_out(why)))
     }
 
-    /// Applies a response to the connection state, and returns a function that yields each partition's result.
+    /// Ends an attempt with its response, and returns a function that yields each partition's result.
     pub(super) fn outcome<T>(
         &mut self,
         answered: Result<requests::Outcomes<T>, Failure>,
         what: &'static str,
     ) -> impl FnMut(&TopicPartition) -> Result<T, Failure> + use<T> {
-        let place = format!("{what} Kafka, group {}, {}", self.settings.group, self.coordinator.describe());
+        let place = format!("{what} Kafka, group {}, {}", self.settings.group, self.coordinator.release());
         if answered.as_ref().is_ok_and(requests::Outcomes::coordinator_is_lost) {
-            self.coordinator.leave();
+            self.coordinator.leave(Retry::Later);
         }
         if answered.as_ref().is_ok_and(requests::Outcomes::is_refused) {
             // back off even after a permanent error, because the caller for each partition retries immediately

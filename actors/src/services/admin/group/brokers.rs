@@ -1,15 +1,13 @@
 //! The parts of a view that come from brokers: log end offsets and offsets committed to Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::{ConsumerConfig, IsolationLevel};
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 
-use crate::clients::broker_connection::ConnectOptions;
-use crate::clients::brokers::KnownBrokers;
+use crate::clients::brokers::ClusterClient;
 use crate::services::admin::{Committed, KafkaAdmin, LogOffsets};
 
 /// The timeout for broker requests. Later results are omitted from the view.
@@ -17,25 +15,15 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 pub(crate) struct Brokers {
     group: String,
-    read_committed: bool,
-    connect: ConnectOptions,
-    known: Arc<KnownBrokers>,
+    /// A client without retries: the next view asks again.
+    pub(crate) admin: KafkaAdmin,
 }
 
 impl Brokers {
-    pub(crate) fn new(config: &ConsumerConfig, connect: ConnectOptions, known: Arc<KnownBrokers>) -> Self {
-        let read_committed = config.isolation_level == IsolationLevel::ReadCommitted;
-        Self { group: config.group_id.clone(), read_committed, connect, known }
-    }
-
-    /// A client without retries: the next view asks again.
-    pub(crate) fn admin(&self) -> KafkaAdmin {
-        let admin = KafkaAdmin::from_brokers(self.known.get(), self.connect.clone());
-        admin
-            .with_timeout(PATIENCE)
-            .asking_once()
-            .of_groups_in_kafka()
-            .with_read_committed(self.read_committed)
+    pub(crate) fn new(config: &ConsumerConfig, client: ClusterClient) -> Self {
+        let admin = KafkaAdmin::with(client).with_timeout(PATIENCE).asking_once().of_groups_in_kafka();
+        let admin = admin.with_read_committed(config.isolation_level == IsolationLevel::ReadCommitted);
+        Self { group: config.group_id.clone(), admin }
     }
 
     /// Returns the log end offsets, and the errors for those that are missing.
@@ -43,7 +31,7 @@ impl Brokers {
         &self,
         keys: &[TopicPartition],
     ) -> (BTreeMap<TopicPartition, i64>, Vec<String>) {
-        reported(self.admin().log_offsets(keys, LATEST).await)
+        reported(self.admin.log_offsets(keys, LATEST).await)
     }
 
     /// Returns the offsets that the group has committed to Kafka.
@@ -51,7 +39,7 @@ impl Brokers {
         &self,
         keys: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, Committed>, String> {
-        self.admin().committed(&self.group, Some(keys)).await.map_err(|error| error.to_string())
+        self.admin.committed(&self.group, Some(keys)).await.map_err(|error| error.to_string())
     }
 }
 

@@ -17,7 +17,7 @@ use crate::base::supervise::Slot;
 use crate::clients::brokers::topic_denial;
 use crate::clients::zookeeper::ZkError;
 use crate::services::admin::{Committed, KafkaAdmin};
-use crate::services::topic_metadata::{KnownTopic, ReadTopics, TopicMetadata};
+use crate::services::topic_metadata::{KnownTopic, ReadScope, Scope, TopicMetadata, read};
 
 /// The sources and options for reading a group.
 pub(crate) struct Reading {
@@ -175,7 +175,12 @@ impl Reading {
         let mut denials = Vec::new();
         let source = match &self.topics_from {
             TopicsFrom::ZooKeeper => self.names(is_filtered).await.map(|names| (names, None)),
-            TopicsFrom::Metadata(metadata) => reported_by(metadata, &mut denials).await.map(with_names),
+            TopicsFrom::Metadata(metadata) => {
+                let owned = keys.iter().map(|key| Arc::clone(&key.topic));
+                let scope =
+                    (!is_filtered).then(|| self.wanted(&[], found).into_iter().chain(owned).collect());
+                reported_by(metadata, scope, &mut denials).await.map(with_names)
+            }
             TopicsFrom::Told(topics) => Ok(with_names(topics.clone())),
         };
         let (names, reported) = source.unwrap_or_else(|why| {
@@ -306,9 +311,12 @@ pub(crate) async fn partitions_below(nodes: &Nodes, path: &str) -> Listing {
     listing
 }
 
-async fn reported_by(metadata: &Slot<TopicMetadata>, denials: &mut Vec<String>) -> Result<Topics, String> {
-    let picture = metadata.send(ReadTopics).await;
-    let picture = picture.map_err(|_| "the topic metadata actor is not running".to_owned())??;
+async fn reported_by(
+    metadata: &Slot<TopicMetadata>,
+    scope: Scope,
+    denials: &mut Vec<String>,
+) -> Result<Topics, String> {
+    let picture = read(metadata, ReadScope(scope)).await?;
     denials.extend(picture.denied.iter().map(|topic| topic_denial(topic)));
     Ok(picture.topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect())
 }

@@ -31,8 +31,8 @@ use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::time::Instant;
 
 use super::KafkaAdmin;
-use crate::clients::broker_connection::{BrokerConnection, ConnectOptions};
-use crate::clients::brokers::BrokerAddress;
+use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient};
 use crate::data::record::{ConsumeError, Record, why_unreadable};
 pub use error::PartitionReadError;
 pub use options::{PartitionReadOptions, ReadUntil, StartAt};
@@ -65,12 +65,8 @@ use walk::{Chunk, Walk};
 /// ```
 pub struct PartitionReader {
     options: PartitionReadOptions,
-    connect: ConnectOptions,
-    /// The bootstrap and discovered brokers, in the order of the next leader lookup.
-    brokers: Vec<BrokerAddress>,
+    client: ClusterClient,
     readings: BTreeMap<TopicPartition, PartitionState>,
-    /// Idle connections by broker id.
-    connections: BTreeMap<i32, BrokerConnection>,
     /// Brokers with a request in flight, and the time left until each counts as silent.
     asked: BTreeMap<i32, Duration>,
     /// A leader lookup is in flight.
@@ -87,19 +83,19 @@ pub struct PartitionReader {
 }
 
 impl KafkaAdmin {
-    /// Calls [`PartitionReader::start`] with this client's brokers and connection options.
+    /// Calls [`PartitionReader::start`] with this client's brokers and connections.
     pub async fn read_partitions(
         &self,
         partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
         options: PartitionReadOptions,
     ) -> PartitionReader {
-        PartitionReader::start(self.candidates(), self.options.clone(), partitions, options).await
+        PartitionReader::with(self.client.clone(), partitions, options).await
     }
 }
 
 impl PartitionReader {
     /// Starts a reader. Looks up the partitions' leaders and log offsets, waiting for at most
-    /// [`patience`](PartitionReadOptions::patience). `brokers` are tried in turn; their ids are ignored. With
+    /// [`patience`](PartitionReadOptions::patience). `brokers` are the bootstrap servers; their ids are ignored. With
     /// [`retry_in_background`](PartitionReadOptions::retry_in_background), it does not wait for unavailable partitions.
     ///
     /// Errors are reported later, by [`next`](Self::next).
@@ -109,19 +105,24 @@ impl PartitionReader {
         partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
         options: PartitionReadOptions,
     ) -> Self {
+        let seeds = BrokerAddress::seeds(&Vec::from_iter(brokers.iter().map(BrokerAddress::address)));
+        Self::with(ClusterClient::new(&Cluster::with_seeds(seeds), connect), partitions, options).await
+    }
+
+    async fn with(
+        client: ClusterClient,
+        partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
+        options: PartitionReadOptions,
+    ) -> Self {
         let reading = |(key, start): (TopicPartition, StartAt)| {
             (key.clone(), PartitionState::new(key, start, options.fetch_bytes))
         };
-        // negative ids are distinct from each other and from those that metadata reports
-        let brokers = (1..).zip(brokers).map(|(number, it)| BrokerAddress { id: -number, ..it }).collect();
         let in_background = options.retry_in_background;
         let mut reader = Self {
             readings: partitions.into_iter().map(reading).collect(),
             decompressor: options.read.decompressor(),
             options,
-            connect,
-            brokers,
-            connections: BTreeMap::new(),
+            client,
             asked: BTreeMap::new(),
             found_at: Instant::now(),
             is_finding: false,

@@ -1,6 +1,6 @@
 //! Schedules the reader's requests and applies their responses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
 use tokio::time::{Instant, timeout};
 
-use super::requests::{BoundsError, Event, Fetched, Fetching, Listing};
+use super::requests::{self, BoundsError, Event, Wanted};
 use super::state::{Bounds, Failed, PartitionState};
 use super::{PartitionReadOptions, PartitionReader};
-use crate::clients::brokers::{BrokerAddress, Leaders, find_leaders};
+use crate::clients::brokers::{BrokerAddress, Leaders};
 
 /// How often timers are checked while no response arrives.
 const TICK: Duration = Duration::from_millis(100);
@@ -34,7 +34,7 @@ impl PartitionReader {
         match timeout(TICK, self.under_way.next()).await {
             Ok(Some(Event::Found(found))) => self.found(found),
             Ok(Some(Event::Listed(broker, bounds))) => self.listed(broker, bounds),
-            Ok(Some(Event::Fetched(fetched))) => self.fetched(*fetched),
+            Ok(Some(Event::Fetched(broker, asked, outcome))) => self.fetched(broker, asked, outcome),
             Ok(None) => tokio::time::sleep(TICK).await,
             Err(_) => {}
         }
@@ -43,14 +43,17 @@ impl PartitionReader {
 
     /// Counts only time spent waiting here, because requests make no progress while the caller handles records.
     fn note_silence(&mut self, waited: Duration) {
-        for (broker, left) in &mut self.asked {
-            *left = left.saturating_sub(waited);
-            let silent = self.brokers.iter().find(|it| left.is_zero() && it.id == *broker);
-            let Some(BrokerAddress { id, host, port }) = silent else { continue };
-            let open = self.readings.values_mut().filter(|it| !it.is_over(self.options.until));
-            for reading in open.filter(|it| it.leader == Some(*id) && it.retry.cause.is_none()) {
+        self.asked.values_mut().for_each(|left| *left = left.saturating_sub(waited));
+        if !self.asked.values().any(Duration::is_zero) {
+            return;
+        }
+        let open = self.readings.values_mut().filter(|it| !it.is_over(self.options.until));
+        for reading in open.filter(|it| it.retry.cause.is_none()) {
+            let is_silent = |it: &&BrokerAddress| self.asked.get(&it.id).is_some_and(Duration::is_zero);
+            if let Some(leader) = reading.leader.as_ref().filter(is_silent) {
+                let (id, address) = (leader.id, leader.address());
                 reading.retry.cause =
-                    Some(format!("its leader, broker {id} at {host}:{port}, is not responding"));
+                    Some(format!("its leader, broker {id} at {address}, is not responding"));
                 self.errors.extend(reading.report(&self.options));
             }
         }
@@ -65,19 +68,16 @@ impl PartitionReader {
             return;
         }
         let topics = self.readings.keys().map(|key| Arc::clone(&key.topic)).collect();
-        let found = find_leaders(self.brokers.clone(), self.connect.clone(), topics);
+        let found = self.client.clone().leaders(topics, BTreeSet::new());
         self.under_way.push(Box::pin(async { Event::Found(found.await) }));
     }
 
-    fn found(&mut self, found: Result<(i32, Leaders), String>) {
+    fn found(&mut self, found: Result<Arc<Leaders>, String>) {
         (self.is_finding, self.found_at) = (false, Instant::now());
-        if let Ok((source, leaders)) = &found {
-            self.learn(*source, &leaders.brokers);
-        }
         for reading in self.readings.values_mut().filter(|it| !it.is_over(self.options.until)) {
-            let outcome = match (&found, reading.leader) {
-                (Ok((_, leaders)), Some(_)) if !has_moved(reading, leaders) => continue,
-                (Ok((_, leaders)), _) => led(reading, leaders, &self.brokers, &self.options),
+            let outcome = match (&found, reading.leader_id()) {
+                (Ok(leaders), Some(_)) if !has_moved(reading, leaders) => continue,
+                (Ok(leaders), _) => led(reading, leaders, &self.options),
                 (Err(_), Some(_)) => continue,
                 (Err(why), None) => Err(Failed::Try(why.clone())),
             };
@@ -85,34 +85,36 @@ impl PartitionReader {
         }
     }
 
-    /// Updates the brokers' addresses. The next lookup starts after `source`, whose metadata may be stale.
-    fn learn(&mut self, source: i32, brokers: &[BrokerAddress]) {
-        for broker in brokers {
-            match self.brokers.iter_mut().find(|known| known.id == broker.id) {
-                Some(known) => known.clone_from(broker),
-                None => self.brokers.push(broker.clone()),
+    /// Groups the requests of partitions by leader, for the leaders that have none in flight. Each should answer
+    /// `within` that time.
+    fn reserve<T>(
+        &mut self,
+        within: Duration,
+        request: impl Fn(&PartitionState) -> Option<T>,
+    ) -> Vec<(BrokerAddress, Vec<T>)> {
+        let mut by_leader = BTreeMap::new();
+        for reading in self.readings.values().filter(|it| !it.is_over(self.options.until)) {
+            let leader = reading.leader.as_ref().filter(|it| !self.asked.contains_key(&it.id));
+            if let Some((leader, request)) = leader.and_then(|leader| Some((leader, request(reading)?))) {
+                by_leader.entry(leader.id).or_insert_with(|| (leader.clone(), Vec::new())).1.push(request);
             }
         }
-        let next = self.brokers.iter().position(|it| it.id == source).map_or(0, |at| at + 1);
-        self.brokers.rotate_left(next);
+        self.asked.extend(by_leader.keys().map(|id| (*id, within)));
+        by_leader.into_values().collect()
     }
 
     /// Asks each idle leader for the log ends that are needed.
     fn list(&mut self) {
-        let mut wanted = BTreeMap::<i32, Vec<_>>::new();
-        for (key, reading) in self.readings.iter().filter(|(_, it)| !it.is_over(self.options.until)) {
-            if let (Some(leader), Some(time)) = (reading.leader, reading.wants_bounds()) {
-                wanted.entry(leader).or_default().push((key.clone(), time));
-            }
-        }
-        for (leader, wanted) in wanted {
-            let Some(broker) = self.reserve(leader, SILENCE) else { continue };
-            let (connect, read_committed) = (self.connect.clone(), self.options.read.read_committed);
-            self.under_way.push(Box::pin(Listing { broker, connect, read_committed, wanted }.run()));
+        for (leader, wanted) in
+            self.reserve(SILENCE, |it| Some((TopicPartition::clone(&it.key), it.wants_bounds()?)))
+        {
+            let listed =
+                requests::list(self.client.clone(), leader, self.options.read.read_committed, wanted);
+            self.under_way.push(Box::pin(listed));
         }
     }
 
-    fn listed(&mut self, broker: i32, bounds: BTreeMap<TopicPartition, Result<Bounds, BoundsError>>) {
+    fn listed(&mut self, broker: i32, bounds: Vec<(TopicPartition, Result<Bounds, BoundsError>)>) {
         self.asked.remove(&broker);
         for (key, bounds) in bounds {
             let waits =
@@ -127,55 +129,37 @@ impl PartitionReader {
         }
     }
 
-    /// Reserves a broker for a request that it should answer `within` that time; `None` if it has one in flight.
-    fn reserve(&mut self, id: i32, within: Duration) -> Option<BrokerAddress> {
-        let broker = self.brokers.iter().find(|it| it.id == id && !self.asked.contains_key(&id))?;
-        self.asked.insert(id, within);
-        Some(broker.clone())
-    }
-
     /// Sends a fetch to each idle leader.
     fn fetch(&mut self) {
-        let mut wanted = BTreeMap::<i32, Vec<(TopicPartition, i64, i32)>>::new();
-        for (key, reading) in &self.readings {
-            if let (Some(leader), Some(offset)) = (reading.leader, reading.due(self.options.until)) {
-                wanted.entry(leader).or_default().push((key.clone(), offset, reading.fetch_bytes));
-            }
-        }
-        for (leader, mut wanted) in wanted {
-            let Some(broker) = self.reserve(leader, SILENCE.saturating_add(self.options.max_wait)) else {
-                continue;
-            };
+        let (until, within) = (self.options.until, SILENCE.saturating_add(self.options.max_wait));
+        let due =
+            |it: &PartitionState| Some((TopicPartition::clone(&it.key), it.due(until)?, it.fetch_bytes));
+        for (leader, mut wanted) in self.reserve(within, due) {
             // count per broker: with one counter for two alternating brokers, half the partitions never come first
-            let fetches = self.fetches.entry(leader).or_default();
+            let fetches = self.fetches.entry(leader.id).or_default();
             *fetches += 1;
             let first = *fetches % wanted.len();
             wanted.rotate_left(first);
-            let fetching = Fetching {
-                broker,
-                connection: self.connections.remove(&leader),
-                connect: self.connect.clone(),
-                read_committed: self.options.read.read_committed,
-                max_wait: self.options.max_wait,
+            self.under_way.push(Box::pin(requests::fetch(
+                self.client.clone(),
+                leader,
+                self.options.clone(),
                 wanted,
-            };
-            self.under_way.push(Box::pin(fetching.run()));
+            )));
         }
     }
 
-    fn fetched(&mut self, Fetched { broker, mut asked, outcome }: Fetched) {
+    fn fetched(
+        &mut self,
+        broker: i32,
+        asked: Vec<Wanted>,
+        outcome: Result<Vec<(TopicPartition, FetchedPartition)>, String>,
+    ) {
+        let mut asked: BTreeMap<_, _> = asked.into_iter().map(|(key, offset, _)| (key, offset)).collect();
         // a partition may have moved to another leader meanwhile
-        asked.retain(|key, _| self.readings.get(key).is_some_and(|it| it.leader == Some(broker)));
+        asked.retain(|key, _| self.readings.get(key).is_some_and(|it| it.leader_id() == Some(broker)));
         self.asked.remove(&broker);
-        let answered = match outcome {
-            Ok((_, answer)) if !answer.head.error.is_ok() => Err(answer.head.error.to_string()),
-            Ok((connection, answer)) => {
-                self.connections.insert(broker, connection);
-                Ok(answer.partitions)
-            }
-            Err(error) => Err(error.to_string()),
-        };
-        match answered {
+        match outcome {
             Ok(partitions) => {
                 for (key, partition) in partitions {
                     self.take_in(&key, asked.get(&key).copied(), partition);
@@ -213,7 +197,8 @@ impl PartitionReader {
 fn has_moved(reading: &PartitionState, leaders: &Leaders) -> bool {
     reading.is_quiet()
         && leaders.of(&reading.key).is_ok_and(|led| {
-            Some(led.broker) != reading.leader && led.epoch.is_none_or(|epoch| Some(epoch) >= reading.epoch)
+            Some(led.broker) != reading.leader_id()
+                && led.epoch.is_none_or(|epoch| Some(epoch) >= reading.epoch)
         })
 }
 
@@ -221,22 +206,16 @@ fn has_moved(reading: &PartitionState, leaders: &Leaders) -> bool {
 fn led(
     reading: &mut PartitionState,
     leaders: &Leaders,
-    brokers: &[BrokerAddress],
     options: &PartitionReadOptions,
 ) -> Result<(), Failed> {
-    let leader = leaders.of(&reading.key).map_err(|why| {
-        let is_missing = !leaders.brokers.is_empty() && !leaders.includes(&reading.key);
-        match leaders.refusal(&reading.key.topic) {
+    let (led, leader) =
+        leaders.broker_of(&reading.key).map_err(|why| match leaders.refusal(&reading.key.topic) {
             Some(error) if error != ErrorCode::UnknownTopicOrPartition => reading.refused(error, options),
-            _ if is_missing && !reading.is_begun() => {
+            _ if !leaders.includes(&reading.key) && !reading.is_begun() => {
                 reading.not_known(leaders.partitions_of(&reading.key.topic))
             }
             _ => Failed::Try(why),
-        }
-    })?;
-    if !brokers.iter().any(|broker| broker.id == leader.broker) {
-        return Err(Failed::Try(format!("its leader, broker {}, is not up", leader.broker)));
-    }
-    (reading.leader, reading.epoch) = (Some(leader.broker), leader.epoch);
+        })?;
+    (reading.leader, reading.epoch) = (Some(leader.clone()), led.epoch);
     Ok(())
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::PartitionReadOptions;
+use crate::base::retry::backoff;
 
 /// The backoff doubles up to this limit.
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
@@ -39,9 +40,8 @@ impl Retry {
     /// Counts a failure. Returns whether the patience has run out, in which case it starts again.
     pub(super) fn fail(&mut self, why: &str, options: &PartitionReadOptions) -> bool {
         let left = options.patience.saturating_sub(self.since.get_or_insert_with(Instant::now).elapsed());
-        let doubled = options.backoff.saturating_mul(2_u32.saturating_pow(self.failures));
-        self.delay(doubled.min(MAX_BACKOFF).min(left).max(options.backoff));
         self.failures = self.failures.saturating_add(1);
+        self.delay(backoff(options.backoff, self.failures, MAX_BACKOFF.min(left)).max(options.backoff));
         if self.failures > 1 || left.is_zero() {
             self.cause = Some(why.to_owned());
         }

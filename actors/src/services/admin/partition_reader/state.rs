@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::retry::Retry;
 use super::walk::Chunk;
 use super::{PartitionReadError, PartitionReadOptions, ReadUntil, StartAt};
-use crate::clients::brokers::Acl;
+use crate::clients::brokers::{Acl, BrokerAddress};
 
 /// The progress of reading one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ enum Place {
 pub(super) struct PartitionState {
     pub(super) key: Arc<TopicPartition>,
     /// The presumed leader.
-    pub(super) leader: Option<i32>,
+    pub(super) leader: Option<BrokerAddress>,
     /// The epoch of that leader, if brokers report one.
     pub(super) epoch: Option<i32>,
     place: Place,
@@ -115,6 +115,10 @@ impl PartitionState {
             Place::Begin(_) | Place::Outside(_) | Place::End(_) => Some(None),
             Place::At(_) => None,
         }
+    }
+
+    pub(super) fn leader_id(&self) -> Option<i32> {
+        self.leader.as_ref().map(|it| it.id)
     }
 
     /// Whether the last fetch returned no records.

@@ -7,6 +7,7 @@ use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::metadata::{self, MetadataResponse, TopicId};
 
+use super::Scope;
 use crate::clients::brokers::BrokerAddress;
 
 /// A snapshot of the cluster's topics and brokers, as reported by one broker.
@@ -21,6 +22,8 @@ pub struct Picture {
     pub cluster_id: Option<Arc<str>>,
     /// The watched topics that an ACL hides. They may exist, but are not in `topics`.
     pub(crate) denied: BTreeSet<Arc<str>>,
+    /// The topics that were requested. Any other may exist, but is not in `topics`.
+    pub(super) scope: Scope,
 }
 
 /// The metadata of one topic.
@@ -61,22 +64,41 @@ impl Picture {
     /// # Errors
     /// Fails if the response lists no usable broker. Its sender has probably just started, and knows no topics either.
     pub fn next(known: Option<&Self>, response: MetadataResponse) -> Result<Self, String> {
-        let mut brokers: Vec<_> = response.brokers.iter().filter_map(address).collect();
-        brokers.sort_unstable_by_key(|broker| broker.id);
-        if brokers.is_empty() {
-            return Err("its metadata lists no brokers yet".to_owned());
+        let picture = Self::of(known, response);
+        if picture.brokers.is_empty() {
+            Err("its metadata lists no brokers yet".to_owned())
+        } else {
+            Ok(picture)
         }
+    }
+
+    /// Like [`Self::next`], for a response that is known to list brokers.
+    pub(crate) fn of(known: Option<&Self>, response: MetadataResponse) -> Self {
+        let brokers = BrokerAddress::listed(&response);
         let before = |name: &str| known.and_then(|known| known.topics.get(name));
         let topics = response.topics.into_iter().filter_map(|topic| {
             let name = Arc::clone(&topic.name);
             KnownTopic::next(before(&name), topic).map(|topic| (name, topic))
         });
-        Ok(Self {
-            topics: topics.collect(),
-            brokers,
-            cluster_id: response.cluster_id,
-            denied: BTreeSet::new(),
-        })
+        Self { topics: topics.collect(), brokers, cluster_id: response.cluster_id, ..Self::default() }
+    }
+
+    /// Whether the snapshot says of each topic of `scope` whether it exists.
+    pub(crate) fn covers(&self, scope: &Scope) -> bool {
+        covers(&self.scope, scope)
+    }
+
+    /// Whether the topic was requested, and the broker did not report it.
+    pub(super) fn is_without(&self, topic: &str) -> bool {
+        !self.topics.contains_key(topic) && self.scope.as_ref().is_none_or(|names| names.contains(topic))
+    }
+
+    /// Forgets the topics outside `scope`.
+    pub(super) fn restrict(&mut self, scope: &Scope) {
+        let Some(names) = scope else { return };
+        self.topics.retain(|name, _| names.contains(name));
+        self.denied.retain(|name| names.contains(name));
+        self.scope = Some(self.scope.as_ref().map_or_else(|| names.clone(), |own| own & names));
     }
 
     /// Returns the changes since the snapshot `known`. Without one, everything counts as new.
@@ -126,7 +148,7 @@ impl Picture {
                 .get(*name)
                 .is_none_or(|it| now.is_remade(it) || now.partitions.len() > it.partitions.len())
         };
-        let mut next = self.clone();
+        let mut next = Self { scope: later.scope.clone(), ..self.clone() };
         next.topics
             .extend(later.topics.iter().filter(is_added).map(|(name, now)| (Arc::clone(name), now.clone())));
         next.denied.retain(|name| !next.topics.contains_key(name));
@@ -144,7 +166,7 @@ impl Picture {
 
 impl KnownTopic {
     fn next(known: Option<&Self>, topic: metadata::Topic) -> Option<Self> {
-        if topic.error == ErrorCode::UnknownTopicOrPartition {
+        if matches!(topic.error, ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed) {
             return None;
         }
         if !topic.error.is_ok() && topic.partitions.is_empty() {
@@ -163,14 +185,9 @@ impl KnownTopic {
     }
 }
 
-fn address(broker: &metadata::Broker) -> Option<BrokerAddress> {
-    let port = u16::try_from(broker.port).ok().filter(|port| *port != 0);
-    if port.is_none() || broker.host.is_empty() {
-        // debug level, because this repeats at every poll
-        tracing::debug!(broker = broker.id, host = %broker.host, port = broker.port, "ignoring a broker that advertises no valid address");
-        return None;
-    }
-    Some(BrokerAddress { id: broker.id, host: broker.host.to_string(), port: port? })
+/// Whether `outer` includes all topics of `inner`.
+pub(super) fn covers(outer: &Scope, inner: &Scope) -> bool {
+    outer.as_ref().is_none_or(|outer| inner.as_ref().is_some_and(|inner| inner.is_subset(outer)))
 }
 
 #[cfg(test)]

@@ -1,0 +1,41 @@
+//! When to try again, and when to try another server meanwhile.
+
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::timeout;
+
+/// The pause after `failures` failures in a row: `first` after one, and then twice as long each time, up to `limit`.
+pub(crate) fn backoff(first: Duration, failures: u32, limit: Duration) -> Duration {
+    first.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(limit)
+}
+
+/// Tries `candidates` in order and returns the first success. A failure starts the next attempt at once. Whenever
+/// `patience` passes without an outcome, the number of attempts in flight doubles, so that many silent candidates
+/// cost little more than one.
+///
+/// # Errors
+/// If all attempts fail, returns their errors in the order in which they occurred.
+pub(crate) async fn first_success<C, T, E, F: Future<Output = Result<T, E>>>(
+    candidates: Vec<C>,
+    patience: Duration,
+    attempt: impl Fn(C) -> F,
+) -> Result<T, Vec<E>> {
+    let (mut waiting, mut attempts) = (candidates.into_iter(), FuturesUnordered::new());
+    let (mut errors, mut more) = (Vec::new(), 1);
+    loop {
+        attempts.extend(waiting.by_ref().take(more).map(&attempt));
+        let outcome = match waiting.len() {
+            0 => Ok(attempts.next().await),
+            _ => timeout(patience, attempts.next()).await,
+        };
+        more = if outcome.is_ok() { 1 } else { attempts.len() };
+        match outcome {
+            Ok(Some(Ok(done))) => return Ok(done),
+            Ok(Some(Err(error))) => errors.push(error),
+            Ok(None) => return Err(errors),
+            Err(_) => {}
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Chooses brokers and connections for requests.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use super::{BrokerAddress, Cluster, Connection};
+use crate::base::retry::first_success;
+use crate::base::sync::lock;
+use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError, SHORT_WAIT};
+
+/// How long a broker may be silent before others are asked too, if its own view matters more than speed. Also how long
+/// a reused connection may be silent before a new one is tried too.
+const LONG_WAIT: Duration = Duration::from_secs(2);
+/// Routine requests open no connections to further brokers once this many have one.
+const ENOUGH_BROKERS: usize = 3;
+
+/// One actor's or tool's handle to a [`Cluster`]. See the [module documentation](super).
+#[derive(Clone, Debug)]
+pub(crate) struct ClusterClient {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) options: ConnectOptions,
+    /// Shared only with clones: if two actors took turns with one rotation, each could always get the same broker.
+    turn: Arc<Mutex<Turn>>,
+    is_routine: bool,
+}
+
+/// Which broker is asked first.
+#[derive(Clone, Debug, Default)]
+struct Turn {
+    /// The broker that answered last.
+    last: Option<BrokerAddress>,
+    /// The next request begins after that broker.
+    is_over: bool,
+}
+
+/// The errors of all brokers that were asked, none of which gave a usable response.
+#[derive(Debug)]
+pub(crate) struct Unanswered(pub(crate) Vec<ConnectionError>);
+
+impl From<Unanswered> for String {
+    fn from(Unanswered(errors): Unanswered) -> Self {
+        let mut errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
+        // the order of the brokers rotates, and a changed text would be reported again
+        errors.sort();
+        if errors.is_empty() { "no broker is known yet".to_owned() } else { errors.join("; ") }
+    }
+}
+
+impl ClusterClient {
+    pub(crate) fn new(cluster: &Arc<Cluster>, options: ConnectOptions) -> Self {
+        Self { cluster: Arc::clone(cluster), options, turn: Arc::default(), is_routine: false }
+    }
+
+    /// A clone for periodic requests, which wait longer for a broker and keep to the open connections.
+    pub(crate) fn routine(&self) -> Self {
+        Self { is_routine: true, ..self.clone() }
+    }
+
+    /// Makes the next request begin at the next broker, because the last one may have stale metadata.
+    pub(crate) fn rotate(&self) {
+        lock(&self.turn).is_over = true;
+    }
+
+    /// The brokers in the order in which to ask them: the registered ones before all others, each list from its turn.
+    pub(crate) fn candidates(&self) -> Vec<BrokerAddress> {
+        let (Turn { last, is_over }, registered) = (lock(&self.turn).clone(), self.cluster.get());
+        let is_last = |it: &BrokerAddress| last.as_ref().is_some_and(|last| last.is_at(it));
+        let mut lists = [self.cluster.others(&registered), registered];
+        for list in &mut lists {
+            let next = list.iter().position(is_last).map_or(0, |at| at + 1);
+            list.rotate_left(next);
+        }
+        let mut all: Vec<_> = lists.into_iter().rev().flatten().collect();
+        let has_connection = |it: &BrokerAddress| it.id >= 0 && self.cluster.pool.has(it);
+        if self.is_routine && all.iter().filter(|it| has_connection(it)).count() >= ENOUGH_BROKERS {
+            all.sort_by_key(|it| !has_connection(it));
+        }
+        all.sort_by_key(|it| is_over || !is_last(it));
+        all
+    }
+
+    /// Borrows a connection to `broker`, or opens one. Its next request is sent without a login before it.
+    ///
+    /// # Errors
+    /// Fails like [`BrokerConnection::connect`].
+    pub(crate) async fn connect(&self, broker: &BrokerAddress) -> Result<Connection, ConnectionError> {
+        self.reuse_or_open(broker, self.cluster.pool.take(broker)).await
+    }
+
+    async fn reuse_or_open(
+        &self,
+        broker: &BrokerAddress,
+        idle: Option<Box<BrokerConnection>>,
+    ) -> Result<Connection, ConnectionError> {
+        if let Some(mut idle) = idle
+            && Box::pin(idle.reuse(&self.options)).await.is_ok()
+        {
+            return Ok(Connection::new(&self.cluster, broker, idle, true));
+        }
+        let opened = Box::pin(BrokerConnection::connect(&broker.host, broker.port, self.options.clone()));
+        Ok(Connection::new(&self.cluster, broker, Box::new(opened.await?), false))
+    }
+
+    /// Runs `requests`, which must change nothing, at `broker`. If a reused connection fails or is silent, they also run
+    /// on a new one.
+    ///
+    /// # Errors
+    /// Returns the last error.
+    pub(crate) async fn ask<T, F: Future<Output = Result<T, ConnectionError>>>(
+        &self,
+        broker: &BrokerAddress,
+        requests: impl Fn(Connection) -> F,
+    ) -> Result<T, ConnectionError> {
+        let mut connections = Vec::from_iter(self.cluster.pool.take(broker).map(Some));
+        connections.push(None);
+        let attempt = |idle| async { requests(self.reuse_or_open(broker, idle).await?).await };
+        let asked = first_success(connections, LONG_WAIT, attempt).await;
+        asked.map_err(|mut errors| errors.pop().expect("a new connection is always tried"))
+    }
+
+    /// Runs `requests` like [`Self::ask`] at the first of `brokers` that responds, and returns that broker too.
+    ///
+    /// # Errors
+    /// Fails if all brokers do.
+    pub(crate) async fn ask_any<T, F: Future<Output = Result<T, ConnectionError>>>(
+        &self,
+        brokers: Vec<BrokerAddress>,
+        requests: impl Fn(Connection) -> F,
+    ) -> Result<(BrokerAddress, T), Unanswered> {
+        // after a rotation, a short wait would let the last broker win again on its open connection
+        let wait = if self.is_routine || lock(&self.turn).is_over { LONG_WAIT } else { SHORT_WAIT };
+        self.race(brokers, wait, requests).await
+    }
+
+    pub(super) async fn race<T, F: Future<Output = Result<T, ConnectionError>>>(
+        &self,
+        brokers: Vec<BrokerAddress>,
+        wait: Duration,
+        requests: impl Fn(Connection) -> F,
+    ) -> Result<(BrokerAddress, T), Unanswered> {
+        let attempt = |broker| async { self.ask(&broker, &requests).await.map(|answer| (broker, answer)) };
+        // several brokers get their chance even within a short timeout
+        let wait = wait.min(self.options.socket_timeout / 4);
+        let (broker, answer) = first_success(brokers, wait, attempt).await.map_err(Unanswered)?;
+        *lock(&self.turn) = Turn { last: Some(broker.clone()), is_over: false };
+        Ok((broker, answer))
+    }
+}

@@ -1,0 +1,117 @@
+//! What one member or tool knows about its Kafka cluster.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::pool::Pool;
+use super::{BrokerAddress, Leaders, Topics};
+use crate::base::sync::lock;
+
+/// How long leaders are cached at most, and the longest time between two attempts during an outage.
+pub(crate) const MEMORY: Duration = Duration::from_secs(60);
+/// The time within which one outage reaches all the partitions that it affects.
+pub(crate) const BURST: Duration = Duration::from_secs(10);
+
+/// The brokers, leaders, coordinators and idle connections that the actors of one member share. They survive restarts
+/// of the actors.
+#[derive(Debug, Default)]
+pub struct Cluster {
+    /// The brokers that the rebalance coordinator read last. The wrapper keeps the auto traits of this public type.
+    registered: AssertUnwindSafe<watch::Sender<Vec<BrokerAddress>>>,
+    /// The brokers of the last Metadata response.
+    pub(super) reported: Mutex<Vec<BrokerAddress>>,
+    /// The addresses to begin with, such as `bootstrap.servers`.
+    seeds: Vec<BrokerAddress>,
+    /// The last leader lookup of each topic.
+    leaders: Mutex<BTreeMap<Arc<str>, Lookup>>,
+    pub(super) coordinators: Mutex<BTreeMap<CoordinatorKey, Coordinator>>,
+    pub(super) pool: Pool,
+    /// Until when each cause of a failure counts as reported.
+    causes: Mutex<BTreeMap<String, Instant>>,
+}
+
+/// When a leader lookup ended, and its result.
+type Lookup = (Instant, Arc<Leaders>);
+
+/// The result of the last lookup of a coordinator.
+#[derive(Clone, Debug)]
+pub(super) enum Coordinator {
+    Current(BrokerAddress),
+    /// A request to this broker id has failed since.
+    Former(i32),
+}
+
+impl Cluster {
+    pub(crate) fn with_seeds(seeds: Vec<BrokerAddress>) -> Arc<Self> {
+        Arc::new(Self { seeds, ..Self::default() })
+    }
+
+    /// Replaces the list of registered brokers.
+    pub fn set(&self, brokers: &[BrokerAddress]) {
+        if *self.registered.borrow() != brokers {
+            lock(&self.leaders).clear();
+            self.registered.send_replace(brokers.to_vec());
+        }
+    }
+
+    /// Returns the registered brokers. The list is empty until the rebalance coordinator has read them.
+    pub fn get(&self) -> Vec<BrokerAddress> {
+        self.registered.borrow().clone()
+    }
+
+    /// Subscribes to changes of the registered brokers.
+    pub(crate) fn watch(&self) -> watch::Receiver<Vec<BrokerAddress>> {
+        self.registered.subscribe()
+    }
+
+    /// The brokers of the last Metadata response, and then the seeds. Omits the addresses of `listed` and repetitions.
+    pub(crate) fn others(&self, listed: &[BrokerAddress]) -> Vec<BrokerAddress> {
+        let mut others = Vec::new();
+        for broker in lock(&self.reported).iter().chain(&self.seeds) {
+            if !listed.iter().chain(&others).any(|it| broker.is_at(it)) {
+                others.push(broker.clone());
+            }
+        }
+        others
+    }
+
+    /// The last leader lookup for `topic`, if it is younger than `max_age`.
+    pub(crate) fn leaders(&self, topic: &str, max_age: Duration) -> Option<Arc<Leaders>> {
+        lock(&self.leaders).get(topic).filter(|(at, _)| at.elapsed() < max_age).map(|(_, it)| Arc::clone(it))
+    }
+
+    pub(super) fn keep_leaders(&self, topics: Topics, leaders: &Arc<Leaders>) {
+        let mut kept = lock(&self.leaders);
+        kept.retain(|_, (at, _)| at.elapsed() < MEMORY);
+        kept.extend(topics.into_iter().map(|topic| (topic, (Instant::now(), Arc::clone(leaders)))));
+    }
+
+    pub(crate) fn forget_leaders(&self, topic: &str) {
+        lock(&self.leaders).remove(topic);
+    }
+
+    /// Makes the next request for `key` look up its coordinator, unless another one than `broker` is known by now.
+    pub(crate) fn forget_coordinator(&self, key: &CoordinatorKey, broker: &BrokerAddress) {
+        self.pool.close(broker);
+        let is_it = |known: &&mut Coordinator| matches!(known, Coordinator::Current(it) if it == broker);
+        if let Some(known) = lock(&self.coordinators).get_mut(key).filter(is_it) {
+            *known = Coordinator::Former(broker.id);
+        }
+    }
+
+    /// Whether a failure deserves a warning, because `subject` has had none with the same cause for `quiet`: [`BURST`]
+    /// if the caller reports only new failures, and [`MEMORY`] if it reports every attempt. The cause is the part of
+    /// `why` after its last colon, so partitions and offsets before it make no difference.
+    pub(crate) fn is_news(&self, subject: impl Display, why: &str, quiet: Duration) -> bool {
+        let (cause, mut causes) = (why.rsplit(": ").next().unwrap_or(why), lock(&self.causes));
+        causes.retain(|_, until| *until > Instant::now());
+        causes.insert(format!("{subject}: {cause}"), Instant::now() + quiet).is_none()
+    }
+}

@@ -1,0 +1,136 @@
+//! Finds metadata, leaders and coordinators. No lookup creates a topic, except a coordinator's internal one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
+use kafka_troupe_proto::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
+use kafka_troupe_proto::kafka::frame::ApiKey;
+use kafka_troupe_proto::kafka::metadata::{MetadataRequest, MetadataResponse};
+
+use super::cluster::Coordinator;
+use super::{BrokerAddress, ClusterClient, Connection, Leaders, Topics, Unanswered};
+use crate::base::sync::lock;
+use crate::clients::broker_connection::{ConnectionError, ConnectionProblem, SHORT_WAIT};
+
+/// Below this version, a broker with `auto.create.topics.enable` creates the topics that a request names.
+pub(crate) const CREATES_NOTHING: i16 = 4;
+
+/// Below this version (2.4) brokers report stale leader epochs during a reassignment (KAFKA-9212).
+const RELIABLE_EPOCHS: i16 = 9;
+
+impl Connection {
+    /// Requests the metadata of `topics`, or of all for `None`. The response may cover more.
+    ///
+    /// # Errors
+    /// Also fails if the response lists no brokers: its sender has not heard from its controller, and knows no topics.
+    pub(crate) async fn metadata(
+        &mut self,
+        topics: Option<&Topics>,
+    ) -> Result<MetadataResponse, ConnectionError> {
+        let version = self.version_of::<MetadataRequest>()?;
+        // a request for all topics creates none, so it cannot bring back a deleted topic
+        let topics = topics.filter(|topics| version >= CREATES_NOTHING || topics.is_empty());
+        let request = MetadataRequest { topics: topics.map(|topics| topics.iter().cloned().collect()) };
+        let mut response = self.call(&request).await?;
+        self.check_cluster(&response)?;
+        let brokers = BrokerAddress::listed(&response);
+        if brokers.is_empty() {
+            return Err(ConnectionError::new(self.address(), ConnectionProblem::NoMetadata));
+        }
+        *lock(&self.cluster.reported) = brokers;
+        if version < RELIABLE_EPOCHS {
+            let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            partitions.for_each(|partition| partition.leader_epoch = None);
+        }
+        Ok(response)
+    }
+
+    /// Returns the coordinator that this broker names for `key`, or the broker's error code.
+    async fn coordinator(
+        &mut self,
+        key: &CoordinatorKey,
+    ) -> Result<Result<BrokerAddress, ErrorCode>, ConnectionError> {
+        let found = match key {
+            CoordinatorKey::Group(group) => {
+                self.call(&FindCoordinatorRequest { group: Arc::clone(group) }).await?
+            }
+            _ => self.call(key).await?,
+        };
+        let broker = BrokerAddress::advertised(found.id, &found.host, found.port);
+        Ok(found.error.ok().and(broker.ok_or(ErrorCode::CoordinatorNotAvailable)))
+    }
+}
+
+impl ClusterClient {
+    /// Requests the metadata of `topics`, or of all for `None`, from any broker.
+    pub(crate) async fn metadata(&self, topics: Option<&Topics>) -> Result<MetadataResponse, Unanswered> {
+        let request = |mut connection: Connection| async move { connection.metadata(topics).await };
+        Ok(self.ask_any(self.candidates(), request).await?.1)
+    }
+
+    /// Looks up the leaders of `topics` and caches them. The brokers in `suspects` are asked last.
+    pub(crate) async fn leaders(
+        self,
+        topics: Topics,
+        suspects: BTreeSet<i32>,
+    ) -> Result<Arc<Leaders>, String> {
+        let (mut brokers, named) = (self.candidates(), Some(&topics));
+        brokers.sort_by_key(|it| suspects.contains(&it.id));
+        let request = |mut connection: Connection| async move { connection.metadata(named).await };
+        let (source, response) = self.ask_any(brokers, request).await?;
+        // if another lookup is needed, this answer may have been stale
+        self.rotate();
+        let leaders = Arc::new(Leaders::new(source, response));
+        self.cluster.keep_leaders(topics, &leaders);
+        Ok(leaders)
+    }
+
+    /// The coordinator of `key`, which is looked up unless it is known. All actors of a member get the same broker and
+    /// address until one calls [`forget_coordinator`](super::Cluster::forget_coordinator).
+    pub(crate) async fn coordinator(&self, key: &CoordinatorKey) -> Result<BrokerAddress, Unanswered> {
+        if let Some(Coordinator::Current(broker)) = lock(&self.cluster.coordinators).get(key) {
+            return Ok(broker.clone());
+        }
+        let found = self.find_coordinator(key).await?;
+        let mut known = lock(&self.cluster.coordinators);
+        // another actor may have been quicker
+        if let Some(Coordinator::Current(broker)) = known.get(key) {
+            return Ok(broker.clone());
+        }
+        known.insert(key.clone(), Coordinator::Current(found.clone()));
+        Ok(found)
+    }
+
+    /// Asks the brokers for the coordinator of `key`. The next lookup begins at another broker.
+    ///
+    /// # Errors
+    /// If a broker returns an error code, that is the only error, as [`Unanswered::refusal`] shows.
+    pub(crate) async fn find_coordinator(&self, key: &CoordinatorKey) -> Result<BrokerAddress, Unanswered> {
+        let last = lock(&self.cluster.coordinators).get(key).map(|known| match known {
+            Coordinator::Current(BrokerAddress { id, .. }) | Coordinator::Former(id) => *id,
+        });
+        let mut brokers = self.candidates();
+        // an isolated former coordinator keeps naming itself, and a seed may be an alias of it
+        brokers.sort_by_key(|it| (last.is_some() && it.id < 0, Some(it.id) == last));
+        let request = |mut connection: Connection| async move { connection.coordinator(key).await };
+        let (source, found) = self.race(brokers, SHORT_WAIT * 2, request).await?;
+        self.rotate();
+        found.map_err(|error| {
+            let problem = ConnectionProblem::Refused { api: ApiKey::FindCoordinator, error };
+            Unanswered(vec![ConnectionError::new(&source.address().to_string(), problem)])
+        })
+    }
+}
+
+impl Unanswered {
+    /// The address and error code of the broker that refused a coordinator lookup.
+    pub(crate) fn refusal(&self) -> Option<(&str, ErrorCode)> {
+        match self.0.as_slice() {
+            [ConnectionError { address, problem: ConnectionProblem::Refused { error, .. }, .. }] => {
+                Some((address, *error))
+            }
+            _ => None,
+        }
+    }
+}

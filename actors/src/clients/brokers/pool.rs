@@ -1,0 +1,123 @@
+//! The connections for all requests except a member's fetches. One request at a time borrows each.
+
+use std::collections::VecDeque;
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::runtime::{self, Handle};
+use tokio::time::Instant;
+
+use super::{BrokerAddress, Cluster};
+use crate::base::sync::lock;
+use crate::clients::broker_connection::{BrokerConnection, ConnectionError, Exchange};
+
+/// The most idle connections to one broker: enough for a heartbeat, a commit and two lookups at the same moment.
+const PER_BROKER: usize = 4;
+/// A connection that was idle for longer is not used again. Load balancers may drop one silently after four minutes.
+const MAX_IDLE: Duration = Duration::from_secs(180);
+
+/// The idle connections, oldest first. They are used in turn, so that the broker closes none as idle.
+#[derive(Debug, Default)]
+pub(super) struct Pool(Mutex<VecDeque<Idle>>);
+
+#[derive(Debug)]
+struct Idle {
+    broker: BrokerAddress,
+    connection: Box<BrokerConnection>,
+    /// A socket makes progress only while the runtime that opened it runs, so no other runtime may borrow it.
+    runtime: runtime::Id,
+    since: Instant,
+}
+
+impl Pool {
+    /// Takes an idle connection that the broker has not closed.
+    pub(super) fn take(&self, broker: &BrokerAddress) -> Option<Box<BrokerConnection>> {
+        let (mut idle, runtime) = (lock(&self.0), Handle::current().id());
+        idle.retain(|it| it.since.elapsed() < MAX_IDLE);
+        let mut fitting = std::iter::from_fn(|| {
+            let at = idle.iter().position(|it| it.runtime == runtime && it.broker.is_at(broker))?;
+            idle.remove(at)
+        });
+        fitting.find_map(|mut it| it.connection.is_open().then_some(it.connection))
+    }
+
+    pub(super) fn has(&self, broker: &BrokerAddress) -> bool {
+        lock(&self.0).iter().any(|it| it.broker.is_at(broker))
+    }
+
+    /// Closes the idle connections to `broker`.
+    pub(super) fn close(&self, broker: &BrokerAddress) {
+        lock(&self.0).retain(|it| !it.broker.is_at(broker));
+    }
+
+    fn put(&self, returned: Idle) {
+        let mut idle = lock(&self.0);
+        let is_alike = |it: &&Idle| it.runtime == returned.runtime && it.broker.is_at(&returned.broker);
+        if idle.iter().filter(is_alike).count() < PER_BROKER {
+            idle.push_back(returned);
+        }
+    }
+}
+
+/// A borrowed connection. Dropping it returns it to the pool, unless a request on it has failed or is unanswered.
+pub(crate) struct Connection {
+    pub(crate) broker: BrokerAddress,
+    /// `None` only while this value is being dropped.
+    open: Option<Box<BrokerConnection>>,
+    pub(super) cluster: Arc<Cluster>,
+    runtime: runtime::Id,
+    is_reused: bool,
+}
+
+impl Connection {
+    pub(super) fn new(
+        cluster: &Arc<Cluster>,
+        broker: &BrokerAddress,
+        open: Box<BrokerConnection>,
+        is_reused: bool,
+    ) -> Self {
+        let (cluster, runtime) = (Arc::clone(cluster), Handle::current().id());
+        Self { broker: broker.clone(), open: Some(open), cluster, runtime, is_reused }
+    }
+
+    /// Whether `error` may only mean that the broker closed this connection as idle, so that a new one is worth
+    /// trying at once.
+    pub(crate) fn was_stale(&self, error: &ConnectionError) -> bool {
+        self.is_reused && error.problem.is_hang_up()
+    }
+
+    /// Resets the connection, so that the kernel does not deliver an abandoned request later.
+    pub(crate) fn abort(mut self) {
+        self.open.take().into_iter().for_each(|open| open.abort());
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        let Some(connection) = self.open.take() else { return };
+        let (broker, runtime) = (self.broker.clone(), self.runtime);
+        match connection.exchange {
+            Exchange::Complete => {
+                self.cluster.pool.put(Idle { broker, connection, runtime, since: Instant::now() });
+            }
+            // the others have probably failed too, and each would cost a timeout
+            Exchange::Failed => self.cluster.pool.close(&broker),
+            Exchange::Pending => {}
+        }
+    }
+}
+
+impl Deref for Connection {
+    type Target = BrokerConnection;
+
+    fn deref(&self) -> &BrokerConnection {
+        self.open.as_ref().expect("only dropping takes the connection")
+    }
+}
+
+impl DerefMut for Connection {
+    fn deref_mut(&mut self) -> &mut BrokerConnection {
+        self.open.as_mut().expect("only dropping takes the connection")
+    }
+}

@@ -1,0 +1,120 @@
+//! The arguments, messages and status of the metadata actor.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::Message;
+use kafka_troupe_proto::config::{ConsumerConfig, ServerAddress};
+use kafka_troupe_proto::kafka::metadata::TopicId;
+
+#[cfg(doc)]
+use super::TopicMetadata;
+use super::{Changes, Picture};
+use crate::base::supervise::ExitGuard;
+use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::Topics;
+
+/// Topics by name, or `None` for all topics of the cluster.
+pub(crate) type Scope = Option<Topics>;
+
+/// Like [`ReadTopics`], for some topics. If the polls do not cover them, they are requested once.
+#[derive(Message)]
+#[rtype(result = "Result<Arc<Picture>, String>")]
+pub(crate) struct ReadScope(pub(crate) Scope);
+
+/// Like [`ReadTopics`], for the topics that the polls cover.
+#[derive(Message)]
+#[rtype(result = "Result<Arc<Picture>, String>")]
+pub(crate) struct ReadFollowed;
+
+/// Sets the topics that the polls cover.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Follow(pub(crate) Scope);
+
+/// Requests all current topics and brokers. A snapshot older than one second is refreshed first, and is returned only
+/// if that fails or takes over a second. Fails if no broker has responded yet.
+#[derive(Message)]
+#[rtype(result = "Result<Arc<Picture>, String>")]
+pub struct ReadTopics;
+
+/// Requests an early poll, because a topic may have been deleted or recreated. Such polls are at least
+/// `refresh.leader.backoff.ms` apart.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct PollNow;
+
+/// Reports that the group knows a topic id to be outdated, because the topic was recreated. Brokers that still report
+/// this id are polled last, until a response no longer has it.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Outdated {
+    /// The name of the topic.
+    pub topic: Arc<str>,
+    /// The id of the deleted topic.
+    pub id: TopicId,
+}
+
+/// Names the topics whose absence is checked for a denial.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Watch(pub(crate) Topics);
+
+/// Requests the actor's [`TopicMetadataStatus`].
+#[derive(Message)]
+#[rtype(result = "TopicMetadataStatus")]
+pub struct Describe;
+
+/// Stops the metadata actor.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Stop;
+
+/// The status of a [`TopicMetadata`] actor.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct TopicMetadataStatus {
+    /// Messages that this actor has handled.
+    pub messages: u64,
+    /// The number of polls whose response was accepted.
+    pub polls: u64,
+    /// The age of the snapshot; `None` before the first response.
+    pub age: Option<Duration>,
+    /// The error of the last failed poll, until a poll succeeds.
+    pub last_error: Option<String>,
+}
+
+/// The arguments of [`TopicMetadata::new`].
+pub struct TopicMetadataParts {
+    /// `bootstrap.servers`: the initial broker addresses.
+    pub servers: Vec<ServerAddress>,
+    /// The options for broker connections.
+    pub connect: ConnectOptions,
+    /// `metadata.max.age.ms`: the interval between regular polls.
+    pub interval: Duration,
+    /// `refresh.leader.backoff.ms`: pause after the first failure.
+    pub backoff: Duration,
+    /// The callback for metadata changes.
+    pub tell: Box<dyn Fn(Changes) + Send>,
+    /// Notifies the supervisor of a panic.
+    pub guard: ExitGuard,
+}
+
+impl TopicMetadataParts {
+    /// Creates the arguments, taking the addresses and intervals from `config`.
+    pub fn new(
+        config: &ConsumerConfig,
+        connect: ConnectOptions,
+        tell: impl Fn(Changes) + Send + 'static,
+        guard: ExitGuard,
+    ) -> Self {
+        Self {
+            servers: config.bootstrap_servers.addresses().to_vec(),
+            connect,
+            interval: config.metadata_max_age,
+            backoff: config.refresh_leader_backoff,
+            tell: Box::new(tell),
+            guard,
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Chooses the broker for the next poll, and confirms that missing topics or partitions are gone. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::config::ServerAddress;
+use kafka_troupe_proto::kafka::metadata::TopicId;
+use tokio::time::Instant;
+
+use super::snapshot::Picture;
+use crate::clients::brokers::BrokerAddress;
+
+/// How long a single broker must keep omitting a topic or partition to confirm its removal. It may have just started.
+pub(super) const CONFIRM_AFTER: Duration = Duration::from_secs(5);
+
+/// After this many answers in a row, the next broker is asked: a broker may have stopped receiving updates.
+const ANSWERS_PER_BROKER: u32 = 6;
+
+/// What the polls have shown about the brokers that answered them.
+#[derive(Default)]
+pub(super) struct Sources {
+    /// The address of the last accepted response.
+    usual: Option<ServerAddress>,
+    /// Responses that were accepted since the last rotation.
+    answers: u32,
+    /// Topics that the group knows to be recreated, with their outdated ids.
+    outdated: BTreeMap<Arc<str>, TopicId>,
+    /// Addresses that have reported an outdated id.
+    avoided: BTreeSet<ServerAddress>,
+}
+
+impl Sources {
+    /// Moves the addresses that reported an outdated id to the end. While a removal is unconfirmed, brokers that can
+    /// confirm it come first.
+    pub(super) fn sort(&mut self, brokers: &mut [BrokerAddress], missing: Option<&Missing>) {
+        if brokers.iter().all(|it| self.avoided.contains(&it.address())) {
+            // every broker reports the outdated id: start over
+            self.avoided.retain(|it| Some(it) == self.usual.as_ref());
+        }
+        let cannot_confirm = |id| missing.is_some_and(|it| id < 0 || it.by.contains(&id));
+        brokers.sort_by_key(|it| (self.avoided.contains(&it.address()), cannot_confirm(it.id)));
+    }
+
+    /// Records an accepted response. Returns whether the next poll should go to another broker, because this one has
+    /// had its turn or because its response `did_not_help` to explain a failure.
+    pub(super) fn answered(&mut self, address: ServerAddress, picture: &Picture, did_not_help: bool) -> bool {
+        if self.outdated.iter().any(|(topic, id)| picture.id_of(topic) == Some(*id)) {
+            self.avoided.insert(address.clone());
+        } else {
+            (self.outdated, self.avoided) = Default::default();
+        }
+        self.usual = Some(address);
+        self.answers = if did_not_help { 0 } else { (self.answers + 1) % ANSWERS_PER_BROKER };
+        self.answers == 0
+    }
+
+    /// Whether the last accepted response came from `address`.
+    pub(super) fn is_usual(&self, address: &ServerAddress) -> bool {
+        self.usual.as_ref() == Some(address)
+    }
+
+    /// Whether a new topic id from `address` needs confirmation: that broker may be stale, and no new id is expected.
+    pub(super) fn doubts(&self, address: &ServerAddress) -> bool {
+        !self.is_usual(address) && self.outdated.is_empty()
+    }
+
+    /// Marks a topic id as outdated, and avoids the broker that reported it.
+    pub(super) fn mark_outdated(&mut self, topic: Arc<str>, id: TopicId, known: Option<&Picture>) {
+        if known.is_some_and(|known| known.id_of(&topic) == Some(id)) {
+            self.avoided.extend(self.usual.clone());
+        }
+        self.outdated.insert(topic, id);
+    }
+}
+
+/// An unconfirmed removal of topics or partitions.
+pub(super) struct Missing {
+    since: Instant,
+    /// The brokers that have reported the removal, by id because one broker can have several addresses.
+    by: BTreeSet<i32>,
+}
+
+impl Missing {
+    pub(super) fn since(now: Instant) -> Self {
+        Self { since: now, by: BTreeSet::new() }
+    }
+
+    /// Records another report, with the broker's id if known. Returns whether the removal is now confirmed.
+    pub(super) fn confirm(&mut self, broker: Option<i32>, now: Instant) -> bool {
+        self.by.extend(broker);
+        self.by.len() > 1 || now.saturating_duration_since(self.since) >= CONFIRM_AFTER
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::services::topic_metadata::KnownTopic;
+
+    fn address(host: &str) -> ServerAddress {
+        ServerAddress::new(host, 9092)
+    }
+
+    /// Brokers 0 to 2; 0 is reached by its bootstrap name as well.
+    fn picture(id: u8) -> Picture {
+        let brokers =
+            (0..3).map(|id| BrokerAddress { id, host: format!("broker-{id}"), port: 9092 }).collect();
+        let topic = KnownTopic { id: Some(TopicId([id; 16])), ..KnownTopic::default() };
+        Picture { brokers, topics: [(Arc::from("a"), topic)].into(), ..Picture::default() }
+    }
+
+    fn hosts(sources: &mut Sources, missing: Option<&Missing>) -> Vec<String> {
+        let mut brokers = [BrokerAddress::seeds(&[address("bootstrap")]), picture(1).brokers].concat();
+        sources.sort(&mut brokers, missing);
+        brokers.into_iter().map(|broker| broker.host).collect()
+    }
+
+    #[test]
+    fn two_names_of_one_broker_are_not_two_brokers() {
+        let (picture, now) = (picture(1), Instant::now());
+        let mut missing = Missing::since(now);
+        for host in ["bootstrap", "broker-0", "bootstrap", "broker-0"] {
+            let told_by = picture.broker_at(&address(host));
+            assert!(!missing.confirm(told_by, now + CONFIRM_AFTER / 2), "{host}");
+        }
+        let mut sources = Sources::default();
+        assert_eq!(hosts(&mut sources, Some(&missing)), ["broker-1", "broker-2", "bootstrap", "broker-0"]);
+        assert_eq!(hosts(&mut sources, None), ["bootstrap", "broker-0", "broker-1", "broker-2"]);
+        assert!(missing.confirm(picture.broker_at(&address("broker-1")), now));
+        // nobody else answers
+        let mut missing = Missing::since(now);
+        assert!(!missing.confirm(None, now) && missing.confirm(None, now + CONFIRM_AFTER));
+    }
+
+    #[test]
+    fn brokers_with_an_outdated_id_come_last_until_a_new_id_is_seen() {
+        let (old, outdated, mut sources) = (picture(1), TopicId([1; 16]), Sources::default());
+        sources.answered(address("bootstrap"), &old, false);
+        sources.mark_outdated("a".into(), outdated, Some(&old));
+        assert_eq!(hosts(&mut sources, None), ["broker-0", "broker-1", "broker-2", "bootstrap"]);
+        sources.answered(address("broker-0"), &old, false);
+        assert_eq!(hosts(&mut sources, None)[0], "broker-1");
+        sources.answered(address("broker-1"), &picture(2), false);
+        assert_eq!(hosts(&mut sources, None)[0], "bootstrap");
+        // all of them report the outdated id
+        sources.mark_outdated("a".into(), outdated, None);
+        for host in ["broker-0", "broker-1", "broker-2", "bootstrap"] {
+            sources.answered(address(host), &old, false);
+        }
+        assert_eq!(hosts(&mut sources, None), ["broker-0", "broker-1", "broker-2", "bootstrap"]);
+    }
+}
