@@ -4,7 +4,7 @@
 //! all run the same code. The one exception is that [`config`] reads the environment variables and files to which a
 //! property refers.
 //!
-//! These pages show only what an application needs. `cargo doc --document-private-items` also shows the hidden modules:
+//! These pages show only what an application needs. With `--cfg semver_checks`, rustdoc also shows the hidden modules:
 //!
 //! - `kafka`: codecs for requests, responses and record batches.
 //! - `zk`: znode paths and formats, and topic filters.
