@@ -17,6 +17,7 @@ pub struct FindCoordinatorRequest {
 /// group's coordinator on any broker.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum CoordinatorKey {
     /// Kafka property `group.id`.
     Group(Arc<str>),

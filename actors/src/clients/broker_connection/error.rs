@@ -102,6 +102,7 @@ pub enum ConnectionProblem {
     Security(String),
     /// The broker has just started, and has not received the cluster's metadata from its controller.
     #[error("its metadata lists no brokers yet")]
+    #[doc(hidden)]
     NoMetadata,
 }
 
