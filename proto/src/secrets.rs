@@ -46,11 +46,6 @@ pub(crate) fn sets_a_secret(text: &str) -> bool {
         })
 }
 
-/// Returns `text`, or the placeholder if it [assigns a secret](sets_a_secret).
-pub(crate) fn without_secret(text: &str) -> &str {
-    if sets_a_secret(text) { HIDDEN } else { text }
-}
-
 /// Returns the error `why`, or a redacted error if `value` [assigns a secret](sets_a_secret).
 pub(crate) fn unless_secret(value: &str, why: String) -> String {
     match sets_a_secret(value) {

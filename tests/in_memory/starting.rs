@@ -19,6 +19,23 @@ fn a_start_that_is_dropped_leaves_no_member_behind() {
     });
 }
 
+#[test]
+fn a_member_logs_the_warnings_that_build_could_not_return() {
+    run(async |cluster| {
+        let (log, _capturing) = Log::begin();
+        let misspelled = cluster.config("billing").property("sesion.timeout.ms", "9000");
+        let (built, reported) =
+            (misspelled.clone().build().unwrap(), misspelled.build_with_report().unwrap().config);
+        assert_eq!(built, reported);
+        for config in [built, reported] {
+            cluster.builder(config).pull("orders", 1).start().await.unwrap().shutdown().await;
+        }
+        let warnings: Vec<_> =
+            log.lines().filter(|line| line.contains("did you mean session.timeout.ms?")).collect();
+        assert!(warnings.len() == 1 && warnings[0].contains("WARN"), "{warnings:?}");
+    });
+}
+
 /// The session is connected well before the member is registered.
 #[test]
 fn a_spawned_member_is_not_ready_before_it_is_registered() {

@@ -50,7 +50,8 @@ impl Assignor {
     }
 
     fn parse(name: &str) -> Result<Self, String> {
-        match name.strip_prefix(JAVA_PACKAGE).unwrap_or(name).to_ascii_lowercase().as_str() {
+        // shaded clients put a prefix before the package
+        match name.split_once(JAVA_PACKAGE).map_or(name, |(_, class)| class).to_ascii_lowercase().as_str() {
             "range" | "rangeassignor" => Ok(Self::Range),
             "roundrobin" | "roundrobinassignor" => Ok(Self::RoundRobin),
             "cooperative-sticky" | "cooperativestickyassignor" => Ok(Self::CooperativeSticky),

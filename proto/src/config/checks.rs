@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{ConfigError, ConsumerConfig, Coordination, OffsetReset, explained};
+use crate::secrets::unless_secret;
 
 type Check = Result<(), String>;
 
@@ -23,7 +24,7 @@ pub(super) fn group_id(coordination: Coordination) -> impl Fn(&String) -> Check 
 pub(super) fn client_id(coordination: Coordination) -> impl Fn(&String) -> Check {
     move |name| match coordination {
         Coordination::Kafka if name.contains(char::is_control) => {
-            Err(format!("{name:?} contains a control character"))
+            Err(unless_secret(name, format!("{name:?} contains a control character")))
         }
         Coordination::Kafka => wire_string(name),
         Coordination::Zookeeper | Coordination::Bridge => plain_name(name),
@@ -41,9 +42,9 @@ pub(super) fn instance_id(id: &Option<String>) -> Check {
 fn plain_name(name: &str) -> Check {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if let Some(illegal) = name.chars().find(|c| !legal(*c)) {
-        return Err(format!(
-            "{name:?} contains {illegal:?}; only letters, digits, `.`, `_` and `-` are allowed"
-        ));
+        let why =
+            format!("{name:?} contains {illegal:?}; only letters, digits, `.`, `_` and `-` are allowed");
+        return Err(unless_secret(name, why));
     }
     wire_string(name)
 }
@@ -58,7 +59,7 @@ fn wire_string(name: &str) -> Check {
 /// A consumer id becomes part of a znode name.
 pub(super) fn consumer_id(id: &Option<String>) -> Check {
     match id.as_deref().and_then(|id| id.find(|c: char| c == '/' || c.is_control()).map(|_| id)) {
-        Some(id) => Err(format!("{id:?} must not contain a slash or a control character")),
+        Some(id) => Err(unless_secret(id, format!("{id:?} must not contain a slash or a control character"))),
         None => Ok(()),
     }
 }

@@ -32,6 +32,7 @@ macro_rules! declare {
             pub assignors: Vec<Assignor>,
             /// Whether `partition.assignment.strategy` applies to a broker-coordinated group, and was not set.
             pub(super) has_default_assignors: bool,
+            pub(super) unreported: Unreported,
         }
 
         /// Builds a [`ConsumerConfig`] from typed values or properties. `build` reports any errors.
@@ -50,6 +51,7 @@ macro_rules! declare {
             pub(super) deferred: BTreeMap<String, Secret>,
             pub(super) problems: Vec<ConfigError>,
             pub(super) notices: Vec<PropertyNotice>,
+            pub(super) previous: Previous,
             pub(super) strict: bool,
         }
 
@@ -88,7 +90,8 @@ macro_rules! declare {
                     };
                 )+
                 let (assignors, has_default_assignors) = (self.assignors, self.has_default_assignors);
-                (ConsumerConfig { $($field,)+ security, assignors, has_default_assignors }, problems)
+                let unreported = Unreported::default();
+                (ConsumerConfig { $($field,)+ security, assignors, has_default_assignors, unreported }, problems)
             }
         }
 

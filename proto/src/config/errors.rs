@@ -93,7 +93,7 @@ impl std::error::Error for ConfigErrors {}
 pub enum PropertyNotice {
     /// An unknown key. The message starts with the old consumer's words, and suggests the nearest known key.
     NotValid {
-        /// The key as given.
+        /// The key as given, or `[hidden]` if it may be part of a secret.
         key: String,
     },
     /// A known property that has no effect in this configuration.
@@ -126,6 +126,24 @@ pub enum PropertyNotice {
         /// The property that takes precedence.
         by: &'static str,
     },
+    /// A value in a file has a single backslash, which Java reads as an escape and librdkafka keeps. Java's reading applies.
+    #[non_exhaustive]
+    Backslash {
+        /// The key.
+        key: &'static str,
+    },
+}
+
+pub(super) const BACKSLASH: &str = r"a single backslash starts an escape, as in Java; to keep it, write \\";
+
+/// The warnings that nobody has seen yet. They are no setting, so they do not affect `==`.
+#[derive(Clone, Debug, Default, Eq)]
+pub(super) struct Unreported(pub Vec<PropertyNotice>);
+
+impl PartialEq for Unreported {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl PropertyNotice {
@@ -136,6 +154,7 @@ impl PropertyNotice {
             Self::NotActedOn { key, .. }
             | Self::Renamed { key, .. }
             | Self::Alias { key, .. }
+            | Self::Backslash { key }
             | Self::Overridden { key, .. } => key,
         }
     }
@@ -148,17 +167,23 @@ impl fmt::Display for PropertyNotice {
                 write!(f, "Property {} is not valid", excerpt(&without_credentials(key), 160))?;
                 advice(key).map_or(Ok(()), |advice| write!(f, ": {advice}"))
             }
+            Self::Backslash { key } => write!(f, "Property {key} lost a backslash: {BACKSLASH}"),
             Self::Alias { key, property } => write!(f, "Property {key} is applied as {property}"),
             Self::Overridden { key, by } => {
                 write!(f, "Property {key} is ignored: {by} is also set and takes precedence")
             }
             Self::NotActedOn { key, about } => write!(f, "Property {key} is ignored: {about}"),
-            Self::Renamed { key, successor: Some(successor) } => {
-                write!(f, "Property {key} is not valid: obsolete Kafka 0.7 property; use {successor}")
-            }
-            Self::Renamed { key, successor: None } => {
-                write!(f, "Property {key} is not valid: obsolete Kafka 0.7 property with no replacement")
+            Self::Renamed { key, successor } => {
+                write!(f, "Property {key} is not valid: {}", of_0_7(*successor))
             }
         }
+    }
+}
+
+/// Advice for a key of Kafka 0.7.
+pub(super) fn of_0_7(successor: Option<&str>) -> String {
+    match successor {
+        Some(successor) => format!("obsolete Kafka 0.7 property; use {successor}"),
+        None => "obsolete Kafka 0.7 property with no replacement".to_owned(),
     }
 }

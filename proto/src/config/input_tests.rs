@@ -87,13 +87,44 @@ fn other_kinds_of_file_are_refused_but_an_applications_own_keys_are_not() {
         |line: &str| (0..100).map(|n| format!("{}\n", line.replace('%', &n.to_string()))).collect::<String>();
     for line in ["2026-01-01T10:00:% started", "INFO: step %", "ts=% level=info", "{\"n\":%}", "a.b,%,5"] {
         let error = decode(&(file(line) + "group.id = g")).expect_err(line);
-        assert!(error.starts_with("this is not a properties file") && error.lines().count() == 4, "{error}");
+        assert!(error.starts_with("this is not a properties file") && error.contains("with line"), "{error}");
     }
     for line in ["db.pool.% 5", "key%: v", "%=v", "group.id=g%", "# %"] {
         assert!(decode(&file(line)).is_ok(), "{line}");
     }
-    assert!(!decode("{\"password\": \"hunter2\"}").unwrap_err().contains("hunter2"));
+    for secret in ["{\"password\": \"hunter2\"}", "hunter2\n"] {
+        assert!(!decode(secret).unwrap_err().contains("hunter2"));
+    }
     assert!(decode(&"a.b=1\n".repeat(10_001)).unwrap_err().contains("limit of 10000 properties"));
+}
+
+#[test]
+fn a_backslash_that_librdkafka_would_keep_causes_a_warning() {
+    let login = "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=u\nsasl.password=p\n";
+    for line in [
+        r"sasl.username=CORP\app",
+        r"sasl.username=CORP\tom",
+        r"sasl.password=a\\\$b",
+        r"ssl.ca.location=C:\ca.pem",
+    ] {
+        let (text, key) = (format!("{login}{line}"), line.split_once('=').unwrap().0);
+        assert_eq!(warnings(&text), [format!("Property {key} lost a backslash: {}", errors::BACKSLASH)]);
+        assert!(check_file(&text)[4].note.ends_with(r"write \\"), "{line}");
+        let strict = ConsumerConfig::builder().bootstrap_servers("b:1").group_id("g").strict();
+        assert!(strict.properties(&text).build().is_ok(), "the property has an effect");
+    }
+    assert!(read(&format!(r"{login}sasl.username=CORP\user")).unwrap_err().contains(r"write \\"));
+    let advised =
+        read(&format!("{login}sasl.username=CORP\\\\app\nsasl.password=\\u00e9\\=\\:\\\n  a")).unwrap();
+    let Some(SaslConfig::Plain(user)) = advised.config.security.sasl else { panic!() };
+    assert_eq!((&*user.username, user.password.expose(), advised.report), (r"CORP\app", "é=:a", vec![]));
+}
+
+#[test]
+fn a_frameworks_prefix_gets_the_name_to_write() {
+    assert!(warnings("kafka.sasl.jaas.config=a")[0].ends_with("did you mean sasl.jaas.config?"));
+    assert!(warnings("spring.kafka.consumer.group-id=a")[0].ends_with("did you mean group.id?"));
+    assert_eq!(warnings("client.dns.lookup=default"), ["Property client.dns.lookup is not valid"]);
 }
 
 fn decode(text: &str) -> Result<String, String> {

@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 use std::str::Chars;
 
-use super::ConfigError;
-use crate::input::{self, FileKind, HAS_NUL, InputError, excerpt};
-use crate::secrets::{HIDDEN, PRIVATE_KEY, is_secret, without_credentials};
+use super::{ConfigError, PropertyNotice, security};
+use crate::input::{self, FileKind, HAS_NUL, InputError};
+use crate::secrets::PRIVATE_KEY;
 
 const MAX_PROPERTIES: usize = 10_000;
 /// A file is refused if more lines than this, and more than half of its lines, do not look like properties.
@@ -24,17 +24,10 @@ pub fn decode(bytes: &[u8]) -> Result<String, InputError> {
     let stray: Vec<_> = lines.iter().filter(|(_, line)| !looks_like_a_property(line, &mut seen)).collect();
     if stray.len() > MAX_STRAY_LINES.max(lines.len() / 2) || (!stray.is_empty() && stray.len() == lines.len())
     {
-        let first = stray.iter().take(3).map(|(number, line)| {
-            let shown = if is_secret(line) || text.contains(PRIVATE_KEY) {
-                HIDDEN.into()
-            } else {
-                without_credentials(line)
-            };
-            format!("\n  line {number}: {:?}", excerpt(&shown, 160))
-        });
-        let first: String = first.collect();
+        // the lines are not quoted, because the file may be a password or a key
+        let first = stray[0].0;
         return Err(InputError::Format(format!(
-            "this is not a properties file: most lines are not key=value{first}"
+            "this is not a properties file: most lines are not key=value, starting with line {first}"
         )));
     }
     if lines.len() > MAX_PROPERTIES {
@@ -54,6 +47,21 @@ fn looks_like_a_property<'a>(line: &'a str, seen: &mut BTreeSet<&'a str>) -> boo
 /// Returns the keys and values in file order, unescaped but not trimmed. An error includes the line number.
 pub fn parse(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
     lines(text).map(|(_, pair)| pair).collect()
+}
+
+/// Returns a warning for each credential or path, such as `CORP\app`, that librdkafka would read with its backslash.
+#[doc(hidden)]
+pub fn lost_backslashes(text: &str) -> Vec<PropertyNotice> {
+    let lost = |(_, line): (usize, String)| {
+        let (key, value) = line.split_at(key_end(&line));
+        let key = security::names().find(|name| *name == key)?;
+        // `Properties.store` writes these escapes, and PEM and JAAS need others
+        let is_needed = |rest: &str| rest.starts_with(['=', ':', '#', '!', ' ', 'u']);
+        let is_exempt = value.contains("-----BEGIN") || key.ends_with("jaas.config");
+        (!is_exempt && !value.replace(r"\\", "").split('\\').skip(1).all(is_needed))
+            .then_some(PropertyNotice::Backslash { key })
+    };
+    logical_lines(text).into_iter().filter_map(lost).collect()
 }
 
 /// Parses each property separately, and pairs it with the number of its first line.
@@ -148,7 +156,7 @@ fn hex_unit(rest: &mut Chars<'_>) -> Result<u16, &'static str> {
     let digits: String = rest.by_ref().take(4).collect();
     let valid = digits.len() == 4 && digits.chars().all(|c| c.is_ascii_hexdigit());
     let unit = u16::from_str_radix(&digits, 16).ok().filter(|_| valid);
-    unit.ok_or(r"a \uXXXX escape needs four hexadecimal digits")
+    unit.ok_or(r"a \uXXXX escape needs four hexadecimal digits; for a backslash, write \\")
 }
 
 fn is_blank(c: char) -> bool {

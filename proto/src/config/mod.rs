@@ -37,6 +37,7 @@ mod old_consumer;
 mod property;
 mod providers;
 mod security;
+mod strays;
 mod table;
 
 pub use crate::servers::{BootstrapServers, ServerAddress, ServerError};
@@ -62,11 +63,15 @@ pub use security::{
 };
 pub use table::{ConsumerConfig, ConsumerConfigBuilder};
 
+use std::time::Duration;
+
 use crate::secrets;
 use crate::zk::topic_filter::{INTERNAL_BEFORE_0_11, INTERNAL_TOPICS};
 use property::{AUTO_COMMIT, JAVA_AUTO_COMMIT, PropertyValue};
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+/// Replaces an interval of zero, which other clients allow and which would keep a timer busy.
+const SHORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A configuration parsed from properties, with its warnings.
 #[derive(Clone, Debug)]
@@ -87,6 +92,12 @@ impl ConsumerConfig {
             (true, InternalTopicsPeers::Before0_11) => INTERNAL_BEFORE_0_11,
             (true, InternalTopicsPeers::From0_11) => INTERNAL_TOPICS,
         }
+    }
+
+    /// The warnings that [`ConsumerConfigBuilder::build`] could not return. A member logs them when it starts.
+    #[doc(hidden)]
+    pub fn unreported(&self) -> &[PropertyNotice] {
+        &self.unreported.0
     }
 
     /// Starts a configuration. It needs `group_id`, and `bootstrap_servers` or `zookeeper_connect`.
@@ -125,17 +136,19 @@ impl ConsumerConfigBuilder {
         self
     }
 
-    /// Sets one property from text, with white space around its value removed. An unknown key becomes a
-    /// notice. References such as `${env:NAME}` are resolved by [`build`](Self::build).
+    /// Sets one property from text, with white space around its value removed. An unknown key causes a
+    /// warning. References such as `${env:NAME}` are resolved by [`build`](Self::build).
     pub fn property(mut self, key: &str, value: &str) -> Self {
-        self.given.insert(secrets::without_secret(key).to_owned(), Some(value.into()));
+        let (shown, known) = (self.previous.shown(key, value), property::Known::of(key));
+        if matches!(known, property::Known::No) {
+            self.notices.push(PropertyNotice::NotValid { key: shown.to_owned() });
+        }
+        // a hidden key must still prevent a group without ZooKeeper
+        let name =
+            if shown != key && coordination::is_for_zookeeper(key) { "zookeeper.[hidden]" } else { shown };
+        self.given.insert(name.to_owned(), Some(value.into()));
         let is_deferred = value.contains("${") || (key == BOOTSTRAP_SERVERS && value.contains("://"));
-        if is_deferred
-            && matches!(
-                property::Known::of(key),
-                property::Known::Property(_) | property::Known::JavaAutoCommit
-            )
-        {
+        if is_deferred && matches!(known, property::Known::Property(_) | property::Known::JavaAutoCommit) {
             self.deferred.insert(key.to_owned(), value.into());
         } else {
             self.deferred.remove(key);
@@ -158,13 +171,9 @@ impl ConsumerConfigBuilder {
             property::Known::JavaAutoCommit => {
                 self.java_auto_commit = Some(bool::parse(value.trim()).map_err(explain));
             }
-            property::Known::Security => self.security.set(key, value),
+            // an unknown key may be a misspelled `security.protocol`
+            property::Known::Security | property::Known::No => self.security.set(key, value),
             property::Known::Provider => self.providers.set(key, value),
-            property::Known::No => {
-                // the key may be a misspelled `security.protocol`
-                self.security.set(key, value);
-                self.notices.push(PropertyNotice::NotValid { key: secrets::without_secret(key).to_owned() });
-            }
         }
     }
 
@@ -214,6 +223,7 @@ impl ConsumerConfigBuilder {
 
     /// Sets every property in the text of a Java `.properties` file.
     pub fn properties(mut self, text: &str) -> Self {
+        self.notices.extend(java_properties::lost_backslashes(text));
         match java_properties::parse(text) {
             Ok(pairs) => pairs.iter().fold(self, |builder, (key, value)| builder.property(key, value)),
             Err(syntax) => {
@@ -223,12 +233,13 @@ impl ConsumerConfigBuilder {
         }
     }
 
-    /// Checks everything, and reports all problems at once.
+    /// Checks everything, and reports all problems at once. A member that starts with the configuration logs the warnings.
     pub fn build(self) -> Result<ConsumerConfig, ConfigErrors> {
-        self.build_with_report().map(|parsed| parsed.config)
+        let Parsed { config, report } = self.build_with_report()?;
+        Ok(ConsumerConfig { unreported: errors::Unreported(report), ..config })
     }
 
-    /// Builds the configuration like [`build`](Self::build), and also returns the warnings.
+    /// Builds the configuration like [`build`](Self::build), but returns the warnings, which the caller must report.
     pub fn build_with_report(self) -> Result<Parsed, ConfigErrors> {
         let (parsed, problems) = self.finish();
         if problems.is_empty() { Ok(parsed) } else { Err(ConfigErrors(problems)) }
@@ -236,17 +247,28 @@ impl ConsumerConfigBuilder {
 
     /// Returns the configuration, which is valid only if there are no errors.
     fn finish(mut self) -> (Parsed, Vec<ConfigError>) {
-        let (security, unused) = self.security.build(&self.providers).unwrap_or_else(|errors| {
-            self.problems.extend(errors);
-            // a listener prefix cannot be judged without the protocol
-            self.deferred.remove(BOOTSTRAP_SERVERS);
-            Default::default()
-        });
+        let broker_list = self.apply_broker_list();
+        let (security, unused) =
+            self.security.build(&self.providers, self.may_use_zookeeper()).unwrap_or_else(|errors| {
+                self.problems.extend(errors);
+                // a listener prefix cannot be judged without the protocol
+                self.deferred.remove(BOOTSTRAP_SERVERS);
+                Default::default()
+            });
         for (key, value) in std::mem::take(&mut self.deferred) {
             self.set_deferred(&key, value.expose(), &security);
         }
         self.notices.extend(unused);
-        let aliases = self.coordinate();
+        let aliases: Vec<_> = self.coordinate().into_iter().chain(broker_list).collect();
+        for interval in [
+            &mut self.auto_commit_interval,
+            &mut self.metadata_max_age,
+            &mut self.heartbeat_interval,
+            &mut self.refresh_leader_backoff,
+            &mut self.offsets_channel_backoff,
+        ] {
+            *interval = interval.map(|given| if given.is_zero() { SHORT_INTERVAL } else { given });
+        }
         self.apply_java_auto_commit();
         // fetches do not grow past a limit that the user chose
         if self
@@ -264,7 +286,9 @@ impl ConsumerConfigBuilder {
         problems.extend(checks::across(&config));
         coordination::name_aliases(&mut problems, &aliases);
         if strict {
-            let ignored = report.iter().filter(|notice| !matches!(notice, PropertyNotice::Alias { .. }));
+            let ignored = report.iter().filter(|notice| {
+                !matches!(notice, PropertyNotice::Alias { .. } | PropertyNotice::Backslash { .. })
+            });
             problems.extend(ignored.cloned().map(ConfigError::NoEffect));
         }
         (Parsed { config, report }, problems)

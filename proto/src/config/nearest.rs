@@ -5,7 +5,7 @@ pub fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<
     let typed = spelled(typed);
     let most = (typed.len() / 5).clamp(1, 4);
     let names = names.filter(|name| name.len().abs_diff(typed.chars().count()) <= most);
-    let near = names.map(|name| (distance(&typed, &spelled(name)), name));
+    let near = names.map(|name| (strsim::levenshtein(&typed, &spelled(name)), name));
     near.filter(|(distance, _)| *distance <= most).min().map(|(_, name)| name)
 }
 
@@ -17,33 +17,18 @@ pub(super) fn spelled(name: &str) -> String {
         .collect()
 }
 
-/// The Levenshtein distance.
-fn distance(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().collect();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (done, a) in from.chars().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], done + 1);
-        for (at, b) in to.iter().enumerate() {
-            let exchanged = diagonal + usize::from(a != *b);
-            diagonal = row[at + 1];
-            row[at + 1] = exchanged.min(diagonal + 1).min(row[at] + 1);
-        }
-    }
-    row[to.len()]
+/// Like [`spelled`], without quotes and the prefixes of Spring, Spark and Kafka Connect.
+pub(super) fn unprefixed(name: &str) -> String {
+    let prefixes = ["spring.", "kafka.", "consumer.", "properties."].into_iter();
+    let name = spelled(name);
+    prefixes
+        .fold(name.trim_matches([' ', '"', '\'']), |name, it| name.strip_prefix(it).unwrap_or(name))
+        .to_owned()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn distances() {
-        for (from, to, expected) in
-            [("", "", 0), ("", "ab", 2), ("ab", "", 2), ("kitten", "sitting", 3), ("é", "e", 1)]
-        {
-            assert_eq!(distance(from, to), expected, "{from} {to}");
-        }
-    }
 
     #[test]
     fn only_close_names_are_suggested() {

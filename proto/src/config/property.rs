@@ -3,15 +3,15 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::coordination::keys::MEMBERSHIP;
+use super::coordination::keys::{ALIASES, MEMBERSHIP, ignored, lookup};
 use super::errors::PropertyNotice;
-use super::nearest::nearest;
+use super::nearest::{nearest, unprefixed};
 use super::offset_reset::OffsetReset;
 use super::old_consumer::NEVER_ACTED_ON;
 use super::providers::Providers;
 use super::security;
 use super::table::{ConsumerConfigBuilder, TABLE};
-use crate::secrets::without_credentials;
+use crate::secrets::{HIDDEN, without_credentials};
 use crate::servers::{BootstrapServers, ServerError};
 use crate::zk::connect_string::ConnectString;
 
@@ -85,13 +85,23 @@ pub(super) const AUTO_COMMIT: &str = "auto.commit.enable";
 /// The Java consumer's name for `auto.commit.enable`. Ignoring it would commit offsets against the user's intent.
 pub(super) const JAVA_AUTO_COMMIT: &str = "enable.auto.commit";
 
+/// The keys that Troupe applies or explains under some coordination.
+pub(super) fn keys<'a>() -> impl Iterator<Item = &'a str> {
+    let of_other_clients = ALIASES.iter().copied().chain(ignored()).map(|(key, _)| -> &'a str { key });
+    properties().map(|property| -> &'a str { property.key }).chain(of_other_clients).chain(security::names())
+}
+
 /// Advice for an unknown key: what replaces it, or the nearest known key.
 pub(super) fn advice(key: &str) -> Option<String> {
-    if let Some((_, advice)) = NEVER_ACTED_ON.iter().find(|(never, _)| *never == key) {
-        return Some((*advice).to_owned());
+    if key == HIDDEN {
+        return Some(
+            "the line may be part of a secret; join it to the line before it, or remove it".to_owned(),
+        );
     }
-    let known = properties().map(|property| property.key).chain([JAVA_AUTO_COMMIT]).chain(security::names());
-    nearest(key, known).map(|meant| format!("did you mean {meant}?"))
+    lookup(NEVER_ACTED_ON, key).map(str::to_owned).or_else(|| {
+        let meant = nearest(key, keys()).or_else(|| nearest(&unprefixed(key), keys()));
+        meant.filter(|meant| *meant != key).map(|meant| format!("did you mean {meant}?"))
+    })
 }
 
 /// The classification of a key under ZooKeeper coordination.
@@ -149,9 +159,14 @@ impl PropertyValue for i32 {
     }
 }
 
+/// The short forms are librdkafka's.
 impl PropertyValue for bool {
     fn parse(text: &str) -> Result<Self, String> {
-        text.to_ascii_lowercase().parse().map_err(|_| format!("{text:?} is neither true nor false"))
+        match text.to_ascii_lowercase().as_str() {
+            "true" | "t" | "1" => Ok(true),
+            "false" | "f" | "0" => Ok(false),
+            _ => Err(format!("{text:?} is neither true nor false")),
+        }
     }
 }
 

@@ -11,11 +11,12 @@ use super::choices::{
     RoundRobinPeers,
 };
 use super::declare::{declare, default, describe, first};
-use super::errors::{ConfigError, PropertyNotice};
+use super::errors::{ConfigError, PropertyNotice, Unreported};
 use super::offset_reset::OffsetReset;
 use super::property::{Effect, Property, PropertyValue, REQUIRED, given, parse_default};
 use super::providers::Providers;
 use super::security::{Secret, SecurityBuilder, SecurityConfig};
+use super::strays::Previous;
 use crate::servers::BootstrapServers;
 use crate::zk::connect_string::ConnectString;
 
@@ -96,7 +97,7 @@ declare! {
         }
         auto_commit_interval: Duration {
             "auto.commit.interval.ms", "milliseconds", default "60000", check checks::millis::<1>;
-            "The interval between automatic commits. Lower values mean fewer redeliveries after a crash, but more writes. With `troupe.coordination=kafka` the default is 5000."
+            "The interval between automatic commits. Lower values mean fewer redeliveries after a crash, but more writes. With `troupe.coordination=kafka` the default is 5000. 0 means 100; unlike in librdkafka, it does not turn these commits off."
         }
         offsets_commit_max_retries: u32 {
             "offsets.commit.max.retries", "count", default "5", check checks::at_least::<0>;

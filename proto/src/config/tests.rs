@@ -176,7 +176,7 @@ fn values_out_of_bounds_name_the_property() {
             "`fetch.wait.max.ms`: 30001 ms is more than the 30000 ms of socket.timeout.ms",
         ),
         ("queued.max.message.chunks=0", "`queued.max.message.chunks`: 0 is less than 1"),
-        ("auto.commit.interval.ms=0", "`auto.commit.interval.ms`: 0 ms"),
+        ("socket.timeout.ms=0", "`socket.timeout.ms`: 0 ms"),
         ("auto.commit.interval.ms=-1", "`auto.commit.interval.ms`: -1 is negative"),
         ("rebalance.max.retries=0", "`rebalance.max.retries`"),
         ("socket.timeout.ms=2147483648", "is not a whole number from"),
@@ -197,7 +197,7 @@ fn values_out_of_bounds_name_the_property() {
         ("troupe.fetch.response.max.bytes=1", "`troupe.fetch.response.max.bytes`"),
         ("troupe.fetch.message.max.bytes.limit=9", "`troupe.fetch.message.max.bytes.limit`"),
         ("socket.receive.buffer.bytes=big", "`socket.receive.buffer.bytes`"),
-        ("kafka.csv.metrics.reporter.enabled=1", "is neither true nor false"),
+        ("kafka.csv.metrics.reporter.enabled=2", "is neither true nor false"),
         ("group.id=\\u12", "line 3 of the properties"),
     ] {
         assert!(refusal(line).contains(why), "{line}: {}", refusal(line));

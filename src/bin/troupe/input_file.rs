@@ -15,6 +15,7 @@ pub fn properties(path: &Path) -> Result<Vec<(String, String)>, Failure> {
     let text = files::read_properties(path).map_err(Failure::usage)?;
     let parsed = java_properties::parse(&text);
     let mut pairs = parsed.map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
+    java_properties::lost_backslashes(&text).iter().for_each(|notice| say!("{notice}"));
     let mut seen = BTreeSet::new();
     pairs.reverse();
     pairs.retain(|(key, _)| seen.insert(key.clone()));

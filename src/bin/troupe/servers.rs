@@ -155,12 +155,14 @@ impl Servers {
 
     fn read_settings(&self) -> Result<Settings, Failure> {
         let Some(file) = &self.command_config else {
-            return Ok(Settings::from(&consumer_config(&[])?.config));
+            return Ok(Settings::from(&consumer_config(&[], true)?.config));
         };
         let properties =
             input_file::properties(file).map_err(|why| Failure::usage(format!("--command-config {why}")))?;
         // the file may belong to a Java consumer, whose other settings Troupe need not support
-        let parsed = consumer_config(&properties).or_else(|_| connection_config(&properties));
+        let zookeeper = self.zookeeper.is_some();
+        let parsed =
+            consumer_config(&properties, zookeeper).or_else(|_| connection_config(&properties, zookeeper));
         let unusable = |why: Failure| Failure::usage(format!("--command-config {}: {why}", file.display()));
         let Parsed { config, report, .. } = parsed.map_err(unusable)?;
         let about_security =
@@ -181,24 +183,29 @@ impl From<&ConsumerConfig> for Settings {
 }
 
 /// Parses properties for a command that joins no group, so `zookeeper.connect` and `group.id` are optional.
-pub fn consumer_config(properties: &[(String, String)]) -> Result<Parsed, Failure> {
+pub fn consumer_config(properties: &[(String, String)], uses_zookeeper: bool) -> Result<Parsed, Failure> {
     let defaults = ConsumerConfig::builder()
         .zookeeper_connect("localhost")
         .group_id("troupe")
         .property("client.id", "troupe")
         .property("socket.timeout.ms", "10000");
     let builder = properties.iter().fold(defaults, |builder, (key, value)| builder.property(key, value));
-    builder.build_with_report().map_err(Failure::usage)
+    let parsed = match builder.clone().build_with_report() {
+        // the cause may be the ZooKeeper section of a JAAS file
+        Err(_) if !uses_zookeeper => builder.property("zookeeper.sasl.client", "false").build_with_report(),
+        parsed => parsed,
+    };
+    parsed.map_err(Failure::usage)
 }
 
 /// Like [`consumer_config`], but ignores the consumer properties outside [`CONNECTION_KEYS`]. Other keys are kept,
 /// because they may ask for TLS or SASL.
-fn connection_config(properties: &[(String, String)]) -> Result<Parsed, Failure> {
+fn connection_config(properties: &[(String, String)], uses_zookeeper: bool) -> Result<Parsed, Failure> {
     let mut kept = properties.to_vec();
     kept.retain(|(key, _)| {
         CONNECTION_KEYS.contains(&key.as_str()) || config::properties().all(|known| known.key != key)
     });
-    consumer_config(&kept)
+    consumer_config(&kept, uses_zookeeper)
 }
 
 #[cfg(test)]
@@ -212,6 +219,17 @@ mod tests {
         let servers = Servers { command_config: Some("/no/such".into()), ..Servers::default() };
         let why = servers.settings().unwrap_err().to_string();
         assert!(why.starts_with("--command-config /no/such: "), "{why}");
+    }
+
+    #[test]
+    fn the_zookeeper_section_of_a_jaas_file_matters_only_with_zookeeper() {
+        let [jaas, file] = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap());
+        fs::write(&jaas, "Client { com.sun.security.auth.module.Krb5LoginModule required; };").unwrap();
+        fs::write(&file, format!("java.security.auth.login.config={}", jaas.path().display())).unwrap();
+        let servers = || Servers { command_config: Some(file.path().to_owned()), ..Servers::default() };
+        assert!(servers().settings().is_ok());
+        let why = Servers { zookeeper: Some("zk".into()), ..servers() }.settings().unwrap_err().to_string();
+        assert!(why.contains("Kerberos is not supported for ZooKeeper"), "{why}");
     }
 
     #[test]

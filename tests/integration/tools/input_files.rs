@@ -127,11 +127,11 @@ fn a_file_over_its_size_limit_is_refused() {
 }
 
 #[test]
-fn a_log_named_by_mistake_is_refused_with_its_first_lines() {
+fn a_log_named_by_mistake_is_refused_at_its_first_line() {
     let log: String =
         (0..2000).map(|n| format!("[2026-01-01 10:00:00,{n}] INFO Rolled a segment\n")).collect();
     for (line, _) in &OPTIONS[..6] {
-        assert_ends(&run(line, &log), 2, "line 1: \"[2026-01-01");
+        assert_ends(&run(line, &log), 2, "line 1");
     }
 }
 

@@ -132,10 +132,11 @@ async fn ask_endpoint(response: &str) -> (String, String) {
     let url = format!("http://{}/token?tenant=1", listener.local_addr().unwrap());
     let mut endpoint = TokenEndpoint::new(url, "a:b", "hunter2").scope("read & end");
     endpoint.urlencode = true;
+    endpoint.audience = Some("the end".into());
     let tokens = tokens(&OAuthConfig::endpoint(endpoint));
     let serve = async {
         let (mut socket, mut request) = (listener.accept().await.unwrap().0, String::new());
-        while !request.ends_with("+end") {
+        while !request.ends_with("the+end") {
             request.push(socket.read_u8().await.unwrap().into());
         }
         // the client stops reading an oversized response
@@ -151,7 +152,10 @@ async fn the_token_request_uses_the_client_credentials_grant() {
     assert_eq!(token, "opaque");
     assert!(request.starts_with("POST /token?tenant=1 HTTP/1.1\r\n"), "{request}");
     assert!(request.contains("authorization: Basic YSUzQWI6aHVudGVyMg==\r\n"), "{request}");
-    assert!(request.ends_with("\r\n\r\ngrant_type=client_credentials&scope=read+%26+end"), "{request}");
+    assert!(
+        request.ends_with("\r\n\r\ngrant_type=client_credentials&scope=read+%26+end&audience=the+end"),
+        "{request}"
+    );
 }
 
 #[tokio::test]

@@ -170,13 +170,16 @@ fn build_request(config: &TokenEndpoint, uri: &Uri) -> Option<Request<String>> {
     let client = if config.urlencode { client.map(encode).join(":") } else { client.join(":") };
     let mut authorization = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(client))).ok()?;
     authorization.set_sensitive(true);
-    let scope = config.scope.as_ref().map(|scope| format!("&scope={}", encode(scope.trim())));
+    let field = |name, text: &Option<String>| {
+        text.as_ref().map_or(String::new(), |it| format!("&{name}={}", encode(it.trim())))
+    };
+    let (scope, audience) = (field("scope", &config.scope), field("audience", &config.audience));
     Request::post(uri.path_and_query()?.to_string())
         .header(HOST, uri.authority()?.as_str())
         .header(AUTHORIZATION, authorization)
         .header(ACCEPT, "application/json")
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
         .header(USER_AGENT, "kafka-troupe")
-        .body(format!("grant_type=client_credentials{}", scope.unwrap_or_default()))
+        .body(format!("grant_type=client_credentials{scope}{audience}"))
         .ok()
 }

@@ -247,6 +247,7 @@ impl Builder {
     }
 
     async fn begin(self) -> Result<StartGuard, StartError> {
+        self.config.unreported().iter().for_each(|notice| tracing::warn!("{notice}"));
         self.check()?;
         if !self.ports.threads.are_own() && !System::is_registered() {
             return Err(StartError::NoSystem);

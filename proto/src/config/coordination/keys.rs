@@ -13,6 +13,7 @@ pub const HEARTBEAT_INTERVAL: &str = "heartbeat.interval.ms";
 pub const MAX_POLL_INTERVAL: &str = "max.poll.interval.ms";
 pub const INSTANCE_ID: &str = "group.instance.id";
 pub const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
+pub const BROKER_LIST: &str = "metadata.broker.list";
 pub const FETCH_MAX_BYTES: &str = "fetch.max.bytes";
 
 /// The properties of a membership in a broker-coordinated group. ZooKeeper coordination treats them as unknown keys,
@@ -20,9 +21,10 @@ pub const FETCH_MAX_BYTES: &str = "fetch.max.bytes";
 pub const MEMBERSHIP: &[&str] =
     &[PROTOCOL, SESSION_TIMEOUT, HEARTBEAT_INTERVAL, MAX_POLL_INTERVAL, INSTANCE_ID, REMOTE_ASSIGNOR];
 
-/// The Java consumer's keys that Kafka coordination applies, each with the property that it sets.
+/// The keys of the Java consumer and librdkafka that Kafka coordination applies, each with the property that it sets.
 pub const ALIASES: &[(&str, &str)] = &[
     (JAVA_AUTO_COMMIT, AUTO_COMMIT),
+    (BROKER_LIST, "bootstrap.servers"),
     ("max.partition.fetch.bytes", "fetch.message.max.bytes"),
     (FETCH_MAX_BYTES, "troupe.fetch.response.max.bytes"),
     ("fetch.max.wait.ms", "fetch.wait.max.ms"),
@@ -49,7 +51,7 @@ const IGNORED: &[(&str, &str)] = &[
     ("allow.auto.create.topics", "a subscription never creates a topic"),
     ("enable.auto.offset.store", "an offset can be committed once its record is acknowledged"),
     ("enable.partition.eof", "handlers receive only records"),
-    ("metadata.broker.list", "use bootstrap.servers"),
+    ("debug log_level log.connection.close", "Troupe logs through the `tracing` crate"),
     ("topic.metadata.refresh.interval.ms", "use metadata.max.age.ms"),
     ("queued.min.messages queued.max.messages.kbytes", "use troupe.queued.max.bytes"),
     ("default.api.timeout.ms", "use offsets.channel.socket.timeout.ms and offsets.commit.max.retries"),
@@ -64,6 +66,7 @@ const IGNORED: &[(&str, &str)] = &[
     ("socket.connection.setup.timeout.ms socket.connection.setup.timeout.max.ms", "use request.timeout.ms"),
     (
         "client.dns.lookup connections.max.idle.ms socket.keepalive.enable api.version.request \
+         broker.address.family broker.version.fallback api.version.fallback.ms socket.nagle.disable \
          metadata.recovery.strategy metadata.recovery.rebootstrap.trigger.ms",
         "this part of connection handling is not configurable",
     ),

@@ -64,6 +64,23 @@ impl ConsumerConfigBuilder {
         Vec::new()
     }
 
+    /// Whether the settings name ZooKeeper and do not rule it out.
+    pub(super) fn may_use_zookeeper(&self) -> bool {
+        self.given.contains_key(ZOOKEEPER_CONNECT) && self.coordination != Some(Coordination::Kafka)
+    }
+
+    /// Applies librdkafka's name for `bootstrap.servers`, before the brokers decide the coordination. Beside
+    /// `zookeeper.connect`, that key belongs to the old producer. Returns the alias and its property if it applies.
+    pub(super) fn apply_broker_list(&mut self) -> Option<(&'static str, &'static str)> {
+        if self.may_use_zookeeper() || self.given.contains_key(BOOTSTRAP_SERVERS) {
+            return None;
+        }
+        let list = self.given.remove(BROKER_LIST)??;
+        self.forget(BROKER_LIST);
+        *self = std::mem::take(self).property(BOOTSTRAP_SERVERS, list.expose());
+        Some((BROKER_LIST, BOOTSTRAP_SERVERS))
+    }
+
     /// Whether brokers are named, even by an invalid value.
     fn has_brokers(&self) -> bool {
         let is_given = self.given.contains_key(BOOTSTRAP_SERVERS);
@@ -242,7 +259,7 @@ impl ConsumerConfigBuilder {
 }
 
 /// Whether a key, in any spelling, suggests that the group is in ZooKeeper.
-fn is_for_zookeeper(key: &str) -> bool {
+pub(super) fn is_for_zookeeper(key: &str) -> bool {
     let spelled = nearest::spelled(key);
     spelled.split('.').any(|word| matches!(word, "zookeeper" | "zk"))
         || nearest(key, [ZOOKEEPER_CONNECT].into_iter()).is_some()

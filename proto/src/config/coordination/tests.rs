@@ -58,6 +58,7 @@ fn a_lost_zookeeper_address_does_not_start_a_second_group() {
         "zookeper.connect=zk",
         "KAFKA_ZOOKEEPER_CONNECT=zk",
         "zk.connect=zk",
+        "ssl.key.password=\nKAFKA_ZOOKEEPER_HOSTS=zk",
         "zookeeper.connect=",
         "zookeeper.connect=${env:TROUPE_UNSET}",
     ] {
@@ -99,6 +100,7 @@ fn assignors_are_read_in_each_clients_notation() {
     use Assignor::*;
     for (list, expected) in [
         ("roundrobin", &[RoundRobin][..]),
+        ("kafkashaded.%RangeAssignor", &[Range]),
         ("range, roundrobin,range,", &[Range, RoundRobin]),
         ("%CooperativeStickyAssignor,\\\n  %RoundRobinAssignor", &[CooperativeSticky, RoundRobin]),
         ("[class %RangeAssignor, class %CooperativeStickyAssignor]", &[Range, CooperativeSticky]),
@@ -188,4 +190,42 @@ fn keys_without_effect_are_explained() {
         let checked = check_file(&format!("{text}\n{KAFKA}")).remove(0);
         assert!(checked.treatment == treatment && checked.note.contains(why), "{checked:?}");
     }
+}
+
+#[test]
+fn librdkafkas_name_for_the_brokers_applies_only_if_nothing_else_names_a_cluster() {
+    const LIST: &str = "metadata.broker.list=b:9092";
+    let Parsed { config: alone, report } = read(LIST, "").unwrap();
+    assert_eq!((alone, report), (config(KAFKA, ""), vec![]));
+    assert_eq!(check_file(LIST)[0].note, "applied as bootstrap.servers");
+    let tls = "security.protocol=ssl";
+    assert_eq!(config("metadata.broker.list=SSL://b:9092", tls), config(KAFKA, tls));
+    for other in ["zookeeper.connect=zk", "bootstrap.servers=c:1"] {
+        let Parsed { config: both, report } = read(other, LIST).unwrap();
+        assert_eq!((both, report.len()), (config(other, ""), 1));
+    }
+    assert!(read("metadata.broker.list=b:x", "").unwrap_err().starts_with("property `metadata.broker.list`"));
+    assert!(read(LIST, "zookeeper.session.timeout.ms=6000").unwrap_err().contains("`zookeeper.connect`"));
+}
+
+#[test]
+fn values_that_java_or_librdkafka_allow_are_accepted() {
+    for (short, enabled) in [("0", false), ("F", false), ("1", true), ("t", true)] {
+        for coordination in [KAFKA, ZOOKEEPER] {
+            assert_eq!(
+                config(coordination, &format!("enable.auto.commit={short}")).auto_commit_enable,
+                enabled
+            );
+        }
+    }
+    for key in [
+        "auto.commit.interval.ms",
+        "metadata.max.age.ms",
+        "heartbeat.interval.ms",
+        "retry.backoff.ms",
+        "offsets.channel.backoff.ms",
+    ] {
+        assert_eq!(config(KAFKA, &format!("{key}=0")), config(KAFKA, &format!("{key}=100")), "{key}");
+    }
+    assert_eq!(config(KAFKA, "auto.commit.interval.ms=1").auto_commit_interval, ms(1));
 }

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::coordination::keys::{ALIASES, DEFAULTS, MEMBERSHIP, lookup};
-use super::errors::alternative;
+use super::errors::{BACKSLASH, alternative, of_0_7};
 use super::java_properties;
 use super::old_consumer::OLD_KEYS;
-use super::property::{AUTO_COMMIT, Effect, Known, advice, properties};
-use super::{
-    ConfigError, ConsumerConfig, Coordination, Parsed, PropertyNotice, nearest, security, security_properties,
-};
-use crate::secrets::{HIDDEN, is_secret, without_credentials, without_secret};
+use super::property::{AUTO_COMMIT, Effect, Known, advice, keys, properties};
+use super::strays::Previous;
+use super::{ConfigError, ConsumerConfig, Coordination, Parsed, PropertyNotice, security_properties};
+use crate::secrets::{HIDDEN, is_secret, without_credentials};
 
 /// What Troupe does with a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -66,9 +65,9 @@ impl Treatment {
 pub struct CheckedProperty {
     /// The line on which the property starts, from 1; `None` if it is not in the file.
     pub line: Option<usize>,
-    /// The unescaped key. Empty if the line cannot be parsed, and hidden if it contains a secret.
+    /// The unescaped key. Empty if the line cannot be parsed, and hidden if it may be part of a secret.
     pub key: String,
-    /// The unescaped value, with secrets hidden.
+    /// The unescaped value. Secrets and the values of unknown keys are hidden.
     pub value: Option<String>,
     /// How Troupe treats the property.
     pub treatment: Treatment,
@@ -94,12 +93,24 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
     let pairs = lines.iter().flat_map(|(_, pair)| pair);
     let (parsed, problems) =
         pairs.fold(ConsumerConfig::builder(), |builder, (key, value)| builder.property(key, value)).finish();
-    let checked = lines.iter().map(|(line, pair)| match pair {
-        Err(error) => unreadable(*line, error),
-        Ok((key, value)) => match last[key.as_str()] {
-            by if by != *line => overridden(*line, key, value, by),
-            _ => property(*line, key, value, &problems, &parsed, &last),
-        },
+    let (mut previous, backslashes) = (Previous::default(), java_properties::lost_backslashes(text));
+    let checked = lines.iter().map(|(line, pair)| {
+        let (key, value) = match pair {
+            Ok(pair) => pair,
+            Err(error) => {
+                previous = Previous::UnfinishedSecret;
+                return unreadable(*line, error);
+            }
+        };
+        let shown = previous.shown(key, value);
+        let (treatment, mut note) = match last[key.as_str()] {
+            by if by != *line => (Treatment::Overridden, format!("overridden by line {by}")),
+            _ => property(shown, &problems, &parsed, &last),
+        };
+        if treatment != Treatment::Refused && backslashes.iter().any(|notice| notice.key() == key) {
+            note = BACKSLASH.to_owned();
+        }
+        checked(*line, shown, value, treatment, note)
     });
     let missing = problems.iter().filter_map(|problem| match problem {
         ConfigError::Missing { property } => Some(absent(
@@ -134,14 +145,12 @@ fn with_defaults(property: CheckedProperty, coordination: Coordination) -> Check
 }
 
 fn property(
-    line: usize,
     key: &str,
-    value: &str,
     problems: &[ConfigError],
     parsed: &Parsed,
     lines: &BTreeMap<&str, usize>,
-) -> CheckedProperty {
-    let (treatment, note) = match parsed.report.iter().find(|notice| notice.key() == key) {
+) -> (Treatment, String) {
+    let unless_refused = match parsed.report.iter().find(|notice| notice.key() == key) {
         Some(PropertyNotice::NotActedOn { about, .. }) => (Treatment::NotNeeded, (*about).to_owned()),
         Some(PropertyNotice::Overridden { by, .. }) => {
             (Treatment::Overridden, format!("{by} in line {} takes precedence", lines[by]))
@@ -155,10 +164,7 @@ fn property(
             _ => None,
         })
         .collect();
-    match refused.is_empty() {
-        true => checked(line, key, value, treatment, note),
-        false => checked(line, key, value, Treatment::Refused, refused.join("; ")),
-    }
+    if refused.is_empty() { unless_refused } else { (Treatment::Refused, refused.join("; ")) }
 }
 
 fn treated(key: &str, coordination: Coordination) -> (Treatment, String) {
@@ -199,19 +205,8 @@ fn compared_with_old_consumer(key: &str) -> (Treatment, String) {
     }
 }
 
-fn of_0_7(successor: Option<&str>) -> String {
-    match successor {
-        Some(successor) => format!("obsolete Kafka 0.7 property; use {successor}"),
-        None => "obsolete Kafka 0.7 property with no replacement".to_owned(),
-    }
-}
-
 fn unknown(key: &str) -> String {
     advice(key).unwrap_or_else(|| "not a property of Troupe or the old consumer".to_owned())
-}
-
-fn overridden(line: usize, key: &str, value: &str, by: usize) -> CheckedProperty {
-    checked(line, key, value, Treatment::Overridden, format!("overridden by line {by}"))
 }
 
 fn unreadable(line: usize, error: &ConfigError) -> CheckedProperty {
@@ -227,15 +222,14 @@ fn absent(key: &str, treatment: Treatment, note: &str) -> CheckedProperty {
 }
 
 fn checked(line: usize, key: &str, value: &str, treatment: Treatment, note: String) -> CheckedProperty {
-    let meant = nearest(key, security::names());
-    let value = if is_secret(key) || meant.is_some_and(is_secret) {
+    let value = if is_secret(key) || keys().all(|known| known != key) {
         HIDDEN.to_owned()
     } else {
         without_credentials(value.trim()).into_owned()
     };
     CheckedProperty {
         line: Some(line),
-        key: without_secret(key).to_owned(),
+        key: key.to_owned(),
         value: Some(value),
         treatment,
         note,

@@ -36,8 +36,8 @@ fn each_property_has_its_line_and_its_treatment() {
             (7, "socket.timeout.ms", "30000", Treatment::ActedOn),
             (8, "fetch.max.bytes", "1", Treatment::NotNeeded),
             (9, "client.rack", "a", Treatment::New),
-            (10, "external.key", "1", Treatment::PassedOver),
-            (11, "no.such.thing", "1", Treatment::Unknown),
+            (10, "external.key", HIDDEN, Treatment::PassedOver),
+            (11, "no.such.thing", HIDDEN, Treatment::Unknown),
             (12, "client.id", "c", Treatment::ActedOn),
         ]
     );
@@ -129,6 +129,84 @@ fn secrets_of_a_broken_jaas_configuration_are_hidden() {
     let shown =
         format!("{:?}", check_file("password\\=\"hunter2\";\nfetch.min.bytes=1 password=\"hunter2\"\n"));
     assert!(!shown.contains("hunter2"), "{shown}");
+}
+
+/// Everything that the check, the errors and the warnings say about a file.
+fn everything_shown(text: &str) -> String {
+    let builder = ConsumerConfig::builder().properties(text);
+    let said = [builder.clone(), builder.clone().strict()].map(|builder| match builder.build_with_report() {
+        Ok(parsed) => parsed.report.iter().map(ToString::to_string).collect(),
+        Err(errors) => errors.to_string(),
+    });
+    format!("{:?} {said:?} {builder:?}", check_file(text))
+}
+
+/// Each secret is made of the pieces `qqq` and `zzz`. Lines break at every subset of the places that `|` marks.
+#[test]
+fn no_piece_of_a_secret_is_shown_wherever_its_line_breaks() {
+    let secrets = [
+        "qqqzzz",
+        "qqq=zzz",
+        "qqq:zzz",
+        "qqq zzz",
+        "qqq.zzz",
+        "qqq.zzz=qqq",
+        "Qqq.2/zzz==",
+        "qqq@zzz",
+        "zk.qqq",
+        "external-qqq",
+        r"qqq\uzzz",
+        "qqq|zzz=qqq",
+        "qqq |zzz qqq",
+        "qqq|zzz.qqq",
+    ];
+    let settings = [
+        "sasl.password=|%",
+        "ssl.key.password|%",
+        "db.password=|%",
+        "sasl.jaas.config=a.PlainLoginModule required |username=\"u\" |password=|\"|%\";",
+        "sasl.jaas.config=a.LoginModule required password|=|%;",
+    ];
+    for (setting, secret) in settings.iter().flat_map(|setting| secrets.map(|secret| (setting, secret))) {
+        let whole = setting.replace("password|%", "password |%").replace('%', secret);
+        let pieces: Vec<_> = whole.split('|').collect();
+        for (breaks, end) in
+            (0..1 << (pieces.len() - 1)).zip(["\n", "\\ \n", "\r\n\n# note\n  "].into_iter().cycle())
+        {
+            let ends = (0..).map(|at| if breaks >> at & 1 == 1 { end } else { "" });
+            let text: String = pieces.iter().zip(ends).flat_map(|(piece, end)| [*piece, end]).collect();
+            let shown =
+                everything_shown(&format!("bootstrap.servers=b:1\ngroup.id=g\n{text}")).to_lowercase();
+            assert!(!shown.contains("qqq") && !shown.contains("zzz"), "{text}\n{shown}");
+        }
+    }
+}
+
+#[test]
+fn a_secret_is_hidden_without_its_key_and_in_the_value_of_another() {
+    for text in [
+        "#sasl.password=\nhunter2",
+        "#sasl.password=\nhunter2=x",
+        "#sasl.jaas.config=a.B required password=\\\n\"hunter2\";",
+        "registry.login=hunter2",
+        "group.id=g\\\nsasl.password=hunter2",
+        "client.id=c\\\nsasl.password=hunter2",
+        "consumer.id=c/\\\nsasl.password=hunter2",
+    ] {
+        let shown = everything_shown(&format!("{BASE}{text}"));
+        // a builder's `Debug` shows the names that it was given
+        assert!(!shown.split("ConsumerConfigBuilder").next().unwrap().contains("hunter2"), "{shown}");
+    }
+}
+
+#[test]
+fn unknown_keys_beside_a_secret_keep_their_names() {
+    let text =
+        "topic=a\nssl.key.password=\nsesion.timeout.ms=1\nsasl.password=p\nschema.registry.url=u\nacks=all";
+    let keys: Vec<_> = check_file(&format!("{BASE}{text}")).into_iter().skip(2).map(|it| it.key).collect();
+    assert_eq!(keys, text.lines().map(|line| line.split_once('=').unwrap().0).collect::<Vec<_>>());
+    let stray = found(&format!("{BASE}sasl.password=\nhunter2"), HIDDEN);
+    assert!(stray.line == Some(4) && stray.note.contains("join it to the line before it"), "{stray:?}");
 }
 
 #[test]

@@ -2,10 +2,13 @@
 
 use std::sync::LazyLock;
 
-use crate::config::nearest::spelled;
+use crate::config::nearest::unprefixed;
 use crate::config::{Effect, Property};
 
 pub(super) const PROTOCOL: &str = "security.protocol";
+pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
+pub(super) const LOGIN_HANDLER: &str = "sasl.login.callback.handler.class";
+pub(super) const STRIMZI_HANDLER: &str = ".JaasClientOauthLoginCallbackHandler";
 pub(super) const ZOOKEEPER_TLS: &str = "zookeeper.ssl.client.enable";
 pub(super) const ZOOKEEPER_SASL: &str = "zookeeper.sasl.client";
 
@@ -62,7 +65,7 @@ applied! {
     "sasl.jaas.config", "JAAS entry", default "none";
         "The credentials, as options of `PlainLoginModule`, `ScramLoginModule`, `OAuthBearerLoginModule` or `Krb5LoginModule`."
     "java.security.auth.login.config", "path", default "none";
-        "A JAAS file, which Java takes as a system property. Its `KafkaClient` section applies unless `sasl.jaas.config` is set, and its `Client` section turns on SASL for ZooKeeper."
+        "A JAAS file, which Java takes as a system property, often from `KAFKA_OPTS`. Its `KafkaClient` section applies unless `sasl.jaas.config` is set, and its `Client` section turns on SASL for ZooKeeper."
     "sasl.username", "name", default "none";
         "The user for PLAIN and SCRAM. Overrides the JAAS option `username`."
     "sasl.password", "secret", default "none";
@@ -130,12 +133,12 @@ applied! {
 }
 
 /// Properties that are refused, with the given reason, unless they have one of the given values. Both lists are
-/// separated by white space. A value that starts with `.` is the name of a class in one of Kafka's packages.
+/// separated by white space. A value that starts with `.` is the name of a class in a package of Kafka or Strimzi, which may be shaded.
 pub(super) type Restricted = (&'static str, &'static str, &'static str);
 
 const JAVA_CLASS: &str = "Troupe cannot load Java classes or security providers";
 const REVOCATION: &str = "Troupe does not check certificate revocation";
-const USE_CALLBACK: &str = "Troupe implements only the client credentials grant with a secret; supply other tokens with OAuthConfig::callback";
+pub(super) const USE_CALLBACK: &str = "Troupe implements only the client credentials grant with a secret; supply other tokens with OAuthConfig::callback";
 
 pub(super) const RESTRICTED_TLS: &[Restricted] = &[
     ("security.providers", "", JAVA_CLASS),
@@ -151,7 +154,7 @@ pub(super) const RESTRICTED_TLS: &[Restricted] = &[
     ("ssl.providers", "default default,legacy", "Troupe does not use OpenSSL"),
     (
         "enable.ssl.certificate.verification",
-        "true",
+        "true t 1",
         "certificates are always verified; name the CA in ssl.ca.location",
     ),
 ];
@@ -165,9 +168,9 @@ pub(super) const RESTRICTED_SASL: &[Restricted] = &[
         JAVA_CLASS,
     ),
     (
-        "sasl.login.callback.handler.class",
-        ".OAuthBearerLoginCallbackHandler .OAuthBearerUnsecuredLoginCallbackHandler",
-        "Troupe cannot load Java classes; set sasl.oauthbearer.token.endpoint.url, or use OAuthConfig::callback",
+        LOGIN_HANDLER,
+        ".OAuthBearerLoginCallbackHandler .OAuthBearerUnsecuredLoginCallbackHandler .JaasClientOauthLoginCallbackHandler",
+        "Troupe cannot load Java classes; tokens come from sasl.oauthbearer.token.endpoint.url or OAuthConfig::callback",
     ),
 ];
 
@@ -181,7 +184,11 @@ pub(super) const RESTRICTED_OAUTH: &[Restricted] = &[
     ("sasl.oauthbearer.method", "default oidc", USE_CALLBACK),
     ("sasl.oauthbearer.grant.type", "client_credentials", USE_CALLBACK),
     ("sasl.oauthbearer.metadata.authentication.type", "none", USE_CALLBACK),
-    ("enable.sasl.oauthbearer.unsecure.jwt", "false", "use the JAAS option unsecuredLoginStringClaim_sub"),
+    (
+        "enable.sasl.oauthbearer.unsecure.jwt",
+        "false f 0",
+        "use the JAAS option unsecuredLoginStringClaim_sub",
+    ),
     (
         "sasl.oauthbearer.config sasl.oauthbearer.assertion.file sasl.oauthbearer.assertion.private.key.file
          sasl.oauthbearer.assertion.private.key.pem",
@@ -259,10 +266,6 @@ pub(super) fn harmless(key: &str) -> Option<&'static str> {
 
 /// The switch for TLS or SASL that a key names in any letter case, as an environment variable or with a framework's prefix.
 pub(super) fn switch(key: &str) -> Option<&'static str> {
-    let key = spelled(key);
-    let unprefixed = |key, prefix| str::strip_prefix(key, prefix).unwrap_or(key);
-    let key = ["spring.", "kafka.", "consumer.", "properties."]
-        .into_iter()
-        .fold(key.trim_matches([' ', '"', '\'']), unprefixed);
+    let key = unprefixed(key);
     [PROTOCOL, ZOOKEEPER_TLS, "zookeeper.client.secure", ZOOKEEPER_SASL].into_iter().find(|name| *name == key)
 }

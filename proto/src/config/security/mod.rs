@@ -62,7 +62,7 @@ impl SecurityConfig {
             builder.set(key.as_ref(), value.as_ref());
             providers.set(key.as_ref(), value.as_ref());
         }
-        builder.build(&providers).map(|(config, _)| config).map_err(ConfigErrors)
+        builder.build(&providers, true).map(|(config, _)| config).map_err(ConfigErrors)
     }
 
     /// Connects to brokers over TLS.

@@ -103,6 +103,8 @@ pub struct TokenEndpoint {
     pub client_secret: Secret,
     /// The scope to request, if any.
     pub scope: Option<String>,
+    /// The audience to request, if any (the option `oauth.audience` of Strimzi's login handler).
+    pub audience: Option<String>,
     /// Whether id and secret are URL-encoded in the `Authorization` header (`sasl.oauthbearer.header.urlencode`).
     pub urlencode: bool,
     /// The TLS settings for the endpoint, which are separate from those for brokers.
@@ -125,6 +127,7 @@ impl TokenEndpoint {
             client_id: client_id.into(),
             client_secret: client_secret.into(),
             scope: None,
+            audience: None,
             urlencode: false,
             tls: TlsConfig::default(),
             connect_timeout: None,

@@ -16,6 +16,7 @@ fn file(case: &str) -> String {
             "<oauth>",
             "<sasl>OAUTHBEARER|sasl.jaas.config=<kafka>.oauthbearer.OAuthBearerLoginModule required ",
         ),
+        ("<strimzi>", "sasl.login.callback.handler.class=io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler"),
         ("<password>", "<sasl>PLAIN|sasl.username=u|sasl.password="),
         ("<sasl>", "security.protocol=SASL_SSL|sasl.mechanism="),
         ("<kafka>", "org.apache.kafka.common.security"),
@@ -146,6 +147,62 @@ fn a_token_endpoint_is_read_as_kafka_3_kafka_4_and_librdkafka_name_it() {
 }
 
 #[test]
+fn the_options_of_strimzis_login_handler_are_read() {
+    let options = "oauth.client.id=c oauth.client.secret=hunter2 oauth.token.endpoint.uri='https://idp' oauth.scope=s \
+                   oauth.audience=a oauth.sasl.extension.pool=p oauth.ssl.truststore.location='/ca'";
+    let kafka = "<oauth>clientId=c clientSecret=hunter2 scope=s extension_pool=p ssl.truststore.location='/ca';|\
+                 <url>https://idp|sasl.oauthbearer.header.urlencode=true";
+    let mut expected = oauth(kafka);
+    assert_eq!(
+        oauth(&kafka.replace(';', " oauth.scope=t oauth.audience=a;")),
+        expected,
+        "they need the handler"
+    );
+    let TokenSource::Endpoint(endpoint) = &mut expected.source else { panic!() };
+    endpoint.audience = Some("a".into());
+    assert_eq!(oauth(&format!("<oauth>{options};|<strimzi>")), expected);
+    let file = oauth(&format!("<oauth>{options} oauth.access.token.location='/jwt';|<strimzi>"));
+    assert_eq!(file.source, TokenSource::File("/jwt".into()));
+}
+
+#[test]
+fn kafkas_own_classes_may_be_shaded() {
+    let case = "<oauth>;|<url>file:/t|ssl.engine.factory.class=<kafka>.ssl.DefaultSslEngineFactory|\
+                sasl.login.callback.handler.class=<kafka>.oauthbearer.OAuthBearerLoginCallbackHandler";
+    assert_eq!(security(&file(case).replace("org.apache", "kafkashaded.org.apache")), security(case));
+}
+
+#[test]
+fn following_the_advice_of_an_error_works() {
+    let error = read("<sasl>SCRAM-SHA-512").unwrap_err();
+    let advised = error.split(' ').find(|word| word.ends_with("=FILE")).expect(&error);
+    let line = advised.replace("FILE", "<data>/jaas.conf");
+    assert!(matches!(
+        security(&format!("<sasl>SCRAM-SHA-512|{line}")).sasl,
+        Some(SaslConfig::ScramSha512(_))
+    ));
+
+    let working = "<oauth>;|<url>file:/t";
+    let restricted = [keys::RESTRICTED_TLS, keys::RESTRICTED_SASL, keys::RESTRICTED_OAUTH];
+    for key in restricted.into_iter().flatten().flat_map(|it| it.0.split_whitespace()) {
+        let error = read(&format!("{working}|{key}=com.x.Other")).unwrap_err();
+        assert!(error.starts_with(&format!("property `{key}`: not supported, so remove it")), "{error}");
+    }
+    security(working);
+}
+
+#[test]
+fn the_zookeeper_section_of_a_jaas_file_matters_only_with_zookeeper() {
+    let case = "<sasl>GSSAPI|java.security.auth.login.config=<data>/kerberos.conf";
+    assert!(read(case).unwrap_err().contains("set zookeeper.sasl.client=false"));
+    let expected = security(&format!("{case}|zookeeper.sasl.client=false"));
+    let brokers = file(case).replace("zookeeper.connect=zk", "bootstrap.servers=b:1");
+    assert_eq!(ConsumerConfig::from_properties(&brokers).unwrap().config.security, expected);
+    let moved = read(&format!("{case}|bootstrap.servers=b:1|troupe.coordination=kafka"));
+    assert_eq!(moved.unwrap().config.security, expected);
+}
+
+#[test]
 fn tokens_can_come_from_a_file_or_be_unsigned() {
     assert_eq!(oauth("<oauth>;|<url>file:///run/jwt").source, TokenSource::File("/run/jwt".into()));
     let unsigned = oauth("<oauth>unsecuredLoginStringClaim_sub=me unsecuredLoginListClaim_scope=',a,b';");
@@ -234,7 +291,10 @@ fn a_setting_that_cannot_be_honoured_is_named_in_an_error() {
         <tls>ssl.certificate.location=/c => the private key is missing
         <tls>ssl.key.location=-----BEGIN PRIVATE KEY----- hunter2 -----END PRIVATE KEY----- => expected a path
         <tls>ssl.keystore.key=-----BEGIN PRIVATE KEY-----|hunter2|hunter2==|-----END PRIVATE KEY----- => line 5
-        <sasl>AWS_MSK_IAM => `sasl.mechanism`: expected
+        <sasl>SCRAM-SHA-1 => `sasl.mechanism`: expected
+        <sasl>AWS_MSK_IAM|sasl.client.callback.handler.class=a.IAMClientCallbackHandler => examples/msk_iam.rs
+        <oauth>oauth.refresh.token=hunter2;|<strimzi> => the option oauth.refresh.token is not supported
+        <oauth>oauth.client.credentials.grant.type=other;|<strimzi> => grant.type is not supported
         <sasl>|sasl.username=u|sasl.password=hunter2 => GSSAPI (the default) does not match
         <sasl>PLAIN|sasl.jaas.config=com.x.MyLoginModule required; => com.x.MyLoginModule is not supported
         <sasl>GSSAPI|sasl.jaas.config=<krb5>; => useKeyTab
@@ -280,6 +340,7 @@ fn harmless_and_unused_settings_cause_only_a_warning() {
     for (case, warning) in [
         ("<sasl>GSSAPI|sasl.kerberos.kinit.cmd=/bin/kinit", "from the keytab"),
         ("ssl.key.password=${env:TROUPE_UNSET}", "unencrypted"),
+        ("<tls>ssl.keystore.password=hunter2", "do not need it"),
         ("kafka.csv.metrics.dir=${env:TROUPE_UNSET}", "is ignored"),
         ("<tls>sasl.login.class=com.x.Login", "do not use SASL"),
     ] {

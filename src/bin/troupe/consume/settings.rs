@@ -36,6 +36,11 @@ impl Settings {
         for (key, value) in flags {
             properties.extend(value.iter().map(|value| (key.to_owned(), value.clone())));
         }
+        // with librdkafka's name for the brokers, too, a file's group is joined only on request
+        if !properties.iter().any(|(key, _)| key == "zookeeper.connect" || key == "bootstrap.servers") {
+            let lists = properties.iter_mut().filter(|(key, _)| key == "metadata.broker.list");
+            lists.for_each(|(key, _)| *key = "bootstrap.servers".to_owned());
+        }
         let mut settings = Self(properties);
         settings.reset(args.from_beginning)?;
         Ok(settings)
@@ -105,14 +110,14 @@ impl Settings {
         properties.retain(|(key, _)| {
             !["zookeeper.connect", "bootstrap.servers"].iter().chain(&OF_GROUPS).any(|it| it == key)
         });
-        Ok(consumer_config(&properties)?.config)
+        Ok(consumer_config(&properties, self.get("zookeeper.connect").is_some())?.config)
     }
 
     /// Like [`config`](Self::config), for reading without a group.
     pub fn config_without_group(&self) -> Result<ConsumerConfig, Failure> {
         let mut properties = self.0.clone();
         properties.retain(|(key, _)| !OF_GROUPS.contains(&key.as_str()));
-        consumer_config(&properties).map(print_warnings)
+        consumer_config(&properties, self.get("zookeeper.connect").is_some()).map(print_warnings)
     }
 }
 

@@ -151,8 +151,9 @@ fn reset_as_in_file(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
         value.contains("${") && ["zookeeper.connect", "group.id"].contains(&key.as_str())
             || config::properties().all(|known| known.key != key)
     });
-    let config =
-        consumer_config(&others).map_err(|why| Failure::usage(format!("{}: {why}", file.display())))?.config;
+    let config = consumer_config(&others, true)
+        .map_err(|why| Failure::usage(format!("{}: {why}", file.display())))?
+        .config;
     let mut reset =
         vec![format!("--to-{}", text(to)).into(), "--topic".into(), topic.clone(), "--execute".into()];
     for (key, flag, resolved) in [

@@ -79,6 +79,26 @@ fn consumer_properties_apply_without_a_group() {
 }
 
 #[test]
+fn a_librdkafka_file_names_the_brokers_and_its_group_is_not_joined() {
+    let (cluster, name) = (on_1_1_1(), "librdkafka-file");
+    topic(cluster, name);
+    let text = format!("metadata.broker.list={}\ngroup.id=app\nsasl.username=CORP\\app", cluster.bootstrap());
+    let file = write_file(cluster, "librdkafka.conf", &text);
+    let ended = troupe(&[
+        "consume",
+        "--consumer-config",
+        &file,
+        "--topic",
+        name,
+        "--from-beginning",
+        "--max-messages",
+        "1",
+    ]);
+    ended.assert(0, "group.id=app is not used").assert(0, "sasl.username lost a backslash");
+    assert_eq!(ended.lines.len(), 1);
+}
+
+#[test]
 fn json_output_keeps_notes_off_stdout() {
     let (cluster, name) = (on_1_1_1(), "json-alone");
     topic(cluster, name);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Read, Reader, Value};
 use crate::config::providers::read_file;
 use crate::config::security::jaas;
-use crate::config::security::keys::RESTRICTED_SASL;
+use crate::config::security::keys::{JAAS_FILE, RESTRICTED_SASL};
 use crate::config::{ConfigError, Credentials, KerberosConfig, SaslConfig};
 
 const JAAS: &str = "sasl.jaas.config";
@@ -57,6 +57,14 @@ impl Entry {
         ConfigError::invalid(self.key, why)
     }
 
+    /// The error for missing credentials. Without an entry, they may be in a JAAS file that only Java is told about.
+    pub fn lacks(&self, why: &str) -> ConfigError {
+        let file = format!(
+            "; to use the KafkaClient section of a JAAS file, add the property {JAAS_FILE}=FILE (KAFKA_OPTS is not read)"
+        );
+        self.invalid(format!("{why}{}", if self.module.is_none() { &file } else { "" }))
+    }
+
     /// Reads the options of `Krb5LoginModule`. `keytab` overrides them.
     fn kerberos(&self, service_name: String, keytab: Option<String>) -> Read<KerberosConfig> {
         let use_keytab = keytab.is_some() || self.flag("useKeyTab");
@@ -86,7 +94,6 @@ pub(super) fn credentials(username: Option<Value>, password: Option<Value>) -> R
 
 impl Reader<'_> {
     pub(super) fn sasl(&mut self) -> Read<SaslConfig> {
-        self.refuse(RESTRICTED_SASL)?;
         let given = self.get(MECHANISM)?;
         let is_default = given.is_none();
         let mechanism = given.unwrap_or(Value { key: MECHANISM, text: "GSSAPI".to_owned() });
@@ -95,12 +102,14 @@ impl Reader<'_> {
             "PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512" => Module::Password,
             "OAUTHBEARER" => Module::OAuth,
             "GSSAPI" => Module::Kerberos,
+            "AWS_MSK_IAM" => return Err(mechanism.invalid("Amazon MSK also accepts IAM through OAUTHBEARER; use OAuthConfig::callback as in examples/msk_iam.rs")),
             _ => {
                 return Err(
                     mechanism.invalid("expected PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI")
                 );
             }
         };
+        self.refuse(RESTRICTED_SASL)?;
         let entry = self.entry(JAAS, "KafkaClient")?;
         let implied = (is_default && self.values.contains_key("sasl.password")).then_some(Module::Password);
         if entry.module.or(implied).is_some_and(|found| found != module) {
@@ -110,7 +119,7 @@ impl Reader<'_> {
         }
         match module {
             Module::Password => self.password(&name, &entry),
-            Module::OAuth => self.oauth(&entry).map(SaslConfig::OAuthBearer),
+            Module::OAuth => self.oauth(entry).map(SaslConfig::OAuthBearer),
             Module::Kerberos => {
                 let service = self.text("sasl.kerberos.service.name")?.or(entry.text("serviceName"));
                 let mut config =
@@ -125,7 +134,7 @@ impl Reader<'_> {
         let username = self.get("sasl.username")?.or(entry.get("username"));
         let password = self.get("sasl.password")?.or(entry.get("password"));
         let credentials = credentials(username, password)?.ok_or_else(|| {
-            entry.invalid(format!(
+            entry.lacks(&format!(
                 "{mechanism} needs the options username and password, or sasl.username and sasl.password"
             ))
         })?;
@@ -143,7 +152,7 @@ impl Reader<'_> {
     pub(super) fn entry(&mut self, key: &'static str, section: &str) -> Read<Entry> {
         let found = if let Some(value) = self.get(key)? {
             Some((jaas::parse(&value.text).map_err(|why| value.invalid(why))?, value))
-        } else if let Some(file) = self.get("java.security.auth.login.config")? {
+        } else if let Some(file) = self.get(JAAS_FILE)? {
             let text = read_file(file.text.as_ref()).map_err(|why| file.invalid(why))?;
             let login =
                 jaas::section(&text, section).map_err(|why| file.invalid(format!("{section}: {why}")))?;

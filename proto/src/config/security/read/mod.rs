@@ -47,10 +47,12 @@ impl SecurityBuilder {
         self.typed.zookeeper != Default::default()
     }
 
-    /// Returns the settings, and a notice for each property that has no effect.
+    /// Returns the settings, and a notice for each property that has no effect. Unless the client
+    /// `may_use_zookeeper`, an unusable ZooKeeper section of the JAAS file is no error.
     pub fn build(
         &self,
         providers: &Providers,
+        may_use_zookeeper: bool,
     ) -> Result<(SecurityConfig, Vec<PropertyNotice>), Vec<ConfigError>> {
         let mut reader = Reader { values: &self.values, providers, used: BTreeSet::new() };
         let mut config = self.typed.clone();
@@ -62,7 +64,9 @@ impl SecurityBuilder {
         if sasl && config.sasl.is_none() {
             errors.extend(reader.sasl().map(|sasl| config.sasl = Some(sasl)).err());
         }
-        errors.extend(reader.zookeeper(&mut config.zookeeper).err());
+        let is_relevant =
+            |error: &ConfigError| may_use_zookeeper || error.property() != Some(keys::JAAS_FILE);
+        errors.extend(reader.zookeeper(&mut config.zookeeper).err().filter(is_relevant));
         if errors.is_empty() {
             errors.extend(config.check().err().into_iter().chain(self.unmet_lookalikes(&config)));
         }
@@ -190,11 +194,14 @@ impl Reader<'_> {
             for key in keys.split_whitespace() {
                 let Some(value) = self.get(key)? else { continue };
                 let matches = |accepted: &str| match accepted.starts_with('.') {
-                    true => value.text.starts_with("org.apache.kafka.") && value.text.ends_with(accepted),
+                    true => {
+                        ["org.apache.kafka.", "io.strimzi."].iter().any(|it| value.text.contains(it))
+                            && value.text.ends_with(accepted)
+                    }
                     false => value.text.eq_ignore_ascii_case(accepted),
                 };
                 if !accepted.split_whitespace().any(matches) {
-                    return Err(value.invalid(format!("not supported: {why}")));
+                    return Err(value.invalid(format!("not supported, so remove it: {why}")));
                 }
             }
         }

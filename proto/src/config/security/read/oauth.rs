@@ -5,17 +5,34 @@ use std::time::Duration;
 
 use super::login::{Entry, credentials};
 use super::{Read, Reader};
-use crate::config::security::keys::{self, RESTRICTED_OAUTH};
+use crate::config::security::keys::{self, LOGIN_HANDLER, RESTRICTED_OAUTH, STRIMZI_HANDLER, USE_CALLBACK};
 use crate::config::security::oauth::URL;
 use crate::config::{ConfigError, OAuthConfig, TlsConfig, TokenEndpoint, TokenSource};
 
+/// The JAAS options of Strimzi's login handler after their `oauth.`, and Kafka's names for them. Both are prefixes.
+const STRIMZI_OPTIONS: [(&str, &str); 5] = [
+    ("client.id", "clientId"),
+    ("client.secret", "clientSecret"),
+    ("scope", "scope"),
+    ("ssl.", "ssl."),
+    ("sasl.extension.", "extension_"),
+];
+/// The options with which Strimzi's login handler uses another grant.
+const STRIMZI_GRANTS: &str = "oauth.access.token oauth.refresh.token oauth.refresh.token.location \
+    oauth.password.grant.username oauth.client.assertion oauth.client.assertion.location";
+
 impl Reader<'_> {
-    pub(super) fn oauth(&mut self, entry: &Entry) -> Read<OAuthConfig> {
+    pub(super) fn oauth(&mut self, mut entry: Entry) -> Read<OAuthConfig> {
         self.refuse(RESTRICTED_OAUTH)?;
-        let (source, prefix) = match self.text(URL)? {
+        let is_strimzi = self.text(LOGIN_HANDLER)?.is_some_and(|class| class.ends_with(STRIMZI_HANDLER));
+        let url = if is_strimzi { translate_strimzi(&mut entry)? } else { None };
+        let entry = &entry;
+        let (source, prefix) = match self.text(URL)?.or(url) {
             Some(url) => match url.strip_prefix("file://").or(url.strip_prefix("file:")) {
                 Some(path) => (TokenSource::File(path.into()), "extension_"),
-                None => (TokenSource::Endpoint(Box::new(self.endpoint(url, entry)?)), "extension_"),
+                None => {
+                    (TokenSource::Endpoint(Box::new(self.endpoint(url, entry, is_strimzi)?)), "extension_")
+                }
             },
             None => (unsecured(entry)?, "unsecuredLoginExtension_"),
         };
@@ -33,7 +50,7 @@ impl Reader<'_> {
         Ok(OAuthConfig { source, extensions })
     }
 
-    fn endpoint(&mut self, url: String, entry: &Entry) -> Read<TokenEndpoint> {
+    fn endpoint(&mut self, url: String, entry: &Entry, is_strimzi: bool) -> Read<TokenEndpoint> {
         const ID: &str = "sasl.oauthbearer.client.credentials.client.id";
         const SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
         let client = credentials(
@@ -41,7 +58,7 @@ impl Reader<'_> {
             self.get(SECRET)?.or(entry.get("clientSecret")),
         )?;
         let client = client.ok_or_else(|| {
-            entry.invalid(format!(
+            entry.lacks(&format!(
                 "the token endpoint needs the options clientId and clientSecret, or {ID} and {SECRET}"
             ))
         })?;
@@ -50,7 +67,8 @@ impl Reader<'_> {
             client_id: client.username,
             client_secret: client.password,
             scope: self.text("sasl.oauthbearer.scope")?.or(entry.text("scope")),
-            urlencode: self.flag("sasl.oauthbearer.header.urlencode")?.unwrap_or(false),
+            audience: entry.text("oauth.audience").filter(|_| is_strimzi),
+            urlencode: self.flag("sasl.oauthbearer.header.urlencode")?.unwrap_or(is_strimzi),
             tls: self.endpoint_tls(entry)?,
             connect_timeout: self.millis("sasl.login.connect.timeout.ms")?,
             read_timeout: self.millis("sasl.login.read.timeout.ms")?,
@@ -74,6 +92,25 @@ impl Reader<'_> {
     }
 }
 
+/// Adds Kafka's names for the options of Strimzi's login handler. Returns the URL of the tokens, if an option has it.
+fn translate_strimzi(entry: &mut Entry) -> Read<Option<String>> {
+    const GRANT: &str = "oauth.client.credentials.grant.type";
+    let renamed = entry.text(GRANT).filter(|grant| grant != "client_credentials").map(|_| GRANT);
+    if let Some(option) = STRIMZI_GRANTS.split_whitespace().find(|it| entry.text(it).is_some()).or(renamed) {
+        return Err(
+            entry.invalid(format!("the option {option} is not supported, so remove it: {USE_CALLBACK}"))
+        );
+    }
+    for (name, text) in entry.options.clone() {
+        let translate = |(strimzi, kafka)| {
+            Some(format!("{kafka}{}", name.strip_prefix("oauth.")?.strip_prefix(strimzi)?))
+        };
+        entry.options.extend(STRIMZI_OPTIONS.into_iter().find_map(translate).zip(Some(text)));
+    }
+    let file = entry.text("oauth.access.token.location").map(|path| format!("file:{path}"));
+    Ok(file.or(entry.text("oauth.token.endpoint.uri")))
+}
+
 /// Reads the options of Kafka's login handler for unsigned tokens.
 fn unsecured(entry: &Entry) -> Read<TokenSource> {
     let mut claims = serde_json::Map::new();
@@ -93,7 +130,7 @@ fn unsecured(entry: &Entry) -> Read<TokenSource> {
     if !claims.contains_key(entry.text("unsecuredLoginPrincipalClaimName").as_deref().unwrap_or("sub")) {
         return Err(ConfigError::invalid(
             URL,
-            "OAUTHBEARER needs a token endpoint, or OAuthConfig::callback",
+            "OAUTHBEARER needs a token endpoint in this property, or OAuthConfig::callback",
         ));
     }
     if claims.contains_key("iat") || claims.contains_key("exp") {

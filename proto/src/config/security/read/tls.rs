@@ -53,14 +53,17 @@ impl Reader<'_> {
             );
         }
         let store = self.store(&format!("{name}.location"), &format!("{name}.{inline}"))?;
+        if store.is_none() && name == "ssl.keystore" {
+            // librdkafka ignores a password without its store
+            return Ok(None);
+        }
         match (store, self.get(&format!("{name}.password"))?) {
             (Some(store), password) => {
                 Ok(Some(Store { password: password.map(Value::secret).transpose()?, ..store }))
             }
             // Java refuses this too. Carrying on would trust the system's roots instead of the intended store.
-            (None, Some(password)) => {
-                Err(password.invalid(format!("the store is missing; set {name}.location")))
-            }
+            (None, Some(password)) => Err(password
+                .invalid(format!("the store is missing; set {name}.location, or remove the password"))),
             (None, None) => Ok(None),
         }
     }
