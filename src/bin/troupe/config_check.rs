@@ -94,15 +94,7 @@ impl Row for CheckedProperty {
         ("KEY", |row| excerpt(&row.key, 100).into_owned()),
         ("VALUE", |row| or_dash(row.value.as_ref().map(|value| excerpt(value, 300)))),
         ("TROUPE", |row| row.treatment.words().to_owned()),
-        ("DEFAULT", defaults),
+        ("DEFAULT", |row| or_dash(row.default.or(row.old_default))),
         ("NOTE", |row| row.note.clone()),
     ];
-}
-
-/// Troupe's default, and the Scala consumer's if it differs.
-fn defaults(property: &CheckedProperty) -> String {
-    match (property.default, property.old_default) {
-        (Some(ours), Some(old)) if ours != old => format!("{ours} (was {old})"),
-        (ours, old) => ours.or(old).unwrap_or("-").to_owned(),
-    }
 }

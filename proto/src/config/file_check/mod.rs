@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::coordination::keys::{ALIASES, DEFAULTS, MEMBERSHIP, lookup};
 use super::errors::{BACKSLASH, alternative, of_0_7};
 use super::java_properties;
-use super::old_consumer::OLD_KEYS;
+use super::old_consumer::{DIFFERENT, is_old};
 use super::property::{AUTO_COMMIT, Effect, Known, advice, keys, properties};
 use super::strays::Previous;
 use super::{ConfigError, ConsumerConfig, Coordination, Parsed, PropertyNotice, security_properties};
@@ -139,7 +139,7 @@ fn with_defaults(property: CheckedProperty, coordination: Coordination) -> Check
             (lookup(DEFAULTS, key).or_else(|| ours(lookup(ALIASES, key).unwrap_or(key))), None)
         }
         Coordination::Zookeeper if MEMBERSHIP.contains(&key) => (None, None),
-        _ => (ours(key), OLD_KEYS.iter().find(|old| old.key == key).map(|old| old.default)),
+        _ => (ours(key), Known::in_table(key).filter(|_| is_old(key)).map(|it| it.default)),
     };
     CheckedProperty { default, old_default, ..property }
 }
@@ -181,15 +181,11 @@ fn treated(key: &str, coordination: Coordination) -> (Treatment, String) {
 }
 
 fn compared_with_old_consumer(key: &str) -> (Treatment, String) {
-    let old = OLD_KEYS.iter().find(|old| old.key == key);
     match Known::of(key) {
-        Known::Property(property) => match (property.effect, old) {
-            (Effect::None, _) => (Treatment::NotNeeded, property.about.to_owned()),
-            (Effect::Full, None) => (Treatment::New, "not a property of the old consumer".to_owned()),
-            (Effect::Full, Some(old)) => match old.differs {
-                Some(how) => (Treatment::ActedOnDifferently, how.to_owned()),
-                None => (Treatment::ActedOn, String::new()),
-            },
+        Known::Property(it) if it.effect == Effect::None => (Treatment::NotNeeded, it.about.to_owned()),
+        Known::Property(_) if is_old(key) => match lookup(DIFFERENT, key) {
+            Some(how) => (Treatment::ActedOnDifferently, how.to_owned()),
+            None => (Treatment::ActedOn, String::new()),
         },
         Known::Renamed(_, successor) => (Treatment::Unknown, of_0_7(successor)),
         Known::External => {
@@ -198,7 +194,7 @@ fn compared_with_old_consumer(key: &str) -> (Treatment, String) {
         Known::JavaAutoCommit => {
             (Treatment::New, format!("applied as {AUTO_COMMIT}; the old consumer ignores it"))
         }
-        Known::Security | Known::Provider => {
+        Known::Property(_) | Known::Security | Known::Provider => {
             (Treatment::New, "not a property of the old consumer".to_owned())
         }
         Known::No => (Treatment::Unknown, unknown(key)),

@@ -1,5 +1,5 @@
 use super::*;
-use crate::config::old_consumer::NEVER_ACTED_ON;
+use crate::config::old_consumer::{NEVER_ACTED_ON, SAME};
 
 const BASE: &str = "zookeeper.connect=zk/kafka\ngroup.id=g\n";
 
@@ -240,7 +240,7 @@ fn every_key_of_the_old_consumers_classes_is_explained() {
         let (treatment, note) = treated(key, Coordination::Zookeeper);
         match key.starts_with("mirror.") {
             true => assert_eq!(treatment, Treatment::Unknown, "{key}"),
-            false => assert!(OLD_KEYS.iter().any(|old| old.key == key), "{key}"),
+            false => assert!(is_old(key), "{key}"),
         }
         assert!(treatment == Treatment::ActedOn || !note.is_empty(), "{key}");
         assert!(
@@ -248,20 +248,14 @@ fn every_key_of_the_old_consumers_classes_is_explained() {
             "{key}: {note}"
         );
     }
-    assert_eq!(OLD_KEYS.len() + 3, OF_THE_CLASSES.split_whitespace().count());
+    assert_eq!(SAME.split(' ').count() + DIFFERENT.len() + 3, OF_THE_CLASSES.split_whitespace().count());
 }
 
 #[test]
 fn the_old_keys_and_the_table_agree() {
-    for old in OLD_KEYS {
-        let ours =
-            properties().find(|property| property.key == old.key).unwrap_or_else(|| panic!("{}", old.key));
-        assert_eq!(ours.default, old.default, "a changed default needs a note: {}", old.key);
-        assert!(
-            ours.effect == Effect::Full || old.differs.is_none(),
-            "{}: the note belongs in `about`",
-            old.key
-        );
+    assert!(SAME.split(' ').all(|key| Known::in_table(key).is_some()));
+    for (key, _) in DIFFERENT {
+        assert_eq!(Known::in_table(key).unwrap().effect, Effect::Full, "{key}: the note belongs in `about`");
     }
     for (key, _) in NEVER_ACTED_ON {
         assert!(matches!(Known::of(key), Known::No), "{key} is now a known property");
