@@ -8,6 +8,7 @@ use kafka_troupe::{StartError, testkit::TestCluster};
 use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster};
 use troupe_cluster::{Cluster, KafkaVersion, PATIENCE, Proxy, until};
 
+use crate::security::observe::tool;
 use crate::security::support::{CHECK_LIMIT, RECORDS, read_all, refusal, start, topic};
 
 /// Removes `bootstrap.servers`, so that brokers are found through ZooKeeper.
@@ -125,6 +126,33 @@ async fn tls_works_and_fails_alike_on_other_versions() {
     for version in [KafkaVersion::V4_1_1, KafkaVersion::V1_1_1, KafkaVersion::V0_10_2_2] {
         eprintln!("Kafka {version}");
         wrong_settings_are_refused(&SecureCluster::start(version, |builder| builder).unwrap()).await;
+    }
+}
+
+#[test]
+#[ignore = "long run"]
+fn a_brokers_unsupported_key_is_named() {
+    let keys = Keys::shared();
+    let listeners = [
+        (Listener::Ssl, "ssl", "ec -pkeyopt ec_paramgen_curve:P-521"),
+        (Listener::SaslSsl, "sasl_ssl", "rsa:1024"),
+    ];
+    let cluster = SecureCluster::start(KafkaVersion::V3_9_1, |builder| {
+        listeners.iter().fold(builder, |builder, (_, name, key)| {
+            let files = format!("key-of-{name}");
+            keys.openssl(&format!("req -new -newkey {key} -nodes -subj /CN=b -keyout {files}.key -out {files}.csr"));
+            keys.openssl(&format!("x509 -req -in {files}.csr -CA ca.pem -CAkey ca.key -set_serial 7 -extfile server.ext -out {files}.pem"));
+            keys.openssl(&format!("pkcs12 -export -in {files}.pem -inkey {files}.key -out {files}.p12 -passout pass:{PASSWORD}"));
+            builder.broker_property(format!("listener.name.{name}.ssl.keystore.location"), keys.path(&format!("{files}.p12")))
+        })
+    })
+    .unwrap();
+    for (listener, ..) in listeners {
+        for version in ["TLSv1.3", "TLSv1.2"] {
+            let file = format!("{}ssl.protocol={version}", cluster.client_file(listener));
+            let error = tool(&file, "groups list").unwrap_err();
+            assert!(error.contains("RSA with 2048 to 4096 bits, P-256"), "{listener:?} {version}: {error}");
+        }
     }
 }
 

@@ -1,12 +1,16 @@
 //! Describes TLS failures by their cause and the setting to check.
 
+use std::fmt::Debug;
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 
+use kafka_troupe_proto::config::TlsConfig;
 use rustls::{AlertDescription as Alert, CertificateError, Error, InvalidMessage};
 use x509_parser::time::ASN1Time;
 
-use super::{TlsClient, Unusable};
+use super::flaws::KEYS;
+use super::verifier::name_matches;
+use super::{NO_IDENTITY, TlsClient, Unusable};
 
 impl TlsClient {
     /// Describes an error that certificates or settings have caused. Returns `None` if a retry may succeed.
@@ -18,7 +22,7 @@ impl TlsClient {
         let prefix = self.0.settings.prefix;
         let incompatible = format!(
             "the server has no TLS version, cipher suite or key type in common with this client; check \
-             {prefix}enabled.protocols and {prefix}cipher.suites"
+             {prefix}enabled.protocols and {prefix}cipher.suites, and that the server's key is {KEYS}"
         );
         let why = match cause.downcast_ref()? {
             Error::InvalidCertificate(error) => self.server_certificate(error),
@@ -43,7 +47,7 @@ impl TlsClient {
                 | Alert::UnknownCA
                 | Alert::DecryptError
                 | Alert::AccessDenied),
-            ) => format!("{} (alert {alert:?})", self.client_certificate()),
+            ) => format!("{} (alert: {})", self.client_certificate(), words(alert)),
             _ => return None,
         };
         Some(format!("TLS handshake failed: {why}"))
@@ -58,7 +62,11 @@ impl TlsClient {
             );
         };
         let setting = store.setting;
-        match ASN1Time::from_timestamp(self.0.identity_expires.load(Relaxed)) {
+        let expires = self.0.identity_expires.load(Relaxed);
+        match ASN1Time::from_timestamp(expires) {
+            _ if expires == NO_IDENTITY => {
+                format!("the server requires a client certificate, but {setting} contains no private key")
+            }
             Ok(end) if end < ASN1Time::now() => {
                 format!("the client certificate in {setting} expired on {end}; renew it")
             }
@@ -70,40 +78,65 @@ impl TlsClient {
 
     fn server_certificate(&self, error: &CertificateError) -> String {
         use CertificateError::*;
-        let prefix = self.0.settings.prefix;
-        let store = match &self.0.settings.truststore {
-            Some(store) => store.setting.to_owned(),
-            None => format!("{prefix}truststore.location (not set, so the system's roots apply)"),
-        };
-        let unknown = format!("is signed by an unknown CA; add its issuer to {store}");
+        let (prefix, store) = (self.0.settings.prefix, truststore(&self.0.settings));
         let why = match error {
-            UnknownIssuer => unknown,
-            Other(other) if other.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity) => {
-                format!("is self-signed or a CA's own certificate; add it to {store}")
-            }
-            Other(other) if other.0.downcast_ref() == Some(&webpki::Error::UnsupportedCertVersion) => unknown,
+            UnknownIssuer => format!("is signed by an unknown CA; add its issuer to {store}"),
+            BadSignature => format!(
+                "has a signature that does not match; check that its issuer's current certificate is in {store}"
+            ),
+            Other(other) => match other.0.downcast_ref() {
+                Some(webpki::Error::CaUsedAsEndEntity) => format!("is self-signed; add it to {store}"),
+                Some(webpki::Error::UnsupportedCertVersion) => {
+                    format!("or its issuer is X.509 version 1; add its direct issuer to {store}")
+                }
+                Some(error) => format!("cannot be verified against {store}: {}", words(error)),
+                None => other.0.to_string(),
+            },
             Expired | ExpiredContext { .. } => {
                 "has expired; renew it in the server's ssl.keystore.location, or correct this host's clock"
                     .to_owned()
             }
             NotValidYet | NotValidYetContext { .. } => "is not valid yet; check this host's clock".to_owned(),
-            NotValidForName | NotValidForNameContext { .. } => {
+            NotValidForNameContext { expected, presented } => {
+                // webpki writes `DnsName("a.b")` and `IpAddress(1.2.3.4)`
+                let names = presented.iter().map(|it| it.trim_end_matches(['"', ')']));
+                let names: Vec<_> = names.filter_map(|it| it.rsplit(['"', '(']).next()).collect();
+                let host = expected.to_str();
                 let remedy = match prefix {
+                    _ if names.iter().any(|name| name_matches(name, &host)) => {
+                        ". A wildcard needs two labels after its `*`".to_owned()
+                    }
                     // the check cannot be turned off for ZooKeeper
-                    "zookeeper.ssl." => " in zookeeper.connect".to_owned(),
+                    "zookeeper.ssl." => ", or use one of them in zookeeper.connect".to_owned(),
                     _ => format!(
-                        ", or set {prefix}endpoint.identification.algorithm to an empty value to skip this check"
+                        ", or connect by one of them. As a last resort, an empty {prefix}endpoint.identification.algorithm skips this check"
                     ),
                 };
+                let names = names.join(", ");
                 format!(
-                    "does not match the host name: {error}; connect by one of its subject alternative names{remedy}"
+                    "does not match the host name {host} (it names: {names}); add the host to its subject alternative names{remedy}"
                 )
             }
-            UnsupportedSignatureAlgorithmContext { .. } => {
-                format!("has an unsupported signature, such as SHA-1; reissue it, or add it to {store}")
+            InvalidPurposeContext { .. } => {
+                "is not issued for servers; add serverAuth to its extended key usage".to_owned()
             }
-            _ => format!("cannot be verified against {store}: {error}"),
+            _ => format!("cannot be verified against {store}: {}", words(error)),
         };
         format!("the server's certificate {why}")
     }
+}
+
+/// Names the setting of the trust store.
+pub(super) fn truststore(settings: &TlsConfig) -> String {
+    match &settings.truststore {
+        Some(store) => store.setting.to_owned(),
+        None => format!("{}truststore.location (not set, so the system's roots apply)", settings.prefix),
+    }
+}
+
+/// Writes the name of an enum's variant as words. Many errors of rustls and webpki have no other description.
+pub(super) fn words(variant: impl Debug) -> String {
+    let name = format!("{variant:?}").replace("CA", "Ca");
+    let spaced = |c: char| c.is_uppercase().then_some(' ').into_iter().chain(c.to_lowercase());
+    name.chars().take_while(char::is_ascii_alphanumeric).flat_map(spaced).skip(1).collect()
 }

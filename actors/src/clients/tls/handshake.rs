@@ -2,6 +2,7 @@
 //! certificate without an alert that says so, which would otherwise look like an outage.
 
 use std::io;
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -12,6 +13,8 @@ use rustls::{ClientConfig, SignatureScheme};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
+use super::explain::words;
+use super::flaws::KEYS;
 use super::{TlsClient, Unusable};
 
 #[derive(Debug)]
@@ -44,14 +47,27 @@ impl TlsClient {
             was_asked: false.into(),
         });
         config.client_auth_cert_resolver = observed.clone();
-        match TlsConnector::from(Arc::new(config)).connect(name, stream).await {
-            Err(error) if observed.was_asked.load(Relaxed) && self.explain(&error).is_none() => {
-                let why = self.client_certificate();
-                Err(io::Error::other(Unusable(format!(
-                    "TLS handshake failed ({error}), probably because {why}"
-                ))))
+        let error = match TlsConnector::from(Arc::new(config)).connect(name, stream).await {
+            Err(error) if self.explain(&error).is_none() => error,
+            outcome => return outcome,
+        };
+        let error = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::AlertReceived(alert)) => {
+                io::Error::new(error.kind(), format!("TLS alert: {}", words(alert)))
             }
-            outcome => outcome,
+            Some(other) => io::Error::new(error.kind(), format!("TLS error: {}", words(other))),
+            None => error,
+        };
+        if observed.was_asked.load(Relaxed) {
+            let why =
+                format!("TLS handshake failed ({error}), probably because {}", self.client_certificate());
+            return Err(io::Error::other(Unusable(why)));
         }
+        // In TLS 1.3, a broker whose key is not among those offered hangs up without an alert, as in an outage.
+        let why = format!(
+            "closed the connection during the TLS handshake; if the server is up, check that its key is {KEYS}"
+        );
+        let is_closed = matches!(error.kind(), UnexpectedEof | ConnectionReset);
+        Err(if is_closed { io::Error::new(ConnectionReset, why) } else { error })
     }
 }

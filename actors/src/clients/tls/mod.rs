@@ -7,6 +7,7 @@
 mod explain;
 #[cfg(feature = "zookeeper-secure")]
 mod export;
+mod flaws;
 mod handshake;
 mod identity;
 mod jks;
@@ -44,8 +45,11 @@ struct Shared {
     /// Locked while files are read, so only threads that may block can use it.
     loaded: Mutex<Option<Loaded>>,
     /// When the client certificate expires, in Unix seconds. A server's alert does not say why it refuses one.
+    /// [`NO_IDENTITY`] until a private key has been loaded.
     identity_expires: AtomicI64,
 }
+
+const NO_IDENTITY: i64 = i64::MIN;
 
 struct Loaded {
     /// The result of the latest read, even if it was unusable.
@@ -74,7 +78,7 @@ impl fmt::Debug for TlsClient {
 impl TlsClient {
     /// Creates a client without reading any file.
     pub(crate) fn new(settings: &TlsConfig) -> Self {
-        let identity_expires = AtomicI64::new(i64::MAX);
+        let identity_expires = AtomicI64::new(NO_IDENTITY);
         Self(Arc::new(Shared { settings: settings.clone(), loaded: Mutex::default(), identity_expires }))
     }
 
@@ -140,12 +144,20 @@ impl TlsClient {
             .map_err(|_| no_cipher_suite(settings.prefix))?;
         let verifier = Verifier::new(settings, contents.truststore.as_ref(), &provider)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let had_key = self.0.identity_expires.load(Relaxed) != NO_IDENTITY;
         let mut config = match (&contents.keystore, &contents.chain) {
-            (Some(keystore), chain) => {
-                let identities = Identities::new(settings, keystore, chain.as_ref(), &provider)?;
-                self.0.identity_expires.store(identities.expires(), Relaxed);
-                builder.with_client_cert_resolver(Arc::new(identities))
-            }
+            (Some(keystore), chain) => match Identities::new(settings, keystore, chain.as_ref(), &provider) {
+                Ok(identities) => {
+                    self.0.identity_expires.store(identities.expires(), Relaxed);
+                    builder.with_client_cert_resolver(Arc::new(identities))
+                }
+                // Java accepts such a store too. A key that has vanished is an unfinished renewal.
+                Err(why) if !had_key && keystore.is_keyless_java_store(settings) => {
+                    tracing::warn!("{why}; connecting without a client certificate");
+                    builder.with_no_client_auth()
+                }
+                Err(why) => return Err(why + "; if no client certificate is needed, remove the key store"),
+            },
             (None, Some(chain)) => return Err(chain.error("the certificate has no private key")),
             (None, None) => builder.with_no_client_auth(),
         };

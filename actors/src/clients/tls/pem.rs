@@ -1,7 +1,8 @@
 //! Reads PEM with any line breaks, or without any, as in the value of a property.
 
 use base64ct::{Base64, Encoding};
-use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use x509_parser::asn1_rs::{Any, FromDer};
 
 use super::pkcs12;
 use super::store::{Entries, Problem};
@@ -22,6 +23,7 @@ pub(super) fn parse(bytes: &[u8], key_password: Option<&str>) -> Result<Entries,
         let der = || Base64::decode_vec(body).map_err(|_| DAMAGED);
         match (label, key_password) {
             ("CERTIFICATE" | "X509CERTIFICATE", _) => certificates.push(der()?.into()),
+            ("TRUSTEDCERTIFICATE", _) => certificates.extend(trusted_for_servers(&der()?)?),
             (_, None) => {}
             _ if body.starts_with("Proc-Type:") => return Err(pkcs12::KEY_ENCRYPTION),
             ("PRIVATEKEY", _) => keys.push(PrivateKeyDer::Pkcs8(der()?.into())),
@@ -31,8 +33,32 @@ pub(super) fn parse(bytes: &[u8], key_password: Option<&str>) -> Result<Entries,
             _ => {}
         }
     }
+    if certificates.is_empty() && text.contains("-----BEGINTRUSTED") {
+        return Err(Problem::Other("no TRUSTED CERTIFICATE in it is trusted for serverAuth"));
+    }
     if keys.len() > 1 {
         return Err(Problem::Other("contains several private keys; keep only the client's"));
     }
     Ok(Entries { keys: keys.into_iter().map(|key| (key, certificates.clone())).collect(), certificates })
+}
+
+/// Reads OpenSSL's `TRUSTED CERTIFICATE`: a certificate, then optional lists of its trusted and rejected uses. Returns
+/// `None` if they rule out servers, as they do for the distrusted CAs in a system's bundle.
+fn trusted_for_servers(der: &[u8]) -> Result<Option<CertificateDer<'static>>, Problem> {
+    const TRUSTED: u8 = 0x30;
+    const REJECTED: u8 = 0xa0;
+    /// The encoded OIDs of serverAuth and anyExtendedKeyUsage.
+    const SERVERS: [&[u8]; 2] = [b"\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x01", b"\x06\x04\x55\x1d\x25\x00"];
+    let next = |bytes| Any::from_der(bytes).map(|(rest, value)| (value.data, rest)).map_err(|_| DAMAGED);
+    let (_, settings) = next(der)?;
+    let mut fields = if settings.is_empty() { settings } else { next(settings)?.0 };
+    while let Some(&tag) = fields.first() {
+        let (uses, rest) = next(fields)?;
+        let has_servers = SERVERS.iter().any(|oid| uses.windows(oid.len()).any(|it| it == *oid));
+        if matches!((tag, has_servers), (TRUSTED, false) | (REJECTED, true)) {
+            return Ok(None);
+        }
+        fields = rest;
+    }
+    Ok(Some(der[..der.len() - settings.len()].to_vec().into()))
 }

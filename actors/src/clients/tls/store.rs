@@ -70,6 +70,12 @@ impl Content {
         Ok(self.parse(settings, Some(password.map_or("", Secret::expose)))?.keys)
     }
 
+    /// Whether this is a valid JKS or PKCS12 store without a private key.
+    pub(super) fn is_keyless_java_store(&self, settings: &TlsConfig) -> bool {
+        matches!(self.bytes[..], [0xfe | 0x30, 0x80..=0xff, ..])
+            && self.keys(settings).is_ok_and(|keys| keys.is_empty())
+    }
+
     /// Private keys are needed only if there is a `key_password`.
     fn parse(&self, settings: &TlsConfig, key_password: Option<&str>) -> Result<Entries, String> {
         let (bytes, password) = (&self.bytes[..], self.store.password.as_ref().map(Secret::expose));

@@ -9,21 +9,27 @@
 //!
 //! The last two would evade name constraints, so they do not apply where an authority has any.
 
+use std::sync::Arc;
+
 use kafka_troupe_proto::config::TlsConfig;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
 use x509_parser::prelude::{GeneralName, X509Certificate, X509Version};
 
+use super::explain::truststore;
 use super::store::{Chain, Content, x509};
+use super::{Unusable, flaws};
 
 #[derive(Debug)]
 pub(super) struct Verifier {
     roots: RootCertStore,
     /// The certificates of the configured trust store; empty with the system's roots.
-    trusted: Chain,
+    pub(super) trusted: Chain,
+    /// The setting of the trust store, for errors.
+    store: String,
     verify_hostname: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -55,16 +61,31 @@ impl Verifier {
             }
         }
         let algorithms = provider.signature_verification_algorithms;
-        Ok(Self { roots, trusted, verify_hostname: settings.verify_hostname, algorithms })
+        let (store, verify_hostname) = (truststore(settings), settings.verify_hostname);
+        Ok(Self { roots, trusted, store, verify_hostname, algorithms })
     }
 
-    /// Parses a certificate for the additional rules of a configured trust store.
-    fn private<'a>(&self, der: &'a [u8]) -> Option<X509Certificate<'a>> {
-        if self.trusted.is_empty() { None } else { x509(der) }
+    /// Replaces an error that does not name its cause with the flaw of a certificate, if one has any.
+    fn diagnose(&self, error: Error, der: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> Error {
+        use CertificateError::*;
+        let Error::InvalidCertificate(
+            BadSignature
+            | UnsupportedSignatureAlgorithmContext { .. }
+            | UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
+            | Other(_),
+        ) = error
+        else {
+            return error;
+        };
+        let chain = [std::slice::from_ref(der), issuers].concat();
+        flaws::find(&chain, &self.trusted, self.algorithms.all, &self.store).map_or(error, described)
     }
 
+    /// Parses a certificate of X.509 version 1, if a trust store is configured.
     fn version_1<'a>(&self, der: &'a [u8]) -> Option<X509Certificate<'a>> {
-        self.private(der).filter(|it| it.version() == X509Version::V1 && it.extensions().is_empty())
+        x509(der).filter(|it| {
+            !self.trusted.is_empty() && it.version() == X509Version::V1 && it.extensions().is_empty()
+        })
     }
 
     fn verify_chain(
@@ -86,13 +107,15 @@ impl Verifier {
                 all,
             );
         };
-        let is_issued = self.trusted.iter().filter_map(|der| x509(der)).any(|issuer| {
-            issuer.subject().as_raw() == leaf.issuer().as_raw()
-                && is_authority(&issuer)
-                && is_unconstrained(&issuer)
-                && has_signed(&issuer, all, leaf.tbs_certificate.as_ref(), &leaf.signature_value.data)
-        });
-        if is_issued { check_dates(&leaf, now) } else { Err(CertificateError::UnknownIssuer.into()) }
+        let mut named: Vec<_> =
+            self.trusted.iter().filter_map(|der| x509(der)).filter(is_authority).collect();
+        named.retain(|it| it.subject().as_raw() == leaf.issuer().as_raw() && is_unconstrained(it));
+        let (signed, signature) = (leaf.tbs_certificate.as_ref(), &leaf.signature_value.data);
+        match named.iter().any(|it| has_signed(it, all, signed, signature)) {
+            true => check_dates(&leaf, now),
+            false if named.is_empty() => Err(CertificateError::UnknownIssuer.into()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
     }
 
     fn verify_name(
@@ -104,14 +127,16 @@ impl Verifier {
         let Err(error) = der.try_into().and_then(|parsed| verify_server_name(&parsed, host)) else {
             return Ok(());
         };
-        let Some(name) = self.private(der).and_then(|leaf| common_name(&leaf)) else { return Err(error) };
+        let Some(name) = x509(der).and_then(|leaf| common_name(&leaf)) else { return Err(error) };
         let mut authorities = self.trusted.iter().chain(issuers);
         if matches!(host, ServerName::DnsName(host) if name_matches(&name, host.as_ref()))
             && authorities.all(|der| x509(der).is_some_and(|it| is_unconstrained(&it)))
         {
-            return Ok(());
+            let why = "has the host name only as its common name; to accept that, name its CA's file in";
+            let refusal = self.trusted.is_empty().then(|| described(format!("{why} {}", self.store)));
+            return refusal.map_or(Ok(()), Err);
         }
-        let presented = vec![format!("the common name {name:?}")];
+        let presented = vec![format!("the common name {name}")];
         Err(CertificateError::NotValidForNameContext { expected: host.to_owned(), presented }.into())
     }
 }
@@ -125,7 +150,7 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify_chain(der, issuers, now)?;
+        self.verify_chain(der, issuers, now).map_err(|error| self.diagnose(error, der, issuers))?;
         if self.verify_hostname {
             self.verify_name(der, issuers, host)?;
         }
@@ -138,15 +163,16 @@ impl ServerCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(leaf) = self.version_1(der) else {
-            return crypto::verify_tls12_signature(message, der, signed, &self.algorithms);
-        };
         let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
-        match scheme.is_some_and(|(_, algorithms)| has_signed(&leaf, algorithms, message, signed.signature()))
-        {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
-        }
+        let algorithms = scheme.map_or(&[][..], |(_, algorithms)| algorithms);
+        let verified = match self.version_1(der) {
+            None => crypto::verify_tls12_signature(message, der, signed, &self.algorithms),
+            Some(leaf) if has_signed(&leaf, algorithms, message, signed.signature()) => {
+                Ok(HandshakeSignatureValid::assertion())
+            }
+            Some(_) => Err(CertificateError::BadSignature.into()),
+        };
+        verified.map_err(|error| self.diagnose(error, der, &[]))
     }
 
     fn verify_tls13_signature(
@@ -155,20 +181,21 @@ impl ServerCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(leaf) = self.version_1(der) else {
-            return crypto::verify_tls13_signature(message, der, signed, &self.algorithms);
+        let verified = match self.version_1(der).map(|leaf| leaf.tbs_certificate.subject_pki.raw.into()) {
+            None => crypto::verify_tls13_signature(message, der, signed, &self.algorithms),
+            Some(key) => crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms),
         };
-        crypto::verify_tls13_signature_with_raw_key(
-            message,
-            &leaf.public_key().raw.into(),
-            signed,
-            &self.algorithms,
-        )
+        verified.map_err(|error| self.diagnose(error, der, &[]))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
     }
+}
+
+/// An error whose text continues "the server's certificate".
+fn described(why: String) -> Error {
+    CertificateError::Other(OtherError(Arc::new(Unusable(why)))).into()
 }
 
 /// Whether a trusted certificate may issue others. Version 1 cannot state that, so only self-issued ones count.
@@ -211,7 +238,7 @@ fn common_name(leaf: &X509Certificate<'_>) -> Option<String> {
 }
 
 /// Compares a common name with a host name. A leading `*` stands for one label.
-fn name_matches(name: &str, host: &str) -> bool {
+pub(super) fn name_matches(name: &str, host: &str) -> bool {
     let host = host.trim_end_matches('.');
     match name.strip_prefix("*.") {
         Some(domain) => host.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain)),

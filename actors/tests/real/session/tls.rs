@@ -30,7 +30,7 @@ async fn a_strict_server_accepts_the_right_settings_and_wrong_ones_are_named() {
     }
     keys.issue("elsewhere", "ca", 1, "subjectAltName=DNS:elsewhere.invalid");
     server.zookeeper().restart_with(&[("ssl.keyStore.location", &keys.path("elsewhere.p12"))]).unwrap();
-    assert_refused(&secure, &right, "subject alternative names in zookeeper.connect").await;
+    assert_refused(&secure, &right, "use one of them in zookeeper.connect").await;
 }
 
 #[actix::test]

@@ -1,10 +1,12 @@
 //! Handshakes with a rustls server in this process.
 
+mod flaws;
 mod servers;
 mod stores;
 
 use std::sync::Arc;
 
+use kafka_troupe_proto::config::TlsVersion::{Tls12, Tls13};
 use kafka_troupe_proto::config::{Store, TlsConfig};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use rustls::server::WebPkiClientVerifier;
@@ -61,7 +63,28 @@ async fn outcome(client: &TlsClient, host: &str, server: TlsAcceptor) -> String 
     };
     match suite.await {
         Ok(suite) => format!("connected with {suite:?}"),
-        Err(error) => client.explain(&error).unwrap_or_else(|| panic!("unexplained: {error}")),
+        Err(error) => readable(client.explain(&error).unwrap_or_else(|| panic!("unexplained: {error}"))),
+    }
+}
+
+/// Asserts that a message has no `Debug` output, which shows as a word in camel case.
+fn readable(message: String) -> String {
+    let is_camel_case = |word: &str| {
+        word.starts_with(char::is_uppercase)
+            && word.contains(char::is_lowercase)
+            && word[1..].contains(char::is_uppercase)
+    };
+    let prose = message.replace("TlsConfig", "").replace("MiB", "").replace(&Keys::shared().path(""), "");
+    assert!(!prose.split(|c: char| !c.is_ascii_alphanumeric()).any(is_camel_case), "{message}");
+    message
+}
+
+/// Asserts the outcome of connecting to `host`, in both versions of TLS.
+async fn expect_of(settings: TlsConfig, host: &str, (certificate, key): (&str, &str), expected: &str) {
+    for version in [Tls12, Tls13] {
+        let client = TlsClient::new(&settings.clone().versions([version]));
+        let outcome = outcome(&client, host, server(certificate, key, false)).await;
+        assert!(outcome.contains(expected), "{certificate} as {host} in {version:?}: {outcome}");
     }
 }
 

@@ -2,20 +2,10 @@
 
 use std::time::Duration;
 
-use kafka_troupe_proto::config::TlsVersion::{Tls12, Tls13};
-
 use super::*;
 
 /// The extension of a version 3 certificate without names.
 const LEAF: &str = "basicConstraints=CA:false";
-
-async fn expect_of(settings: TlsConfig, host: &str, (certificate, key): (&str, &str), expected: &str) {
-    for version in [Tls12, Tls13] {
-        let client = TlsClient::new(&settings.clone().versions([version]));
-        let outcome = outcome(&client, host, server(certificate, key, false)).await;
-        assert!(outcome.contains(expected), "{certificate} as {host} in {version:?}: {outcome}");
-    }
-}
 
 #[tokio::test]
 async fn a_server_needs_a_trusted_current_certificate_for_its_name() {
@@ -36,14 +26,15 @@ async fn a_server_needs_a_trusted_current_certificate_for_its_name() {
     for (trusted, name, host, expected) in [
         ("ca", "server", "localhost", "connected"),
         ("ca", "server", "127.0.0.1", "connected"),
-        ("ca", "server", "server", "ssl.endpoint.identification.algorithm"),
-        ("ca", "client", "client", "cannot be verified"),
+        ("ca", "server", "server", "host name server (it names: localhost, 127.0.0.1)"),
+        ("ca", "client", "client", "add serverAuth"),
         ("ca", "expired", "localhost", "has expired"),
         ("other-ca", "server", "localhost", "unknown CA; add its issuer to TlsConfig::truststore"),
         ("ca", "v1", "V1", "connected"),
         ("ca", "v1", "localhost", "does not match the host name"),
         ("ca", "expired-v1", "expired-v1", "has expired"),
-        ("namesake", "v1", "v1", "unknown CA"),
+        ("namesake", "v1", "v1", "its issuer's current certificate"),
+        ("namesake", "server", "localhost", "its issuer's current certificate"),
         ("ca", "*.kafka.test", "a.kafka.test", "connected"),
         ("ca", "*.kafka.test", "a.b.kafka.test", "does not match the host name"),
         ("ca", "alone", "alone", "self-signed"),
@@ -63,7 +54,7 @@ async fn a_server_needs_a_trusted_current_certificate_for_its_name() {
         let any_name = |trusted| trusting(trusted).verify_hostname(false);
         expect_of(any_name("ca.pem"), "elsewhere", (name, name), "connected").await;
         expect_of(any_name("other-ca.pem"), "elsewhere", (name, name), "unknown CA").await;
-        expect_of(any_name("ca.pem"), "elsewhere", (name, "client"), "BadSignature").await;
+        expect_of(any_name("ca.pem"), "elsewhere", (name, "client"), "signature that does not match").await;
         expect_of(TlsConfig::default(), "localhost", (name, name), "ssl.truststore.location").await;
     }
     expect(trusting("ca.pem").client_certificate(file("expired.pem"), file("expired.key")), "expired on")

@@ -100,6 +100,43 @@ async fn a_trust_store_may_be_a_directory_or_a_der_certificate() {
 }
 
 #[tokio::test]
+async fn openssls_trusted_certificates_count_if_they_are_trusted_for_servers() {
+    let keys = Keys::shared();
+    for (flags, is_trusted) in [
+        ("", true),
+        ("-addtrust clientAuth -addtrust serverAuth -addreject emailProtection -setalias kafka", true),
+        ("-addtrust anyExtendedKeyUsage", true),
+        ("-addtrust emailProtection", false),
+        ("-addreject serverAuth", false),
+        ("-addtrust serverAuth -addreject anyExtendedKeyUsage", false),
+    ] {
+        keys.openssl(&format!("x509 -in ca.pem -trustout {flags} -out with-uses.pem"));
+        keys.write("bundle.pem", keys.text("other-ca.pem") + &keys.text("with-uses.pem"));
+        for (store, refusal) in [("with-uses.pem", "is trusted for serverAuth"), ("bundle.pem", "unknown CA")]
+        {
+            expect(with_client(trusting(store)), if is_trusted { "connected" } else { refusal }).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_java_key_store_without_a_key_matters_only_if_the_server_needs_one() {
+    let keys = Keys::shared();
+    keys.openssl(&format!("pkcs12 -export -in ca.pem -nokeys -out keyless.p12 -passout pass:{PASSWORD}"));
+    let settings = |store| trusting("ca.pem").keystore(file(store).password(PASSWORD));
+    expect_of(settings("keyless.p12"), "localhost", ("server", "server"), "connected").await;
+    expect(settings("keyless.p12"), "but TlsConfig::keystore contains no private key").await;
+    expect_of(settings("ca.pem"), "localhost", ("server", "server"), "remove the key store").await;
+
+    let client = TlsClient::new(&settings("emptied.p12"));
+    for source in ["client.p12", "keyless.p12"] {
+        fs::copy(keys.path(source), keys.path("emptied.p12")).unwrap();
+        let outcome = outcome(&client, "localhost", server("server", "server", true)).await;
+        assert!(outcome.contains("connected"), "{source}: {outcome}");
+    }
+}
+
+#[tokio::test]
 async fn an_unusable_store_is_named_with_its_problem() {
     let keys = Keys::shared();
     keys.write("empty", "");
