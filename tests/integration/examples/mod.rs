@@ -4,6 +4,7 @@
 
 mod databases;
 mod manual;
+mod msk_iam;
 mod printing;
 mod process;
 mod web;

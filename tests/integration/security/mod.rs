@@ -7,6 +7,7 @@ mod cluster;
 mod kerberos;
 mod oauth;
 mod observe;
+mod recipes;
 mod sasl;
 mod secrets;
 mod support;

@@ -21,7 +21,7 @@ use crate::security::support::{RECORDS, config, read_all, refusal, topic};
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 /// Returns a token for `alice` that is signed with `key`. `name` must be unique.
-fn token(name: &str, key: &str) -> String {
+pub fn token(name: &str, key: &str) -> String {
     let (keys, now) = (Keys::shared(), UNIX_EPOCH.elapsed().unwrap().as_secs());
     let claims =
         serde_json::json!({ "sub": "alice", "jti": name, "iat": now, "exp": now + 3600 }).to_string();
@@ -39,7 +39,7 @@ fn basic_credentials() -> String {
 }
 
 /// Starts an HTTPS token endpoint. Returns its URL and the number of requests.
-fn endpoint(token: String) -> (String, Arc<AtomicUsize>) {
+pub fn endpoint(token: String) -> (String, Arc<AtomicUsize>) {
     let certificate = CertificateDer::from_pem_file(Keys::shared().path("server.pem")).unwrap();
     let key = PrivateKeyDer::from_pem_file(Keys::shared().path("server.key")).unwrap();
     let tls = ServerConfig::builder_with_provider(rustls_graviola::default_provider().into());

@@ -1,0 +1,62 @@
+//! Logs in to Amazon MSK with IAM, through an OAUTHBEARER token callback, and prints the topic `orders`.
+//!
+//! **Untested on MSK.** A test compares the token with one from AWS's own signer, and contacts no server.
+//!
+//! The credentials below are made up, so no cluster accepts them. Replace [`credentials`] with your own source, such as
+//! a provider of the crate aws-config. The role needs `kafka-cluster:Connect`, and access to the topic and the group.
+//!
+//! Run: `BROKERS=host:9098 AWS_REGION=eu-west-1 cargo run --example msk_iam`
+//! Dependencies: kafka-troupe, actix, anyhow, aws-credential-types, aws-sigv4, base64, url.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::Context as _;
+use aws_credential_types::Credentials;
+use aws_sigv4::http_request::{SignableBody, SignableRequest, SignatureLocation, SigningSettings, sign};
+use aws_sigv4::sign::v4::SigningParams;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use kafka_troupe::proto::config::{OAuthConfig, OAuthToken, TlsConfig};
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
+use url::Url;
+
+const LIFETIME: Duration = Duration::from_secs(900);
+
+/// Called for each new token, so temporary credentials can be renewed here.
+async fn credentials() -> anyhow::Result<Credentials> {
+    Ok(Credentials::new("MADEUPACCESSKEY", "made-up-secret", None, None, "example"))
+}
+
+/// Returns MSK's token: a presigned URL in Base64. The client never requests that URL; the broker checks its signature.
+pub fn token(region: &str, credentials: Credentials, now: SystemTime) -> anyhow::Result<OAuthToken> {
+    let expires_at = credentials.expiry().map_or(now + LIFETIME, |end| end.min(now + LIFETIME));
+    let mut url =
+        Url::parse(&format!("https://kafka.{region}.amazonaws.com/?Action=kafka-cluster%3AConnect"))?;
+    let mut settings = SigningSettings::default();
+    settings.signature_location = SignatureLocation::QueryParams;
+    settings.expires_in = Some(LIFETIME);
+    let identity = credentials.into();
+    let params = SigningParams::builder().identity(&identity).region(region).name("kafka-cluster");
+    let params = params.time(now).settings(settings).build()?.into();
+    let request = SignableRequest::new("GET", url.as_str(), std::iter::empty(), SignableBody::Bytes(&[]))?;
+    let (signed, _) = sign(request, &params)?.into_parts();
+    url.query_pairs_mut().extend_pairs(signed.params()).append_pair("User-Agent", "kafka-troupe");
+    Ok(OAuthToken::new(BASE64_URL_SAFE_NO_PAD.encode(url.as_str()), expires_at))
+}
+
+#[actix::main]
+async fn main() -> anyhow::Result<()> {
+    let brokers = std::env::var("BROKERS").context("set BROKERS")?;
+    let region = std::env::var("AWS_REGION").context("set AWS_REGION")?;
+    let iam = OAuthConfig::callback(move || {
+        let region = region.clone();
+        async move { Ok(token(&region, credentials().await?, SystemTime::now())?) }
+    });
+    let config = ConsumerConfig::builder().bootstrap_servers(brokers.as_str()).group_id("msk-iam");
+    let config = config.tls(TlsConfig::default()).sasl(iam).build()?;
+    let orders = Subscription::topic("orders").handle_async(async |record| {
+        println!("{}", record.text());
+        anyhow::Ok(())
+    });
+    ConsumerSystem::builder(config).subscription(orders).spawn().await?.run_until_terminated().await?;
+    Ok(())
+}
