@@ -7,7 +7,7 @@ use std::path::Path;
 const ORDER: &str = "
     base::sync base::clock base::deadline base::retry base::supervise
     data::lease data::membership data::registry data::record
-    clients::tls clients::sasl clients::broker_connection clients::brokers clients::zookeeper
+    clients::routes clients::tls clients::sasl clients::broker_connection clients::brokers clients::zookeeper
     services::topic_metadata services::dead_letters services::rebalance_listener services::admin
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator

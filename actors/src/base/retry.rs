@@ -6,6 +6,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
+/// How long a server or an address may be silent before others are tried too. RFC 8305 suggests this for addresses.
+pub(crate) const SHORT_WAIT: Duration = Duration::from_millis(250);
+
 /// The pause after `failures` failures in a row: `first` after one, and then twice as long each time, up to `limit`.
 pub(crate) fn backoff(first: Duration, failures: u32, limit: Duration) -> Duration {
     first.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(limit)

@@ -2,6 +2,7 @@
 
 pub mod broker_connection;
 pub(crate) mod brokers;
+mod routes;
 #[cfg(feature = "sasl")]
 pub(crate) mod sasl;
 #[cfg(feature = "tls")]

@@ -57,9 +57,6 @@ const MUTES_FROM_FETCH: i16 = 8;
 /// Sending early is harmless: the broker delays the request itself.
 const MAX_THROTTLE: Duration = Duration::from_secs(60);
 
-/// How long a server or an address may be silent before others are tried too. RFC 8305 suggests this for addresses.
-pub(crate) const SHORT_WAIT: Duration = Duration::from_millis(250);
-
 /// How far the last request on a connection has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exchange {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use kafka_troupe_proto::config::{ConsumerConfig, SecurityConfig};
 
 use super::record_buffers::RecordBuffers;
-use super::transport::Routes;
 use super::versions::OldBrokers;
 use super::{ExpectedCluster, Transport};
 use crate::base::sync::lock;
+use crate::clients::routes::Routes;
 #[cfg(feature = "sasl")]
 use crate::clients::sasl::SaslClient;
 #[cfg(feature = "tls")]

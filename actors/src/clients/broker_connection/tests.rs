@@ -293,22 +293,3 @@ async fn an_aborted_socket_is_reset_instead_of_closed() {
     socket.abort().unwrap();
     assert_eq!(server.read_u8().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
 }
-
-/// On Linux, a listener whose accept queue is full drops further packets, like a host that is switched off.
-#[cfg(target_os = "linux")]
-#[tokio::test]
-async fn addresses_that_drop_packets_do_not_hide_one_that_works() {
-    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
-    socket.bind(([127, 0, 0, 2], 0).into()).expect("a free port");
-    let full = socket.listen(0).expect("a listener");
-    let silent = full.local_addr().expect("its address");
-    let _queued = tokio::net::TcpStream::connect(silent).await.expect("room for one");
-    let working = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let (working, routes) = (working.local_addr().expect("its address"), transport::Routes::default());
-    let connected = routes.connect("kafka", vec![silent, silent, working]).await.expect("a connection");
-    assert_eq!(connected.peer_addr().ok(), Some(working));
-    // the next connection begins with the address that worked, even if another one would accept it now
-    full.accept().await.expect("the queued connection");
-    let connected = routes.connect("kafka", vec![silent, working]).await.expect("a connection");
-    assert_eq!(connected.peer_addr().ok(), Some(working));
-}

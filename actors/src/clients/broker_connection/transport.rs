@@ -1,20 +1,15 @@
 //! The byte stream to a broker: a TCP socket, TLS over one, or an in-memory pipe with the `testkit` feature.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Mutex;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 
-use super::SHORT_WAIT;
 #[cfg(feature = "testkit")]
 use super::memory::MemoryBrokers;
-use crate::base::retry::first_success;
-use crate::base::sync::lock;
+use crate::clients::routes::Routes;
 #[cfg(feature = "tls")]
 use {
     crate::clients::tls::TlsClient,
@@ -49,32 +44,12 @@ impl Transport {
     /// Dials `host:port`.
     pub(super) async fn dial(&self, host: &str, port: u16, routes: &Routes) -> io::Result<Socket> {
         match self {
-            Self::Tcp => {
-                routes.connect(host, lookup_host((host, port)).await?.collect()).await.map(Socket::Tcp)
-            }
+            Self::Tcp => routes.connect(host, port).await.map(Socket::Tcp),
             #[cfg(feature = "testkit")]
             Self::Memory { brokers, client } => {
                 brokers.0.clone().dial(host, port, client).await.map(Socket::Memory)
             }
         }
-    }
-}
-
-/// The address of each host name that accepted the last connection.
-#[derive(Debug, Default)]
-pub(crate) struct Routes(Mutex<BTreeMap<String, SocketAddr>>);
-
-impl Routes {
-    /// Connects to the first of the `addresses` of `host` that accepts, beginning with the last one that did.
-    pub(crate) async fn connect(&self, host: &str, mut addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
-        let last = lock(&self.0).get(host).map(SocketAddr::ip);
-        addresses.sort_by_key(|it| Some(it.ip()) != last);
-        let connected = first_success(addresses, SHORT_WAIT, TcpStream::connect).await;
-        let stream =
-            connected.map_err(|mut errors| errors.pop().unwrap_or(io::ErrorKind::NotFound.into()))?;
-        stream.set_nodelay(true)?;
-        lock(&self.0).insert(host.to_owned(), stream.peer_addr()?);
-        Ok(stream)
     }
 }
 

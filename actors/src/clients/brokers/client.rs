@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::{BrokerAddress, Cluster, Connection};
-use crate::base::retry::first_success;
+use crate::base::retry::{SHORT_WAIT, first_success};
 use crate::base::sync::lock;
-use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError, SHORT_WAIT};
+use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError};
 
 /// How long a broker may be silent before others are asked too, if its own view matters more than speed. Also how long
 /// a reused connection may be silent before a new one is tried too.

@@ -10,8 +10,9 @@ use kafka_troupe_proto::kafka::metadata::{MetadataRequest, MetadataResponse};
 
 use super::cluster::Coordinator;
 use super::{BrokerAddress, ClusterClient, Connection, Leaders, Topics, Unanswered};
+use crate::base::retry::SHORT_WAIT;
 use crate::base::sync::lock;
-use crate::clients::broker_connection::{ConnectionError, ConnectionProblem, SHORT_WAIT};
+use crate::clients::broker_connection::{ConnectionError, ConnectionProblem};
 
 /// Below this version, a broker with `auto.create.topics.enable` creates the topics that a request names.
 pub(crate) const CREATES_NOTHING: i16 = 4;

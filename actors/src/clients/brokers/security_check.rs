@@ -10,11 +10,9 @@ use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use kafka_troupe_proto::kafka::wire::{WireError, WireProblem};
 
 use super::BrokerAddress;
-use crate::base::retry::first_success;
+use crate::base::retry::{SHORT_WAIT, first_success};
 use crate::base::sync::lock;
-use crate::clients::broker_connection::{
-    BrokerConnection, ConnectOptions, ConnectionProblem, SHORT_WAIT, Transport,
-};
+use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionProblem, Transport};
 
 /// The longest that the check delays a start.
 const LIMIT: Duration = Duration::from_millis(3500);

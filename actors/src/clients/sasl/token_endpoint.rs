@@ -20,6 +20,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::LoginError;
+use crate::clients::routes::Routes;
 #[cfg(feature = "tls")]
 use crate::clients::tls::TlsClient;
 
@@ -74,7 +75,8 @@ impl Endpoint {
 
     /// Returns a new token, and its lifetime if the response states one.
     pub(super) async fn request(&self) -> Result<(Secret, Option<Duration>), LoginError> {
-        let connecting = TcpStream::connect((self.host.as_str(), self.port));
+        let routes = Routes::default();
+        let connecting = routes.connect(&self.host, self.port);
         let stream = timeout(self.config.connect_timeout.unwrap_or(TIMEOUT), connecting)
             .await
             .map_err(|_| self.unavailable("connecting timed out (sasl.login.connect.timeout.ms)"))?
