@@ -2,6 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use kafka_troupe::actors::{ConnectOptions, Transport};
+use kafka_troupe::admin::{KafkaAdmin, StartAt};
+use kafka_troupe::proto::LATEST;
+use kafka_troupe::proto::config::ServerAddress;
+
 use super::*;
 
 /// Runs a test on three brokers, for a ZooKeeper group with offsets in Kafka, a bridge and each group protocol.
@@ -57,6 +62,24 @@ fn the_first_record_arrives_within_five_seconds_behind_any_number_of_silent_seed
             handle.shutdown().await;
         });
     }
+}
+
+#[test]
+fn a_tool_waits_for_silent_seeds_only_once() {
+    run(async |cluster| {
+        produce(cluster, &["first"]);
+        let hosts = (0..200).map(|number| format!("silent-{number}")).chain(["broker-0".to_owned()]);
+        let mut options = ConnectOptions::new("tool", secs(30));
+        options.transport =
+            Transport::Memory { brokers: cluster.brokers().clone(), client: "tool".to_owned() };
+        let began = Instant::now();
+        let admin = KafkaAdmin::connect(hosts.map(|host| ServerAddress::new(host, 9092)).collect(), options);
+        let admin = admin.await.unwrap();
+        assert_eq!(admin.log_offsets(&[orders(0)], LATEST).await[&orders(0)], Ok(Some(1)));
+        let mut reader = admin.read_partitions([(orders(0), StartAt::Earliest)], Default::default()).await;
+        assert_eq!(reader.next().await.unwrap().unwrap().text(), "first");
+        assert_eq!((began.elapsed(), cluster.brokers().dials()), (secs(2), 1));
+    });
 }
 
 #[test]

@@ -61,16 +61,16 @@ impl ClusterClient {
         lock(&self.turn).is_over = true;
     }
 
-    /// The brokers in the order in which to ask them: the registered ones before all others, each list from its turn.
+    /// The brokers in the order in which to ask them: each list of [`Cluster::brokers`] from its turn. A rotation stays
+    /// within the first list that has any, so it does not return to seeds that may be silent.
     pub(crate) fn candidates(&self) -> Vec<BrokerAddress> {
-        let (Turn { last, is_over }, registered) = (lock(&self.turn).clone(), self.cluster.get());
+        let (Turn { last, is_over }, mut lists) = (lock(&self.turn).clone(), self.cluster.brokers());
         let is_last = |it: &BrokerAddress| last.as_ref().is_some_and(|last| last.is_at(it));
-        let mut lists = [self.cluster.others(&registered), registered];
         for list in &mut lists {
             let next = list.iter().position(is_last).map_or(0, |at| at + 1);
             list.rotate_left(next);
         }
-        let mut all: Vec<_> = lists.into_iter().rev().flatten().collect();
+        let mut all = lists.concat();
         let has_connection = |it: &BrokerAddress| it.id >= 0 && self.cluster.pool.has(it);
         if self.is_routine && all.iter().filter(|it| has_connection(it)).count() >= ENOUGH_BROKERS {
             all.sort_by_key(|it| !has_connection(it));

@@ -1,6 +1,6 @@
 //! What one member or tool knows about its Kafka cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
@@ -71,15 +71,12 @@ impl Cluster {
         self.registered.subscribe()
     }
 
-    /// The brokers of the last Metadata response, and then the seeds. Omits the addresses of `listed` and repetitions.
-    pub(crate) fn others(&self, listed: &[BrokerAddress]) -> Vec<BrokerAddress> {
-        let mut others = Vec::new();
-        for broker in lock(&self.reported).iter().chain(&self.seeds) {
-            if !listed.iter().chain(&others).any(|it| broker.is_at(it)) {
-                others.push(broker.clone());
-            }
-        }
-        others
+    /// The registered brokers, those of the last Metadata response, and the seeds. Each address occurs only once.
+    pub(crate) fn brokers(&self) -> [Vec<BrokerAddress>; 3] {
+        let (mut lists, mut seen) =
+            ([self.get(), lock(&self.reported).clone(), self.seeds.clone()], BTreeSet::new());
+        lists.iter_mut().for_each(|list| list.retain(|it| seen.insert(it.address())));
+        lists
     }
 
     /// The last leader lookup for `topic`, if it is younger than `max_age`.

@@ -166,7 +166,7 @@ impl KafkaAdmin {
 
     /// The brokers in the latest metadata, followed by the remaining bootstrap brokers.
     pub fn brokers(&self) -> Vec<BrokerAddress> {
-        let mut all = self.client.cluster.others(&[]);
+        let mut all = self.client.cluster.brokers().concat();
         let mut ids = BTreeSet::new();
         all.retain(|it| it.id < 0 || ids.insert(it.id));
         all
