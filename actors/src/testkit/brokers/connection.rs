@@ -1,4 +1,4 @@
-//! Serves the requests of one connection in order.
+//! Accepts connections, and serves the requests of each in order.
 
 use std::io;
 use std::pin::pin;
@@ -10,7 +10,37 @@ use bytes::{BufMut, BytesMut};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
 
 use super::super::pause_until;
-use super::{Fate, MemoryBrokers};
+use super::{Connection, Fate, MemoryBrokers, PORT, host_of};
+
+/// The buffer size of a connection, per direction.
+const WINDOW: usize = 64 << 10;
+
+impl MemoryBrokers {
+    pub(super) async fn dial(
+        &self,
+        host: &str,
+        port: u16,
+        client: &str,
+        process: Arc<str>,
+    ) -> io::Result<DuplexStream> {
+        let arrival = self.state().arrival();
+        pause_until(arrival).await;
+        if host.starts_with("silent-") {
+            // such a host drops all packets
+            std::future::pending::<()>().await;
+        }
+        let mut state = self.state();
+        state.dials += 1;
+        let broker = state.up().find(|id| (host == host_of(*id) || host == state.host(*id)) && port == PORT);
+        let broker = broker.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused))?;
+        let (ours, theirs) = tokio::io::duplex(WINDOW);
+        let serve = serve(self.clone(), broker, state.dials, Arc::clone(&process), theirs);
+        let task = tokio::spawn(serve).abort_handle();
+        state.connections.retain(|connection| !connection.task.is_finished());
+        state.connections.push(Connection { broker, client: client.to_owned(), process, task });
+        Ok(ours)
+    }
+}
 
 /// A shared flag that is set when the client disconnects or the connection is cut.
 #[derive(Clone, Default)]
@@ -32,7 +62,7 @@ impl Drop for HangUpOnDrop {
 }
 
 /// Responds until the client disconnects or sends an unsupported request.
-pub(super) async fn serve(
+async fn serve(
     brokers: MemoryBrokers,
     broker: i32,
     id: u64,

@@ -24,13 +24,11 @@ mod znodes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths;
-use tokio::io::DuplexStream;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -49,8 +47,6 @@ use sessions::Sessions;
 pub use stored::StoredRecord;
 use stored::{Members, Refused};
 
-/// The buffer size of a connection, per direction.
-const WINDOW: usize = 64 << 10;
 /// Every broker's port; their host names differ.
 const PORT: u16 = 9092;
 
@@ -353,25 +349,6 @@ impl MemoryBrokers {
         let mut state = self.state();
         let topic = state.topics.get_mut(&partition.topic)?;
         topic.get_mut(usize::try_from(partition.partition).ok()?).map(what)
-    }
-
-    async fn dial(&self, host: &str, port: u16, client: &str, process: Arc<str>) -> io::Result<DuplexStream> {
-        let arrival = self.state().arrival();
-        pause_until(arrival).await;
-        if host.starts_with("silent-") {
-            // such a host drops all packets
-            std::future::pending::<()>().await;
-        }
-        let mut state = self.state();
-        state.dials += 1;
-        let broker = state.up().find(|id| (host == host_of(*id) || host == state.host(*id)) && port == PORT);
-        let broker = broker.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused))?;
-        let (ours, theirs) = tokio::io::duplex(WINDOW);
-        let serve = connection::serve(self.clone(), broker, state.dials, Arc::clone(&process), theirs);
-        let task = tokio::spawn(serve).abort_handle();
-        state.connections.retain(|connection| !connection.task.is_finished());
-        state.connections.push(Connection { broker, client: client.to_owned(), process, task });
-        Ok(ours)
     }
 }
 
