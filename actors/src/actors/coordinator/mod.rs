@@ -24,7 +24,7 @@
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new instance stops all delivery, reads which
 //!   owner nodes or which grant the session has, and continues from there ([`Machine::adopt`]).
 //! - *The core talks to*: `TopicMetadata` (topics and brokers, with `bootstrap.servers`), `OffsetCommitter` (positions,
-//!   final commit, brokers), `FetcherManager` (start, stop, brokers, recreated topics), `StreamQueue` (discard chunks),
+//!   final commit), `FetcherManager` (start, stop, brokers, recreated topics), `StreamQueue` (discard chunks),
 //!   the application's [listener](crate::rebalance_listener).
 //! - *The back ends talk to*: `ZkSession` (all znodes), `GroupSession` (subscription, completed revocations); brokers
 //!   (log ends, to verify the cluster of a group that has recorded none; for a bridge, the members of the broker group).

@@ -133,8 +133,8 @@ impl BrokerConnection {
         Err(match response.error {
             ErrorCode::None => return Ok(wrapped),
             ErrorCode::UnsupportedSaslMechanism => ConnectionProblem::Security(format!(
-                "the listener has not enabled {mechanism}; set sasl.mechanism to one of {:?}",
-                response.mechanisms
+                "the listener has not enabled {mechanism}; set sasl.mechanism to one of {}",
+                response.mechanisms.join(", ")
             )),
             ErrorCode::IllegalSaslState => ConnectionProblem::Security(format!(
                 "the port does not use SASL, but security.protocol is {}; correct the port or security.protocol",
