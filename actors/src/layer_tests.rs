@@ -67,7 +67,7 @@ fn modules_import_only_downwards() {
 
 #[test]
 fn one_module_configures_and_opens_broker_connections() {
-    assert_eq!(users_of("TcpStream"), "sasl broker_connection zookeeper");
+    assert_eq!(users_of("TcpStream"), "routes sasl broker_connection zookeeper");
     // the security check probes a port without any of the settings
     assert_eq!(users_of("ConnectOptions::new"), "brokers");
 }

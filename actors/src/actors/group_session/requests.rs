@@ -24,7 +24,7 @@ use kafka_troupe_proto::kafka::sync_group::SyncGroupRequest;
 use kafka_troupe_proto::kafka::wire::WireError;
 
 use crate::clients::broker_connection::{BrokerConnection, ConnectionError};
-use crate::clients::brokers::CREATES_NOTHING;
+use crate::clients::brokers::metadata_request;
 
 /// The group's setting for the session timeout of KIP-848 members.
 const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
@@ -120,9 +120,8 @@ impl Exchange<'_> {
     }
 
     async fn metadata(&mut self, topics: &Topics) -> Outcome {
-        let by_name = self.connection.version_of::<MetadataRequest>()? >= CREATES_NOTHING;
-        let response =
-            self.call(&MetadataRequest { topics: by_name.then(|| topics.iter().cloned().collect()) }).await?;
+        let request = metadata_request(self.connection.version_of::<MetadataRequest>()?, Some(topics));
+        let response = self.call(&request).await?;
         self.connection.check_cluster(&response)?;
         if response.brokers.is_empty() {
             // the broker has not heard from its controller, and would report every topic as missing

@@ -7,6 +7,7 @@ use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
 use kafka_troupe_proto::kafka::frame::ApiKey;
 use kafka_troupe_proto::kafka::metadata::{MetadataRequest, MetadataResponse};
+use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 
 use super::cluster::Coordinator;
 use super::{BrokerAddress, ClusterClient, Connection, Leaders, Topics, Unanswered};
@@ -15,10 +16,24 @@ use crate::base::sync::lock;
 use crate::clients::broker_connection::{ConnectionError, ConnectionProblem};
 
 /// Below this version, a broker with `auto.create.topics.enable` creates the topics that a request names.
-pub(crate) const CREATES_NOTHING: i16 = 4;
+const CREATES_NO_TOPIC: i16 = 4;
+
+/// Below this version (3.1), a broker may create a named internal topic, whatever the request and its settings say.
+const CREATES_NO_INTERNAL_TOPIC: i16 = 12;
 
 /// Below this version (2.4) brokers report stale leader epochs during a reassignment (KAFKA-9212).
 const RELIABLE_EPOCHS: i16 = 9;
+
+/// A request of this version that covers `topics`, or all for `None`. It asks for all topics where naming one could
+/// create it, or bring back a deleted one.
+pub(crate) fn metadata_request(version: i16, topics: Option<&Topics>) -> MetadataRequest {
+    let is_safe = |topic: &Arc<str>| match INTERNAL_TOPICS.contains(&&**topic) {
+        true => version >= CREATES_NO_INTERNAL_TOPIC,
+        false => version >= CREATES_NO_TOPIC,
+    };
+    let named = topics.filter(|topics| topics.iter().all(is_safe));
+    MetadataRequest { topics: named.map(|topics| topics.iter().cloned().collect()) }
+}
 
 impl Connection {
     /// Requests the metadata of `topics`, or of all for `None`. The response may cover more.
@@ -30,9 +45,7 @@ impl Connection {
         topics: Option<&Topics>,
     ) -> Result<MetadataResponse, ConnectionError> {
         let version = self.version_of::<MetadataRequest>()?;
-        // a request for all topics creates none, so it cannot bring back a deleted topic
-        let topics = topics.filter(|topics| version >= CREATES_NOTHING || topics.is_empty());
-        let request = MetadataRequest { topics: topics.map(|topics| topics.iter().cloned().collect()) };
+        let request = metadata_request(version, topics);
         let mut response = self.call(&request).await?;
         self.check_cluster(&response)?;
         let brokers = BrokerAddress::listed(&response);

@@ -10,7 +10,7 @@
 //! * A connection is opened only if all those to its broker are in use.
 //! * A request that changes nothing is repeated on a new connection if a reused one fails or is silent. The sender of
 //!   any other request decides whether to repeat it, and backs off between attempts.
-//! * Metadata is requested by name, except from brokers before 0.11, which would create the named topics.
+//! * Metadata is requested by name, except where an old broker would create a named topic.
 //! * A failure is logged once per broker and cause ([`Cluster::is_news`]).
 
 mod acl;
@@ -37,7 +37,7 @@ pub use cluster::Cluster as KnownBrokers;
 pub(crate) use cluster::{BURST, Cluster, MEMORY};
 pub(crate) use leaders::{Leaders, Led};
 pub(crate) use log_ends::{LeaderConnection, Listed};
-pub(crate) use lookups::CREATES_NOTHING;
+pub(crate) use lookups::metadata_request;
 pub(crate) use pool::Connection;
 pub(crate) use security_check::check_security;
 

@@ -80,6 +80,15 @@ fn only_brokers_that_auto_create_are_asked_for_all_topics() {
 }
 
 #[test]
+fn an_internal_topic_is_named_only_to_brokers_that_do_not_create_it() {
+    let topics = Topics::from(["a".into(), "__consumer_offsets".into()]);
+    assert_eq!(
+        [5, 12].map(|version| metadata_request(version, Some(&topics)).topics.is_some()),
+        [false, true]
+    );
+}
+
+#[test]
 fn a_broker_without_metadata_is_skipped() {
     on_paused_clock(async {
         let brokers = MemoryBrokers::new(2);
