@@ -2,7 +2,7 @@
 //!
 //! **Untested on MSK.** A test compares the token with one from AWS's own signer, and contacts no server.
 //!
-//! The credentials below are made up, so no cluster accepts them. Replace [`credentials`] with your own source, such as
+//! The credentials below are made up, so no cluster accepts them. Replace `credentials` with your own source, such as
 //! a provider of the crate aws-config. The role needs `kafka-cluster:Connect`, and access to the topic and the group.
 //!
 //! Run: `BROKERS=host:9098 AWS_REGION=eu-west-1 cargo run --example msk_iam`
