@@ -68,10 +68,14 @@ impl Leaders {
         self.refused.get(topic).copied()
     }
 
+    /// The answer of a broker that knows no topics.
+    pub(super) fn none(source: BrokerAddress) -> Self {
+        let (brokers, refused, leaders, in_sync) = Default::default();
+        Self { source, brokers, refused, leaders, in_sync }
+    }
+
     pub(super) fn new(source: BrokerAddress, response: MetadataResponse) -> Self {
-        let (refused, leaders, in_sync) = Default::default();
-        let mut leaders =
-            Self { source, brokers: BrokerAddress::listed(&response), refused, leaders, in_sync };
+        let mut leaders = Self { brokers: BrokerAddress::listed(&response), ..Self::none(source) };
         for topic in response.topics {
             if !topic.error.is_ok() {
                 leaders.refused.insert(Arc::clone(&topic.name), topic.error);

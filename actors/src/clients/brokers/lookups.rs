@@ -1,7 +1,7 @@
 //! Finds metadata, leaders and coordinators. No lookup creates a topic, except a coordinator's internal one.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
@@ -84,15 +84,28 @@ impl ClusterClient {
     }
 
     /// Looks up the leaders of `topics` and caches them. The brokers in `suspects` are asked last.
+    ///
+    /// Kafka 0.8 lists no brokers until the cluster has a topic. If no broker has more to say, such a response means
+    /// that none of the topics exists.
     pub(crate) async fn leaders(
         self,
         topics: Topics,
         suspects: BTreeSet<i32>,
     ) -> Result<Arc<Leaders>, String> {
-        let (mut brokers, named) = (self.candidates(), Some(&topics));
+        let (mut brokers, named, without_topics) = (self.candidates(), Some(&topics), &OnceLock::new());
         brokers.sort_by_key(|it| suspects.contains(&it.id));
-        let request = |mut connection: Connection| async move { connection.metadata(named).await };
-        let (source, response) = self.ask_any(brokers, request).await?;
+        let request = |mut connection: Connection| async move {
+            let is_old = connection.version_of::<MetadataRequest>()? == 0;
+            connection.metadata(named).await.inspect_err(|error| {
+                if is_old && matches!(error.problem, ConnectionProblem::NoMetadata) {
+                    without_topics.get_or_init(|| connection.broker.clone());
+                }
+            })
+        };
+        let (source, response) = match self.ask_any(brokers, request).await {
+            Ok(answer) => answer,
+            Err(errors) => return Ok(Arc::new(Leaders::none(without_topics.get().ok_or(errors)?.clone()))),
+        };
         // if another lookup is needed, this answer may have been stale
         self.rotate();
         let leaders = Arc::new(Leaders::new(source, response));

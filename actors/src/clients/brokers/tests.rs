@@ -103,6 +103,20 @@ fn a_broker_without_metadata_is_skipped() {
 }
 
 #[test]
+fn a_response_without_brokers_from_kafka_0_8_means_no_topics_unless_another_broker_has_some() {
+    on_paused_clock(async {
+        let brokers = MemoryBrokers::new(2);
+        (0..2).for_each(|id| brokers.set_generation(id, Generation::Kafka0_8_2));
+        let client = client(&brokers);
+        brokers.keep_brokers_from(Some(0));
+        assert_eq!(find(&client).await.0, Ok(1));
+        brokers.stop(1);
+        let leaders = client.leaders(["a".into()].into(), BTreeSet::new()).await.unwrap();
+        assert_eq!((leaders.source.id, leaders.partitions_of("a")), (0, 0));
+    });
+}
+
+#[test]
 fn lookups_rotate_among_distant_brokers_although_the_last_one_would_answer_sooner() {
     on_paused_clock(async {
         let brokers = MemoryBrokers::new(3);

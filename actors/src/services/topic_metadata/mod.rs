@@ -11,10 +11,10 @@
 //! - *Talks to*: brokers (Metadata, through the cluster client); the `RebalanceCoordinator` ([`Changes`]).
 //!
 //! # Rules
-//! * After a failed poll, readers get the previous snapshot. Before the first response they get an error and must
-//!   retry.
-//! * A poll that fails at all brokers is retried after
-//!   `refresh.leader.backoff.ms`, doubling up to `metadata.max.age.ms`.
+//! * After a failed poll, readers get the previous snapshot. Until a snapshot covers the topics that they follow, they
+//!   get an error and must retry.
+//! * A poll that fails at all brokers is retried after `refresh.leader.backoff.ms`, doubling up to
+//!   `metadata.max.age.ms`.
 //! * A broker may have stale metadata, so the next one takes over after six polls, or when a [`PollNow`] finds no
 //!   change. A new topic id in its first response needs the same confirmation as a missing topic.
 //! * A lagging broker may omit topics or partitions. They count as deleted when a second broker, polled after
