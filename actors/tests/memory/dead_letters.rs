@@ -181,6 +181,20 @@ async fn an_idle_connection_that_closes_is_not_a_failure() {
 }
 
 #[actix_macros::test(system = "Paused")]
+async fn a_broker_that_hangs_up_on_every_letter_is_reported() {
+    let brokers = brokers_with(1, TOPIC, 1);
+    let letters = AtomicU32::new(0);
+    brokers.set_script(move |request| match request.api == PRODUCE && letters.fetch_add(1, SeqCst) < 100 {
+        true => Fate::Close,
+        false => Fate::Respond,
+    });
+    let world = World { writer: writer_of(&brokers, TOPIC, SILENCE), brokers };
+    let error = world.send(letter(0, 1)).await.expect_err("it hangs up");
+    assert!(matches!(error.problem, DeadLetterProblem::NoAnswer { .. }), "{error}");
+    assert_eq!(status(&world.writer).await.failures, 4);
+}
+
+#[actix_macros::test(system = "Paused")]
 async fn a_silent_broker_delays_only_its_own_partitions() {
     let world = world();
     world.send(letter(1, 1)).await.unwrap();

@@ -89,7 +89,7 @@ struct Failed {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Retry {
-    /// Reconnect immediately: a reused connection was closed, probably for being idle.
+    /// Reconnect immediately, once per letter: a reused connection was closed, probably for being idle.
     AtOnce,
     /// Retry after a backoff and a new leader lookup.
     Later,
@@ -124,7 +124,7 @@ impl Writing {
         let (partition, offset) =
             (TopicPartition::new(letter.topic.as_str(), letter.partition), letter.offset);
         let letter = Addressed { topic: Arc::clone(&topic), envelope: Arc::new(letter) };
-        let (mut packing, mut tries) = (None, 0);
+        let (mut packing, mut tries, mut has_reconnected) = (None, 0, false);
         loop {
             let Failed { problem, retry } = match self.try_once(&letter, &mut packing).await {
                 Ok(written) => {
@@ -141,7 +141,7 @@ impl Writing {
                 continue;
             }
             self.client.cluster.forget_leaders(&topic);
-            if retry == Retry::AtOnce {
+            if retry == Retry::AtOnce && !std::mem::replace(&mut has_reconnected, true) {
                 continue;
             }
             let error =

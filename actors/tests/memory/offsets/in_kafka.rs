@@ -181,6 +181,16 @@ async fn a_closed_connection_does_not_count_as_a_retry() {
 }
 
 #[actix_macros::test(system = "Paused")]
+async fn only_the_first_of_several_hang_ups_is_retried_for_free() {
+    let (member, brokers, claimed) = at_20("offsets.commit.max.retries=0").await;
+    // each lookup then leaves a connection to the coordinator for reuse
+    brokers.cluster.stop(1);
+    (1..100).for_each(|step| brokers.fate(step, Fate::Close));
+    why(member.commit(&claimed, 30).await);
+    assert_eq!(brokers.seen(), ["commit 0=30", "find", "commit 0=30"]);
+}
+
+#[actix_macros::test(system = "Paused")]
 async fn a_timed_out_commit_is_retried_and_corrected_if_applied_late() {
     let (member, brokers, claimed) = at_20("").await;
     brokers.fate(1, Fate::Ignore);

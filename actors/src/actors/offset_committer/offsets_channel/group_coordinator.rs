@@ -21,6 +21,8 @@ pub(super) struct GroupCoordinator {
     broker: Option<BrokerAddress>,
     /// Held from [`Self::open`] to [`Self::release`].
     connection: Option<Connection>,
+    /// Whether the attempt before this one kept its coordinator. Only then is a lost connection retried at once.
+    has_served: bool,
     /// The last coordinator that was connected, for messages.
     last: Option<String>,
     /// No attempt is made before this time.
@@ -43,6 +45,7 @@ impl GroupCoordinator {
             client: ClusterClient::new(cluster, options),
             broker: None,
             connection: None,
+            has_served: false,
             last: None,
             backoff_until: Instant::now(),
             address,
@@ -76,7 +79,7 @@ impl GroupCoordinator {
         required: Option<BrokerAddress>,
         limit: Duration,
     ) -> Result<(), Failure> {
-        (self.broker, self.connection) = (required, None);
+        (self.broker, self.connection, self.has_served) = (required, None, lock(&self.address).is_some());
         let opened = timeout(limit, Box::pin(self.connect())).await;
         let connection = opened.unwrap_or_else(|_| Err(unreached())).inspect_err(|Failure { why, retry }| {
             if *retry != Retry::AtOnce && self.client.cluster.is_news("coordinator", why, MEMORY) {
@@ -99,7 +102,7 @@ impl GroupCoordinator {
             None => self.client.coordinator(&self.key()).await.map_err(|errors| self.not_found(errors))?,
         };
         // a coordinator that served the last attempt may have stopped since, and its successor may be ready
-        let retry = if lock(&self.address).is_some() { Retry::AtOnce } else { Retry::Later };
+        let retry = if self.has_served { Retry::AtOnce } else { Retry::Later };
         let connected = self.client.connect(self.broker.insert(broker)).await;
         connected.map_err(|error| Failure { why: error.to_string(), retry })
     }
@@ -124,7 +127,8 @@ impl GroupCoordinator {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
-        let retry = if connection.was_stale(&error) { Retry::AtOnce } else { Retry::Later };
+        let retry =
+            if self.has_served && connection.was_stale(&error) { Retry::AtOnce } else { Retry::Later };
         self.leave(retry);
         Err(Failure { why: error.problem.to_string(), retry })
     }
