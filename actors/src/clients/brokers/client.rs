@@ -3,6 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kafka_troupe_proto::kafka::metadata::MetadataRequest;
+use tokio::time::sleep;
+
 use super::{BrokerAddress, Cluster, Connection};
 use crate::base::retry::{SHORT_WAIT, first_success};
 use crate::base::sync::lock;
@@ -11,6 +14,8 @@ use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, Connec
 /// How long a broker may be silent before others are asked too, if its own view matters more than speed. Also how long
 /// a reused connection may be silent before a new one is tried too.
 const LONG_WAIT: Duration = Duration::from_secs(2);
+/// How often brokers that have failed are asked again while a request waits for a silent one.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Routine requests open no connections to further brokers once this many have one.
 const ENOUGH_BROKERS: usize = 3;
 
@@ -19,6 +24,8 @@ const ENOUGH_BROKERS: usize = 3;
 pub(crate) struct ClusterClient {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) options: ConnectOptions,
+    /// The time after which the caller cancels a request.
+    pub(crate) limit: Duration,
     /// Shared only with clones: if two actors took turns with one rotation, each could always get the same broker.
     turn: Arc<Mutex<Turn>>,
     is_routine: bool,
@@ -48,7 +55,8 @@ impl From<Unanswered> for String {
 
 impl ClusterClient {
     pub(crate) fn new(cluster: &Arc<Cluster>, options: ConnectOptions) -> Self {
-        Self { cluster: Arc::clone(cluster), options, turn: Arc::default(), is_routine: false }
+        let cluster = Arc::clone(cluster);
+        Self { cluster, options, limit: Duration::MAX, turn: Arc::default(), is_routine: false }
     }
 
     /// A clone for periodic requests, which wait longer for a broker and keep to the open connections.
@@ -87,6 +95,23 @@ impl ClusterClient {
         self.reuse_or_open(broker, self.cluster.pool.take(broker)).await
     }
 
+    /// Like [`Self::connect`], but first checks that an idle connection still gets a response.
+    ///
+    /// # Errors
+    /// Fails like [`Self::ask`].
+    pub(crate) async fn connect_checked(
+        &self,
+        broker: &BrokerAddress,
+    ) -> Result<Connection, ConnectionError> {
+        let check = |mut connection: Connection| async move {
+            if connection.is_reused {
+                connection.call(&MetadataRequest { topics: Some(Vec::new()) }).await?;
+            }
+            Ok(connection)
+        };
+        self.ask(broker, check).await
+    }
+
     async fn reuse_or_open(
         &self,
         broker: &BrokerAddress,
@@ -114,7 +139,7 @@ impl ClusterClient {
         let mut connections = Vec::from_iter(self.cluster.pool.take(broker).map(Some));
         connections.push(None);
         let attempt = |idle| async { requests(self.reuse_or_open(broker, idle).await?).await };
-        let asked = first_success(connections, LONG_WAIT, attempt).await;
+        let asked = first_success(connections, LONG_WAIT.min(self.limit / 4), attempt).await;
         asked.map_err(|mut errors| errors.pop().expect("a new connection is always tried"))
     }
 
@@ -138,10 +163,30 @@ impl ClusterClient {
         wait: Duration,
         requests: impl Fn(Connection) -> F,
     ) -> Result<(BrokerAddress, T), Unanswered> {
-        let attempt = |broker| async { self.ask(&broker, &requests).await.map(|answer| (broker, answer)) };
+        let awaited = Mutex::new(brokers.clone());
+        let attempt = |broker| async {
+            let answer = self.ask(&broker, &requests).await;
+            lock(&awaited).retain(|it| *it != broker);
+            answer.map(|answer| (broker, answer))
+        };
         // several brokers get their chance even within a short timeout
-        let wait = wait.min(self.options.socket_timeout / 4);
-        let (broker, answer) = first_success(brokers, wait, attempt).await.map_err(Unanswered)?;
+        let wait = wait.min(self.options.socket_timeout.min(self.limit) / 4);
+        // a silent broker must not hide the return of another, which may have a new address
+        let returned = async {
+            loop {
+                sleep(RETRY_INTERVAL).await;
+                let mut others = self.candidates();
+                others.retain(|other| !lock(&awaited).iter().any(|it| it.is_at(other)));
+                if let Ok(answered) = first_success(others, wait, attempt).await {
+                    break answered;
+                }
+            }
+        };
+        let (broker, answer) = tokio::select! {
+            biased;
+            answered = first_success(brokers, wait, attempt) => answered.map_err(Unanswered)?,
+            answered = returned => answered,
+        };
         *lock(&self.turn) = Turn { last: Some(broker.clone()), is_over: false };
         Ok((broker, answer))
     }

@@ -85,8 +85,8 @@ impl ClusterClient {
 
     /// Looks up the leaders of `topics` and caches them. The brokers in `suspects` are asked last.
     ///
-    /// Kafka 0.8 lists no brokers until the cluster has a topic. If no broker has more to say, such a response means
-    /// that none of the topics exists.
+    /// Kafka 0.8 lists no brokers until the cluster has a topic. If no broker has more to say, such a response yields
+    /// leaders without topics or brokers, although its sender may only just have started.
     pub(crate) async fn leaders(
         self,
         topics: Topics,

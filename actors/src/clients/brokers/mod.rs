@@ -6,10 +6,11 @@
 //!
 //! # Rules
 //! * A request that any broker can answer goes to the broker that answered last, or after a
-//!   [rotation](ClusterClient::rotate) to the next one. While brokers are silent, more are asked side by side.
+//!   [rotation](ClusterClient::rotate) to the next one. While brokers are silent, more are asked side by side, and
+//!   those that have failed are asked again.
 //! * A connection is opened only if all those to its broker are in use.
-//! * A request that changes nothing is repeated on a new connection if a reused one fails or is silent. The sender of
-//!   any other request decides whether to repeat it, and backs off between attempts.
+//! * [`ClusterClient::ask`] repeats a request on a new connection if a reused one fails or is silent. The sender of
+//!   any other request decides whether to repeat it, and backs off after a second failure at the latest.
 //! * Metadata is requested by name, except where an old broker would create a named topic.
 //! * A failure is logged once per broker and cause ([`Cluster::is_news`]).
 

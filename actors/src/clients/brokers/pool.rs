@@ -67,7 +67,7 @@ pub(crate) struct Connection {
     open: Option<Box<BrokerConnection>>,
     pub(super) cluster: Arc<Cluster>,
     runtime: runtime::Id,
-    is_reused: bool,
+    pub(super) is_reused: bool,
 }
 
 impl Connection {
@@ -82,7 +82,7 @@ impl Connection {
     }
 
     /// Whether `error` may only mean that the broker closed this connection as idle, so that a new one is worth
-    /// trying at once.
+    /// trying at once. The caller must do so only once, because a lookup may leave another connection to reuse.
     pub(crate) fn was_stale(&self, error: &ConnectionError) -> bool {
         self.is_reused && error.problem.is_hang_up()
     }

@@ -63,6 +63,21 @@ fn when_none_answers_each_is_named_after_socket_timeout_ms() {
     });
 }
 
+#[test]
+fn a_silent_broker_does_not_hide_the_return_of_another() {
+    on_paused_clock(async {
+        let brokers = MemoryBrokers::new(2);
+        let client = client(&brokers);
+        brokers.stop(0);
+        brokers.set_generation(1, Generation::Silent);
+        let restart = async {
+            sleep(Duration::from_millis(2_500)).await;
+            brokers.start(0);
+        };
+        assert_eq!(tokio::join!(find(&client), restart).0, (Ok(0), 3_000));
+    });
+}
+
 /// Old brokers auto-create the topics that a request names.
 #[test]
 fn only_brokers_that_auto_create_are_asked_for_all_topics() {

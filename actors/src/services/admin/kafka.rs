@@ -144,7 +144,8 @@ impl KafkaAdmin {
     }
 
     /// Sets the timeout of each call, including retries. The default is the options' `socket.timeout.ms` (30 s).
-    pub fn with_timeout(self, limit: Duration) -> Self {
+    pub fn with_timeout(mut self, limit: Duration) -> Self {
+        self.client.limit = limit;
         Self { limit, ..self }
     }
 
@@ -238,7 +239,7 @@ impl KafkaAdmin {
 
     /// Looks up the group's coordinator and connects to it.
     pub(super) async fn coordinator(&self, group: &str) -> Result<Connection, AttemptError> {
-        Ok(self.client.connect(&self.locate(group).await?).await?)
+        Ok(self.client.connect_checked(&self.locate(group).await?).await?)
     }
 
     /// The broker that coordinates a group. The request makes brokers create `__consumer_offsets` if it is missing.

@@ -56,7 +56,7 @@ impl KafkaAdmin {
         broker: &BrokerAddress,
         group: &str,
     ) -> Result<bool, AttemptError> {
-        let mut connection = self.client.connect(broker).await?;
+        let mut connection = self.client.connect_checked(broker).await?;
         let listed = connection.call(&ListGroupsRequest).await?;
         // before Kafka 2.1, the list needs an ACL on the cluster; later, it omits denied groups
         if listed.error == ErrorCode::ClusterAuthorizationFailed

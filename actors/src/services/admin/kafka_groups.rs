@@ -85,7 +85,7 @@ impl KafkaAdmin {
         let brokers = BrokerAddress::listed(&brokers);
         let asked = join_all(brokers.iter().map(async |broker| {
             let what = format!("groups of broker {}", broker.id);
-            self.retry(what, async || list(&mut *self.client.connect(broker).await?).await).await
+            self.retry(what, async || list(&mut *self.client.connect_checked(broker).await?).await).await
         }));
         let (mut groups, mut errors) = (BTreeMap::new(), Vec::new());
         for reported in asked.await {

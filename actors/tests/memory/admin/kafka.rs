@@ -1,6 +1,8 @@
-//! Committing offsets to Kafka from outside a group.
+//! Calls of `KafkaAdmin` with lost responses, and with brokers that are stale or silent.
 
 use kafka_troupe_actors::admin::KafkaAdmin;
+use kafka_troupe_actors::testkit::Generation;
+use kafka_troupe_proto::LATEST;
 use kafka_troupe_proto::config::ServerAddress;
 
 use super::*;
@@ -62,4 +64,32 @@ async fn a_broker_that_lists_no_topics_does_not_hide_known_offsets() {
     assert_eq!(admin.committed("g", Some(&keys)).await.unwrap()[&keys[0]].offset, 100);
     brokers.keep_from(0, topic);
     assert_eq!(admin.committed("g", Some(&keys)).await.unwrap()[&keys[0]].offset, 100);
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn silent_brokers_do_not_use_up_a_short_timeout() {
+    let (brokers, keys) = (brokers_with(3, "orders", 1), [key("orders", 0)]);
+    let admin = KafkaAdmin::connect(vec![ServerAddress::new("broker-0", 9092)], brokers.options()).await;
+    let admin = admin.unwrap().with_timeout(Duration::from_secs(1));
+    (1..3).for_each(|id| brokers.set_generation(id, Generation::Silent));
+    for call in 0..5 {
+        assert_eq!(admin.log_offsets(&keys, LATEST).await[&keys[0]], Ok(Some(0)), "call {call}");
+    }
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn a_group_call_replaces_an_idle_connection_that_has_gone_silent() {
+    let (brokers, keys) = (brokers_with(3, "__consumer_offsets", 1), [key("__consumer_offsets", 0)]);
+    brokers.set_coordinator(Some(2), Duration::ZERO);
+    brokers.store_offset("g", &keys[0], 100);
+    let admin = KafkaAdmin::connect(vec![ServerAddress::new("broker-0", 9092)], brokers.options()).await;
+    let admin = admin.unwrap();
+    for _ in 0..4 {
+        assert_eq!(admin.committed("g", Some(&keys)).await.unwrap()[&keys[0]].offset, 100);
+        let opened = brokers.dials();
+        brokers.set_script(move |it| match it.broker == 2 && it.connection <= opened {
+            true => Fate::Ignore,
+            false => Fate::Respond,
+        });
+    }
 }
