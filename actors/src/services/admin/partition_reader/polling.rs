@@ -211,7 +211,8 @@ fn led(
     let (led, leader) =
         leaders.broker_of(&reading.key).map_err(|why| match leaders.refusal(&reading.key.topic) {
             Some(error) if error != ErrorCode::UnknownTopicOrPartition => reading.refused(error, options),
-            _ if !leaders.includes(&reading.key) && !reading.is_begun() => {
+            // a broker that lists no brokers may only just have started
+            _ if !leaders.brokers.is_empty() && !leaders.includes(&reading.key) && !reading.is_begun() => {
                 reading.not_known(leaders.partitions_of(&reading.key.topic))
             }
             _ => Failed::Try(why),

@@ -95,6 +95,20 @@ fn a_deposed_leader_that_still_answers_is_left() {
 }
 
 #[test]
+fn an_old_broker_that_has_just_started_does_not_stop_the_reader() {
+    on_paused_clock(async {
+        let brokers = brokers();
+        brokers.set_generation(0, Generation::Kafka0_8_2);
+        brokers.stop(1);
+        brokers.keep_brokers_from(Some(0));
+        let mut reader = read(&admin(&brokers, "broker-0").await).await;
+        during(5, &mut reader).await;
+        brokers.keep_brokers_from(None);
+        assert!(during(10, &mut reader).await.contains(&"e@4".to_owned()));
+    });
+}
+
+#[test]
 fn another_broker_is_asked_when_metadata_is_stale() {
     on_paused_clock(async {
         let brokers = brokers();
