@@ -50,12 +50,12 @@ impl Link {
             Ok(connection) => connection,
             Err(errors) => return failure(track, errors),
         };
-        let (broker, coordinator) = (connection.broker.id, Arc::from(connection.address()));
+        let (broker, coordinator) = (connection.broker.clone(), Arc::from(connection.address()));
         let exchange = Exchange { connection: &mut connection, config: &self.config, timeout };
         let outcome = tokio::select! {
             biased;
             outcome = Box::pin(exchange.perform(request)) => outcome,
-            () = Box::pin(self.moved_from(broker)) => Ok(ErrorCode::NotCoordinator.into()),
+            () = Box::pin(self.moved_from(&broker)) => Ok(ErrorCode::NotCoordinator.into()),
         };
         match outcome {
             Ok(response) => Input::Answered { lane: track, coordinator, response },
@@ -71,12 +71,12 @@ impl Link {
         client.connect(&broker).await.map_err(|error| Unanswered(vec![error]))
     }
 
-    /// Returns once another broker is the coordinator. A JoinGroup at a host that has lost power would otherwise wait
-    /// for the whole rebalance timeout.
-    async fn moved_from(&self, broker: i32) {
+    /// Returns once the coordinator is another broker or has another address. A JoinGroup at a host that has lost power
+    /// would otherwise wait for the whole rebalance timeout.
+    async fn moved_from(&self, broker: &BrokerAddress) {
         loop {
             sleep(RECHECK).await;
-            if self.client.find_coordinator(&self.key).await.is_ok_and(|found| found.id != broker) {
+            if self.client.find_coordinator(&self.key).await.is_ok_and(|found| found != *broker) {
                 return;
             }
         }

@@ -167,6 +167,19 @@ fn a_join_that_hangs_at_a_former_coordinator_moves_to_the_new_one() {
 }
 
 #[test]
+fn a_join_that_hangs_at_a_former_address_of_the_coordinator_moves_to_the_new_one() {
+    with_brokers(async |brokers| {
+        brokers
+            .set_script(|it| if it.api == ApiKey::JoinGroup.code() { Fate::Ignore } else { Fate::Respond });
+        let a = Member::default().start(brokers, "a", CLASSIC);
+        sleep(SECOND).await;
+        brokers.set_script(|_| Fate::Respond);
+        brokers.advertise(0, "replaced");
+        assert!(a.holds(4).await < 10 * SECOND);
+    });
+}
+
+#[test]
 fn a_denied_lookup_is_reported_until_the_acl_is_granted() {
     with_brokers(async |brokers| {
         brokers.set_script(|it| {
