@@ -138,6 +138,55 @@ fn a_zookeeper_member_follows_the_topics_on_which_its_assignment_depends() {
 }
 
 #[test]
+fn a_range_member_ignores_the_other_topics_that_match_the_filter_of_a_peer() {
+    run_on(
+        || TestCluster::kraft(1),
+        async |cluster| {
+            cluster.create_topic("orders", 2);
+            cluster.create_topic("other", 2);
+            let (handle, _stream) = pull(cluster, &[LONG_POLL]).await;
+            let asks_for_all = Arc::new(AtomicBool::new(false));
+            let seen = Arc::clone(&asks_for_all);
+            cluster.brokers().set_script(move |it| {
+                let is_for_all = it.api == ApiKey::Metadata.code() && it.body[0] == 0;
+                seen.fetch_or(is_for_all && !it.process.ends_with("_z"), SeqCst);
+                Fate::Respond
+            });
+            let filter = Subscription::matching(TopicFilter::white_list("o.*").unwrap());
+            let peer = builder(cluster, "z", &[LONG_POLL]);
+            let peer = peer.subscription(filter.handle(Script::default().factory())).start().await.unwrap();
+            sleep(secs(20)).await;
+            assert!(owner(cluster, 0).zip(owner(cluster, 1)).is_some_and(|(first, second)| first != second));
+            assert!(!asks_for_all.load(SeqCst));
+            peer.shutdown().await;
+            handle.shutdown().await;
+        },
+    );
+}
+
+#[test]
+fn a_member_rebalances_without_brokers_once_it_needs_no_further_topics() {
+    let cluster = || TestCluster::kraft(1).property("partition.assignment.strategy", "roundrobin");
+    run_on(cluster, async |cluster| {
+        cluster.create_topic("other", 2);
+        let (handle, _stream) = pull(cluster, &[LONG_POLL]).await;
+        sleep(secs(5)).await;
+        cluster.brokers().set_script(|it| {
+            match it.api == ApiKey::Metadata.code() && !it.process.ends_with("_b") {
+                true => Fate::Close,
+                false => Fate::Respond,
+            }
+        });
+        let (peer, _stream) = pull_from(builder(cluster, "b", &[LONG_POLL]), "other").await;
+        sleep(secs(5)).await;
+        peer.shutdown().await;
+        sleep(secs(20)).await;
+        assert_eq!(status(&handle).await.phase, "stable");
+        handle.shutdown().await;
+    });
+}
+
+#[test]
 fn delivery_continues_when_the_coordinator_advertises_another_address() {
     for protocol in ["classic", "consumer"] {
         run_on(

@@ -21,7 +21,7 @@ use crate::base::supervise::Slot;
 use crate::clients::brokers::{BrokerAddress, topic_denial};
 use crate::data::lease::SessionEpoch;
 use crate::services::topic_metadata::{
-    Changes, Follow, Outdated, Picture, ReadFollowed, Scope, TopicMetadata, Watch, read,
+    Changes, Follow, Outdated, Picture, Scope, TopicMetadata, Watch, read,
 };
 
 /// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them, or by a counter without
@@ -90,14 +90,15 @@ impl Source {
         }
     }
 
-    /// Begins a read. Any write that it causes runs only in `session`.
+    /// Begins a read, with the topics that the polls have covered so far. Any write that it causes runs only in
+    /// `session`.
     pub(super) async fn open(&self, session: SessionEpoch) -> Result<Reading, String> {
         match self {
             Self::ZooKeeper(znodes, protocol) => Ok(Reading::ZooKeeper(znodes.clone(), *protocol)),
             Self::Metadata(ids, metadata) => Ok(Reading::Metadata(
                 ids.clone(),
                 session,
-                read(metadata, ReadFollowed).await?,
+                read(metadata, Some(BTreeSet::new())).await?,
                 metadata.clone(),
             )),
         }
@@ -110,7 +111,7 @@ impl Reading {
         if let Self::Metadata(_, _, picture, metadata) = self {
             metadata.do_send(Follow(scope.clone()));
             if !picture.covers(&scope) {
-                *picture = read(metadata, ReadFollowed).await?;
+                *picture = read(metadata, scope).await?;
             }
         }
         Ok(())

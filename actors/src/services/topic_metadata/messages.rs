@@ -17,15 +17,11 @@ use crate::clients::brokers::Topics;
 /// Topics by name, or `None` for all topics of the cluster.
 pub(crate) type Scope = Option<Topics>;
 
-/// Like [`ReadTopics`], for some topics. If the polls do not cover them, they are requested once.
+/// Like [`ReadTopics`], for a snapshot that covers at least these topics. If the polls do not cover them, they are
+/// requested once.
 #[derive(Message)]
 #[rtype(result = "Result<Arc<Picture>, String>")]
 pub(crate) struct ReadScope(pub(crate) Scope);
-
-/// Like [`ReadTopics`], for the topics that the polls cover.
-#[derive(Message)]
-#[rtype(result = "Result<Arc<Picture>, String>")]
-pub(crate) struct ReadFollowed;
 
 /// Sets the topics that the polls cover.
 #[derive(Message)]

@@ -4,14 +4,14 @@
 //! `metadata.max.age.ms`, when the group is read, and when fetching fails, and reports the changes.
 //!
 //! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: `Follow`,
-//!   `ReadFollowed`, `ReadScope`, `Watch`.
+//!   `ReadScope`, `Watch`.
 //! - *State*: the last snapshot ([`Picture`]) and its age, the topics to poll, and the readers that wait for a poll.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new actor starts empty, polls at once, and
 //!   reports the first response as a change.
 //! - *Talks to*: brokers (Metadata, through the cluster client); the `RebalanceCoordinator` ([`Changes`]).
 //!
 //! # Rules
-//! * After a failed poll, readers get the previous snapshot. Until a snapshot covers the topics that they follow, they
+//! * After a failed poll, readers get the previous snapshot. Until a snapshot covers the topics that they need, they
 //!   get an error and must retry.
 //! * A poll that fails at all brokers is retried after `refresh.leader.backoff.ms`, doubling up to
 //!   `metadata.max.age.ms`.
@@ -22,7 +22,8 @@
 //!   broker, because a bootstrap name may be an alias for any of them. Meanwhile the topics that the usual broker reports
 //!   as created, grown or recreated take effect.
 //! * A response without brokers counts as a failure: its sender has not received any metadata yet.
-//! * A member's polls name the topics that its assignment depends on. They cover all topics only for a topic filter.
+//! * A member's polls name the topics that its assignment depends on. They cover all topics only if those
+//!   are the matches of a topic filter.
 //! * Brokers omit the topics that an ACL denies. If a subscribed topic is missing, the poll checks for that.
 
 mod messages;
@@ -112,9 +113,9 @@ impl TopicMetadata {
         }
     }
 
-    /// The last snapshot and when it arrived, if it covers the topics to poll.
-    fn current(&self) -> Option<&(Arc<Picture>, Instant)> {
-        self.known.as_ref().filter(|(picture, _)| picture.covers(&self.scope))
+    /// The last snapshot and when it arrived, if it covers `scope`.
+    fn covering(&self, scope: &Scope) -> Option<&(Arc<Picture>, Instant)> {
+        self.known.as_ref().filter(|(picture, _)| picture.covers(scope))
     }
 
     fn poll(&mut self, ctx: &mut Context<Self>) {
@@ -135,7 +136,7 @@ impl TopicMetadata {
             this.polling = false;
             match outcome.map(|(broker, picture)| this.answered(broker.address(), picture)) {
                 // the scope has grown during the poll
-                Ok(true) if this.current().is_none() => this.poll(ctx),
+                Ok(true) if this.covering(&this.scope).is_none() => this.poll(ctx),
                 Ok(true) => {
                     let wanted = std::mem::take(&mut this.wanted);
                     this.end_poll(if wanted { this.parts.backoff } else { this.parts.interval }, ctx);
@@ -232,8 +233,8 @@ impl TopicMetadata {
         }));
     }
 
-    fn read(&self) -> Result<Arc<Picture>, String> {
-        match (self.current(), &self.last_error) {
+    fn read(&self, scope: &Scope) -> Result<Arc<Picture>, String> {
+        match (self.covering(scope), &self.last_error) {
             (Some((picture, _)), _) => Ok(Arc::clone(picture)),
             (None, Some(why)) => Err(format!("cannot get metadata from bootstrap.servers: {why}")),
             (None, None) => Err("the brokers of bootstrap.servers have not answered yet".to_owned()),
@@ -241,13 +242,9 @@ impl TopicMetadata {
     }
 }
 
-/// Sends one of the messages that request a snapshot.
-pub(crate) async fn read<M>(actor: &Slot<TopicMetadata>, message: M) -> Result<Arc<Picture>, String>
-where
-    M: Message<Result = Result<Arc<Picture>, String>> + Send + Unpin + 'static,
-    TopicMetadata: Handler<M> + Actor<Context = Context<TopicMetadata>>,
-{
-    actor.send(message).await.map_err(|_| "the topic metadata actor is not running".to_owned())?
+/// Requests a snapshot that covers `scope` from the actor.
+pub(crate) async fn read(actor: &Slot<TopicMetadata>, scope: Scope) -> Result<Arc<Picture>, String> {
+    actor.send(ReadScope(scope)).await.map_err(|_| "the topic metadata actor is not running".to_owned())?
 }
 
 /// Requests a snapshot of `scope` from one broker, and checks the `watched` topics that it lacks for a denial.
@@ -286,16 +283,23 @@ impl Handler<ReadScope> for TopicMetadata {
     type Result = Read;
 
     fn handle(&mut self, ReadScope(scope): ReadScope, ctx: &mut Self::Context) -> Read {
-        if covers(&self.scope, &scope) {
-            return self.handle(ReadFollowed, ctx);
-        }
         self.messages += 1;
-        let (client, watched) = (self.client.clone(), self.watched.clone());
-        Box::pin(fut::wrap_future(async move {
-            let asked =
-                client.ask_any(client.candidates(), |connection| ask(connection, None, &scope, &watched));
-            Ok(Arc::new(asked.await?.1))
-        }))
+        if !covers(&self.scope, &scope) {
+            let (client, watched) = (self.client.clone(), self.watched.clone());
+            return Box::pin(fut::wrap_future(async move {
+                let asked =
+                    client.ask_any(client.candidates(), |connection| ask(connection, None, &scope, &watched));
+                Ok(Arc::new(asked.await?.1))
+            }));
+        }
+        if self.covering(&scope).is_some_and(|(_, at)| at.elapsed() < FRESH) {
+            return Box::pin(fut::ready(self.read(&scope)));
+        }
+        let (done, polled) = oneshot::channel();
+        self.waiting.push(done);
+        self.poll(ctx);
+        let polled = tokio::time::timeout(READER_PATIENCE, polled);
+        Box::pin(polled.into_actor(self).map(move |_, this, _| this.read(&scope)))
     }
 }
 
@@ -305,22 +309,6 @@ impl Handler<Follow> for TopicMetadata {
     fn handle(&mut self, Follow(scope): Follow, _: &mut Self::Context) {
         self.messages += 1;
         self.scope = scope;
-    }
-}
-
-impl Handler<ReadFollowed> for TopicMetadata {
-    type Result = Read;
-
-    fn handle(&mut self, _: ReadFollowed, ctx: &mut Self::Context) -> Read {
-        self.messages += 1;
-        if self.current().is_some_and(|(_, at)| at.elapsed() < FRESH) {
-            return Box::pin(fut::ready(self.read()));
-        }
-        let (done, polled) = oneshot::channel();
-        self.waiting.push(done);
-        self.poll(ctx);
-        let polled = tokio::time::timeout(READER_PATIENCE, polled);
-        Box::pin(polled.into_actor(self).map(|_, this, _| this.read()))
     }
 }
 

@@ -4,7 +4,7 @@
 //!   [`ResumeTopic`], [`Shutdown`], `WatchJoin`; events `ChildExited`,
 //!   `CommitDue`, `MemberRefused`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
-//!   (`stuck.rs`), stalled partitions (`stalls.rs`), connections that refresh the lag (`lag.rs`), and a guard that
+//!   (`stuck.rs`), stalled partitions (`stalls.rs`), the lag refreshes in progress (`lag.rs`), and a guard that
 //!   stops the threads when this actor is dropped (`life.rs`).
 //! - *Supervision*: restarts any child that panics. The `ZkSession` takes over the live client, the rebalance
 //!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager

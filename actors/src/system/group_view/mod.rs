@@ -7,8 +7,8 @@
 //! - *State*: the last [`GroupView`], cached for [`FRESH`].
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic; only the cache is lost.
 //! - *Talks to*: the `ZkSession` (the group's nodes); `TopicMetadata` if `bootstrap.servers` is set; brokers (log end
-//!   offsets, committed offsets with `offsets.storage=kafka`, and the members of a group that they coordinate), over
-//!   connections that last for one view.
+//!   offsets, committed offsets with `offsets.storage=kafka`, and the members of a group that they coordinate), through
+//!   the member's cluster client.
 //!
 //! # Rules
 //! - The actor reads only on request and at most once a second, so a dashboard without viewers costs nothing.

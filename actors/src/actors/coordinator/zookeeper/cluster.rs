@@ -17,7 +17,7 @@ use crate::clients::zookeeper::ZkError;
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::cluster::GroupCluster;
 use crate::services::admin::group::nodes::Nodes;
-use crate::services::topic_metadata::{ReadScope, read};
+use crate::services::topic_metadata::read;
 
 /// Longest wait for log ends, which only a group without a cluster id needs.
 const LOG_ENDS: Duration = Duration::from_secs(5);
@@ -42,12 +42,13 @@ pub(super) async fn verify(
     let topics = own.map_err(|error| error.to_string())?.topics.into_keys().chain(also.iter().cloned());
     let topics: Vec<_> = topics.filter(|name| picture.topics.contains_key(name)).collect();
     let mut picture = Arc::clone(picture);
-    if group.recorded.is_none() || picture.cluster_id.is_none() {
+    let may_have_ids = picture.topics.is_empty() || picture.topics.values().any(|it| it.id.is_some());
+    if may_have_ids && (group.recorded.is_none() || picture.cluster_id.is_none()) {
         // the id of any topic that the group has read can confirm the brokers
         let recorded = nodes.children(&nodes.paths.topics()).await.map_err(|error| error.to_string())?;
         let scope = Some(recorded.into_iter().map(Arc::from).chain(topics.iter().cloned()).collect());
         if !picture.covers(&scope) {
-            picture = read(metadata, ReadScope(scope)).await?;
+            picture = read(metadata, scope).await?;
         }
     }
     let kafka = KafkaAdmin::with(parts.client.clone()).with_timeout(LOG_ENDS).asking_once();

@@ -69,18 +69,20 @@ impl ZooKeeperGroup {
             let brokers = reading.brokers().await?;
             let (registrations, marker) = registrations(&znodes, true, accepts_marker).await?;
             let filtered = registrations.iter().any(|(_, it)| it.topic_filter().is_some());
-            let mut names = Vec::new();
-            if filtered {
+            // under range, another member's filter matters only where it matches one of this member's topics
+            let is_range = parts.config.partition_assignment_strategy == AssignmentStrategy::Range;
+            let needs_all = parts.subscription.topic_filter().is_some() || (filtered && !is_range);
+            if needs_all {
                 reading.follow(None).await?;
-                names = reading.names(&parts.config).await?;
             }
+            let names = if filtered { reading.names(&parts.config).await? } else { Vec::new() };
             let members = registrations.iter().map(|(id, subscription)| {
                 let member = Member::expand(id, subscription, &names, parts.config.kept_out_topics());
                 member.map_err(|error| unusable(&znodes, id, &error))
             });
             let members = members.collect::<Result<Vec<_>, _>>()?;
             let wanted = wanted_topics(&members, own_member(&parts, &names)?, &parts.config);
-            if !filtered {
+            if !needs_all {
                 reading.follow(Some(wanted.clone())).await?;
             }
             cluster::bind(&parts, &reading, &wanted, &znodes).await?;

@@ -17,7 +17,7 @@ use crate::base::supervise::Slot;
 use crate::clients::brokers::topic_denial;
 use crate::clients::zookeeper::ZkError;
 use crate::services::admin::{Committed, KafkaAdmin};
-use crate::services::topic_metadata::{KnownTopic, ReadScope, Scope, TopicMetadata, read};
+use crate::services::topic_metadata::{KnownTopic, Scope, TopicMetadata, read};
 
 /// The sources and options for reading a group.
 pub(crate) struct Reading {
@@ -316,7 +316,7 @@ async fn reported_by(
     scope: Scope,
     denials: &mut Vec<String>,
 ) -> Result<Topics, String> {
-    let picture = read(metadata, ReadScope(scope)).await?;
+    let picture = read(metadata, scope).await?;
     denials.extend(picture.denied.iter().map(|topic| topic_denial(topic)));
     Ok(picture.topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect())
 }
