@@ -35,8 +35,12 @@ impl TlsClient {
         };
         // rustls would let any of them issue certificates
         roots.retain(|der| x509(der).is_some_and(|it| is_authority(&it)));
-        let identity =
-            contents.keystore.as_ref().map(|store| self.export_identity(store, contents.chain.as_ref()));
+        let is_used = |store: &&Content| self.has_had_key() || !store.is_keyless_java_store(&self.0.settings);
+        let identity = contents
+            .keystore
+            .as_ref()
+            .filter(is_used)
+            .map(|store| self.export_identity(store, contents.chain.as_ref()));
         Ok(Pem { roots: certificates(&roots), identity: identity.transpose()? })
     }
 

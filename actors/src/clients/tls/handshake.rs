@@ -52,10 +52,7 @@ impl TlsClient {
             outcome => return outcome,
         };
         let error = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-            Some(rustls::Error::AlertReceived(alert)) => {
-                io::Error::new(error.kind(), format!("TLS alert: {}", words(alert)))
-            }
-            Some(other) => io::Error::new(error.kind(), format!("TLS error: {}", words(other))),
+            Some(cause) => io::Error::new(error.kind(), in_words(cause)),
             None => error,
         };
         if observed.was_asked.load(Relaxed) {
@@ -70,4 +67,16 @@ impl TlsClient {
         let is_closed = matches!(error.kind(), UnexpectedEof | ConnectionReset);
         Err(if is_closed { io::Error::new(ConnectionReset, why) } else { error })
     }
+}
+
+/// Describes an error that has no explanation of its own. The text of rustls would contain debug output.
+pub(super) fn in_words(error: &rustls::Error) -> String {
+    let detail = match error {
+        rustls::Error::AlertReceived(alert) => return format!("TLS alert: {}", words(alert)),
+        rustls::Error::General(text) => return format!("TLS error: {text}"),
+        rustls::Error::PeerMisbehaved(how) => words(how),
+        rustls::Error::InvalidMessage(how) => words(how),
+        _ => return format!("TLS error: {}", words(error)),
+    };
+    format!("TLS error: {}: {detail}", words(error))
 }

@@ -144,7 +144,6 @@ impl TlsClient {
             .map_err(|_| no_cipher_suite(settings.prefix))?;
         let verifier = Verifier::new(settings, contents.truststore.as_ref(), &provider)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-        let had_key = self.0.identity_expires.load(Relaxed) != NO_IDENTITY;
         let mut config = match (&contents.keystore, &contents.chain) {
             (Some(keystore), chain) => match Identities::new(settings, keystore, chain.as_ref(), &provider) {
                 Ok(identities) => {
@@ -152,7 +151,7 @@ impl TlsClient {
                     builder.with_client_cert_resolver(Arc::new(identities))
                 }
                 // Java accepts such a store too. A key that has vanished is an unfinished renewal.
-                Err(why) if !had_key && keystore.is_keyless_java_store(settings) => {
+                Err(why) if !self.has_had_key() && keystore.is_keyless_java_store(settings) => {
                     tracing::warn!("{why}; connecting without a client certificate");
                     builder.with_no_client_auth()
                 }
@@ -164,6 +163,10 @@ impl TlsClient {
         // a resumed session would skip the check of the server's certificate
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
+    }
+
+    fn has_had_key(&self) -> bool {
+        self.0.identity_expires.load(Relaxed) != NO_IDENTITY
     }
 }
 

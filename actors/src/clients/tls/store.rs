@@ -73,6 +73,7 @@ impl Content {
     /// Whether this is a valid JKS or PKCS12 store without a private key.
     pub(super) fn is_keyless_java_store(&self, settings: &TlsConfig) -> bool {
         matches!(self.bytes[..], [0xfe | 0x30, 0x80..=0xff, ..])
+            && x509(&self.bytes).is_none()
             && self.keys(settings).is_ok_and(|keys| keys.is_empty())
     }
 

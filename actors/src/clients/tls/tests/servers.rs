@@ -81,3 +81,12 @@ async fn only_configured_versions_and_cipher_suites_are_used() {
         expect(with_client(trusting("ca.pem")).versions([version]).cipher_suites(suites), expected).await;
     }
 }
+
+#[test]
+fn an_error_without_an_explanation_keeps_its_cause() {
+    let errors = [rustls::Error::General("no key".into()), rustls::PeerMisbehaved::MissingKeyShare.into()];
+    assert_eq!(
+        errors.map(|error| crate::clients::tls::handshake::in_words(&error)),
+        ["TLS error: no key", "TLS error: peer misbehaved: missing key share"]
+    );
+}

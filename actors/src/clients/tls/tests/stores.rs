@@ -126,7 +126,12 @@ async fn a_java_key_store_without_a_key_matters_only_if_the_server_needs_one() {
     let settings = |store| trusting("ca.pem").keystore(file(store).password(PASSWORD));
     expect_of(settings("keyless.p12"), "localhost", ("server", "server"), "connected").await;
     expect(settings("keyless.p12"), "but TlsConfig::keystore contains no private key").await;
-    expect_of(settings("ca.pem"), "localhost", ("server", "server"), "remove the key store").await;
+    #[cfg(feature = "zookeeper-secure")]
+    assert!(TlsClient::new(&settings("keyless.p12")).export().await.unwrap().identity.is_none());
+    keys.openssl("x509 -in ca.pem -outform DER -out keyless.der");
+    for certificate in ["ca.pem", "keyless.der"] {
+        expect_of(settings(certificate), "localhost", ("server", "server"), "remove the key store").await;
+    }
 
     let client = TlsClient::new(&settings("emptied.p12"));
     for source in ["client.p12", "keyless.p12"] {
