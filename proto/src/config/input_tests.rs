@@ -113,6 +113,8 @@ fn a_backslash_that_librdkafka_would_keep_causes_a_warning() {
         let strict = ConsumerConfig::builder().bootstrap_servers("b:1").group_id("g").strict();
         assert!(strict.properties(&text).build().is_ok(), "the property has an effect");
     }
+    let note = &check_file(r"ssl.truststore.location=C:\ca.pem")[0].note;
+    assert!(note.contains("unencrypted") && note.ends_with(r"write \\"), "{note}");
     assert!(read(&format!(r"{login}sasl.username=CORP\user")).unwrap_err().contains(r"write \\"));
     let advised =
         read(&format!("{login}sasl.username=CORP\\\\app\nsasl.password=\\u00e9\\=\\:\\\n  a")).unwrap();

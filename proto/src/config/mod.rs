@@ -224,13 +224,18 @@ impl ConsumerConfigBuilder {
     /// Sets every property in the text of a Java `.properties` file.
     pub fn properties(mut self, text: &str) -> Self {
         self.notices.extend(java_properties::lost_backslashes(text));
-        match java_properties::parse(text) {
-            Ok(pairs) => pairs.iter().fold(self, |builder, (key, value)| builder.property(key, value)),
-            Err(syntax) => {
-                self.problems.push(syntax);
-                self
-            }
+        if let Err(syntax) = java_properties::parse(text) {
+            self.problems.push(syntax);
+            return self;
         }
+        let strays = strays::after_unfinished_comments(text);
+        for (line, pair) in java_properties::lines(text) {
+            if strays.contains(&line) {
+                self.previous = strays::Previous::UnfinishedSecret;
+            }
+            self = pair.iter().fold(self, |builder, (key, value)| builder.property(key, value));
+        }
+        self
     }
 
     /// Checks everything, and reports all problems at once. A member that starts with the configuration logs the warnings.

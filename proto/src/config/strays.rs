@@ -3,7 +3,10 @@
 //! Java's syntax reads any line as a property, so a password that has fallen onto its own line becomes a key and a
 //! value. No message shows the value of an unknown key. The key is shown only if its form and position allow it.
 
-use super::property::{advice, keys};
+use std::collections::BTreeSet;
+
+use super::property::{Known, advice, keys};
+use crate::input;
 use crate::secrets::{HIDDEN, is_secret, sets_a_secret};
 
 /// What the previous property says about the next one.
@@ -36,13 +39,31 @@ impl Previous {
         };
         let is_shown = (is_name && is_plausible)
             || keys().any(|known| known == key)
+            || matches!(Known::of(key), Known::Provider | Known::Renamed(..))
             || (!sets_a_secret(key) && advice(key).is_some());
-        let text = value.trim_end_matches(['"', '\'', '\\', ' ']);
         *self = match is_secret(key) || sets_a_secret(value) {
-            true if text.is_empty() || text.ends_with('=') => Self::UnfinishedSecret,
+            true if is_unfinished(value) => Self::UnfinishedSecret,
             false if is_shown => Self::Harmless,
             _ => Self::Secret,
         };
         if is_shown { key } else { HIDDEN }
     }
+}
+
+fn is_unfinished(value: &str) -> bool {
+    let text = value.trim_end_matches(['"', '\'', '\\', ' ']);
+    text.is_empty() || text.ends_with('=')
+}
+
+/// The numbers of the lines that follow a comment such as `#sasl.password=`, and may be the rest of it.
+pub(super) fn after_unfinished_comments(text: &str) -> BTreeSet<usize> {
+    let mut is_open = false;
+    let follows = |(number, line): (usize, &str)| match line.trim() {
+        comment if comment.is_empty() || comment.starts_with(['#', '!']) => {
+            is_open |= sets_a_secret(comment) && is_unfinished(comment);
+            None
+        }
+        _ => std::mem::take(&mut is_open).then_some(number),
+    };
+    input::lines(text).filter_map(follows).collect()
 }

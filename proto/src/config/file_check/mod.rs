@@ -7,7 +7,7 @@ use super::errors::{BACKSLASH, alternative, of_0_7};
 use super::java_properties;
 use super::old_consumer::{DIFFERENT, is_old};
 use super::property::{AUTO_COMMIT, Effect, Known, advice, keys, properties};
-use super::strays::Previous;
+use super::strays::{Previous, after_unfinished_comments};
 use super::{ConfigError, ConsumerConfig, Coordination, Parsed, PropertyNotice, security_properties};
 use crate::secrets::{HIDDEN, is_secret, without_credentials};
 
@@ -94,6 +94,7 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
     let (parsed, problems) =
         pairs.fold(ConsumerConfig::builder(), |builder, (key, value)| builder.property(key, value)).finish();
     let (mut previous, backslashes) = (Previous::default(), java_properties::lost_backslashes(text));
+    let strays = after_unfinished_comments(text);
     let checked = lines.iter().map(|(line, pair)| {
         let (key, value) = match pair {
             Ok(pair) => pair,
@@ -102,13 +103,16 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
                 return unreadable(*line, error);
             }
         };
+        if strays.contains(line) {
+            previous = Previous::UnfinishedSecret;
+        }
         let shown = previous.shown(key, value);
         let (treatment, mut note) = match last[key.as_str()] {
             by if by != *line => (Treatment::Overridden, format!("overridden by line {by}")),
             _ => property(shown, &problems, &parsed, &last),
         };
         if treatment != Treatment::Refused && backslashes.iter().any(|notice| notice.key() == key) {
-            note = BACKSLASH.to_owned();
+            note = if note.is_empty() { BACKSLASH.to_owned() } else { format!("{note}; {BACKSLASH}") };
         }
         checked(*line, shown, value, treatment, note)
     });
@@ -218,7 +222,10 @@ fn absent(key: &str, treatment: Treatment, note: &str) -> CheckedProperty {
 }
 
 fn checked(line: usize, key: &str, value: &str, treatment: Treatment, note: String) -> CheckedProperty {
-    let value = if is_secret(key) || keys().all(|known| known != key) {
+    let is_known = key == "config.providers"
+        || matches!(Known::of(key), Known::Renamed(..))
+        || keys().any(|it| it == key);
+    let value = if is_secret(key) || !is_known {
         HIDDEN.to_owned()
     } else {
         without_credentials(value.trim()).into_owned()

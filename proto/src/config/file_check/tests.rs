@@ -187,6 +187,9 @@ fn a_secret_is_hidden_without_its_key_and_in_the_value_of_another() {
     for text in [
         "#sasl.password=\nhunter2",
         "#sasl.password=\nhunter2=x",
+        "#sasl.password=\nhunter=x",
+        "! sasl.password = \n\nhunter x",
+        "#sasl.password=\n# a remark\nhunter.a:x",
         "#sasl.jaas.config=a.B required password=\\\n\"hunter2\";",
         "registry.login=hunter2",
         "group.id=g\\\nsasl.password=hunter2",
@@ -195,14 +198,14 @@ fn a_secret_is_hidden_without_its_key_and_in_the_value_of_another() {
     ] {
         let shown = everything_shown(&format!("{BASE}{text}"));
         // a builder's `Debug` shows the names that it was given
-        assert!(!shown.split("ConsumerConfigBuilder").next().unwrap().contains("hunter2"), "{shown}");
+        assert!(!shown.split("ConsumerConfigBuilder").next().unwrap().contains("hunter"), "{shown}");
     }
 }
 
 #[test]
 fn unknown_keys_beside_a_secret_keep_their_names() {
-    let text =
-        "topic=a\nssl.key.password=\nsesion.timeout.ms=1\nsasl.password=p\nschema.registry.url=u\nacks=all";
+    let text = "topic=a\nssl.key.password=\nsesion.timeout.ms=1\nsasl.password=p\nschema.registry.url=u\nacks=all\n\
+         ssl.keystore.password=\nconfig.providers=env";
     let keys: Vec<_> = check_file(&format!("{BASE}{text}")).into_iter().skip(2).map(|it| it.key).collect();
     assert_eq!(keys, text.lines().map(|line| line.split_once('=').unwrap().0).collect::<Vec<_>>());
     let stray = found(&format!("{BASE}sasl.password=\nhunter2"), HIDDEN);
