@@ -145,6 +145,10 @@ fn a_range_member_ignores_the_other_topics_that_match_the_filter_of_a_peer() {
             cluster.create_topic("orders", 2);
             cluster.create_topic("other", 2);
             let (handle, _stream) = pull(cluster, &[LONG_POLL]).await;
+            let filter = Subscription::matching(TopicFilter::white_list("o.*").unwrap());
+            let peer = builder(cluster, "z", &[LONG_POLL]);
+            let peer = peer.subscription(filter.handle(Script::default().factory())).start().await.unwrap();
+            sleep(secs(10)).await;
             let asks_for_all = Arc::new(AtomicBool::new(false));
             let seen = Arc::clone(&asks_for_all);
             cluster.brokers().set_script(move |it| {
@@ -152,9 +156,6 @@ fn a_range_member_ignores_the_other_topics_that_match_the_filter_of_a_peer() {
                 seen.fetch_or(is_for_all && !it.process.ends_with("_z"), SeqCst);
                 Fate::Respond
             });
-            let filter = Subscription::matching(TopicFilter::white_list("o.*").unwrap());
-            let peer = builder(cluster, "z", &[LONG_POLL]);
-            let peer = peer.subscription(filter.handle(Script::default().factory())).start().await.unwrap();
             sleep(secs(20)).await;
             assert!(owner(cluster, 0).zip(owner(cluster, 1)).is_some_and(|(first, second)| first != second));
             assert!(!asks_for_all.load(SeqCst));

@@ -41,18 +41,16 @@ pub(super) async fn verify(
     let own = Member::expand("", &parts.subscription, &names, parts.config.kept_out_topics());
     let topics = own.map_err(|error| error.to_string())?.topics.into_keys().chain(also.iter().cloned());
     let topics: Vec<_> = topics.filter(|name| picture.topics.contains_key(name)).collect();
-    let mut picture = Arc::clone(picture);
-    let may_have_ids = picture.topics.is_empty() || picture.topics.values().any(|it| it.id.is_some());
-    if may_have_ids && (group.recorded.is_none() || picture.cluster_id.is_none()) {
-        // the id of any topic that the group has read can confirm the brokers
+    let kafka = KafkaAdmin::with(parts.client.clone()).with_timeout(LOG_ENDS).asking_once();
+    let mut refusal = group.refusal(picture, &topics, &kafka).await;
+    if matches!(refusal, Ok(Some(_))) && (group.recorded.is_none() || picture.cluster_id.is_none()) {
+        // the id of any other topic that the group has read can still confirm the brokers
         let recorded = nodes.children(&nodes.paths.topics()).await.map_err(|error| error.to_string())?;
         let scope = Some(recorded.into_iter().map(Arc::from).chain(topics.iter().cloned()).collect());
         if !picture.covers(&scope) {
-            picture = read(metadata, scope).await?;
+            refusal = group.refusal(&*read(metadata, scope).await?, &topics, &kafka).await;
         }
     }
-    let kafka = KafkaAdmin::with(parts.client.clone()).with_timeout(LOG_ENDS).asking_once();
-    let refusal = group.refusal(&picture, &topics, &kafka).await;
     // a cluster without any of the topics may well be the wrong one
     let due = picture.cluster_id.clone().filter(|_| group.recorded.is_none() && !topics.is_empty());
     refusal.map_err(|error| error.to_string())?.map_or(Ok(due), Err)
