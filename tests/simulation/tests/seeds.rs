@@ -174,6 +174,12 @@ fn a_restarted_coordinator_does_not_go_back_to_a_stale_offset() {
     check(BROKER_SEEDS + 284_208_469);
 }
 
+/// The member leaves while Kafka has not confirmed the reset to the point of a truncation.
+#[test]
+fn a_final_commit_does_not_undo_the_reset_after_a_truncation() {
+    check(CHANGE_SEEDS + 92_939_302);
+}
+
 /// Other partitions of the connection get a trickle of records.
 #[test]
 fn a_withheld_partition_is_reported_on_a_fast_link() {

@@ -91,7 +91,8 @@ impl Sink for KafkaStore {
             // an unconfirmed reset from this offset may have been stored, and this commit would undo it
             let may_stand = claim.commits.unanswered_reset(offset).is_some_and(|made| made > offset);
             let offset = claim.commits.raised_for_kafka(offset);
-            if offset < 0 || may_stand || !claim.commits.may_commit() {
+            if offset < 0 || may_stand || claim.commits.is_above_reset(offset) || !claim.commits.may_commit()
+            {
                 return Ok(false);
             }
             let written =

@@ -5,7 +5,8 @@
 //! If one store fails, the error names it and the other is not rolled back. Each store's offset is tracked separately,
 //! so a commit updates a store that is behind even if nothing was consumed.
 //!
-//! A reset or seek to a lower offset takes effect only once both stores hold it.
+//! A reset or seek to a lower offset takes effect only once both stores hold it. Until a reset does, no commit restores
+//! the position that it replaces.
 //!
 //! Brokers refuse a bridge's commit while it is outside a broker group that has members. An ordinary commit succeeds
 //! nevertheless, because ZooKeeper has the offset.

@@ -34,6 +34,7 @@ impl Sink for ZookeeperStore {
         Box::pin(async move {
             let takes_back = matches!(claim.commits.unanswered(), Some(Unanswered::Seek(_)));
             let offset = commit::to_write(offset, claim.commits.in_zookeeper(), takes_back);
+            let offset = offset.filter(|offset| !claim.commits.is_above_reset(*offset));
             // a deleted topic's offset, if written now, would be attributed to the recreated topic
             let Some(offset) = offset.filter(|_| claim.commits.may_commit()) else { return Ok(false) };
             self.write(claim, claim.commits.incarnation.number(), offset, Purpose::Commit).await?;

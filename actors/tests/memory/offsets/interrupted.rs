@@ -110,6 +110,20 @@ async fn a_reset_keeps_a_position_that_a_commit_found_stored() {
     assert_eq!((member.reset(&claimed, 150).await, other.offset()), (Ok(100), Some(100)));
 }
 
+/// The log was truncated, and may have grown past the old position before the next owner starts.
+#[actix_macros::test(system = "Paused")]
+async fn no_commit_restores_the_position_that_a_failed_backward_reset_replaces() {
+    let (member, brokers, other, claimed) = in_both(Some(58), Some(55)).await;
+    brokers.refuse("commit", 7);
+    assert!(member.reset(&claimed, 44).await.is_err());
+    brokers.begin();
+    assert_eq!(member.commit_again().await, Ok(0));
+    assert_eq!((other.offset(), brokers.stored(0)), (Some(44), Some(55)));
+    assert_eq!(member.reset(&claimed, 44).await, Ok(44));
+    assert_eq!(member.commit(&claimed, 50).await, Ok(1));
+    assert_eq!((other.offset(), brokers.stored(0)), (Some(50), Some(50)));
+}
+
 /// The log was truncated again before the first reset was stored.
 #[actix_macros::test(system = "Paused")]
 async fn a_lower_reset_replaces_a_failed_one() {

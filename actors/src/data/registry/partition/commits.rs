@@ -212,6 +212,12 @@ impl Commits {
         }
     }
 
+    /// Whether an unconfirmed reset has left `offset` behind for a lower position. The log may have other records up to
+    /// `offset` by now, so committing it could make the next owner skip them.
+    pub(crate) fn is_above_reset(&self, offset: i64) -> bool {
+        matches!(self.unanswered(), Some(Unanswered::Reset { instead_of, made }) if made < offset && offset <= instead_of)
+    }
+
     /// Ends the claim's commits, after a seek or the loss of the partition.
     pub(crate) fn supersede(&self) {
         self.superseded.store(true, Release);
