@@ -1,7 +1,8 @@
 //! Drives a handler that has several records in flight or gathers them into batches, from inside its own context.
 //! `driver` is the simpler driver for one record at a time.
 //!
-//! - `windows.rs` decides which record starts next. `claims.rs` tracks each partition's acknowledgements and hold.
+//! - `windows.rs` decides which record starts next, and `delivery.rs` calls the handler with it. `claims.rs` tracks each
+//!   partition's acknowledgements and hold.
 //! - For a gathering handler, `gathering.rs` queues the records and `batches.rs` delivers them.
 //! - The partition's gate is checked before every delivery, including retries (INV-1).
 //! - Each record is copied out of its chunk, so a chunk returns its credit as soon as it is read. `memory.rs` bounds the
@@ -11,6 +12,7 @@
 
 mod batches;
 mod claims;
+mod delivery;
 mod failed;
 mod gathering;
 mod memory;
@@ -23,7 +25,7 @@ mod windows;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context as Task, Poll, Waker, ready};
+use std::task::{Context as Task, Poll, ready};
 
 use actix::fut::ActorFuture;
 use actix::prelude::*;
@@ -34,12 +36,12 @@ use tokio::time::{Sleep, sleep};
 
 use super::answer::Answer;
 use super::driver::DriverParts;
-use super::hold::{Delay, FENCED_RETRY, while_fenced};
+use super::hold::{Delay, while_fenced};
 use super::policy::Handling;
 use super::turn::{OwnTurns, TURN};
 use super::{HandlerGone, KnownFailures, ReadOptions, StreamQueue, Tally, handler_span};
 use crate::data::record::decoder::Decoder;
-use crate::data::record::{Gathered, HandlerResult, Record};
+use crate::data::record::{Gathered, Record};
 use crate::data::registry::Gate;
 use crate::services::dead_letters::DeadLetters;
 use batches::Batch;
@@ -48,7 +50,7 @@ use gathering::Gathering;
 use memory::Memory;
 use reading::Source;
 use slots::Slots;
-use taken::{Awaited, Outcome, Pending, Taken};
+use taken::{Pending, Taken};
 use windows::Windows;
 
 /// How many steps run before the handler's mailbox is served.
@@ -169,50 +171,6 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
         self.call_gathered.is_some()
     }
 
-    /// Processes the handler's result. Returns the record that can start next, if any.
-    fn answered(&mut self, taken: Taken, result: HandlerResult) -> Option<Taken> {
-        self.claims.answered(taken.origin);
-        match result {
-            Ok(()) => {
-                self.finish(&taken);
-                self.retire(taken)
-            }
-            Err(error) => self.failed(taken, &error),
-        }
-    }
-
-    /// Marks a record as finished; returns `false` if the result is stale.
-    fn finish(&mut self, taken: &Taken) -> bool {
-        let acknowledged = self.claims.finish(taken.origin, taken.record.offset(), taken.size);
-        if taken.failures > 0 {
-            // clear the retry explicitly: earlier records in flight may hold back the acknowledged position
-            taken.claim.problems.clear_retry(taken.record.offset());
-        }
-        self.tally.add_all(acknowledged.unwrap_or(0));
-        acknowledged.is_some()
-    }
-
-    /// Removes a record from its window. Returns the next record of its key.
-    fn retire(&mut self, taken: Taken) -> Option<Taken> {
-        self.forget(&taken);
-        if self.gathers() {
-            self.gathering.put_back(self.windows.take_waiting(taken.partition(), None));
-            // a drain does not wait for the backoff of other partitions
-            self.batch.delay.take_if(|_| taken.claim.gate.is_draining());
-        }
-        self.windows.finish(&taken)
-    }
-
-    /// Removes a record from its claim. Unless the record has finished, it is fetched again.
-    fn forget(&mut self, taken: &Taken) {
-        let unreadable = self.claims.retire(taken.origin, taken.record.offset());
-        self.report_unreadable(unreadable);
-    }
-
-    fn wait(&mut self, taken: Taken, what: Awaited<H>) {
-        self.pending.insert(Pending { taken, what });
-    }
-
     /// Reviews the windows once per turn's length.
     fn poll_review(&mut self, task: &mut Task<'_>) {
         while !self.windows.is_empty()
@@ -237,77 +195,12 @@ enum Flow {
 }
 
 impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
-    /// Delivers a record. If it finishes at once, the next record of its key becomes ready.
-    fn begin(&mut self, taken: Taken, act: &mut H, ctx: &mut Context<H>) {
-        let next = self.deliver(taken, act, ctx);
-        self.windows.make_ready(next);
-    }
-
     /// Delivers the next ready record; returns `false` if there is none or the handler is full.
     fn begin_ready(&mut self, act: &mut H, ctx: &mut Context<H>) -> bool {
         let Some(taken) = self.windows.next_ready() else { return false };
         self.owed_to_new = (self.owed_to_new + 1).min(self.handling.in_flight.most());
         self.begin(taken, act, ctx);
         true
-    }
-
-    fn deliver(&mut self, mut taken: Taken, act: &mut H, ctx: &mut Context<H>) -> Option<Taken> {
-        match self.claims.open(taken.origin, self.gathers() && taken.failures == 0) {
-            Gate::Open => {}
-            Gate::Fenced => {
-                self.wait_for(FENCED_RETRY, taken);
-                return None;
-            }
-            Gate::Halted | Gate::Closed => return self.retire(taken),
-        }
-        if taken.ended_handler {
-            self.claims.answered(taken.origin);
-            return self.failed_before(taken);
-        }
-        if let Some(error) = taken.error.take() {
-            return self.answered(taken, Err(error));
-        }
-        if taken.letter_job.is_some() {
-            self.write_letter(taken);
-            return None;
-        }
-        let record = taken.record.clone();
-        // set before decoding, so that a decoder panic is blamed on this record and not on another in flight
-        self.called = Some(taken);
-        let record = record.decode_with(&*self.decoder);
-        let answer = record.map(|record| (self.call)(act, record, ctx, &self.handling));
-        let taken = self.called.take()?;
-        match answer {
-            Err(error) => self.answered(taken, Err(error.into())),
-            Ok(Answer::Now(result)) => self.answered(taken, result),
-            Ok(Answer::Later(later)) => {
-                self.windows.delivered(&taken);
-                self.wait(taken, Awaited::Answer(later.within(self.handling.timeout)));
-                None
-            }
-        }
-    }
-
-    /// Polls a pending record that was woken.
-    fn poll_slot(&mut self, slot: usize, waker: &Waker, act: &mut H, ctx: &mut Context<H>) {
-        let mut task = Task::from_waker(waker);
-        self.polled = Some(slot);
-        let outcome = match self.pending.get_mut(slot) {
-            Some(pending) => pending.what.poll(act, ctx, &mut task),
-            None => Poll::Pending,
-        };
-        self.polled = None;
-        let Poll::Ready(outcome) = outcome else { return };
-        let Some(Pending { taken, .. }) = self.pending.take(slot) else { return };
-        let next = match outcome {
-            Outcome::Answer(result) => {
-                self.windows.answered(&taken);
-                self.answered(taken, result)
-            }
-            Outcome::Time => Some(taken),
-            Outcome::Letter(result) => self.letter_answered(taken, result),
-        };
-        self.windows.make_ready(next);
     }
 
     /// Starts the stream's next record, after waiting for the lease, the window or a chunk as needed.
