@@ -147,6 +147,7 @@ macro_rules! get {
 
 mod access;
 mod events;
+mod groups;
 mod probes;
 
 fn header<B>(response: &dev::ServiceResponse<B>, name: impl actix_web::http::header::AsHeaderName) -> &str {
@@ -293,112 +294,6 @@ async fn a_system_that_answers_late_is_neither_silent_nor_ended() {
             break;
         }
     }
-}
-
-#[actix::test]
-async fn a_group_keeps_its_key_when_the_first_of_its_systems_answers_last() {
-    tokio::time::pause();
-    let (one, two) = (System::new("g", "t"), System::new("g", "u"));
-    let (is_first, told) = (AtomicBool::new(true), one.status);
-    let late = Source::from_fn("zk:2181", move |_| {
-        let hangs = is_first.swap(false, Ordering::SeqCst);
-        let told = Observation::new(told.clone(), None);
-        async move {
-            tokio::time::sleep(if hangs { Duration::from_secs(60) } else { Duration::ZERO }).await;
-            Some(told)
-        }
-    });
-    let app = app!(Server::ActixWeb, "", Dashboard::new([late, two.source()]));
-    let mut body = Box::pin(get!(app, "/events").into_body());
-    for _ in 0..5 {
-        let (_, data) = next_events(body.as_mut()).await.unwrap().remove(0);
-        let groups = data.get("patch").unwrap_or(&data).as_object().unwrap().clone();
-        assert!(groups.keys().all(|key| key == "1"), "{groups:?}");
-    }
-}
-
-#[actix::test]
-async fn duplicate_health_reasons_are_merged() {
-    let (mut one, mut two) = (System::new("g", "t"), System::new("g", "u"));
-    two.status.consumer_id = "g_b".to_owned();
-    for system in [&mut one, &mut two] {
-        system.status.failing = "t 7 is held by ghost-0".to_owned();
-    }
-    let app = app!(Server::ActixWeb, "", Dashboard::new([one.source(), two.source()]));
-    let mut body = Box::pin(get!(app, "/events").into_body());
-    loop {
-        let (name, data) = next_events(body.as_mut()).await.unwrap().remove(0);
-        let group = if name == "picture" { &data["0"] } else { &data["patch"]["0"] };
-        if group.is_object() {
-            assert_eq!(group["why"], serde_json::json!(["t 7 is held by ghost-0"]));
-            break;
-        }
-    }
-}
-
-#[actix::test]
-async fn systems_of_one_group_and_cluster_are_one_group_and_others_of_that_name_are_not() {
-    let (one, mut two, three) = (System::new("g", "t"), System::new("g", "u"), System::new("g", "t"));
-    two.status.consumer_id = "g_b".to_owned();
-    let mut elsewhere = three.source();
-    elsewhere.cluster = "zk2:2181".into();
-    let app = app!(Server::ActixWeb, "", Dashboard::new([one.source(), two.source(), elsewhere]));
-    let mut body = Box::pin(get!(app, "/events").into_body());
-    let groups = loop {
-        let (_, data) = next_events(body.as_mut()).await.unwrap().remove(0);
-        if let Some(groups) =
-            data["patch"].as_object().or(data.as_object()).filter(|groups| groups.contains_key("0"))
-        {
-            break groups.clone();
-        }
-    };
-    assert_eq!(groups.keys().collect::<Vec<_>>(), ["0", "2"]);
-    assert_eq!(groups["0"]["members"].as_object().unwrap().keys().collect::<Vec<_>>(), ["g_a", "g_b"]);
-    assert!(groups["0"]["topics"]["t"]["7"].is_object() && groups["0"]["topics"]["u"]["7"].is_object());
-}
-
-#[actix::test]
-async fn a_stopped_system_is_removed_from_a_running_group() {
-    tokio::time::pause();
-    let (one, mut two) = (System::new("g", "t"), System::new("g", "u"));
-    two.status.consumer_id = "g_b".to_owned();
-    let app = app!(Server::ActixWeb, "", Dashboard::new([one.source(), two.source()]));
-    let mut body = Box::pin(get!(app, "/events").into_body());
-    // the member first appears, and is then removed
-    for turn in 0.. {
-        assert!(turn < 20, "g_a is still there");
-        let (_, data) = next_events(body.as_mut()).await.unwrap().remove(0);
-        let group = data["patch"].get("0").or(data.get("0"));
-        let told = group.and_then(|group| group["members"].get("g_a"));
-        one.ended.fetch_or(told.is_some_and(Value::is_object), Ordering::SeqCst);
-        if told == Some(&Value::Null) {
-            break;
-        }
-    }
-    assert_eq!(get!(app, "/readyz").status(), StatusCode::SERVICE_UNAVAILABLE);
-    two.ended.store(true, Ordering::SeqCst);
-    let mut last = None;
-    while let Some(mut events) = next_events(body.as_mut()).await {
-        last = events.pop();
-    }
-    assert_eq!(last.unwrap().0, "ended");
-}
-
-#[actix::test]
-async fn a_change_of_a_thousand_partitions_is_short() {
-    tokio::time::pause();
-    let mut system = System::new("g", "t");
-    system.status.partitions = (0..1000)
-        .map(|partition| OwnedPartition { topic: "t".to_owned(), partition, ..OwnedPartition::default() })
-        .collect();
-    system.moves = true;
-    let app = app!(Server::ActixWeb, "", system.dashboard());
-    let mut body = Box::pin(get!(app, "/events").into_body());
-    let mut last = String::new();
-    for _ in 0..20 {
-        last = next_events(body.as_mut()).await.unwrap().remove(0).1["patch"].to_string();
-    }
-    assert!(last.contains("\"999\":{") && last.len() < 100_000, "{} bytes: {}", last.len(), &last[..500]);
 }
 
 on_both_servers!(

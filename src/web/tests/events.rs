@@ -87,6 +87,23 @@ async fn to_close_the_dashboard_ends_the_connections(server: Server) {
     assert_eq!(last.unwrap().0, "closing");
 }
 
+#[actix::test]
+async fn a_change_of_a_thousand_partitions_is_short() {
+    tokio::time::pause();
+    let mut system = System::new("g", "t");
+    system.status.partitions = (0..1000)
+        .map(|partition| OwnedPartition { topic: "t".to_owned(), partition, ..OwnedPartition::default() })
+        .collect();
+    system.moves = true;
+    let app = app!(Server::ActixWeb, "", system.dashboard());
+    let mut body = Box::pin(get!(app, "/events").into_body());
+    let mut last = String::new();
+    for _ in 0..20 {
+        last = next_events(body.as_mut()).await.unwrap().remove(0).1["patch"].to_string();
+    }
+    assert!(last.contains("\"999\":{") && last.len() < 100_000, "{} bytes: {}", last.len(), &last[..500]);
+}
+
 on_both_servers!(
     events_are_a_picture_and_then_what_changed,
     a_page_that_falls_behind_gets_the_full_state,
