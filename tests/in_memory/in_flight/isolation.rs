@@ -70,6 +70,34 @@ fn a_backlog_keeps_every_window_at_least_90_percent_busy() {
     }
 }
 
+/// Handles 100 records in a window of 8. Returns how many calls had begun at the end of each of the first `slow` calls.
+/// The later calls end at once.
+fn begun_at_each_end(slow: i64) -> Vec<usize> {
+    let (ends, sink) = Recorder::pair();
+    run(async |cluster| {
+        fill(cluster, 0, 100, "", distinct);
+        let (begun, noted) = Recorder::pair();
+        let subscribed = topic().in_flight(InFlight::window(8)).handle_async(async move |record| {
+            noted.push(record.offset());
+            if record.offset() < slow {
+                sleep(CALL).await;
+                sink.push(noted.all().len());
+            }
+            HandlerResult::Ok(())
+        });
+        let _handle = start(cluster, &[], subscribed).await;
+        begun.take(100).await;
+    });
+    ends.all()
+}
+
+#[test]
+fn new_calls_alternate_with_the_answers_that_arrive_together() {
+    for slow in [100, 8] {
+        assert_eq!(begun_at_each_end(slow)[..8], [8, 9, 10, 11, 12, 13, 14, 15], "{slow} slow calls");
+    }
+}
+
 /// Produces 2,000 records a second to four partitions, and returns the longest wait of a record whose key is its own.
 /// Every twentieth record has the key `special`, if there is one.
 fn longest_wait_beside(special: Option<&str>) -> Duration {
