@@ -1,5 +1,7 @@
 //! Added partitions, recreated topics and truncated logs.
 
+use kafka_troupe::actors::testkit::OffsetsFault;
+
 use super::*;
 
 fn recreate(cluster: &TestCluster, partitions: usize) {
@@ -20,6 +22,25 @@ fn a_member_that_starts_after_a_partition_was_added_reads_it_from_its_beginning(
             let added = write(cluster, 1, "added", 5);
             let second = member(cluster, "b", &[], &seen).await;
             assert_eq!(seen.settled().await, added, "restart: {is_restart}");
+            second.shutdown().await;
+            first.shutdown().await;
+        });
+    }
+}
+
+/// The only evidence of the added partition is the offset of the other one, which the first member keeps.
+#[test]
+fn an_offset_that_is_listed_with_an_error_does_not_count_as_missing() {
+    for setup in [Setup::Cooperative, Setup::Consumer] {
+        setup.run(async |cluster| {
+            let seen = Recorder::default();
+            let first = having_read_ten(cluster, &seen).await;
+            cluster.create_topic("orders", 2);
+            let added = write(cluster, 1, "added", 5);
+            let unknown_topic_or_partition = OffsetsFault::FetchRefused(orders(0), 3);
+            cluster.brokers().spoil_offsets(unknown_topic_or_partition);
+            let second = member(cluster, "b", &[], &seen).await;
+            assert_eq!(seen.settled().await, added);
             second.shutdown().await;
             first.shutdown().await;
         });
@@ -79,8 +100,7 @@ fn an_offset_of_a_deleted_topic_is_not_applied_to_its_successor() {
         setup.run(async |cluster| {
             let seen = Recorder::default();
             let first = having_read_ten(cluster, &seen).await;
-            let late = kafka_troupe::actors::testkit::OffsetsFault::CommitLate(secs(1));
-            cluster.brokers().spoil_offsets(late);
+            cluster.brokers().spoil_offsets(OffsetsFault::CommitLate(secs(1)));
             let committing = first.clone();
             actix::spawn(async move { committing.commit().await });
             sleep(millis(100)).await;

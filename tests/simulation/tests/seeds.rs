@@ -188,12 +188,6 @@ fn an_interrupted_start_offset_does_not_lower_the_committed_offset() {
     check(SERVICE_SEEDS + 44);
 }
 
-/// The group coordinator lists the only offset of a grown topic with an error.
-#[test]
-fn an_offset_that_is_listed_with_an_error_does_not_count_as_missing() {
-    check(SERVICE_SEEDS + CHANGE_SEEDS + BROKER_SEEDS + 882_034);
-}
-
 /// A partition gets its first offset while Kafka refuses commits, and its next owner commits only to Kafka.
 #[test]
 fn the_last_step_of_a_migration_uses_an_offset_that_only_zookeeper_has() {
