@@ -172,6 +172,7 @@ fn a_seek_by_time_finds_the_first_record_since_then_or_the_log_end() {
         let (handle, mut stream) = pull_from(cluster.builder(config.build().unwrap()), "orders").await;
         until("the partition has a position", || committed(cluster, 0).is_some()).await;
         let seek = async |topic, time| handle.seek_to_time(topic, 0, UNIX_EPOCH + millis(time)).await;
+        assert_eq!(seek("orders", 1000).await.unwrap(), 0);
         assert_eq!(seek("orders", 1001).await.unwrap(), 1);
         assert_eq!(next(&mut stream).await, "2000");
         stream.ack();

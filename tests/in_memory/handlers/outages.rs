@@ -71,6 +71,22 @@ fn transient_errors_show_in_health_and_use_up_no_retries() {
 }
 
 #[test]
+fn the_backoff_of_a_transient_error_grows_to_its_limit() {
+    both_drivers(async |cluster, topic| {
+        produce(cluster, &["a"]);
+        let (calls, sink) = Recorder::pair();
+        let topic = topic.on_failure(FailurePolicy::retry(0).backoff(secs(1), secs(4)));
+        let subscribed = topic.handle_async(async move |_| {
+            sink.push(Instant::now());
+            Err(HandlerError::transient("an outage"))
+        });
+        let _handle = start(cluster, &[], subscribed).await;
+        let delays: Vec<_> = calls.take(5).await.windows(2).map(|it| (it[1] - it[0]).as_secs()).collect();
+        assert_eq!(delays, [1, 2, 4, 4]);
+    });
+}
+
+#[test]
 fn a_permanent_error_is_not_retried_although_its_actor_stops() {
     both_drivers(async |cluster, topic| {
         cluster.create_topic("dead", 1);

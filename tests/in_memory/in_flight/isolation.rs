@@ -169,13 +169,17 @@ fn a_hung_key_leaves_room_for_another_partitions_runs_of_one_key() {
 }
 
 #[test]
-fn records_with_the_handler_are_bounded_by_bytes_too() {
+fn records_with_the_handler_are_bounded_by_bytes_and_leave_other_partitions_their_share() {
     run(async |cluster| {
+        cluster.create_topic("orders", 2);
         fill(cluster, 0, 500, &" ".repeat(10_000), |_| "hung".to_owned());
-        let (handle, _) = Calls::start(cluster, InFlight::window(500), &[ONE_MIB]).await;
+        let (handle, calls) = Calls::start(cluster, InFlight::window(500), &[ONE_MIB]).await;
         sleep(secs(5)).await;
         let running = status(&handle).await.streams[0].in_flight;
         assert!((100..=200).contains(&running), "{running} records of 10 kB run");
+        fill(cluster, 1, 100, "", distinct);
+        until("the other partition is handled", || calls.of(1) == 100).await;
+        assert!(calls.took(1) < CALL * 2, "{:?}", calls.took(1));
     });
 }
 

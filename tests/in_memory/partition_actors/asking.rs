@@ -52,6 +52,8 @@ fn a_member_that_is_cut_off_stops_answering_before_its_successor_starts() {
         while ask(&a, 0).send(Count).await.is_ok() {
             sleep(millis(100)).await;
         }
+        let waiting = ask(&a, 0).after(3).within(Duration::ZERO).send(Count).await;
+        assert!(matches!(waiting, Err(AskError::NotOwner { .. })), "{waiting:?}");
         assert!(
             !store.events.all().contains(&"stop 0".to_owned()),
             "the lease alone must refuse the question"

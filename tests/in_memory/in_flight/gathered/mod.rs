@@ -188,6 +188,23 @@ fn the_records_of_a_lost_or_paused_partition_leave_the_batch() {
 }
 
 #[test]
+fn a_batch_that_is_due_waits_for_an_expired_lease() {
+    run(async |cluster| {
+        produce_keyed(cluster, 0, 10, 1);
+        let sink = Sink::default();
+        let handle = start(cluster, &[], sink.accepting(Gather::records(500).wait(secs(5)))).await;
+        until_delivered(&handle, 10).await;
+        let session = cluster.zookeeper().sessions()[0];
+        cluster.zookeeper().cut_off(session);
+        sleep(millis(5_500)).await;
+        assert_eq!(sink.sizes(), [0; 0]);
+        cluster.zookeeper().catch_up(session);
+        sleep(secs(2)).await;
+        assert_eq!(sink.stored(0), upto(10));
+    });
+}
+
+#[test]
 fn invalid_limits_fail_the_start_and_name_the_fix() {
     run(async |cluster| {
         for (subscription, gather, fix) in [
