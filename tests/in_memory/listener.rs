@@ -112,6 +112,31 @@ fn a_seek_to_an_offset_of_a_deleted_topic_skips_nothing_of_its_successor() {
 }
 
 #[test]
+fn a_member_that_saw_a_recreation_ignores_seeks_until_it_has_progressed_in_the_new_log() {
+    for properties in [&[][..], &[NO_AUTO_COMMIT]] {
+        each_group(async |cluster| {
+            let (handle, mut stream, mut starts) = listening(builder(cluster, "a", properties), |_| {}).await;
+            starts().await.0.seek(&orders(0), 5).unwrap();
+            sleep(secs(1)).await;
+            cluster.delete_topic("orders");
+            sleep(secs(15)).await;
+            cluster.create_topic("orders", 1);
+            produce(cluster, &["0", "1", "2", "3", "4", "5"]);
+            // the first claim of the new log ends before it delivers a record
+            for first in [None, Some("0"), Some("5")] {
+                starts().await.0.seek(&orders(0), 5).unwrap();
+                if let Some(first) = first {
+                    assert_eq!(next(&mut stream).await, first, "{properties:?}");
+                    stream.ack();
+                }
+                sleep(secs(1)).await;
+                crash(&handle, "rebalance-coordinator");
+            }
+        });
+    }
+}
+
+#[test]
 fn a_seek_reaches_the_listener_of_an_added_member() {
     each_group(async |cluster| {
         cluster.create_topic("more", 1);

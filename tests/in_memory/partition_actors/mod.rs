@@ -2,6 +2,7 @@
 
 mod asking;
 mod counter;
+mod recreation;
 
 use broker_groups::{each_protocol, settled};
 use counter::*;
@@ -117,24 +118,41 @@ fn a_final_flush_that_fails_panics_or_hangs_commits_nothing() {
 
 #[test]
 fn an_actor_that_fails_to_flush_is_reported_and_gets_its_records_again() {
+    for (fault, why) in [(Action::Fail, "flush is bad"), (Action::Block, "the handler timed out after 1s")] {
+        run(async |cluster| {
+            let store = Store::default();
+            store.set("flush", fault);
+            produce_batch(cluster, &["x"; 5]);
+            let properties = [OFTEN, ("troupe.handler.stuck.ms", "10000")];
+            let subscribed = store.subscribe(topic().flush_after(secs(2)).timeout(secs(1)));
+            let member = start(cluster, &properties, subscribed).await;
+            let stale = store.receipts.take(5).await.remove(4);
+            store.handled.reaches(10).await;
+            stale.acknowledge();
+            sleep(secs(20)).await;
+            assert_eq!(committed(cluster, 0), Some(0));
+            assert_mentions(&format!("{:?}", member.health().await), &["orders-0", "the flush failed", why]);
+            store.set("flush", Action::Succeed);
+            group(cluster).until_committed("orders").await;
+            assert_eq!((store.saved(0), member.health().await), (Some((5, 5)), Health::Healthy));
+        });
+    }
+}
+
+#[test]
+fn a_flush_that_is_due_waits_for_an_expired_lease() {
     run(async |cluster| {
         let store = Store::default();
-        store.set("flush", Action::Fail);
         produce_batch(cluster, &["x"; 5]);
-        let properties = [OFTEN, ("troupe.handler.stuck.ms", "10000")];
-        let member = start(cluster, &properties, store.subscribe(topic().flush_after(secs(2)))).await;
-        let stale = store.receipts.take(5).await.remove(4);
-        store.handled.reaches(10).await;
-        stale.acknowledge();
-        sleep(secs(20)).await;
-        assert_eq!(committed(cluster, 0), Some(0));
-        assert_mentions(
-            &format!("{:?}", member.health().await),
-            &["orders-0", "the flush failed: flush is bad"],
-        );
-        store.set("flush", Action::Succeed);
-        group(cluster).until_committed("orders").await;
-        assert_eq!((store.saved(0), member.health().await), (Some((5, 5)), Health::Healthy));
+        let _member = start(cluster, &[], store.subscribe(topic().flush_after(secs(5)))).await;
+        store.handled.reaches(5).await;
+        let session = cluster.zookeeper().sessions()[0];
+        cluster.zookeeper().cut_off(session);
+        sleep(millis(5_500)).await;
+        assert_eq!(store.events.all(), ["load 0"]);
+        cluster.zookeeper().catch_up(session);
+        sleep(secs(2)).await;
+        assert_eq!(store.events.all(), ["load 0", "flush 0"]);
     });
 }
 
@@ -327,27 +345,6 @@ fn actors_survive_a_restart_of_their_stream_or_of_the_coordinator() {
             crash(&member, child);
             group(cluster).until_committed("orders").await;
             assert_eq!((store.saved(0), store.count("load 0")), (Some((50, 50)), 2));
-        });
-    }
-}
-
-#[test]
-fn a_recreated_topic_is_read_from_its_beginning_despite_the_actors_stored_offset() {
-    // after the longer gap the partition has been revoked, and its next actor loads the old offset
-    for gap in [secs(0), secs(15)] {
-        in_each_group(async |cluster| {
-            let store = Store::default();
-            produce_batch(cluster, &["x"; 5]);
-            let properties = [OFTEN];
-            let member = start(cluster, &properties, store.subscribe(topic().flush_after(secs(20)))).await;
-            store.handled.take(5).await;
-            cluster.delete_topic("orders");
-            sleep(gap).await;
-            cluster.create_topic("orders", 1);
-            sleep(secs(5)).await;
-            produce_batch(cluster, &["x"; 8]);
-            assert_eq!(store.handled.take(8).await[0], (0, 0));
-            assert_eq!((shut_down(cluster, &member).await, store.saved(0)), (Some(8), Some((13, 8))));
         });
     }
 }

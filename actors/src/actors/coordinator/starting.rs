@@ -165,7 +165,8 @@ impl Core {
             position,
         };
         let owned = OwnedPartition::new(claim, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
-        let owned = owned.starting_as(&decided);
+        let mut owned = owned.starting_as(&decided);
+        owned.follows_recreation |= self.parts.registry.history.is_new_log(partition);
         if let Some(offset) = target.take_if(|offset| *offset > 0 && owned.starts_new_log()) {
             tracing::warn!(%partition, offset, why = "the topic was recreated", "ignored the listener's seek");
         }

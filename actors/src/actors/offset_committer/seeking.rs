@@ -60,6 +60,10 @@ impl OffsetCommitter {
             if !registry.get(&claim.topic_partition).is_some_and(|current| Arc::ptr_eq(&current, &claim)) {
                 return Ok(None);
             }
+            if is_start && offset > 0 && claim.starts_new_log() {
+                let why = "the topic was recreated after the actor had loaded".to_owned();
+                return Err(CommitError::Store { partition: claim.topic_partition.clone(), why });
+            }
             let sought = Arc::new(claim.sought(offset));
             let is_progress = is_start
                 && claim.commits.may_commit()

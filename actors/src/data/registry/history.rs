@@ -1,9 +1,9 @@
 //! What this member remembers of partitions that it owned earlier, in case the group's stored offsets vanish.
 //!
-//! The memory is consulted only when no store has an offset, so a commit by another owner and a deliberate reset
-//! always take precedence.
+//! The memory supplies a position only when no store has an offset, so a commit by another owner and a deliberate
+//! reset always take precedence.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -17,6 +17,9 @@ use crate::base::sync::lock;
 /// How long a member that lost its claims leaves other members' partitions without an offset. The first to rejoin a
 /// wiped group is assigned everything, and its resets would take precedence over what the others remember.
 const REJOIN_GRACE: Duration = Duration::from_secs(30);
+
+/// How many deleted topics are remembered. A filter can match any number of temporary topics.
+const MOST_DELETED: usize = 1_000;
 
 /// What the member knows about a partition that it claims without a stored offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +53,8 @@ pub(crate) struct History(Mutex<State>);
 #[derive(Default)]
 struct State {
     topics: BTreeMap<Arc<str>, TopicHistory>,
+    /// The topics that have disappeared, oldest first.
+    deleted: VecDeque<(Arc<str>, Option<TopicIdentity>)>,
     /// A claim with a committed offset was lost, and no partition has been claimed since.
     is_rejoining: bool,
     grace_ends: Option<Instant>,
@@ -73,16 +78,23 @@ impl History {
 
     /// Records which topics exist now. Offsets of deleted and recreated topics are never resumed.
     pub(crate) fn set_topics(&self, existing: impl Iterator<Item = (Arc<str>, Option<TopicIdentity>)>) {
-        let topics = &mut self.state().topics;
+        let State { topics, deleted, .. } = &mut *self.state();
         let mut before = std::mem::take(topics);
         for (name, identity) in existing {
-            let mut topic = before.remove(&name).unwrap_or_default();
+            let mut topic = before.remove(&name).unwrap_or_else(|| {
+                let earlier = deleted.iter().position(|it| it.0 == name).and_then(|at| deleted.remove(at));
+                // a topic that returns with its identity was only hidden, by an ACL or by stale metadata
+                let is_recreated = earlier.is_some_and(|(_, was)| was.is_none() || was != identity);
+                TopicHistory { is_recreated, ..TopicHistory::default() }
+            });
             if topic.identity.zip(identity).is_some_and(|(before, now)| before != now) {
                 topic.recreated();
             }
             topic.identity = identity.or(topic.identity);
             topics.insert(name, topic);
         }
+        deleted.extend(before.into_iter().map(|(name, topic)| (name, topic.identity)));
+        deleted.drain(..deleted.len().saturating_sub(MOST_DELETED));
     }
 
     /// Records that a topic was recreated since the last call of [`set_topics`](Self::set_topics).
@@ -120,9 +132,14 @@ impl History {
         earlier.is_some_and(|it| !it.commits.incarnation.is_outdated() && it.commits.committed() > offset)
     }
 
+    /// Whether this member has seen the topic recreated, and has settled nothing in the partition since.
+    pub(crate) fn is_new_log(&self, key: &TopicPartition) -> bool {
+        self.state().topics.get(&key.topic).is_some_and(|topic| topic.is_new_log(key.partition))
+    }
+
     /// What is remembered for a new claim; none if the claim has a stored offset.
     pub(super) fn recall(&self, claim: &OwnedPartition) -> Option<Recalled> {
-        let State { topics, is_rejoining, grace_ends } = &mut *self.state();
+        let State { topics, is_rejoining, grace_ends, .. } = &mut *self.state();
         let (key, now) = (&claim.topic_partition, Instant::now());
         if std::mem::take(is_rejoining) {
             *grace_ends = Some(now + REJOIN_GRACE);
@@ -144,6 +161,10 @@ impl History {
             return Some(Recalled::Recreated);
         }
         let resume = topic.resume(earlier).filter(|_| has_no_node);
+        // without commits, nothing else keeps `auto.offset.reset` from the next claim of the new log
+        if has_no_node && resume.is_none() && held_until.is_none() && topic.is_new_log(key.partition) {
+            return Some(Recalled::Recreated);
+        }
         Some(Recalled::Read {
             reached: earlier.positions.acked().max(earlier.commits.committed()),
             resume,
@@ -158,6 +179,13 @@ impl TopicHistory {
         self.claims.values().for_each(OwnedPartition::topic_recreated);
     }
 
+    fn is_new_log(&self, partition: i32) -> bool {
+        let has_progress = |it: &OwnedPartition| {
+            !it.commits.incarnation.is_outdated() && it.positions.acked().max(it.commits.committed()) > 0
+        };
+        self.is_recreated && !self.claims.get(&partition).is_some_and(has_progress)
+    }
+
     fn resume(&self, earlier: &OwnedPartition) -> Option<Resume> {
         match (earlier.commits.committed(), earlier.commits.recalled()) {
             // without automatic commits, an offset that was resumed is not stored again
@@ -170,5 +198,35 @@ impl TopicHistory {
                 Some(Resume { offset, may_be_recreated })
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a topic counts as recreated after it has disappeared, and `others` have come and gone.
+    fn is_new_after(was: Option<i64>, others: usize, now: Option<i64>) -> bool {
+        let history = History::default();
+        let show = |name: &str, node: Option<i64>| {
+            history.set_topics([(name.into(), node.map(TopicIdentity::Node))].into_iter());
+        };
+        show("orders", was);
+        (0..=others).for_each(|number| show(&number.to_string(), None));
+        show("orders", now);
+        history.is_new_log(&TopicPartition::new("orders", 0))
+    }
+
+    #[test]
+    fn a_topic_that_returns_is_recreated_unless_it_has_the_same_identity() {
+        assert!(is_new_after(Some(1), 0, Some(2)));
+        assert!(is_new_after(None, 0, None));
+        assert!(!is_new_after(Some(1), 0, Some(1)));
+    }
+
+    #[test]
+    fn only_the_latest_deleted_topics_are_remembered() {
+        assert!(is_new_after(Some(1), MOST_DELETED - 1, Some(2)));
+        assert!(!is_new_after(Some(1), MOST_DELETED, Some(2)));
     }
 }

@@ -121,8 +121,8 @@ impl BeforeStartingPartitions {
     ///
     /// With automatic commits the position is committed when the partition starts. If `offset` is out of range,
     /// `auto.offset.reset` applies. A start that is cancelled or fails discards its seek, so seek in every message. The
-    /// seek is ignored with a warning if the topic was recreated since the last commit, because its offset may be one of the
-    /// old log.
+    /// seek is ignored with a warning if the member sees that the topic was recreated, and knows of no progress in the new
+    /// log, because the offset may be one of the old log.
     ///
     /// # Errors
     /// [`SeekError::Negative`]; [`SeekError::NotOwned`] if the partition does not wait for this message, because the

@@ -79,8 +79,8 @@ pub struct OwnedPartition {
     pub(crate) evidence: CommitEvidence,
     /// Whether the group had read anything when the partition was claimed.
     pub(crate) has_history: bool,
-    /// Whether the stored offset was one of a deleted topic when the partition was claimed.
-    follows_recreation: bool,
+    /// Whether the stored offset or the member's memory showed a recreation of the topic when the partition was claimed.
+    pub(crate) follows_recreation: bool,
     /// The claim began at the target of a seek.
     pub(crate) is_sought: bool,
     pub(crate) problems: Problems,
