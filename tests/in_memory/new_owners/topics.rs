@@ -290,6 +290,27 @@ fn an_offset_without_an_epoch_gets_one_from_the_leader_that_accepts_it() {
     }
 }
 
+#[test]
+fn an_offset_without_an_epoch_gets_one_although_its_record_keeps_failing() {
+    for setup in [Setup::Dual, Setup::Cooperative] {
+        setup.run(async |cluster| {
+            let seen = Recorder::default();
+            cluster.brokers().set_leader_epoch(&orders(0), 0);
+            write(cluster, 0, "old", 11);
+            group(cluster).commit("orders", 0, 10);
+            let failing = topic().handle_async(async |_| Err(HandlerError::transient("an outage")));
+            let first = start(cluster, &[], failing).await;
+            sleep(secs(20)).await;
+            cluster.kill(&first).await;
+            let new = truncate(cluster);
+            sleep(secs(60)).await;
+            let second = member(cluster, "b", &[], &seen).await;
+            assert_eq!(seen.settled().await, new);
+            second.shutdown().await;
+        });
+    }
+}
+
 /// The group coordinator may already have assigned the new topic to another member.
 #[test]
 fn a_kip_848_claim_does_not_extend_to_a_recreated_topic() {

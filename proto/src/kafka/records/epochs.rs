@@ -49,8 +49,12 @@ impl LeaderEpochs {
         // bound, so the first records are always scanned.
         let is_unchanged = self.of(from) == Some(last) && self.of(to - 1) == Some(last);
         if !std::mem::replace(&mut self.has_fetched, true) || !is_unchanged {
+            // A start without an epoch takes that of the first batch as its upper bound. The start is committed for as
+            // long as the handler fails, and without an epoch the next owner would miss a truncation.
+            let mut unknown = (from > 0 && self.of(from - 1).is_none()).then(|| from - 1);
             while let Ok(Shallow::Entry(entry)) = shallow(records) {
-                self.note(entry.base_offset, entry.next_offset, entry.leader_epoch);
+                let first = unknown.take().map_or(entry.base_offset, |it| it.min(entry.base_offset));
+                self.note(first, entry.next_offset, entry.leader_epoch);
                 records = &records[entry.size..];
             }
         }
@@ -109,11 +113,14 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_says_nothing_about_offsets_that_were_not_fetched() {
-        let mut known = LeaderEpochs::at(10, Some(1));
-        assert_eq!(known.start(), Some(10));
-        fetch(&mut known, 14, &[2]);
-        assert_eq!((known.start(), known.before(14), known.before(15)), (None, None, Some(2)));
+    fn a_start_without_an_epoch_takes_that_of_the_first_batch() {
+        for (offset, epoch, start) in [(10, Some(1), Some(10)), (14, None, None)] {
+            let mut known = LeaderEpochs::at(offset, epoch);
+            assert_eq!(known.start(), start);
+            fetch(&mut known, 14, &[2, 3]);
+            assert_eq!(known.start(), None);
+            assert_eq!([13, 14, 15, 17].map(|it| known.before(it)), [None, Some(2), Some(2), Some(3)]);
+        }
     }
 
     #[test]
