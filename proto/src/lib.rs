@@ -23,9 +23,13 @@ pub mod input;
 pub mod java;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod kafka;
+#[doc(hidden)]
+pub mod letters;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod offset_lines;
 mod partitioner;
+#[doc(hidden)]
+pub mod producer;
 pub mod schemas;
 mod secrets;
 mod servers;
@@ -40,7 +44,9 @@ pub use kafka::error_code::{Disposition, ErrorCode};
 pub use kafka::list_offsets::{EARLIEST, LATEST};
 pub use kafka::metadata::TopicId;
 pub use kafka::records::{DecodeOptions, NewRecord, RecordsError, RecordsProblem};
+pub use letters::{LetterFormat, Origin};
 pub use partitioner::Partitioner;
+pub use producer::{IntoField, Outgoing, OutputProblem};
 pub use topic_partition::TopicPartition;
 pub use zk::connect_string::{ConnectString, ConnectStringError};
 pub use zk::consumer_id::{ConsumerThreadId, ThreadIdError};

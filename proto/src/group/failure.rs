@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::LetterFormat;
+
 /// The default delay before the first retry.
 const FIRST: Duration = Duration::from_millis(100);
 /// The default maximum delay between retries.
@@ -71,6 +73,9 @@ pub struct FailurePolicy {
     most: Duration,
     then: Then,
     undecodable: Option<Then>,
+    retry_topics: Vec<(Arc<str>, Duration)>,
+    allows_reordering: bool,
+    letters: LetterFormat,
 }
 
 impl Default for FailurePolicy {
@@ -82,7 +87,17 @@ impl Default for FailurePolicy {
 impl FailurePolicy {
     /// Retries a failed record up to `times` times. With 0, [`then`](Self::then) applies at once.
     pub fn retry(times: u32) -> Self {
-        Self { retries: Some(times), first: FIRST, most: MOST, then: Then::default(), undecodable: None }
+        let (then, undecodable, retry_topics, allows_reordering, letters) = Default::default();
+        Self {
+            retries: Some(times),
+            first: FIRST,
+            most: MOST,
+            then,
+            undecodable,
+            retry_topics,
+            allows_reordering,
+            letters,
+        }
     }
 
     /// Retries a failed record until it succeeds. Decode errors still follow [`undecodable`](Self::undecodable), and
@@ -107,6 +122,33 @@ impl FailurePolicy {
     /// Sets the action for a decode error, which is never retried. The default is that of [`then`](Self::then).
     pub fn undecodable(mut self, then: Then) -> Self {
         self.undecodable = Some(then);
+        self
+    }
+
+    /// Moves a record whose retries have failed through these topics, each with its delay, so that its partition
+    /// continues. The member reads them with the same decoder, handler and retries. [`then`](Self::then) applies after the
+    /// last topic, and at once to a permanent error.
+    ///
+    /// **Later records overtake a record in a retry topic**, even those with the same key. The topics must exist, belong to
+    /// this subscription and group alone, and keep records for longer than their delay. They need Kafka 0.11.
+    pub fn retry_topics<T: Into<Arc<str>>>(
+        mut self,
+        topics: impl IntoIterator<Item = (T, Duration)>,
+    ) -> Self {
+        self.retry_topics = topics.into_iter().map(|(topic, delay)| (topic.into(), delay)).collect();
+        self
+    }
+
+    /// Allows [`retry_topics`](Self::retry_topics) in a subscription with `InFlight::by_key`, which otherwise refuses them
+    /// because they break the order of a key.
+    pub fn allow_reordering(mut self) -> Self {
+        self.allows_reordering = true;
+        self
+    }
+
+    /// Sets the format of dead letters. The default is [`LetterFormat::Envelope`].
+    pub fn letters(mut self, format: LetterFormat) -> Self {
+        self.letters = format;
         self
     }
 
@@ -138,6 +180,22 @@ impl FailurePolicy {
             Then::DeadLetter(topic) => Some(topic),
             _ => None,
         })
+    }
+}
+
+#[doc(hidden)]
+impl FailurePolicy {
+    /// The retry topics with their delays.
+    pub fn stages(&self) -> &[(Arc<str>, Duration)] {
+        &self.retry_topics
+    }
+
+    pub fn allows_reordering(&self) -> bool {
+        self.allows_reordering
+    }
+
+    pub fn letter_format(&self) -> LetterFormat {
+        self.letters
     }
 }
 

@@ -17,13 +17,14 @@ const ZK_SESSION: &str = "zk-session";
 const GROUP_SESSION: &str = "group-session";
 
 /// Actors without which a member can do nothing.
-const NEEDED: [&str; 7] = [
+const NEEDED: [&str; 8] = [
     ZK_SESSION,
     GROUP_SESSION,
     "topic-metadata",
     "rebalance-coordinator",
     "fetcher-manager",
     "offset-committer",
+    "writer",
     "dead-letter-writer",
 ];
 

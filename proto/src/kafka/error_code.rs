@@ -148,6 +148,10 @@ error_codes! {
     113 StaleMemberEpoch Rebalance "The member's epoch is old.";
     111 UnreleasedInstanceId Fatal "Another member still uses the same `group.instance.id`.";
     112 UnsupportedAssignor Fatal "The broker does not offer the assignor that `group.remote.assignor` names.";
+    45 OutOfOrderSequenceNumber Retry "The broker expects another sequence number from this producer.";
+    46 DuplicateSequenceNumber Retry "The broker has already stored this batch.";
+    47 InvalidProducerEpoch Retry "The broker knows a later epoch of this producer.";
+    59 UnknownProducerId Retry "The broker has forgotten this producer.";
 }
 
 impl ErrorCode {

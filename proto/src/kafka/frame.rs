@@ -9,7 +9,7 @@ use std::fmt;
 #[repr(i16)]
 #[non_exhaustive]
 pub enum ApiKey {
-    /// Appends records (dead letters).
+    /// Appends records.
     Produce = 0,
     /// Reads record sets.
     Fetch = 1,
@@ -53,6 +53,8 @@ pub enum ApiKey {
     DescribeConfigs = 32,
     /// Maintains the membership in a KIP-848 group.
     ConsumerGroupHeartbeat = 68,
+    /// Requests the id of an idempotent producer.
+    InitProducerId = 22,
 }
 
 impl ApiKey {

@@ -1,4 +1,4 @@
-//! The Kafka wire protocol, as far as a consumer needs it: framing, requests, responses, record batches.
+//! The Kafka wire protocol, as far as Troupe needs it: framing, requests, responses, record batches.
 //!
 //! A length field never causes an allocation beyond the size of its frame, and decompression stops at the caller's
 //! limit. Byte strings and record sets are slices of the frame. A decoded response takes at most 24 bytes per byte of
@@ -48,7 +48,7 @@ pub mod records;
 pub mod sasl;
 pub mod wire;
 
-// Membership in Kafka-coordinated groups; public only for Troupe's own crates.
+// Group membership and producer ids; public only for Troupe's own crates.
 #[doc(hidden)]
 pub mod consumer_group_heartbeat;
 #[doc(hidden)]
@@ -57,6 +57,8 @@ pub mod consumer_protocol;
 pub mod describe_configs;
 #[doc(hidden)]
 pub mod heartbeat;
+#[doc(hidden)]
+pub mod init_producer_id;
 #[doc(hidden)]
 pub mod join_group;
 #[doc(hidden)]

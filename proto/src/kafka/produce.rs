@@ -1,19 +1,25 @@
-//! Produce 0 to 3: appends records.
+//! Produce 0 to 8: appends records.
 //!
 //! | version | brokers | records | adds |
 //! |---|---|---|---|
 //! | 0 | 0.8 | messages of magic 0 | |
 //! | 1 | 0.9 | messages of magic 0 | throttle time |
 //! | 2 | 0.10 | messages of magic 1 | log append time |
-//! | 3 | 0.11 and later | batches of magic 2 | transactions |
+//! | 3 | 0.11 | batches of magic 2 | idempotence, transactions |
+//! | 7 | 2.1 | batches of magic 2 | zstd |
+//! | 8 | 2.4 and later | batches of magic 2 | error messages |
 //!
 //! A broker rejects records whose magic does not match the request version ([`magic_of`]).
 
 use super::error_code::ErrorCode;
-use super::frame::{ApiKey, Request, Response, VersionRange};
+use super::frame::{ApiKey, Request, RequestHeader, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
-use bytes::Bytes;
+use crate::TopicPartition;
+use bytes::{Bytes, BytesMut};
 use std::sync::Arc;
+
+/// The first version that may hold batches compressed with zstd.
+pub(crate) const WITH_ZSTD: i16 = 7;
 
 /// The format of the records that a Produce request of this version holds.
 pub const fn magic_of(version: i16) -> i8 {
@@ -63,6 +69,9 @@ pub struct ProducedTopic {
     pub topic: Arc<str>,
     /// One entry per partition.
     pub partitions: Vec<ProducedBatch>,
+    /// From version 8: the explanations of errors, by partition.
+    #[doc(hidden)]
+    pub messages: Vec<(i32, Arc<str>)>,
 }
 
 /// The result for one batch.
@@ -82,15 +91,11 @@ pub struct ProducedBatch {
 impl Request for ProduceRequest {
     const API: ApiKey = ApiKey::Produce;
     const NAME: &'static str = "ProduceRequest";
-    const VERSIONS: VersionRange = VersionRange::new(0, 3);
+    const VERSIONS: VersionRange = VersionRange::new(0, 8);
     type Response = ProduceResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
-        if version >= 3 {
-            out.nullable_string("ProduceRequest.transactional_id", None);
-        }
-        out.i16(self.acks);
-        out.i32(self.timeout_ms);
+        begin(version, self.acks, self.timeout_ms, out);
         out.array("ProduceRequest.topic_data", &self.topics, |out, topic| {
             out.string("ProduceRequest.topic_data.name", &topic.topic);
             let what = "ProduceRequest.topic_data.partition_data";
@@ -102,6 +107,41 @@ impl Request for ProduceRequest {
     }
 }
 
+fn begin(version: i16, acks: i16, timeout_ms: i32, out: &mut Writer) {
+    if version >= 3 {
+        out.nullable_string("ProduceRequest.transactional_id", None);
+    }
+    out.i16(acks);
+    out.i32(timeout_ms);
+}
+
+/// Encodes a request with `acks=all` around record sets of the given sizes, which are sorted by topic, so that the
+/// records need no copy. Returns the bytes that precede each set.
+#[doc(hidden)]
+pub fn frame_around(
+    header: RequestHeader<'_>,
+    timeout_ms: i32,
+    sets: &[(&TopicPartition, usize)],
+) -> Result<Vec<BytesMut>, WireError> {
+    let (mut out, mut ends) = (Writer::default(), vec![0]);
+    out.i32(0);
+    header.encode(&mut out);
+    begin(header.version, -1, timeout_ms, &mut out);
+    let topics: Vec<_> = sets.chunk_by(|one, other| one.0.topic == other.0.topic).collect();
+    out.array("ProduceRequest.topic_data", &topics, |out, sets| {
+        out.string("ProduceRequest.topic_data.name", &sets[0].0.topic);
+        out.array("ProduceRequest.topic_data.partition_data", sets, |out, (key, size)| {
+            out.i32(key.partition);
+            out.i32(*size as i32);
+            ends.push(out.position());
+        });
+    });
+    let mut out = out.finish()?;
+    let size = out.len() - 4 + sets.iter().map(|(_, size)| size).sum::<usize>();
+    out[..4].copy_from_slice(&(size as u32).to_be_bytes());
+    Ok(ends.windows(2).map(|it| out.split_to(it[1] - it[0])).collect())
+}
+
 impl Response for ProduceResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         ProduceRequest::VERSIONS.check("ProduceResponse", version)?;
@@ -110,7 +150,13 @@ impl Response for ProduceResponse {
         let topics = r.array("ProduceResponse.responses", 6, |r| {
             let topic = r.string("ProduceResponse.responses.name")?;
             let what = "ProduceResponse.responses.partition_responses";
-            Ok(ProducedTopic { topic, partitions: r.array(what, size, |r| produced(version, r))? })
+            let mut messages = Vec::new();
+            let partitions = r.array(what, size, |r| {
+                let batch = produced(version, r)?;
+                messages.extend(message(version, r)?.map(|it| (batch.partition, it)));
+                Ok(batch)
+            })?;
+            Ok(ProducedTopic { topic, partitions, messages })
         })?;
         let throttle_ms = if version >= 1 { r.i32("ProduceResponse.throttle_time_ms")? } else { 0 };
         r.finish("ProduceResponse")?;
@@ -134,4 +180,18 @@ fn produced(version: i16, r: &mut Reader) -> Result<ProducedBatch, WireError> {
         }
         .filter(known),
     })
+}
+
+/// Reads the rest of a partition's response. Returns the error message of its first rejected record, or of its batch.
+fn message(version: i16, r: &mut Reader) -> Result<Option<Arc<str>>, WireError> {
+    if version >= 5 {
+        r.i64("ProduceResponse.responses.partition_responses.log_start_offset")?;
+    }
+    if version < 8 {
+        return Ok(None);
+    }
+    let what = "ProduceResponse.responses.partition_responses.record_errors";
+    let of_records = r.array(what, 6, |r| r.i32(what).and_then(|_| r.nullable_string(what)))?;
+    let of_batch = r.nullable_string("ProduceResponse.responses.partition_responses.error_message")?;
+    Ok(of_records.into_iter().flatten().next().or(of_batch))
 }

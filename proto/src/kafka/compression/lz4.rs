@@ -13,6 +13,20 @@ const WINDOW: usize = 64 << 10;
 /// The maximum expansion ratio of LZ4, which bounds the allocation for a small block.
 const MAX_EXPANSION: usize = 255;
 
+/// Writes a frame of independent blocks of 64 KiB without checksums. Kafka reads no dependent blocks.
+pub(super) fn compress(input: &[u8]) -> Vec<u8> {
+    let descriptor = [0x60, 0x40];
+    let mut out = [&MAGIC[..], &descriptor, &[check_byte(&descriptor)]].concat();
+    for plain in input.chunks(WINDOW) {
+        let packed = lz4_flex::block::compress(plain);
+        let (block, flag) = if packed.len() < plain.len() { (&packed[..], 0) } else { (plain, STORED) };
+        out.extend((block.len() as u32 | flag).to_le_bytes());
+        out.extend(block);
+    }
+    out.extend([0; 4]);
+    out
+}
+
 pub(super) fn decompress(
     mut input: &[u8],
     header: Lz4Header,

@@ -1,4 +1,4 @@
-//! Decompression of record batches into bounded, reused buffers, and gzip compression for the records that Troupe writes.
+//! Decompression of record batches into bounded, reused buffers, and compression of the records that Troupe writes.
 //!
 //! Each codec is a default crate feature of the same name. A batch with a disabled codec causes an error.
 
@@ -23,13 +23,21 @@ use std::fmt;
 /// Default bound of one batch's decompressed size: 64 MiB.
 pub const DEFAULT_LIMIT: usize = 64 << 20;
 
-/// Compresses with gzip. Returns `None` if that feature is disabled.
-#[allow(unused_variables, reason = "without the codec there is nothing to run")]
-pub(super) fn gzipped(input: &[u8]) -> Option<Vec<u8>> {
-    #[cfg(feature = "gzip")]
-    return gzip::compress(input);
-    #[cfg(not(feature = "gzip"))]
-    None
+/// Compresses `input` as Kafka's Java client reads it. Returns `None` without a codec, or if its feature is disabled.
+#[doc(hidden)]
+#[allow(unused_variables, reason = "without codecs there is nothing to run")]
+pub fn compress(codec: Compression, input: &[u8]) -> Option<Vec<u8>> {
+    match codec {
+        #[cfg(feature = "gzip")]
+        Compression::Gzip => gzip::compress(input),
+        #[cfg(feature = "snappy")]
+        Compression::Snappy => snappy::compress(input),
+        #[cfg(feature = "lz4")]
+        Compression::Lz4 => Some(lz4::compress(input)),
+        #[cfg(feature = "zstd")]
+        Compression::Zstd => ::zstd::bulk::compress(input, ::zstd::DEFAULT_COMPRESSION_LEVEL).ok(),
+        _ => None,
+    }
 }
 
 /// A batch's codec, as its attributes name it (Kafka property `compression.type`).

@@ -8,6 +8,18 @@ const XERIAL_HEADER: usize = 16;
 /// The densest element encodes 64 bytes in 3, so a higher ratio is corrupt and must not cause an allocation.
 const MAX_EXPANSION: usize = 32;
 
+/// Writes a xerial stream of version 1, in that library's blocks of 32 KiB.
+pub(super) fn compress(input: &[u8]) -> Option<Vec<u8>> {
+    let (mut out, mut encoder) =
+        ([*XERIAL_MAGIC, [0, 0, 0, 1, 0, 0, 0, 1]].concat(), snap::raw::Encoder::new());
+    for block in input.chunks(32 << 10) {
+        let block = encoder.compress_vec(block).ok()?;
+        out.extend((block.len() as u32).to_be_bytes());
+        out.extend(block);
+    }
+    Some(out)
+}
+
 pub(super) fn decompress(input: &[u8], output: &mut Output) -> Result<(), CompressionError> {
     if !input.starts_with(XERIAL_MAGIC) {
         return block(input, output);

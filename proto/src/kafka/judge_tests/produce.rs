@@ -3,7 +3,9 @@ use crate::kafka::frame::Response;
 use crate::kafka::produce::{ProduceRequest, ProduceResponse, ProduceTopic, ProducedBatch, ProducedTopic};
 use bytes::Bytes;
 use kafka_protocol::messages as judge;
-use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ proptest! {
 
     #[test]
     fn produce_request(
-        version in 0..=3i16,
+        version in 0..=8i16,
         (acks, timeout_ms) in any::<(i16, i32)>(),
         topics in vec((text(), vec((any::<i32>(), vec(any::<u8>(), 0..40)), 0..4)), 0..4),
     ) {
@@ -36,7 +38,7 @@ proptest! {
 
     #[test]
     fn produce_response(
-        version in 0..=3i16,
+        version in 0..=8i16,
         throttle_ms: i32,
         topics in vec((text(), vec(any::<(i32, i16, i64, i64)>(), 0..4)), 0..4),
     ) {
@@ -50,6 +52,10 @@ proptest! {
                             .with_error_code(*error)
                             .with_base_offset(*offset)
                             .with_log_append_time_ms(*time)
+                            .with_error_message((version >= 8).then(|| "of the batch".into()))
+                            .with_record_errors(Vec::from_iter((version >= 8 && *time < 0).then(|| {
+                                BatchIndexAndErrorMessage::default().with_batch_index_error_message(Some("of a record".into()))
+                            })))
                     }).collect(),
                 )
             }).collect(),
@@ -57,6 +63,8 @@ proptest! {
         let body = judge_encode(&encoded, version);
         let topics = topics.into_iter().map(|(topic, partitions)| ProducedTopic {
             topic,
+            messages: partitions.iter().filter(|_| version >= 8)
+                .map(|it| (it.0, if it.3 < 0 { "of a record" } else { "of the batch" }.into())).collect(),
             partitions: partitions.into_iter().map(|(partition, error, offset, time)| ProducedBatch {
                 partition,
                 error: error.into(),

@@ -47,8 +47,11 @@ pub use epochs::LeaderEpochs;
 pub use error::{RecordsError, RecordsProblem};
 pub use raw_record::{Header, Headers, Range32, RawRecord};
 #[doc(hidden)]
-pub use times::RecordTimes;
+pub use times::{LaterBatch, RecordTimes, first_later};
 pub use transactions::TransactionFilter;
+#[doc(hidden)]
+pub use writer::Sequence;
+pub(crate) use writer::{BatchHeader, legacy_set};
 pub use writer::{NewRecord, RecordBatchWriter, write_messages, write_record};
 
 #[cfg(all(test, feature = "gzip", feature = "lz4", feature = "snappy", feature = "zstd"))]

@@ -96,6 +96,32 @@ fn timestamp(entry: &[u8], magic: i8) -> Option<i64> {
     }
 }
 
+/// A batch that [`first_later`] has found.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct LaterBatch {
+    /// The bytes before the batch.
+    pub position: usize,
+    pub base_offset: i64,
+    /// The highest timestamp in the batch.
+    pub timestamp: i64,
+}
+
+/// Finds the first batch of magic 2 that ends after the offset `from` and has a timestamp later than `time`.
+#[doc(hidden)]
+pub fn first_later(records: &[u8], from: i64, time: i64) -> Option<LaterBatch> {
+    const MAX_TIMESTAMP_AT: usize = 35;
+    let mut position = 0;
+    while let Ok(Shallow::Entry(entry)) = shallow(&records[position..]) {
+        let latest = int64(records, position + MAX_TIMESTAMP_AT).filter(|_| entry.magic == 2);
+        if let Some(timestamp) = latest.filter(|it| *it > time && entry.next_offset > from) {
+            return Some(LaterBatch { position, base_offset: entry.base_offset, timestamp });
+        }
+        position += entry.size;
+    }
+    None
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::{NewRecord, RecordBatchWriter, write_messages};

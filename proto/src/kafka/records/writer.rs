@@ -1,5 +1,5 @@
 use super::batch::{BATCH_HEADER, CHECKED_FROM, CONTROL, TRANSACTIONAL};
-use crate::kafka::compression::{Compression, gzipped};
+use crate::kafka::compression::{Compression, compress};
 use crate::kafka::wire::{WireError, WireProblem, varint};
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -105,29 +105,72 @@ impl RecordBatchWriter {
 
     /// Returns the batch with `compressed` in place of [`Self::payload`]. Fails above 2 GiB.
     pub fn finish_compressed(self, codec: Compression, compressed: &[u8]) -> Result<Bytes, WireError> {
-        let length = BATCH_HEADER - 12 + compressed.len();
-        let problem = WireProblem::TooLong(length);
-        let size =
-            i32::try_from(length).map_err(|_| WireError { what: "RecordBatch.length", at: 8, problem })?;
-        let (base_timestamp, max_timestamp) = self.timestamps.unwrap_or((-1, -1));
-        let mut out = BytesMut::with_capacity(BATCH_HEADER + compressed.len());
+        let header = BatchHeader {
+            base_offset: self.base_offset,
+            attributes: self.attributes | codec.attribute(),
+            last_offset_delta: (self.next_offset - self.base_offset - 1).max(0) as i32,
+            timestamps: self.timestamps.unwrap_or((-1, -1)),
+            sequence: Sequence {
+                producer_id: self.producer_id,
+                epoch: self.producer_epoch,
+                ..Sequence::NONE
+            },
+            count: self.count,
+        };
+        Ok([&header.encode(compressed)?[..], compressed].concat().into())
+    }
+}
+
+/// What identifies the batch of an idempotent producer within its partition.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sequence {
+    pub producer_id: i64,
+    pub epoch: i16,
+    /// The number of the batch's first record.
+    pub base: i32,
+}
+
+impl Sequence {
+    pub(crate) const NONE: Self = Self { producer_id: -1, epoch: -1, base: -1 };
+
+    /// The sequence that follows a batch of `records`. It wraps from `i32::MAX` to 0.
+    pub fn after(self, records: usize) -> Self {
+        Self { base: self.base.wrapping_add(records as i32) & i32::MAX, ..self }
+    }
+}
+
+/// The fields before the records of a batch of magic 2.
+pub(crate) struct BatchHeader {
+    pub(crate) base_offset: i64,
+    pub(crate) attributes: i16,
+    pub(crate) last_offset_delta: i32,
+    /// The first and the highest timestamp.
+    pub(crate) timestamps: (i64, i64),
+    pub(crate) sequence: Sequence,
+    pub(crate) count: i32,
+}
+
+impl BatchHeader {
+    /// The bytes that precede `records`. Fails above 2 GiB.
+    pub(crate) fn encode(&self, records: &[u8]) -> Result<Vec<u8>, WireError> {
+        let mut out = Vec::with_capacity(BATCH_HEADER);
         out.put_i64(self.base_offset);
-        out.put_i32(size);
+        out.put_i32(checked("RecordBatch.length", BATCH_HEADER - 12 + records.len())?);
         out.put_i32(-1); // partition leader epoch: set by the broker
         out.put_i8(2);
         out.put_u32(0);
-        out.put_i16(self.attributes | codec.attribute());
-        out.put_i32((self.next_offset - self.base_offset - 1).max(0) as i32);
-        out.put_i64(base_timestamp);
-        out.put_i64(max_timestamp);
-        out.put_i64(self.producer_id);
-        out.put_i16(self.producer_epoch);
-        out.put_i32(-1); // base sequence: not idempotent
+        out.put_i16(self.attributes);
+        out.put_i32(self.last_offset_delta);
+        out.put_i64(self.timestamps.0);
+        out.put_i64(self.timestamps.1);
+        out.put_i64(self.sequence.producer_id);
+        out.put_i16(self.sequence.epoch);
+        out.put_i32(self.sequence.base);
         out.put_i32(self.count);
-        out.put_slice(compressed);
-        let checksum = crc32c::crc32c(&out[CHECKED_FROM..]);
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(&out[CHECKED_FROM..]), records);
         out[CHECKED_FROM - 4..CHECKED_FROM].copy_from_slice(&checksum.to_be_bytes());
-        Ok(out.freeze())
+        Ok(out)
     }
 }
 
@@ -142,19 +185,31 @@ pub fn write_messages(magic: i8, records: &[NewRecord<'_>]) -> Result<Bytes, Wir
 /// With `compress` the result uses gzip, which every broker and client supports, if that makes it smaller and the crate
 /// feature `gzip` is enabled.
 pub fn write_record(magic: i8, record: &NewRecord<'_>, compress: bool) -> Result<Bytes, WireError> {
-    let gzip = |plain: &[u8]| if compress { gzipped(plain) } else { None };
+    let codec = if compress { Compression::Gzip } else { Compression::None };
     if magic >= 2 {
         let mut batch = RecordBatchWriter::new(0);
         batch.push(record);
-        return match gzip(batch.payload()).filter(|packed| packed.len() < batch.payload().len()) {
+        return match self::compress(codec, batch.payload())
+            .filter(|packed| packed.len() < batch.payload().len())
+        {
             Some(packed) => batch.finish_compressed(Compression::Gzip, &packed),
             None => batch.finish(),
         };
     }
-    let plain = write_messages(magic, &[*record])?;
-    let Some(packed) = gzip(&plain) else { return Ok(plain) };
-    let wrapper = NewRecord { key: None, value: Some(&packed), ..*record };
-    let wrapper = message_set(magic, Compression::Gzip, &[wrapper])?;
+    legacy_set(magic, codec, &[*record])
+}
+
+/// Encodes messages of magic 0 or 1, in a compressed wrapper if that is smaller.
+pub(crate) fn legacy_set(
+    magic: i8,
+    codec: Compression,
+    records: &[NewRecord<'_>],
+) -> Result<Bytes, WireError> {
+    let plain = write_messages(magic, records)?;
+    let Some(packed) = compress(codec, &plain) else { return Ok(plain) };
+    let timestamp = records.iter().map(|it| it.timestamp).max().unwrap_or(-1);
+    let wrapper =
+        message_set(magic, codec, &[NewRecord { timestamp, value: Some(&packed), ..NewRecord::default() }])?;
     Ok(if wrapper.len() < plain.len() { wrapper } else { plain })
 }
 

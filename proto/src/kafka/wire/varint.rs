@@ -78,3 +78,20 @@ pub(crate) fn put_unsigned(out: &mut impl bytes::BufMut, mut raw: u64) {
     }
     out.put_u8(raw as u8);
 }
+
+/// Like [`put`], for a `Vec`, whose `put_u8` copies a slice.
+#[inline]
+pub(crate) fn push(out: &mut Vec<u8>, value: i64) {
+    let mut raw = ((value << 1) ^ (value >> 63)) as u64;
+    while raw >= 0x80 {
+        out.push(raw as u8 | 0x80);
+        raw >>= 7;
+    }
+    out.push(raw as u8);
+}
+
+/// The bytes of `value` as a zigzag varint.
+#[inline]
+pub(crate) fn length(value: i64) -> usize {
+    (((value << 1) ^ (value >> 63)) as u64 | 1).ilog2() as usize / 7 + 1
+}

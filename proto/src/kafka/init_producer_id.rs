@@ -1,0 +1,50 @@
+//! InitProducerId 0 and 1: requests the id under which brokers recognise a repeated batch. Requires Kafka 0.11.
+
+use super::error_code::ErrorCode;
+use super::frame::{ApiKey, Request, Response, VersionRange};
+use super::wire::{Reader, WireError, Writer};
+use bytes::Bytes;
+
+/// Requests a new id for a producer without transactions. Any broker can answer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InitProducerIdRequest;
+
+/// A producer id and its epoch, unless `error` is set.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InitProducerIdResponse {
+    pub throttle_ms: i32,
+    pub error: ErrorCode,
+    pub producer_id: i64,
+    pub epoch: i16,
+}
+
+impl Request for InitProducerIdRequest {
+    const API: ApiKey = ApiKey::InitProducerId;
+    const NAME: &'static str = "InitProducerIdRequest";
+    const VERSIONS: VersionRange = VersionRange::new(0, 1);
+    type Response = InitProducerIdResponse;
+
+    fn encode(&self, _version: i16, out: &mut Writer) {
+        out.nullable_string("InitProducerIdRequest.transactional_id", None);
+        out.i32(i32::MAX); // transaction_timeout_ms, unused without a transactional id
+    }
+}
+
+impl Response for InitProducerIdResponse {
+    fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
+        InitProducerIdRequest::VERSIONS.check("InitProducerIdResponse", version)?;
+        let mut r = Reader::new(body);
+        let response = Self {
+            throttle_ms: r.i32("InitProducerIdResponse.throttle_time_ms")?,
+            error: r.i16("InitProducerIdResponse.error_code")?.into(),
+            producer_id: r.i64("InitProducerIdResponse.producer_id")?,
+            epoch: r.i16("InitProducerIdResponse.producer_epoch")?,
+        };
+        r.finish("InitProducerIdResponse")?;
+        Ok(response)
+    }
+
+    fn throttle_ms(&self) -> i32 {
+        self.throttle_ms
+    }
+}

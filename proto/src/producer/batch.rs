@@ -1,0 +1,219 @@
+//! Records that are gathered for one partition, and their encoding in each message format.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use super::outgoing::Target;
+use super::{Packing, Ticket};
+use crate::kafka::compression::{Compression, compress};
+use crate::kafka::produce::{WITH_ZSTD, magic_of};
+use crate::kafka::records::{BatchHeader, NewRecord, Sequence, legacy_set};
+use crate::kafka::wire::varint;
+
+/// The most bytes of a record's length, attributes, timestamp and offset.
+const FRAMING: usize = 21;
+
+/// The headers of W3C Trace Context. Troupe adds them by itself, so they are dropped where a format has no headers.
+pub const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
+
+/// A record on its way into a batch.
+#[derive(Clone, Copy)]
+pub(super) struct Queued<'a> {
+    pub(super) ticket: Ticket,
+    pub(super) target: Target,
+    pub(super) timestamp: i64,
+    pub(super) packing: Packing,
+    /// The key, the value and the headers, as in a record of magic 2.
+    pub(super) body: &'a [u8],
+}
+
+impl<'a> Queued<'a> {
+    #[inline]
+    pub(super) fn key(mut self) -> Option<&'a [u8]> {
+        take_field(&mut self.body)
+    }
+
+    /// The record for magic 0 and 1, or `None` if it would lose headers there.
+    fn without_headers(self) -> Option<NewRecord<'a>> {
+        let rest = &mut { self.body };
+        let (key, value) = (take_field(rest), take_field(rest));
+        for _ in 0..take_length(rest)? {
+            let (name, _) = (take_field(rest)?, take_field(rest));
+            TRACE_HEADERS.iter().find(|it| it.as_bytes() == name)?;
+        }
+        Some(NewRecord { timestamp: self.timestamp, key, value, headers: &[] })
+    }
+}
+
+#[inline]
+fn take_length(bytes: &mut &[u8]) -> Option<usize> {
+    let (length, after) = varint::varint(bytes, 0)?;
+    *bytes = &bytes[after..];
+    usize::try_from(length).ok()
+}
+
+#[inline]
+fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = take_length(bytes)?;
+    bytes.split_off(..length)
+}
+
+#[derive(Clone, Debug)]
+struct Item {
+    ticket: Ticket,
+    target: Target,
+    timestamp: i64,
+    body: Range<u32>,
+}
+
+/// Consecutive records for one partition. A batch is never empty.
+#[derive(Clone, Debug)]
+pub struct Batch {
+    packing: Packing,
+    items: Vec<Item>,
+    /// The records in the format of magic 2.
+    payload: Vec<u8>,
+    /// No record may be added.
+    is_closed: bool,
+}
+
+/// A batch in the format of one Produce version.
+pub struct RecordSet {
+    head: Vec<u8>,
+    /// `None` if the batch's own bytes follow the head.
+    body: Option<Vec<u8>>,
+}
+
+impl RecordSet {
+    /// The bytes to send, given the batch that this set was made from.
+    pub fn parts<'a>(&'a self, batch: &'a Batch) -> [&'a [u8]; 2] {
+        [&self.head, self.body.as_ref().unwrap_or(&batch.payload)]
+    }
+}
+
+impl Batch {
+    #[inline]
+    fn push(&mut self, Queued { ticket, target, timestamp, body, .. }: Queued<'_>) {
+        let time = self.items.first().map_or(0, |first| timestamp - first.timestamp);
+        let (offset, out) = (self.items.len() as i64, &mut self.payload);
+        varint::push(out, (1 + varint::length(time) + varint::length(offset) + body.len()) as i64);
+        out.push(0);
+        varint::push(out, time);
+        varint::push(out, offset);
+        let start = out.len() as u32;
+        out.extend_from_slice(body);
+        self.items.push(Item { ticket, target, timestamp, body: start..out.len() as u32 });
+    }
+
+    pub(super) fn closed(self) -> Self {
+        Self { is_closed: true, ..self }
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Queued<'_>> {
+        self.items.iter().map(|&Item { ticket, target, timestamp, ref body }| {
+            let body = &self.payload[body.start as usize..body.end as usize];
+            Queued { ticket, target, timestamp, packing: self.packing, body }
+        })
+    }
+
+    /// The tickets of the records, in the order of their offsets.
+    pub fn tickets(&self) -> impl ExactSizeIterator<Item = Ticket> {
+        self.items.iter().map(|it| it.ticket)
+    }
+
+    /// The size of the records before compression.
+    pub fn bytes(&self) -> usize {
+        self.payload.len()
+    }
+
+    /// Whether [`encode`](Self::encode) may compress, and so take long.
+    pub fn is_compressed(&self) -> bool {
+        self.packing.codec != Compression::None
+    }
+
+    /// Whether a record would lose headers in a format before magic 2.
+    pub fn has_headers(&self) -> bool {
+        self.records().any(|it| it.without_headers().is_none())
+    }
+
+    /// Encodes the batch for a Produce request of `version`. Returns `None` if that version's format cannot hold it.
+    pub fn encode(&self, version: i16, sequence: Option<Sequence>) -> Option<RecordSet> {
+        let magic = magic_of(version);
+        let codec = match self.packing.codec {
+            _ if magic < self.packing.from_magic => Compression::None,
+            Compression::Zstd if version < WITH_ZSTD => Compression::Gzip,
+            // these brokers expect an incorrect frame checksum (KAFKA-3160)
+            Compression::Lz4 if magic == 0 => Compression::Gzip,
+            codec => codec,
+        };
+        if magic < 2 {
+            let records: Vec<_> = self.records().map(Queued::without_headers).collect::<Option<_>>()?;
+            let set = legacy_set(magic, codec, &records).ok().filter(|_| sequence.is_none())?;
+            return Some(RecordSet { head: Vec::new(), body: Some(set.into()) });
+        }
+        let body = compress(codec, &self.payload).filter(|it| it.len() < self.bytes());
+        let count = self.items.len() as i32;
+        let header = BatchHeader {
+            base_offset: 0,
+            attributes: body.as_ref().map_or(0, |_| codec.attribute()),
+            last_offset_delta: count - 1,
+            timestamps: (self.items.first()?.timestamp, self.items.iter().map(|it| it.timestamp).max()?),
+            sequence: sequence.unwrap_or(Sequence::NONE),
+            count,
+        };
+        Some(RecordSet { head: header.encode(body.as_ref().unwrap_or(&self.payload)).ok()?, body })
+    }
+}
+
+/// Records in order, cut into batches.
+#[derive(Default)]
+pub(super) struct Batches(pub(super) VecDeque<Batch>);
+
+impl Batches {
+    /// Appends a record. A batch holds `limit` bytes, or one larger record.
+    #[inline]
+    pub(super) fn push(&mut self, record: Queued<'_>, limit: usize) {
+        let fits = |it: &Batch| it.bytes() + FRAMING + record.body.len() <= limit;
+        match self.0.back_mut() {
+            Some(last) if fits(last) && !last.is_closed && last.packing == record.packing => {
+                last.push(record);
+            }
+            _ => self.begin(record),
+        }
+    }
+
+    fn begin(&mut self, record: Queued<'_>) {
+        let (items, payload) =
+            (Vec::new(), Vec::with_capacity((FRAMING + record.body.len()).next_power_of_two()));
+        let mut batch = Batch { packing: record.packing, items, payload, is_closed: false };
+        batch.push(record);
+        self.0.push_back(batch);
+    }
+
+    /// Removes the records, and passes each to `put` with the emptied queue.
+    pub(super) fn rebuild(&mut self, mut put: impl FnMut(&mut Self, Queued<'_>)) {
+        for batch in std::mem::take(&mut self.0) {
+            batch.records().for_each(|record| put(self, record));
+        }
+    }
+
+    /// Keeps only the records of senders that still wait for them.
+    pub(super) fn retain(&mut self, is_waiting: &impl Fn(u64) -> bool, limit: usize) {
+        if self.0.iter().flat_map(Batch::tickets).any(|it| !is_waiting(it.sender)) {
+            self.rebuild(|kept, record| {
+                if is_waiting(record.ticket.sender) {
+                    kept.push(record, limit);
+                }
+            });
+        }
+    }
+}
+
+/// The first ticket of each sender.
+pub(super) fn first_tickets<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> Vec<Ticket> {
+    let mut firsts = BTreeMap::new();
+    for ticket in batches.into_iter().flat_map(Batch::tickets) {
+        firsts.entry(ticket.sender).or_insert(ticket);
+    }
+    firsts.into_values().collect()
+}

@@ -1,0 +1,314 @@
+//! The producer as a pure machine: it routes records, batches them, numbers the batches and decides every retry. The
+//! caller performs its [`Effect`]s and reports their results. Times are milliseconds on a monotonic clock.
+//!
+//! # Rules
+//! * A record is retried until it is stored or its sender stops waiting ([`Producer::retain`]).
+//! * The records of one sender reach each partition in order. A rejected record delays only its own sender.
+//! * A batch with an unknown outcome is sent again unchanged, so that the broker recognises it. A broker remembers five
+//!   batches per producer and partition, so no more are ever unconfirmed.
+//! * Batches change only under a new epoch, which begins at sequence 0. Brokers keep the epoch per partition, and accept
+//!   a higher one from any producer without a transactional id (KIP-360).
+//! * Without a producer id, a partition has one batch in flight: a retry can duplicate records, but none overtakes another.
+
+mod batch;
+mod outgoing;
+mod partition;
+mod problem;
+#[cfg(test)]
+mod tests;
+mod topic;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use batch::Queued;
+pub use batch::{Batch, RecordSet, TRACE_HEADERS};
+use outgoing::Encoded;
+pub use outgoing::{IntoField, Outgoing, TOPIC_NAME_RULE, is_topic_name};
+pub use problem::OutputProblem;
+use topic::Topic;
+
+use crate::kafka::records::Sequence;
+use crate::{Compression, Partitioner, TopicPartition};
+
+/// A larger record could overflow the lengths of the protocol.
+pub const LARGEST_RECORD: usize = 1 << 30;
+/// The most unanswered requests per broker, and unconfirmed batches per partition.
+const IN_FLIGHT: usize = 5;
+/// The size of a full batch before compression: half of what brokers and consumers accept by default.
+const BATCH_BYTES: usize = 512 << 10;
+/// A request takes no further batch at this size.
+const REQUEST_BYTES: usize = 4 << 20;
+const LONGEST_BACKOFF_MS: u64 = 2_000;
+/// How long a refusal of a producer id is believed.
+const REFUSED_MS: u64 = 60_000;
+
+/// Identifies a record to whoever sent it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket {
+    pub sender: u64,
+    /// Counts the sender's records.
+    pub number: u64,
+}
+
+/// How a record's batch is compressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Packing {
+    pub codec: Compression,
+    /// Earlier message formats are not compressed.
+    pub from_magic: i8,
+}
+
+/// A batch of a Produce request.
+#[derive(Clone, Debug)]
+pub struct Sending {
+    pub partition: TopicPartition,
+    pub batch: Arc<Batch>,
+    pub sequence: Option<Sequence>,
+    /// The broker would convert the batch to a format without headers.
+    pub is_legacy: bool,
+}
+
+/// What became of a batch.
+#[derive(Clone, Debug)]
+pub enum Outcome {
+    /// All in-sync replicas have the batch, at this offset if the broker named it.
+    Stored(Option<i64>),
+    Failed(OutputProblem),
+    /// A reused connection was closed, probably for being idle. The first such failure needs no backoff.
+    Stale(OutputProblem),
+}
+
+/// The leader of each of a topic's partitions, or why it has none.
+pub type Leaders = Result<Vec<Result<i32, String>>, OutputProblem>;
+
+/// What the caller must do or know.
+#[derive(Debug)]
+pub enum Effect {
+    /// Find the topic's leaders, for [`Producer::looked_up`].
+    LookUp(Arc<str>),
+    /// Request a producer id, for [`Producer::identified`].
+    Identify,
+    /// Send a request after the broker's earlier ones, for [`Producer::answered`].
+    Produce {
+        broker: i32,
+        batches: Vec<Sending>,
+    },
+    Stored {
+        batch: Arc<Batch>,
+        partition: TopicPartition,
+        offset: Option<i64>,
+    },
+    /// An attempt has failed and will be repeated. `tickets` has the first affected record of each sender.
+    Failed {
+        topic: Arc<str>,
+        tickets: Vec<Ticket>,
+        problem: OutputProblem,
+    },
+}
+
+#[derive(Clone, Copy)]
+enum Identity {
+    Requested,
+    /// The sequence with which a partition begins.
+    Known(Sequence),
+    /// Partitions do without a producer id until this time.
+    Absent {
+        until: u64,
+    },
+}
+
+/// What the topics and partitions of a producer share.
+struct Shared {
+    now: u64,
+    partitioner: Partitioner,
+    first_backoff_ms: u64,
+    identity: Identity,
+    effects: Vec<Effect>,
+}
+
+impl Shared {
+    /// The first sequence of a partition, if it can have one. Returns `None` while the partition must wait for that.
+    fn first_sequence(&mut self) -> Option<Option<Sequence>> {
+        match self.identity {
+            Identity::Known(first) => return Some(Some(first)),
+            Identity::Absent { until } if self.now < until => return Some(None),
+            Identity::Absent { .. } => self.effects.push(Effect::Identify),
+            Identity::Requested => {}
+        }
+        self.identity = Identity::Requested;
+        None
+    }
+
+    /// Must be called whenever a partition forgets its sequence, or the broker would drop its next batch as a duplicate.
+    fn next_epoch(&mut self) {
+        match &mut self.identity {
+            Identity::Known(first) if first.epoch < i16::MAX - 1 => first.epoch += 1,
+            Identity::Known(_) => self.forget_producer(),
+            _ => {}
+        }
+    }
+
+    fn forget_producer(&mut self) {
+        if !matches!(self.identity, Identity::Requested) {
+            self.identity = Identity::Absent { until: 0 };
+        }
+    }
+}
+
+#[derive(Default)]
+struct Backoff {
+    failures: u32,
+    until: u64,
+}
+
+impl Backoff {
+    fn failed(&mut self, Shared { now, first_backoff_ms: first, .. }: &Shared) {
+        self.until = now + (first << self.failures.min(16)).min(LONGEST_BACKOFF_MS).max(*first);
+        self.failures = self.failures.saturating_add(1);
+    }
+}
+
+/// The records that are not stored yet. See the [module documentation](self).
+pub struct Producer {
+    shared: Shared,
+    topics: BTreeMap<Arc<str>, Topic>,
+    /// For each broker, the partitions of its unanswered requests.
+    requests: BTreeMap<i32, VecDeque<Vec<TopicPartition>>>,
+    turns: u64,
+}
+
+impl Producer {
+    pub fn new(partitioner: Partitioner, first_backoff_ms: u64) -> Self {
+        let identity = Identity::Absent { until: 0 };
+        let shared = Shared { now: 0, partitioner, first_backoff_ms, identity, effects: Vec::new() };
+        Self { shared, topics: BTreeMap::new(), requests: BTreeMap::new(), turns: 0 }
+    }
+
+    /// Advances the clock. Call this before the inputs of each event.
+    pub fn set_time(&mut self, now: u64) {
+        let topics = self.topics.len();
+        self.shared.now = now;
+        self.topics.retain(|_, topic| !topic.is_idle(now));
+        if self.topics.len() < topics {
+            self.shared.next_epoch();
+        }
+    }
+
+    /// Queues [encoded](Outgoing::encode) records, whose tickets count up from `next`. `timestamp` is their default.
+    pub fn push(&mut self, next: &mut Ticket, mut records: &[u8], packing: Packing, timestamp: i64) {
+        let mut records = std::iter::from_fn(|| Encoded::take(&mut records)).peekable();
+        while let Some(&Encoded { topic: name, .. }) = records.peek() {
+            let text = String::from_utf8_lossy(name);
+            let topic = match self.topics.get_mut(&*text) {
+                Some(topic) => topic,
+                // the time makes processes begin at different partitions
+                None => self
+                    .topics
+                    .entry(text.into())
+                    .or_insert_with_key(|it| Topic::new(Arc::clone(it), timestamp as u16)),
+            };
+            while let Some(Encoded { target, timestamp: own, body, .. }) =
+                records.next_if(|it| it.topic == name)
+            {
+                let record =
+                    Queued { ticket: *next, target, timestamp: own.unwrap_or(timestamp), packing, body };
+                topic.push(record, self.shared.partitioner);
+                next.number += 1;
+            }
+        }
+    }
+
+    /// Drops the records of senders that no longer wait. Records that a broker may have received can still be stored.
+    pub fn retain(&mut self, is_waiting: impl Fn(u64) -> bool) {
+        self.topics.values_mut().for_each(|topic| topic.retain(&is_waiting, &mut self.shared));
+    }
+
+    pub fn looked_up(&mut self, topic: &str, leaders: Leaders) {
+        if let Some(topic) = self.topics.get_mut(topic) {
+            topic.looked_up(leaders, &mut self.shared);
+        }
+    }
+
+    /// Takes a producer id and its epoch, or `None` if the cluster gives this client none.
+    pub fn identified(&mut self, identity: Result<Option<(i64, i16)>, OutputProblem>) {
+        let now = self.shared.now;
+        self.shared.identity = match identity {
+            Ok(Some((producer_id, epoch))) => Identity::Known(Sequence { producer_id, epoch, base: 0 }),
+            Ok(None) => Identity::Absent { until: now + REFUSED_MS },
+            Err(problem) => {
+                let partitions = self.topics.values_mut().flat_map(|it| &mut it.partitions);
+                for partition in partitions.filter(|it| it.is_due(now) && it.needs_producer()) {
+                    partition.fail(problem.clone(), &mut self.shared);
+                }
+                Identity::Absent { until: 0 }
+            }
+        };
+    }
+
+    /// Takes the outcome of each batch of the broker's earliest unanswered request.
+    pub fn answered(&mut self, broker: i32, outcomes: impl IntoIterator<Item = Outcome>) {
+        let request = self.requests.get_mut(&broker).and_then(VecDeque::pop_front).unwrap_or_default();
+        for (key, outcome) in request.into_iter().zip(outcomes) {
+            if let Some(topic) = self.topics.get_mut(&key.topic) {
+                topic.partitions[key.partition as usize].answered(outcome, &mut self.shared);
+            }
+        }
+    }
+
+    /// Repeats all effects whose results are outstanding, because they will never arrive.
+    pub fn restart(&mut self) {
+        let lost = Outcome::Stale(OutputProblem::NoAnswer { why: "the writer was restarted".to_owned() });
+        while let Some((&broker, _)) = self.requests.iter().find(|(_, requests)| !requests.is_empty()) {
+            self.answered(broker, std::iter::repeat(lost.clone()));
+        }
+        self.topics.values_mut().for_each(|topic| topic.is_looking_up = false);
+        if let Identity::Requested = self.shared.identity {
+            self.shared.identity = Identity::Absent { until: 0 };
+        }
+    }
+
+    /// The batches that are not stored.
+    pub fn batches(&self) -> impl Iterator<Item = &Batch> {
+        self.topics.values().flat_map(Topic::batches)
+    }
+
+    /// Whether a topic in use has a message format that allows no idempotence.
+    pub fn has_legacy_topic(&self) -> bool {
+        self.topics.values().flat_map(|it| &it.partitions).any(|it| it.is_legacy)
+    }
+
+    /// Returns what to do now, and when to call again if no input comes first.
+    pub fn poll(&mut self) -> (Vec<Effect>, Option<u64>) {
+        let shared = &mut self.shared;
+        let next = self.topics.values_mut().filter_map(|topic| topic.tick(shared)).min();
+        let partitions =
+            self.topics.values_mut().flat_map(|it| &mut it.partitions).filter(|it| it.is_due(shared.now));
+        let mut due: Vec<_> = partitions.filter_map(|it| Some((it.leader?, it))).collect();
+        due.sort_by_key(|(broker, _)| *broker);
+        for led in due.chunk_by_mut(|one, other| one.0 == other.0) {
+            let broker = led[0].0;
+            let requests = self.requests.entry(broker).or_default();
+            while requests.len() < IN_FLIGHT {
+                let (mut batches, mut bytes) = (Vec::new(), 0);
+                self.turns += 1;
+                led.sort_by_key(|(_, partition)| partition.turn);
+                for (_, partition) in &mut *led {
+                    if bytes < REQUEST_BYTES
+                        && let Some(sending) = partition.send(broker, shared)
+                    {
+                        (bytes, partition.turn) = (bytes + sending.batch.bytes(), self.turns);
+                        batches.push(sending);
+                    }
+                }
+                if batches.is_empty() {
+                    break;
+                }
+                batches.sort_by(|one, other| one.partition.cmp(&other.partition));
+                requests.push_back(batches.iter().map(|it| it.partition.clone()).collect());
+                shared.effects.push(Effect::Produce { broker, batches });
+            }
+        }
+        (std::mem::take(&mut shared.effects), next)
+    }
+}

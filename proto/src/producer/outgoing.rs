@@ -1,0 +1,244 @@
+//! A record to produce, and the encoding in which it travels from its sender to the producer.
+
+use std::borrow::Cow;
+
+use bytes::{Buf, Bytes};
+
+use super::OutputProblem;
+use crate::kafka::records::Header;
+use crate::kafka::wire::varint;
+
+type Field<'a> = Option<Cow<'a, [u8]>>;
+
+/// The longest topic name that any broker accepts.
+const LONGEST_NAME: usize = u8::MAX as usize;
+/// The bytes of an encoded record's lengths, partition and timestamp.
+const HEAD: usize = 18;
+
+/// A key, a value or a header value of an [`Outgoing`] record: borrowed or owned bytes or text, or an `Option` of them.
+pub trait IntoField<'a> {
+    /// Returns the bytes, or `None` for null.
+    fn into_field(self) -> Option<Cow<'a, [u8]>>;
+}
+
+impl<'a, T: AsRef<[u8]> + ?Sized> IntoField<'a> for &'a T {
+    fn into_field(self) -> Field<'a> {
+        Some(self.as_ref().into())
+    }
+}
+
+impl<'a, T: IntoField<'a>> IntoField<'a> for Option<T> {
+    fn into_field(self) -> Field<'a> {
+        self?.into_field()
+    }
+}
+
+impl<'a, const N: usize> IntoField<'a> for [u8; N] {
+    fn into_field(self) -> Field<'a> {
+        self.to_vec().into_field()
+    }
+}
+
+impl<'a> IntoField<'a> for Cow<'a, str> {
+    fn into_field(self) -> Field<'a> {
+        match self {
+            Cow::Borrowed(text) => text.into_field(),
+            Cow::Owned(text) => text.into_field(),
+        }
+    }
+}
+
+macro_rules! owned_fields {
+    ($($owned:ty),+) => { $(
+        impl<'a> IntoField<'a> for $owned {
+            fn into_field(self) -> Field<'a> {
+                Some(Vec::from(self).into())
+            }
+        }
+    )+ };
+}
+
+owned_fields!(Vec<u8>, String, Bytes);
+
+/// How a record's partition is chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    ByKey,
+    Exactly(i32),
+    Modulo(i32),
+}
+
+/// A record to write to a topic. Its key and value are null until they are set, so a record with only a key is a
+/// tombstone.
+///
+/// ```
+/// # use kafka_troupe_proto::Outgoing;
+/// let invoice = Outgoing::to("invoices").key("customer-7").value(format!("{} EUR", 12)).header("source", "billing");
+/// ```
+#[derive(Clone, Debug)]
+#[must_use = "pass the record to Output::emit or Output::send"]
+pub struct Outgoing<'a> {
+    topic: Cow<'a, str>,
+    target: Target,
+    timestamp: Option<i64>,
+    key: Field<'a>,
+    value: Field<'a>,
+    headers: Vec<(Cow<'a, [u8]>, Field<'a>)>,
+}
+
+impl<'a> Outgoing<'a> {
+    /// Begins a record for `topic`, which must exist.
+    #[inline]
+    pub fn to(topic: impl Into<Cow<'a, str>>) -> Self {
+        let topic = topic.into();
+        Self { topic, target: Target::ByKey, timestamp: None, key: None, value: None, headers: Vec::new() }
+    }
+
+    /// Sets the key, from which the property `partitioner` derives the partition. Records without a key are spread over
+    /// the available partitions.
+    #[inline]
+    pub fn key(mut self, key: impl IntoField<'a>) -> Self {
+        self.key = key.into_field();
+        self
+    }
+
+    /// Sets the value.
+    #[inline]
+    pub fn value(mut self, value: impl IntoField<'a>) -> Self {
+        self.value = value.into_field();
+        self
+    }
+
+    /// Appends a header. Names may repeat. Headers need the message format of Kafka 0.11.
+    pub fn header(mut self, name: impl Into<Cow<'a, str>>, value: impl IntoField<'a>) -> Self {
+        self.add_header(name, value);
+        self
+    }
+
+    /// Appends the headers of a consumed record.
+    pub fn headers(mut self, headers: impl IntoIterator<Item = Header<'a>>) -> Self {
+        self.headers.extend(headers.into_iter().map(|it| (it.key.into(), it.value.into_field())));
+        self
+    }
+
+    /// Sets the timestamp in milliseconds since the Unix epoch. The default, `None`, is the time of writing.
+    pub fn timestamp(mut self, millis: impl Into<Option<i64>>) -> Self {
+        self.timestamp = millis.into();
+        self
+    }
+
+    /// Sets the partition, instead of deriving it from the key.
+    pub fn partition(mut self, partition: i32) -> Self {
+        self.target = Target::Exactly(partition);
+        self
+    }
+
+    /// Returns the topic's name.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+}
+
+#[doc(hidden)]
+impl<'a> Outgoing<'a> {
+    pub fn add_header(&mut self, name: impl Into<Cow<'a, str>>, value: impl IntoField<'a>) {
+        self.headers.push((name.into().into_field().unwrap_or_default(), value.into_field()));
+    }
+
+    /// Sets the partition to `number` modulo the topic's partition count.
+    pub fn partition_modulo(mut self, number: i32) -> Self {
+        self.target = Target::Modulo(number);
+        self
+    }
+
+    #[inline]
+    pub fn has_header(&self, name: &str) -> bool {
+        self.headers.iter().any(|(its, _)| its.eq_ignore_ascii_case(name.as_bytes()))
+    }
+
+    /// Refuses a record that no broker would accept, or whose key, value and headers exceed `limit` bytes.
+    #[inline]
+    pub fn check(&self, limit: usize) -> Result<(), OutputProblem> {
+        let length = |field: &Field<'_>| field.as_deref().map_or(0, <[u8]>::len);
+        let headers = self.headers.iter().map(|(name, value)| 2 + name.len() + length(value));
+        let bytes = length(&self.key) + length(&self.value) + headers.sum::<usize>();
+        let why = match self.target {
+            _ if bytes > limit => return Err(OutputProblem::AboveLimit { bytes, limit }),
+            _ if !is_topic_name(&self.topic) => TOPIC_NAME_RULE,
+            Target::Exactly(..0) => "the partition is negative; set none to derive it from the key",
+            _ if self.timestamp.is_some_and(i64::is_negative) => {
+                "the timestamp is negative; set none to use the time of writing"
+            }
+            _ => return Ok(()),
+        };
+        Err(OutputProblem::Invalid { why })
+    }
+
+    /// Appends a record that has passed [`check`](Self::check), for [`Producer::push`](super::Producer::push).
+    #[inline]
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let (kind, partition) = match self.target {
+            Target::ByKey => (0, 0),
+            Target::Exactly(partition) => (1, partition),
+            Target::Modulo(number) => (2, number),
+        };
+        let (start, mut head) = (out.len(), [0; HEAD]);
+        (head[4], head[5]) = (self.topic.len() as u8, kind);
+        head[6..10].copy_from_slice(&partition.to_le_bytes());
+        head[10..].copy_from_slice(&self.timestamp.unwrap_or(-1).to_le_bytes());
+        out.extend_from_slice(&head);
+        out.extend_from_slice(self.topic.as_bytes());
+        let body = out.len();
+        put_field(out, self.key.as_deref());
+        put_field(out, self.value.as_deref());
+        varint::push(out, self.headers.len() as i64);
+        for (name, value) in &self.headers {
+            put_field(out, Some(name));
+            put_field(out, value.as_deref());
+        }
+        let length = (out.len() - body) as u32;
+        out[start..start + 4].copy_from_slice(&length.to_le_bytes());
+    }
+}
+
+/// What [`is_topic_name`] requires, for error messages.
+pub const TOPIC_NAME_RULE: &str =
+    "a topic's name must have 1 to 249 ASCII letters, digits, dots, underscores or hyphens";
+
+/// Whether a broker could have a topic of this name.
+#[inline]
+pub fn is_topic_name(name: &str) -> bool {
+    let is_legal = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'.' | b'_' | b'-');
+    (1..=LONGEST_NAME).contains(&name.len()) && name.bytes().all(is_legal)
+}
+
+#[inline]
+fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
+    varint::push(out, field.map_or(-1, |bytes| bytes.len() as i64));
+    out.extend_from_slice(field.unwrap_or_default());
+}
+
+/// A record as [`Outgoing::encode`] wrote it.
+pub(super) struct Encoded<'a> {
+    pub(super) topic: &'a [u8],
+    pub(super) target: Target,
+    pub(super) timestamp: Option<i64>,
+    /// The key, the value and the headers, as in a record of magic 2.
+    pub(super) body: &'a [u8],
+}
+
+impl<'a> Encoded<'a> {
+    /// Removes the first record from `bytes`.
+    #[inline]
+    pub(super) fn take(bytes: &mut &'a [u8]) -> Option<Self> {
+        let mut head = bytes.split_off(..HEAD)?;
+        let (body, topic) = (head.get_u32_le() as usize, usize::from(head.get_u8()));
+        let target = match (head.get_u8(), head.get_i32_le()) {
+            (0, _) => Target::ByKey,
+            (1, partition) => Target::Exactly(partition),
+            (_, number) => Target::Modulo(number),
+        };
+        let timestamp = Some(head.get_i64_le()).filter(|it| *it >= 0);
+        Some(Self { topic: bytes.split_off(..topic)?, target, timestamp, body: bytes.split_off(..body)? })
+    }
+}

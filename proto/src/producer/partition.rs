@@ -1,0 +1,277 @@
+//! The batches of one partition: their order, their sequence numbers and their retries.
+//!
+//! ```text
+//! push ──▶ unsent ── send ──▶ window (at most 5) ── stored ──▶ gone
+//!           ▲  ▲                 │    │    ▲ │
+//!           │  └── restart ──────┘    │    └─┘ failed: sent again unchanged
+//!           └── after 5 s ── parked ◀─┘ one record is rejected
+//! ```
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::batch::{Batch, Batches, Queued, first_tickets};
+use super::{BATCH_BYTES, Backoff, Effect, IN_FLIGHT, Outcome, OutputProblem, Sending, Shared};
+use crate::TopicPartition;
+use crate::kafka::error_code::ErrorCode;
+use crate::kafka::records::Sequence;
+
+/// How long after a stored batch the leader is trusted to remember the producer.
+const REMEMBERED_MS: u64 = 10_000;
+/// The time between attempts at a rejected record.
+const PARKED_MS: u64 = 5_000;
+
+pub(super) struct Partition {
+    key: TopicPartition,
+    /// `None` after a failure, until the next lookup.
+    pub(super) leader: Option<i32>,
+    pub(super) backoff: Backoff,
+    unsent: Batches,
+    /// The batches that were sent, from the first that is not stored.
+    window: VecDeque<Sent>,
+    /// By sender, a rejected record and those that must follow it.
+    parked: BTreeMap<u64, Batches>,
+    unpark_at: u64,
+    /// The sequence of the next new batch; `None` before the first of an epoch, and without idempotence.
+    next: Option<Sequence>,
+    /// Until when batches may overlap. A broker accepts any sequence from a producer that it does not know, so a second
+    /// batch could overtake a first one that failed.
+    known_until: u64,
+    /// The failure for which the window is taken back, once none of it is in flight.
+    restart: Option<OutputProblem>,
+    batch_bytes: usize,
+    /// The topic's message format has neither sequences nor headers.
+    pub(super) is_legacy: bool,
+    has_reconnected: bool,
+    /// The partition's place in the order of sending.
+    pub(super) turn: u64,
+}
+
+struct Sent {
+    batch: Arc<Batch>,
+    sequence: Option<Sequence>,
+    state: State,
+    /// An earlier attempt may have appended the batch.
+    is_in_doubt: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Waiting,
+    InFlight { broker: i32 },
+    Stored,
+}
+
+impl Partition {
+    pub(super) fn new(key: TopicPartition) -> Self {
+        Self {
+            key,
+            leader: None,
+            backoff: Backoff::default(),
+            unsent: Batches::default(),
+            window: VecDeque::new(),
+            parked: BTreeMap::new(),
+            unpark_at: 0,
+            next: None,
+            known_until: 0,
+            restart: None,
+            batch_bytes: BATCH_BYTES,
+            is_legacy: false,
+            has_reconnected: false,
+            turn: 0,
+        }
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, record: Queued<'_>) {
+        self.parked.get_mut(&record.ticket.sender).unwrap_or(&mut self.unsent).push(record, self.batch_bytes);
+    }
+
+    /// Whether any record is unsent or unconfirmed, other than parked ones.
+    pub(super) fn has_work(&self) -> bool {
+        !self.window.is_empty() || !self.unsent.0.is_empty()
+    }
+
+    /// The batches that are not stored.
+    pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
+        let sent = self.window.iter().filter(|it| it.state != State::Stored).map(|it| &*it.batch);
+        sent.chain(&self.unsent.0).chain(self.parked.values().flat_map(|it| &it.0))
+    }
+
+    pub(super) fn is_due(&self, now: u64) -> bool {
+        self.has_work() && self.backoff.until <= now
+    }
+
+    /// The broker that has yet to answer for a batch.
+    pub(super) fn awaited(&self) -> Option<i32> {
+        self.window
+            .iter()
+            .find_map(|it| if let State::InFlight { broker } = it.state { Some(broker) } else { None })
+    }
+
+    /// Whether the next batch is the first of an epoch.
+    pub(super) fn needs_producer(&self) -> bool {
+        self.next.is_none() && self.window.is_empty() && !self.is_legacy
+    }
+
+    /// Queues the parked records again when that is due. Returns the times at which a wait of this partition ends.
+    pub(super) fn tick(&mut self, now: u64) -> [u64; 2] {
+        if self.unpark_at <= now && !self.parked.is_empty() {
+            self.unsent.0.extend(std::mem::take(&mut self.parked).into_values().flat_map(|it| it.0));
+        }
+        [self.backoff.until, self.unpark_at]
+    }
+
+    /// Takes the next batch that may be sent to the leader, `broker`.
+    pub(super) fn send(&mut self, broker: i32, shared: &mut Shared) -> Option<Sending> {
+        if self.awaited().is_some_and(|it| it != broker || self.known_until <= shared.now) {
+            return None;
+        }
+        if self.window.iter().all(|it| it.state != State::Waiting) && self.window.len() < IN_FLIGHT {
+            if self.needs_producer() {
+                self.next = shared.first_sequence()?;
+            }
+            let (batch, sequence) = (Arc::new(self.unsent.0.pop_front()?), self.next);
+            self.next = sequence.map(|it| it.after(batch.tickets().len()));
+            self.window.push_back(Sent { batch, sequence, state: State::Waiting, is_in_doubt: false });
+        }
+        let sent = self.window.iter_mut().find(|it| it.state == State::Waiting)?;
+        sent.state = State::InFlight { broker };
+        let (partition, batch) = (self.key.clone(), Arc::clone(&sent.batch));
+        Some(Sending { partition, batch, sequence: sent.sequence, is_legacy: self.is_legacy })
+    }
+
+    /// Applies the outcome of the earliest batch in flight.
+    pub(super) fn answered(&mut self, outcome: Outcome, shared: &mut Shared) {
+        let Some(at) = self.window.iter().position(|it| matches!(it.state, State::InFlight { .. })) else {
+            return;
+        };
+        let (sent, is_stale) = (&mut self.window[at], matches!(outcome, Outcome::Stale(_)));
+        match outcome {
+            Outcome::Stored(offset) => {
+                sent.state = State::Stored;
+                let (partition, batch) = (self.key.clone(), Arc::clone(&sent.batch));
+                shared.effects.push(Effect::Stored { batch, partition, offset });
+                if at == 0 {
+                    self.known_until = sent.sequence.map_or(0, |_| shared.now + REMEMBERED_MS);
+                    (self.backoff, self.has_reconnected) = (Backoff::default(), false);
+                    self.window
+                        .drain(..self.window.iter().take_while(|it| it.state == State::Stored).count());
+                }
+            }
+            Outcome::Stale(problem) | Outcome::Failed(problem) => {
+                (sent.state, self.known_until) = (State::Waiting, 0);
+                sent.is_in_doubt |=
+                    matches!(problem, OutputProblem::NoAnswer { .. } | OutputProblem::Refused { .. });
+                // a later batch fails because of the first, and is simply sent after it
+                if at == 0 && (!is_stale || std::mem::replace(&mut self.has_reconnected, true)) {
+                    self.first_failed(problem, shared);
+                }
+            }
+        }
+        if self.awaited().is_none()
+            && let Some(problem) = self.restart.take()
+        {
+            self.take_back(shared);
+            if problem.is_of_record() {
+                self.isolate(problem, shared);
+            }
+        }
+    }
+
+    fn first_failed(&mut self, problem: OutputProblem, shared: &mut Shared) {
+        use ErrorCode::*;
+        let (OutputProblem::Refused { error, .. } | OutputProblem::NotAuthorized { error }) = problem else {
+            return match problem.is_of_record() {
+                true => self.restart = Some(problem),
+                false => self.fail(problem, shared),
+            };
+        };
+        match error {
+            UnsupportedForMessageFormat if !self.is_legacy => {
+                (self.is_legacy, self.restart) = (true, Some(problem));
+                return;
+            }
+            // the leader has lost what it knew of the producer
+            OutOfOrderSequenceNumber | UnknownProducerId => self.restart = Some(problem.clone()),
+            InvalidProducerEpoch | ClusterAuthorizationFailed => {
+                self.restart = Some(problem.clone());
+                shared.forget_producer();
+            }
+            // the grant of this ACL may also allow a producer id
+            TopicAuthorizationFailed if self.next.is_none() => {
+                self.restart = Some(problem.clone());
+                shared.forget_producer();
+            }
+            _ => {}
+        }
+        self.fail(problem, shared);
+    }
+
+    /// Reports a failure to all senders, and backs off before a new lookup.
+    pub(super) fn fail(&mut self, problem: OutputProblem, shared: &mut Shared) {
+        let tickets = first_tickets(self.batches());
+        shared.effects.push(Effect::Failed { topic: Arc::clone(&self.key.topic), tickets, problem });
+        self.leader = None;
+        self.backoff.failed(shared);
+    }
+
+    /// Returns the window to the unsent batches, which may then change: they get the sequences of a new epoch.
+    fn take_back(&mut self, shared: &mut Shared) {
+        for sent in self.window.drain(..).rev().filter(|it| it.state != State::Stored) {
+            self.unsent.0.push_front(Arc::unwrap_or_clone(sent.batch));
+        }
+        (self.next, self.known_until) = (None, 0);
+        shared.next_epoch();
+    }
+
+    /// Halves the first batch, which the leader has rejected, or parks it if it has one record.
+    fn isolate(&mut self, problem: OutputProblem, shared: &mut Shared) {
+        let Some(batch) = self.unsent.0.pop_front() else { return };
+        let tickets: Vec<_> = batch.tickets().collect();
+        if let [ticket] = tickets[..] {
+            self.parked.entry(ticket.sender).or_default().0.push_back(batch.closed());
+            if self.unpark_at <= shared.now {
+                self.unpark_at = shared.now + PARKED_MS;
+            }
+            shared.effects.push(Effect::Failed { topic: Arc::clone(&self.key.topic), tickets, problem });
+            // the topic may have another format by the next attempt
+            self.is_legacy = false;
+        } else if let OutputProblem::TooLarge { .. } = problem {
+            self.batch_bytes = self.batch_bytes.min(batch.bytes() / 2);
+            self.unsent.0.push_front(batch);
+        } else {
+            let mut halves = [Batches::default(), Batches::default()];
+            batch
+                .records()
+                .enumerate()
+                .for_each(|(at, it)| halves[at * 2 / tickets.len()].push(it, usize::MAX));
+            return halves.into_iter().flat_map(|it| it.0).rev().for_each(|it| self.unsent.0.push_front(it));
+        }
+        std::mem::take(&mut self.unsent).rebuild(|_, record| self.push(record));
+    }
+
+    /// Drops the records of senders that no longer wait, except where that could duplicate the record of another.
+    pub(super) fn retain(&mut self, is_waiting: &impl Fn(u64) -> bool, shared: &mut Shared) {
+        let has = |sent: &Sent, waiting| sent.batch.tickets().any(|it| is_waiting(it.sender) == waiting);
+        let may_change = |sent: &Sent| !sent.is_in_doubt || !has(sent, true);
+        if self.awaited().is_none()
+            && self.window.iter().any(|it| has(it, false))
+            && self.window.iter().all(may_change)
+        {
+            self.take_back(shared);
+        }
+        self.unsent.retain(is_waiting, self.batch_bytes);
+        self.parked.retain(|sender, _| is_waiting(*sender));
+        if !self.has_work() {
+            self.backoff = Backoff::default();
+        }
+    }
+
+    /// The records of a partition that no longer exists.
+    pub(super) fn into_batches(mut self, shared: &mut Shared) -> Batches {
+        self.take_back(shared);
+        self.tick(u64::MAX);
+        self.unsent
+    }
+}
