@@ -125,9 +125,9 @@ pub use kafka_troupe_actors::rebalance_listener::{
 pub use kafka_troupe_actors::{
     Attach, BlockingStream, CommitError, CommitOutcome, CommittedOffset, ConsumeError, ConsumerHandle,
     ConsumerSystem, DeadLetterError, DeadLetterProblem, DecodeError, DecodedStream, Flush, Gathered,
-    GroupViewError, HandlerError, HandlerResult, Header, KafkaStream, MarkError, MarkedError, PartitionClaim,
-    PullError, Receipt, Record, RecordBatch, ShutdownOutcome, StartError, Subscription, TimestampType,
-    ToCommit, on_runtime,
+    GroupViewError, HandlerError, HandlerResult, Header, KafkaStream, MarkError, MarkedError, Output,
+    OutputError, OutputStatus, PartitionClaim, PullError, Receipt, Record, RecordBatch, ShutdownOutcome,
+    StartError, Subscription, TimestampType, ToCommit, Written, on_runtime,
 };
 pub use kafka_troupe_proto::config::{
     Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupProtocol, KerberosConfig,
@@ -139,5 +139,6 @@ pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 pub use kafka_troupe_proto::schemas::group::v1::GroupView;
 pub use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 pub use kafka_troupe_proto::{
-    FailurePolicy, Gather, InFlight, Partitioner, Then, TopicFilter, TopicFilterError, TopicPartition,
+    FailurePolicy, Gather, InFlight, IntoField, LetterFormat, Origin, Outgoing, OutputProblem, Partitioner,
+    Then, TopicFilter, TopicFilterError, TopicPartition,
 };

@@ -9,11 +9,11 @@ use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::OffsetCommitter;
 use crate::actors::stream_queue::{StreamHandle, StreamQueue};
 use crate::actors::zk_session::ZkSession;
-use crate::services::dead_letters::DeadLetterWriter;
 use crate::services::topic_metadata::TopicMetadata;
+use crate::services::writer::Writer;
 use crate::system::consumer_system::ConsumerSystem;
 use crate::system::consumer_system::children::{
-    COMMITTER, COORDINATOR, FETCHERS, GROUP_READER, GROUP_SESSION, LETTERS, METADATA, SESSION, STREAM,
+    COMMITTER, COORDINATOR, FETCHERS, GROUP_READER, GROUP_SESSION, LETTERS, METADATA, SESSION, STREAM, WRITER,
 };
 use crate::system::group_view::GroupReader;
 
@@ -68,7 +68,7 @@ crashes!(
     FetcherManager,
     BrokerFetcher,
     OffsetCommitter,
-    DeadLetterWriter,
+    Writer,
     GroupReader,
     StreamQueue
 );
@@ -112,7 +112,7 @@ impl ConsumerSystem {
             COORDINATOR => self.parts.coordinator.do_send(Crash),
             FETCHERS => self.parts.fetchers.do_send(Crash),
             COMMITTER => self.parts.committer.do_send(Crash),
-            LETTERS => self.parts.letters.do_send(Crash),
+            WRITER | LETTERS => self.parts.writer.do_send(Crash),
             GROUP_READER => self.parts.group_reader.do_send(Crash),
             "consumer-system" => panic!("the consumer system was told to panic"),
             "broker-fetchers" => self.parts.fetchers.do_send(CrashFetchers),
@@ -133,7 +133,7 @@ impl ConsumerSystem {
         parts.coordinator.do_send(Vanish);
         parts.fetchers.do_send(Vanish);
         parts.committer.do_send(Vanish);
-        parts.letters.do_send(Vanish);
+        parts.writer.do_send(Vanish);
         parts.group_reader.do_send(Vanish);
         for stream in parts.streams.all() {
             stream.queue.do_send(Vanish);

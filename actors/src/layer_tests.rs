@@ -8,7 +8,7 @@ const ORDER: &str = "
     base::sync base::clock base::deadline base::retry base::supervise
     data::lease data::membership data::registry data::record
     clients::routes clients::tls clients::sasl clients::broker_connection clients::brokers clients::zookeeper
-    services::topic_metadata services::dead_letters services::rebalance_listener services::admin
+    services::topic_metadata services::writer services::dead_letters services::rebalance_listener services::admin
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator
     system::subscription system::group_view system::consumer_system

@@ -43,6 +43,8 @@ pub struct FetchSettings {
     pub isolation: IsolationLevel,
     /// The actor that checks for deleted or recreated topics when partitions fail. Empty without `bootstrap.servers`.
     pub metadata: Slot<TopicMetadata>,
+    /// The topics that are always reset to their earliest offset.
+    pub(crate) retry_topics: Vec<Arc<str>>,
     /// `metadata.max.age.ms` (5000): the interval at which leaders are refreshed while nothing fails.
     pub(crate) leader_max_age: Duration,
     /// `troupe.fetch.adaptive.max.bytes` (50 MiB): the size to which a response may grow for a distant broker.
@@ -72,6 +74,7 @@ impl From<&ConsumerConfig> for FetchSettings {
             new_partitions_reset: config.new_partitions_reset,
             isolation: config.isolation_level,
             metadata: Slot::default(),
+            retry_topics: Vec::new(),
             leader_max_age: config.metadata_max_age,
             adaptive_max_bytes: bytes(config.fetch_adaptive_max_bytes),
             adaptive_connection: config.fetch_adaptive_connection,

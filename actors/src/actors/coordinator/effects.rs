@@ -141,10 +141,13 @@ impl CoordinatorParts {
     }
 }
 
-/// Waits up to `limit` for the handler to finish its current record (rule 6).
+/// Waits up to `limit` for the handler to finish its current record (rule 6), and for its output.
 async fn drain(partition: &OwnedPartition, limit: Duration) {
-    if !partition.gate.drained(limit).await {
-        let tp = &partition.topic_partition;
+    let tp = &partition.topic_partition;
+    if !partition.wound_up(limit).await {
         tracing::warn!(partition = %tp, offset = partition.positions.acked(), ?limit, why = "troupe.drain.timeout.ms", "handler did not finish in time; the record at this offset will be redelivered to the next owner");
+    }
+    if let Some(offset) = partition.outbox().holds() {
+        tracing::warn!(partition = %tp, offset, "output was not stored before the release; the records from this offset will be redelivered to the next owner");
     }
 }

@@ -32,6 +32,10 @@ pub(super) fn reset_rule(settings: &FetchSettings, appeared: bool, doubt: Doubt)
 }
 
 impl ResetRule {
+    /// Every record in a retry topic is the group's own unfinished work, so none may be skipped.
+    pub(super) const RETRY_TOPIC: Self =
+        Self { reset: OffsetReset::Smallest, why: "no valid offset in a retry topic: reset" };
+
     /// Returns the ListOffsets timestamp as of `now`, or `None` if the policy forbids a reset.
     pub(super) fn time(&self, now: Duration) -> Option<i64> {
         match self.reset {

@@ -245,6 +245,13 @@ fn may_commit(
         let why = "not committed, the partition was repositioned or lost".to_owned();
         return Err(CommitError::Store { partition, why });
     }
+    if let Some(input) = owned.outbox().unstored_before(offset) {
+        let cause = owned.outbox().report().map_or("its output is not stored".to_owned(), |(it, _)| it.why);
+        return Err(CommitError::Store {
+            partition,
+            why: format!("not committed past the record at offset {input}: {cause}"),
+        });
+    }
     match commit::may_commit(offset, stored, delivered) {
         Ok(()) => Ok(owned),
         Err(Refusal::Negative) => Err(CommitError::Negative { partition, offset }),

@@ -41,7 +41,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
-use futures_util::future::{FutureExt, LocalBoxFuture};
+use futures_util::future::{FutureExt, LocalBoxFuture, join_all};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
@@ -70,6 +70,9 @@ use zookeeper_store::ZookeeperStore;
 
 /// How often offsets in Kafka are rewritten: half of the shortest possible `offsets.retention.minutes`.
 const REFRESH: Duration = Duration::from_secs(30);
+
+/// How long a requested commit waits for output.
+const OUTPUT_WAIT: Duration = Duration::from_secs(30);
 
 /// Commits offsets without waiting for the commit interval.
 #[derive(Message)]
@@ -257,8 +260,26 @@ impl Handler<CommitNow> for OffsetCommitter {
 
     fn handle(&mut self, CommitNow { what, why }: CommitNow, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        self.commit(what, why)
+        let flushed = flush_output(&what, &self.parts.registry);
+        let commit = self.commit(what, why);
+        Box::pin(flushed.then(|()| commit))
     }
+}
+
+/// Waits for the output that a requested commit would cover. Naming an offset declares the earlier records finished, so
+/// their output is released even if a handler still has one of them.
+fn flush_output(what: &ToCommit, registry: &TopicRegistry) -> impl Future<Output = ()> + use<> {
+    let release = |(partition, offset): (_, &i64)| {
+        let claim = registry.committable_one(partition).filter(|it| *offset <= it.positions.delivered())?;
+        claim.positions.release(i64::MIN..=offset.saturating_sub(1));
+        claim.outbox().unstored_before(*offset).and(Some(claim))
+    };
+    let mut claims = match what {
+        ToCommit::Acknowledged => registry.committable(),
+        ToCommit::Offsets(offsets) => offsets.iter().filter_map(release).collect(),
+    };
+    claims.retain(|it| it.outbox().holds().is_some());
+    async move { _ = join_all(claims.iter().map(|it| it.output_flushed(OUTPUT_WAIT))).await }
 }
 
 impl Handler<FlushGeneration> for OffsetCommitter {

@@ -54,6 +54,11 @@ pub struct Skipped(pub Failure);
 #[rtype(result = "()")]
 pub struct DeadLettered(pub Failure);
 
+/// The record was written to a retry topic, and is acknowledged.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct Postponed(pub(super) Failure);
+
 /// A halt was added to or removed from these partitions.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -233,6 +238,15 @@ impl Handler<DeadLettered> for StreamQueue {
         let status = &mut self.report.lock().status;
         status.dead_letters += 1;
         status.last_dead_letter = Some(failure.into());
+    }
+}
+
+impl Handler<Postponed> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, Postponed(failure): Postponed, _: &mut Self::Context) {
+        self.report.count_message();
+        self.passed_over(&failure);
     }
 }
 

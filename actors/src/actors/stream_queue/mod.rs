@@ -15,7 +15,7 @@
 //! - *Supervision*: reports its own panic through an [`ExitGuard`]. Restarts its handler with a backoff, then resumes
 //!   at the acknowledged position.
 //! - *Talks to*: the `FetcherManager`, to refetch a partition, the registry, to list its partitions, and the
-//!   `OffsetCommitter`, to store a start offset that an actor has chosen. The drivers talk to the `DeadLetterWriter`.
+//!   `OffsetCommitter`, to store a start offset that an actor has chosen. The drivers talk to the `Writer`.
 //!
 //! # Scheduling
 //! The same rules apply to every way to consume.
@@ -23,7 +23,7 @@
 //! - **Turns.** Partitions take turns, round-robin. A turn ends with its chunk, or before the first record or batch that
 //!   would begin after 100 ms. The consumer returns an unfinished chunk, and the next turn resumes at the partition's
 //!   position. Between turns the thread runs its other tasks. Records that have waited for their key take turns too.
-//! - **Waits.** A partition that waits for a retry or a dead letter gets no turn and is not fetched.
+//! - **Waits.** A partition that waits for a retry, a dead letter or its output gets no turn and is not fetched.
 //! - **Memory.** Each partition queues up to `queued.max.message.chunks`, and all share `troupe.queued.max.bytes`. When
 //!   slow or waiting partitions hold all those bytes while another has nothing, the stream lowers the fetch size to a
 //!   share per partition and evicts the largest queue, which is fetched again. Eviction averages at most 1 MiB a
@@ -39,6 +39,7 @@ mod ending;
 mod failing;
 mod handler_span;
 mod hold;
+mod holding_back;
 mod in_flight;
 mod known_failures;
 mod messaging;
@@ -296,8 +297,8 @@ impl Handler<FetchedChunk> for StreamQueue {
         };
         self.report.lock().status.chunks += 1;
         self.queues.push(chunk);
-        self.offer();
-        self.offer_to(&partition.topic_partition);
+        self.offer(ctx);
+        self.offer_to(&partition.topic_partition, ctx);
         self.make_room(ctx);
     }
 }

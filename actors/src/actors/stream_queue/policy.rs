@@ -4,14 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::{Handler, Message, System};
+use actix::{Addr, Handler, Message, System};
+use kafka_troupe_proto::LetterFormat;
 use kafka_troupe_proto::group::{Decision, FailurePolicy, Gather, InFlight};
 
-use super::Failure;
 use super::answer::is_cancellable;
+use super::failing::Postponed;
 use super::meter::Meter;
+use super::{DeadLettered, Failure, StreamQueue};
 use crate::data::record::{Detached, ErrorKind, HandlerError, Record};
-use crate::services::dead_letters::{DeadLetterError, DeadLetters, Written};
+use crate::services::dead_letters::{DeadLetterError, DeadLetters, Route, Written};
 
 /// The reason of a failure that ended the handler.
 pub(super) const HANDLER_ENDED: &str = "the handler panicked or stopped without returning a result";
@@ -30,6 +32,8 @@ pub(crate) struct Handling {
     /// The application has set `on_failure`. Otherwise a record is still retried after its partition is reported as
     /// stopped.
     pub(crate) has_policy: bool,
+    /// The number of the retry topic that the stream reads, or 0 for the subscribed topic.
+    pub(crate) stage: usize,
     /// The time limit of one call.
     pub(crate) timeout: Option<Duration>,
     /// Dropping a call's future would not end the call, so `timeout` cannot apply.
@@ -75,6 +79,19 @@ impl Handling {
         self
     }
 
+    /// The delay of the retry topic that the stream reads.
+    pub(super) fn delay(&self) -> Option<Duration> {
+        Some(self.on_failure.stages().get(self.stage.checked_sub(1)?)?.1)
+    }
+
+    fn route(&self, topic: Arc<str>) -> Route {
+        let stages = self.on_failure.stages();
+        let delay = stages.iter().find(|(its, _)| *its == topic).map(|(_, delay)| *delay);
+        let format = if delay.is_some() { LetterFormat::Spring } else { self.on_failure.letter_format() };
+        let first_retry = stages.first().map(|(first, _)| Arc::clone(first));
+        Route { topic, format, delay, first_retry, is_retried: self.stage > 0 }
+    }
+
     /// Resolves a failure, and adds it to `marks`. `error` is absent if the record ended the handler.
     pub(super) fn resolve(
         &self,
@@ -110,7 +127,7 @@ impl Handling {
             (Decision::Skip, _) => Action::Skip,
             (Decision::DeadLetter(topic), Some(letters)) => Action::DeadLetter(PendingLetter {
                 letters: letters.clone(),
-                topic,
+                route: self.route(topic),
                 failure: failure.clone(),
                 tries: 0,
             }),
@@ -144,7 +161,11 @@ impl Handling {
                 Decision::StopPartition if !self.has_policy => {
                     (Decision::RetryAfter(RECOVERY_INTERVAL), true)
                 }
-                decision => (decision, false),
+                decision @ Decision::RetryAfter(_) => (decision, false),
+                last => {
+                    let next = policy.stages().get(self.stage);
+                    (next.map_or(last, |(topic, _)| Decision::DeadLetter(Arc::clone(topic))), false)
+                }
             },
         }
     }
@@ -154,10 +175,10 @@ fn is_system_stopped() -> bool {
     System::try_current().is_some_and(|system| !system.arbiter().alive())
 }
 
-/// A dead letter that must be stored before its record is acknowledged.
+/// A dead letter, or a record for a retry topic, that must be stored before its record is acknowledged.
 pub(super) struct PendingLetter {
     letters: DeadLetters,
-    topic: Arc<str>,
+    route: Route,
     pub(super) failure: Failure,
     /// Failed attempts to write the letter.
     tries: u32,
@@ -168,7 +189,15 @@ impl PendingLetter {
         &self,
         record: &Record,
     ) -> impl Future<Output = Result<Written, DeadLetterError>> + use<> {
-        self.letters.write(&self.topic, record, &self.failure.why, self.failure.attempts)
+        self.letters.write_to(&self.route, record, &self.failure.why, self.failure.attempts)
+    }
+
+    /// Tells the stream that the letter is stored.
+    pub(super) fn report(&self, queue: &Addr<StreamQueue>) {
+        let (failure, Route { topic, delay, .. }) = (self.failure.clone(), &self.route);
+        let Some(delay) = delay else { return queue.do_send(DeadLettered(failure)) };
+        tracing::warn!(%failure, %topic, ?delay, "the record could not be handled, and was moved to a retry topic");
+        queue.do_send(Postponed(failure));
     }
 
     /// Reports a failed write, and returns the backoff before the next.

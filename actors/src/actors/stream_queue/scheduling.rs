@@ -37,15 +37,33 @@ pub(super) struct WaitEnded(pub(super) TopicPartition);
 
 impl StreamQueue {
     /// Grants the next turn, if the consumer has asked for one.
-    pub(super) fn offer(&mut self) {
-        grant(&mut self.waiting, &mut self.queues, Queues::next);
+    pub(super) fn offer(&mut self, ctx: &mut Context<Self>) {
+        self.waiting = self.waiting.take().and_then(|request| self.grant(request, Queues::next, ctx));
     }
 
     /// Grants a turn to the actor of one partition, if there is one and it has asked.
-    pub(super) fn offer_to(&mut self, partition: &TopicPartition) {
-        if let Some(Place { waiting, claim, .. }) = self.places.get_mut(partition) {
-            grant(waiting, &mut self.queues, |queues| queues.next_of(claim));
+    pub(super) fn offer_to(&mut self, partition: &TopicPartition, ctx: &mut Context<Self>) {
+        let Some(Place { waiting, claim, .. }) = self.places.get_mut(partition) else { return };
+        let (Some(request), claim) = (waiting.take(), Arc::clone(claim)) else { return };
+        let waiting = self.grant(request, |queues| queues.next_of(&claim), ctx);
+        self.places.entry(partition.clone()).and_modify(|place| place.waiting = waiting);
+    }
+
+    /// Answers a request with the next chunk that may be delivered, or returns the request.
+    fn grant(
+        &mut self,
+        request: Request,
+        next: impl Fn(&mut Queues) -> Option<FetchedChunk>,
+        ctx: &mut Context<Self>,
+    ) -> Option<Request> {
+        while let Some(chunk) = next(&mut self.queues) {
+            let Some(chunk) = self.admit(chunk, ctx) else { continue };
+            if let Err(Some(chunk)) = request.send(Some(chunk)) {
+                self.queues.put_back(chunk);
+            }
+            return None;
         }
+        Some(request)
     }
 
     /// While the stream's bytes are used up, evicts slow partitions in favour of those that have nothing queued.
@@ -95,22 +113,6 @@ impl StreamQueue {
     }
 }
 
-fn grant(
-    waiting: &mut Option<Request>,
-    queues: &mut Queues,
-    next: impl FnOnce(&mut Queues) -> Option<FetchedChunk>,
-) {
-    let Some(request) = waiting.take() else { return };
-    match next(queues) {
-        Some(chunk) => {
-            if let Err(Some(chunk)) = request.send(Some(chunk)) {
-                queues.put_back(chunk);
-            }
-        }
-        None => *waiting = Some(request),
-    }
-}
-
 fn may_have_lag(partition: &OwnedPartition) -> bool {
     let end = partition.log.high_watermark();
     partition.problems.fetch_failure().is_none() && (end == NO_OFFSET || end > partition.positions.fetched())
@@ -127,7 +129,7 @@ impl Handler<NextChunk> for StreamQueue {
 impl Handler<NextTurn> for StreamQueue {
     type Result = ResponseFuture<Option<FetchedChunk>>;
 
-    fn handle(&mut self, NextTurn(of): NextTurn, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, NextTurn(of): NextTurn, ctx: &mut Self::Context) -> Self::Result {
         self.report.count_message();
         if self.stopped {
             return Box::pin(async { None });
@@ -136,14 +138,14 @@ impl Handler<NextTurn> for StreamQueue {
         let has_backlog = match of {
             None => {
                 self.waiting = Some(answer);
-                self.offer();
+                self.offer(ctx);
                 self.waiting.is_none()
             }
             Some((partition, life)) => {
                 if let Some(place) = self.places.get_mut(&partition).filter(|it| it.life == life) {
                     place.waiting = Some(answer);
                 }
-                self.offer_to(&partition);
+                self.offer_to(&partition, ctx);
                 self.places.get(&partition).is_some_and(|it| it.waiting.is_none())
             }
         };
@@ -179,9 +181,9 @@ impl Handler<TurnEnded> for StreamQueue {
 impl Handler<WaitEnded> for StreamQueue {
     type Result = ();
 
-    fn handle(&mut self, WaitEnded(partition): WaitEnded, _: &mut Self::Context) {
+    fn handle(&mut self, WaitEnded(partition): WaitEnded, ctx: &mut Self::Context) {
         self.report.count_message();
-        self.offer();
-        self.offer_to(&partition);
+        self.offer(ctx);
+        self.offer_to(&partition, ctx);
     }
 }

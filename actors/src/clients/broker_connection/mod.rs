@@ -1,4 +1,4 @@
-//! A TCP or TLS connection to a broker, with one request in flight at a time.
+//! A TCP or TLS connection to a broker, with one request in flight at a time, except for Produce.
 //!
 //! API versions are negotiated per connection, so reconnecting detects an upgraded broker. `versions` also
 //! recognises Kafka 0.8 and 0.9, which lack ApiVersions. Requests use only versions that the broker supports.
@@ -15,6 +15,7 @@ mod fetch;
 #[cfg(feature = "testkit")]
 pub(crate) mod memory;
 mod options;
+mod produce;
 mod record_buffers;
 #[cfg(feature = "sasl")]
 mod sasl;
@@ -252,13 +253,19 @@ impl BrokerConnection {
         self.muted_until = (mutes && !time.is_zero()).then(|| Instant::now() + time);
     }
 
-    /// Sends a request and returns its correlation id.
-    async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32, ConnectionProblem> {
+    /// Waits for the throttle time, and renews the login if that is due. No request may be in flight.
+    async fn prepare_request(&mut self) -> Result<(), ConnectionProblem> {
         if let Some(until) = self.muted_until.take() {
             tokio::time::sleep_until(until).await;
         }
         #[cfg(feature = "sasl")]
         self.renew_session().await?;
+        Ok(())
+    }
+
+    /// Sends a request and returns its correlation id.
+    async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32, ConnectionProblem> {
+        self.prepare_request().await?;
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
         self.has_received = false;

@@ -32,6 +32,12 @@ pub(super) struct Session {
     renew_at: Instant,
 }
 
+impl Session {
+    pub(super) fn is_due(&self) -> bool {
+        self.renew_at <= Instant::now()
+    }
+}
+
 impl From<LoginError> for ConnectionProblem {
     fn from(error: LoginError) -> Self {
         match error {
@@ -61,7 +67,7 @@ impl Dialling<'_> {
 impl BrokerConnection {
     /// Logs in again if the session is about to expire, or has expired.
     pub(super) async fn renew_session(&mut self) -> Result<(), ConnectionProblem> {
-        let Some(session) = self.session.take_if(|session| session.renew_at <= Instant::now()) else {
+        let Some(session) = self.session.take_if(|session| session.is_due()) else {
             return Ok(());
         };
         sleep_until(session.began + MIN_INTERVAL).await;

@@ -87,6 +87,12 @@ impl Connection {
         self.is_reused && error.problem.is_hang_up()
     }
 
+    /// Resets a connection that has failed, and closes the idle ones to its broker.
+    pub(crate) fn abort_all(self) {
+        self.cluster.pool.close(&self.broker);
+        self.abort();
+    }
+
     /// Resets the connection, so that the kernel does not deliver an abandoned request later.
     pub(crate) fn abort(mut self) {
         self.open.take().into_iter().for_each(|open| open.abort());

@@ -12,9 +12,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_troupe_proto::TopicPartition;
 pub use kafka_troupe_proto::kafka::records::{Header, TimestampType};
 use kafka_troupe_proto::kafka::records::{RawRecord, RecordBatch};
+use kafka_troupe_proto::{Origin, TopicPartition, letters};
 
 use crate::data::record::decoder::{DecodeError, Decoder, Protobuf};
 use crate::data::registry::OwnedPartition;
@@ -195,6 +195,13 @@ impl<T> Record<T> {
     /// The headers in the order they were written. Keys may repeat, and values may be null.
     pub fn headers(&self) -> impl Iterator<Item = Header<'_>> {
         self.raw.headers(&self.batch.batch.payload)
+    }
+
+    /// Where the record was first consumed, if it has come through a retry topic or has the headers of a Spring dead
+    /// letter. Any other record is its own origin. Use the origin instead of the offset to recognise a repeated record.
+    pub fn origin(&self) -> Origin {
+        let headers: Vec<_> = self.headers().collect();
+        letters::origin(&headers, self.topic(), self.partition(), self.offset(), self.timestamp())
     }
 
     /// Whether another member may be handling this record, because the claim on its partition has ended or the lease

@@ -85,6 +85,15 @@ impl FetchedChunk {
         }
     }
 
+    /// Ends this chunk before the batch at this byte position and offset, and returns a chunk that begins there. That one
+    /// keeps the earlier bytes, because they may end transactions.
+    pub(crate) fn split_off(&mut self, position: usize, offset: i64) -> Self {
+        let mut rest = self.for_next_turn();
+        (rest.fetch_offset, rest.returned, self.next_offset) = (offset, false, offset);
+        self.records.truncate(position);
+        rest
+    }
+
     pub(crate) fn is_returned(&self) -> bool {
         self.returned
     }

@@ -25,6 +25,8 @@ pub struct Credit {
     share: AtomicUsize,
     /// How often the queued bytes have fallen below `max_bytes`.
     openings: AtomicUsize,
+    /// The memory of the stream's unstored output, which has a limit of its own.
+    pub(super) output: AtomicUsize,
     /// Fetchers that found no room.
     waiting: Mutex<Vec<Recipient<CreditGranted>>>,
 }
@@ -39,6 +41,7 @@ impl Credit {
             bytes: AtomicUsize::new(0),
             share: AtomicUsize::new(usize::MAX),
             openings: AtomicUsize::new(0),
+            output: AtomicUsize::new(0),
             waiting: Mutex::default(),
         }
     }
@@ -198,7 +201,7 @@ impl QueueLoad {
         self.waits.fetch_sub(1, SeqCst);
     }
 
-    /// Whether the partition waits for a retry, a dead letter or room in its window.
+    /// Whether the partition waits for a retry, a dead letter, its output or room in its window.
     pub(crate) fn is_waiting(&self) -> bool {
         self.waits.load(SeqCst) > 0
     }

@@ -25,7 +25,7 @@ pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
 use partition::SkippedByReset;
-pub(crate) use partition::{ActorStep, DeliveryGate, LetterInFlight, Unanswered};
+pub(crate) use partition::{ActorStep, Binding, Delayed, DeliveryGate, LetterInFlight, Unanswered};
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
 };

@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
+use kafka_troupe_proto::{Compression, Partitioner, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
 use super::kafka::BACKOFF;
 use super::{AdminError, KafkaAdmin};
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{Acl, BrokerAddress, Connection, LeaderConnection, Leaders, Listed};
+use crate::services::writer::{Output, Writer, WriterSetup};
 
 /// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
 pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
@@ -60,15 +61,34 @@ impl KafkaAdmin {
 
     /// Whether the brokers report the topic as compacted, which needs the ACL DescribeConfigs on the topic.
     pub(crate) async fn is_compacted(&self, topic: &str) -> Result<bool, AdminError> {
-        let keys = Some(vec![CLEANUP_POLICY.into()]);
+        Ok(self.topic_setting(topic, CLEANUP_POLICY).await?.is_some_and(|policy| policy.contains("compact")))
+    }
+
+    /// The effective value of a topic's setting; `None` if the topic is missing or the ACL DescribeConfigs is.
+    pub(crate) async fn topic_setting(
+        &self,
+        topic: &str,
+        key: &'static str,
+    ) -> Result<Option<String>, AdminError> {
+        let keys = Some(vec![key.into()]);
         let request = DescribeConfigsRequest { resource_type: TOPIC, name: topic.into(), keys };
-        self.retry(CLEANUP_POLICY, async || {
+        self.retry(key, async || {
             let request = &request;
             let request = |mut connection: Connection| async move { connection.call(request).await };
             let (_, response) = self.client.ask_any(self.client.candidates(), request).await?;
-            Ok(response.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact")))
+            Ok(response.value(key).map(str::to_owned))
         })
         .await
+    }
+
+    /// Starts a writer on the current actix `System`, for the `troupe` program. It compresses with gzip, so that records
+    /// fit that were compressed when they were first produced.
+    #[doc(hidden)]
+    pub fn output(&self, partitioner: Partitioner) -> Output {
+        let output = Output::unlimited(Compression::Gzip);
+        let setup = WriterSetup::new(output.clone(), self.client.clone(), partitioner, BACKOFF);
+        output.started(actix::Actor::start(Writer::with(setup, None)));
+        output
     }
 
     async fn ask_leaders(&self, keys: &[TopicPartition], question: Question) -> LogOffsets {

@@ -5,10 +5,10 @@ use std::future::Future;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::schemas::dead_letter::v1::{DeadLetter, Header};
+use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
+use kafka_troupe_proto::{LetterFormat, TopicPartition, letters};
 
-use super::{DeadLetterError, DeadLetterProblem, DeadLetterWriter, Write, Written};
+use super::{DeadLetterError, DeadLetterProblem, DeadLetterWriter, Route, WriteLetter, Written};
 use crate::base::clock;
 use crate::base::supervise::Slot;
 use crate::data::record::{Record, TimestampType};
@@ -40,7 +40,26 @@ impl DeadLetters {
         reason: &dyn Display,
         attempts: u32,
     ) -> impl Future<Output = Result<Written, DeadLetterError>> + 'static + use<> {
-        let letter = self.letter(record, reason, attempts);
+        self.write_to(&Route { topic: Arc::clone(topic), ..Route::default() }, record, reason, attempts)
+    }
+
+    /// Like [`write`](Self::write), in either format or to a retry topic.
+    pub(crate) fn write_to(
+        &self,
+        route: &Route,
+        record: &Record,
+        reason: &dyn Display,
+        attempts: u32,
+    ) -> impl Future<Output = Result<Written, DeadLetterError>> + 'static + use<> {
+        let (topic, original) = (&route.topic, original(record, route.is_retried));
+        let letter = DeadLetter {
+            reason: shortened(reason.to_string()),
+            attempts: attempts.saturating_add(original.attempts),
+            group: self.group.to_string(),
+            consumer_id: self.consumer_id.to_string(),
+            given_up_ms: clock::millis(clock::now()),
+            ..original
+        };
         let lost = DeadLetterError {
             topic: Arc::clone(topic),
             partition: TopicPartition::new(letter.topic.as_str(), letter.partition),
@@ -49,7 +68,7 @@ impl DeadLetters {
         };
         let claim = record.claim();
         let under_way = claim.map(|claim| LetterInFlight::begin(claim, record.offset(), topic));
-        let sent = self.writer.send(Write { topic: Arc::clone(topic), letter });
+        let sent = self.writer.send(WriteLetter(route.clone(), letter));
         async move {
             let result = sent.await.unwrap_or(Err(lost));
             if let (Err(error), Some(under_way)) = (&result, under_way) {
@@ -58,23 +77,26 @@ impl DeadLetters {
             result
         }
     }
+}
 
-    fn letter(&self, record: &Record, reason: &dyn Display, attempts: u32) -> DeadLetter {
-        DeadLetter {
-            topic: record.topic().to_owned(),
-            partition: record.partition(),
-            offset: record.offset(),
-            timestamp: record.timestamp(),
-            log_append_time: record.timestamp_type() == TimestampType::LogAppend,
-            key: record.key().map(Bytes::copy_from_slice),
-            value: record.value_bytes(),
-            headers: record.headers().map(header).collect(),
-            reason: shortened(reason.to_string()),
-            attempts,
-            group: self.group.to_string(),
-            consumer_id: self.consumer_id.to_string(),
-            given_up_ms: clock::millis(clock::now()),
-        }
+/// The record as it was first consumed, with the attempts that it had before its current topic.
+fn original(record: &Record, is_retried: bool) -> DeadLetter {
+    if is_retried
+        && let Some(stored) = letters::read(record.key(), record.value(), None, record.headers())
+        && stored.format == LetterFormat::Spring
+    {
+        return stored.letter;
+    }
+    DeadLetter {
+        topic: record.topic().to_owned(),
+        partition: record.partition(),
+        offset: record.offset(),
+        timestamp: record.timestamp(),
+        log_append_time: record.timestamp_type() == TimestampType::LogAppend,
+        key: record.key().map(Bytes::copy_from_slice),
+        value: record.value_bytes(),
+        headers: record.headers().map(letters::owned).collect(),
+        ..DeadLetter::default()
     }
 }
 
@@ -88,13 +110,4 @@ fn shortened(mut reason: String) -> String {
         reason.push('…');
     }
     reason
-}
-
-fn header(header: crate::data::record::Header<'_>) -> Header {
-    let raw = str::from_utf8(header.key).is_err().then(|| Bytes::copy_from_slice(header.key));
-    Header {
-        key: header.name().into_owned(),
-        value: header.value.map(Bytes::copy_from_slice),
-        raw_key: raw.unwrap_or_default(),
-    }
 }

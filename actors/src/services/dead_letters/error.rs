@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
+use kafka_troupe_proto::{OutputProblem, TopicPartition};
 
 /// Writing a dead letter failed or was not confirmed. The source partition waits while the stream retries the write.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -80,6 +80,9 @@ pub enum DeadLetterProblem {
     /// The writer is being restarted, or the system has shut down.
     #[error("the dead-letter writer is restarting or has shut down")]
     NotRunning,
+    /// The topic cannot hold the letter, for example because its message format has no headers.
+    #[error("{0}")]
+    Unwritable(OutputProblem),
 }
 
 /// A size limit that admits a letter of `bytes`. The margin covers a retry's new timestamp, and old brokers, which
@@ -89,12 +92,34 @@ fn sufficient_limit(bytes: usize) -> usize {
 }
 
 impl DeadLetterProblem {
+    pub(super) fn of(problem: OutputProblem, topic: &Arc<str>) -> Self {
+        use OutputProblem::*;
+        match problem {
+            UnknownTopic { broker } => Self::UnknownTopic { brokers: broker },
+            NoLeader { why } => Self::NoLeader { why },
+            TooLarge { bytes, error } => Self::TooLarge { bytes, error },
+            NotAuthorized { error } => Self::NotAuthorized { topic: Arc::clone(topic), error },
+            Refused { broker, error } | Rejected { broker, error, .. }
+                if error != ErrorCode::UnsupportedForMessageFormat =>
+            {
+                Self::Refused { broker, error }
+            }
+            NoAnswer { why } => Self::NoAnswer { why },
+            Unreached { why } => Self::Unreached { why },
+            NotRunning => Self::NotRunning,
+            other => Self::Unwritable(other),
+        }
+    }
+
     /// Whether the problem usually clears without an operator.
     pub(super) fn is_transient(&self) -> bool {
         match self {
             Self::Refused { error, .. } => error.disposition() != Disposition::Fatal,
             Self::NoLeader { .. } | Self::NoAnswer { .. } | Self::Unreached { .. } | Self::NotRunning => true,
-            Self::UnknownTopic { .. } | Self::TooLarge { .. } | Self::NotAuthorized { .. } => false,
+            Self::UnknownTopic { .. }
+            | Self::TooLarge { .. }
+            | Self::NotAuthorized { .. }
+            | Self::Unwritable(_) => false,
         }
     }
 }

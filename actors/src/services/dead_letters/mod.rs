@@ -1,56 +1,48 @@
-//! # DeadLetterWriter: stores failed records in Kafka
+//! # Dead letters: stores failed records in Kafka
 //!
-//! Produces [`DeadLetter`]s to the subscriptions' dead-letter topics. A letter holds the whole record and the reason
-//! for its failure. The writer confirms it once *all in-sync replicas* have it (`acks=all`), so it survives the loss of
-//! the leader. Only then is the record acknowledged, so no commit covers a record that is neither handled nor stored.
-//!
-//! - *Mailbox*: requests [`Write`], [`Describe`], [`Stop`]. Streams send through [`DeadLetters`].
-//! - *State*: its counters. Leaders and connections are those of the cluster client (`writing`).
-//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. Pending writes fail, and their senders retry them.
-//! - *Talks to*: brokers (Metadata, Produce). Runs only if a subscription has a dead-letter topic.
+//! A letter holds the whole record and the reason for its failure. Streams send it through [`DeadLetters`] to the
+//! member's writer, which confirms it once all in-sync replicas have it. Only then is the record acknowledged, so no
+//! commit covers a record that is neither handled nor stored. A record reaches a retry topic in the same way.
 //!
 //! # Rules
-//! * **At least once.** A letter is written again after a lost or late response, or a restart of the writer. The
-//!   envelope's topic, partition and offset identify duplicates.
+//! * **At least once.** A letter is submitted again after four failed attempts, any of which may have stored it. Its
+//!   original topic, partition and offset identify duplicates.
 //! * No letter is dropped. The stream retries a failed write indefinitely, with its policy's backoff. Only the source
 //!   partition waits, and its handler does not count as stuck.
 //! * For health checks, the source partition tracks its pending letters until they are written or it is halted, revoked
 //!   or rewound. The writer's last error is unsuitable: it may be obsolete, or hide another topic's failure.
-//! * A letter has the record's key, and no headers: the envelope holds them. Its partition is the source partition
-//!   modulo the dead-letter topic's partition count, which preserves order.
+//! * A letter has the record's key. Its partition is the source partition modulo the dead-letter topic's partition count,
+//!   which preserves order.
 //! * A letter's timestamp is the time of dead-lettering. With the record's timestamp, retention might delete it at
 //!   once, or the broker might reject it (`message.timestamp.difference.max.ms`).
-//! * A letter of 1 KiB or more is compressed with gzip, on a blocking thread (`packing`). For brokers before 0.10 a letter
-//!   is compressed only if they refuse it as too large. If the compressed letter is too large as well, a long key is
-//!   replaced with `topic-partition@offset`; the envelope always holds the original key.
-//! * The writer never creates a topic, which would get the broker's default partition count and retention. Brokers
-//!   before 0.11 auto-create the topics that a Metadata request names, so they are asked for all topics.
-//! * One request is in flight per broker. An unresponsive broker delays only letters to the partitions that it leads.
-//!
-//! | brokers | Produce | message format |
-//! |---|---|---|
-//! | 0.8, 0.9 | 0 | 0, without a timestamp |
-//! | 0.10 | 2 | 1 |
-//! | 0.11 and later | 3 | 2 |
+//! * A letter of 1 KiB or more is compressed with gzip. For brokers before 0.10 a letter is compressed only if they refuse
+//!   it as too large. If a compressed envelope is too large as well, a long key is replaced with
+//!   `topic-partition@offset`; the envelope always holds the original key.
 
 mod envelope;
 mod error;
-mod packing;
 mod writing;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::schemas::status::v1 as status;
+use kafka_troupe_proto::{Compression, Partitioner};
 
+pub use crate::services::writer::{Stop, Writer as DeadLetterWriter, Written};
 pub use envelope::DeadLetters;
 pub use error::{DeadLetterError, DeadLetterProblem};
-pub use writing::WriteSettings;
-use writing::Writing;
+pub(crate) use writing::Route;
+use writing::WriteLetter;
 
 use crate::base::supervise::ExitGuard;
-use crate::clients::brokers::KnownBrokers;
+use crate::base::sync::lock;
+use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::{ClusterClient, KnownBrokers};
+use crate::services::writer::{Output, OutputStatus, WriterSetup};
 
 /// Writes a dead letter. Succeeds once all in-sync replicas have it.
 #[derive(Clone, Debug, Message)]
@@ -62,25 +54,27 @@ pub struct Write {
     pub letter: DeadLetter,
 }
 
-/// The location of a written dead letter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The connection and retry settings of a [`DeadLetterWriter`].
+#[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Written {
-    /// The partition of the dead-letter topic.
-    pub partition: i32,
-    /// The offset of the dead letter, if the broker reported it.
-    pub offset: Option<i64>,
+pub struct WriteSettings {
+    /// `client.id` and `socket.timeout.ms`.
+    pub connect: ConnectOptions,
+    /// `refresh.leader.backoff.ms` (200): the wait before a failed write is retried with a new leader lookup. Doubles
+    /// with each attempt.
+    pub backoff: Duration,
+}
+
+impl From<&ConsumerConfig> for WriteSettings {
+    fn from(config: &ConsumerConfig) -> Self {
+        Self { connect: ConnectOptions::from(config), backoff: config.refresh_leader_backoff }
+    }
 }
 
 /// Requests the writer's [`WriterStatus`].
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "WriterStatus")]
 pub struct Describe;
-
-/// Stops the writer. Pending writes may get no reply.
-#[derive(Clone, Copy, Debug, Message)]
-#[rtype(result = "()")]
-pub struct Stop;
 
 /// The status of a [`DeadLetterWriter`].
 #[derive(Clone, Debug, Default)]
@@ -90,6 +84,7 @@ pub struct WriterStatus {
     pub letters: status::DeadLetters,
     /// Messages that this actor has handled.
     pub messages: u64,
+    pub(crate) output: OutputStatus,
 }
 
 /// The arguments of [`DeadLetterWriter::new`].
@@ -104,32 +99,23 @@ pub struct WriterParts {
     pub guard: ExitGuard,
 }
 
-/// The actor that produces dead letters. See the [module documentation](self).
-pub struct DeadLetterWriter {
-    writing: Arc<Writing>,
-    guard: ExitGuard,
-    messages: u64,
-}
-
 impl DeadLetterWriter {
-    /// Creates the writer without starting it.
+    /// Creates a writer for dead letters alone, without starting it.
     pub fn new(parts: WriterParts) -> Self {
         let WriterParts { topics, settings, brokers, guard } = parts;
-        Self { writing: Arc::new(Writing::new(topics, settings, &brokers)), guard, messages: 0 }
+        let (output, client) =
+            (Output::unlimited(Compression::None), ClusterClient::new(&brokers, settings.connect));
+        let setup = WriterSetup::new(output, client, Partitioner::default(), settings.backoff);
+        lock(&setup.ledger).letters.topics = topics;
+        Self::with(setup, Some(guard))
     }
-}
-
-impl Actor for DeadLetterWriter {
-    type Context = Context<Self>;
 }
 
 impl Handler<Write> for DeadLetterWriter {
     type Result = ResponseFuture<Result<Written, DeadLetterError>>;
 
-    fn handle(&mut self, write: Write, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
-        let writing = Arc::clone(&self.writing);
-        Box::pin(async move { writing.write(write).await })
+    fn handle(&mut self, Write { topic, letter }: Write, ctx: &mut Self::Context) -> Self::Result {
+        self.handle(WriteLetter(Route { topic, ..Route::default() }, letter), ctx)
     }
 }
 
@@ -138,15 +124,11 @@ impl Handler<Describe> for DeadLetterWriter {
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        MessageResult(WriterStatus { letters: self.writing.describe(), messages: self.messages })
-    }
-}
-
-impl Handler<Stop> for DeadLetterWriter {
-    type Result = ();
-
-    fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
-        self.guard.dismiss();
-        ctx.stop();
+        let ledger = lock(&self.setup.ledger);
+        MessageResult(WriterStatus {
+            letters: ledger.letters.clone(),
+            messages: self.messages,
+            output: ledger.describe(),
+        })
     }
 }

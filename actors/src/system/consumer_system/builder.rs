@@ -1,7 +1,7 @@
 //! Configures and starts a member.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
@@ -15,13 +15,14 @@ use super::application::Application;
 use super::first_join::StartGuard;
 use super::life::{Alive, Guard, Life};
 use super::ports::Ports;
+use super::writing::Writing;
 use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts};
 use crate::actors::offset_committer::Inherited;
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::ClientHolder;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
-use crate::clients::brokers::{BrokerAddress, Cluster};
+use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient};
 use crate::clients::zookeeper::{ZkError, port::ZkConnector};
 use crate::data::lease::Lease;
 use crate::data::record::Record;
@@ -29,8 +30,9 @@ use crate::data::registry::{Credit, TopicRegistry};
 use crate::services::rebalance_listener::{
     BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, RebalanceListener,
 };
-use crate::system::subscription::Subscription;
+use crate::services::writer::Output;
 use crate::system::subscription::subscribed::{self, Subscribed};
+use crate::system::subscription::{Subscription, retry_topics};
 
 /// Why a member could not start. A failed start leaves nothing running.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +59,9 @@ pub enum StartError {
     /// A security setting cannot be used, or the brokers refuse it. The text names the cause and the setting.
     #[error("{0}")]
     Security(String),
+    /// A property of the [`Output`] is invalid. The text names the property and its possible values.
+    #[error("{0}")]
+    Output(String),
 }
 
 /// Configures and starts a [`ConsumerSystem`].
@@ -70,6 +75,7 @@ pub struct Builder {
     listener: Option<RebalanceListener>,
     listener_start_limit: Duration,
     offsets: Offsets,
+    output: OnceLock<Output>,
     /// The number of records that triggers a commit; 0 disables the trigger.
     commit_after: u32,
     /// The running system that the new member is added to.
@@ -91,6 +97,7 @@ impl Builder {
             listener: None,
             listener_start_limit: RebalanceListener::START_LIMIT,
             offsets: Offsets::default(),
+            output: OnceLock::new(),
             commit_after: 0,
             to: None,
         }
@@ -182,6 +189,12 @@ impl Builder {
         self.offsets.clone()
     }
 
+    /// Returns a handle for producing records with this member's brokers and security settings. Handlers can be given it
+    /// now; it works from the member's start until its shutdown.
+    pub fn output(&self) -> Output {
+        self.output.get_or_init(|| Output::of(&self.config)).clone()
+    }
+
     /// Commits after every `records` acknowledged records, counted over all streams of the member. The default, 0,
     /// disables this. A commit may start up to a sixteenth early, because streams report their counts in batches. One
     /// commit runs at a time; records acknowledged meanwhile count towards the next.
@@ -246,9 +259,12 @@ impl Builder {
         Ok(self.begin().await?.hand_over())
     }
 
-    async fn begin(self) -> Result<StartGuard, StartError> {
+    async fn begin(mut self) -> Result<StartGuard, StartError> {
         self.config.unreported().iter().for_each(|notice| tracing::warn!("{notice}"));
-        self.check()?;
+        let checked = subscribed::check(&self.subscribed);
+        checked
+            .and_then(|()| retry_topics::subscribe(&mut self.subscribed))
+            .map_err(StartError::Subscription)?;
         if !self.ports.threads.are_own() && !System::is_registered() {
             return Err(StartError::NoSystem);
         }
@@ -256,6 +272,9 @@ impl Builder {
         connect.transport = self.ports.transport.clone();
         let brokers = Cluster::with_seeds(BrokerAddress::seeds(self.config.bootstrap_servers.addresses()));
         connect.prepare().await.map_err(StartError::Security)?;
+        let client = ClusterClient::new(&brokers, connect.clone());
+        let writing = Writing::new(&self.config, self.output.get(), &self.subscribed, client)
+            .map_err(StartError::Output)?;
         let life = Life::new(self.config.shutdown_timeout);
         let application = Application::current(&life)?;
         let laid_out = self
@@ -296,8 +315,8 @@ impl Builder {
             fetchers: Slot::default(),
             committer: Slot::default(),
             group_reader: Slot::default(),
-            letters: Slot::default(),
-            dead_letter_topics: subscribed::dead_letter_topics(&self.subscribed),
+            writer: writing.setup.output.writer().clone(),
+            writing,
             inherited: Arc::new(Inherited::new(&brokers)),
             brokers,
             connect,
@@ -326,10 +345,6 @@ impl Builder {
             added: Arc::default(),
         };
         StartGuard::begin(handle, self.to).await
-    }
-
-    fn check(&self) -> Result<(), StartError> {
-        subscribed::check(&self.subscribed).map_err(StartError::Subscription)
     }
 
     fn counting(&self) -> Option<CommitAfter> {

@@ -20,8 +20,8 @@ use crate::base::supervise::ExitGuard;
 use crate::clients::zookeeper::SessionConfig;
 use crate::data::record::ReadOptions;
 use crate::data::registry::OwnedPartition;
-use crate::services::dead_letters::{DeadLetterWriter, WriteSettings, WriterParts};
 use crate::services::topic_metadata::{Changes, TopicMetadata, TopicMetadataParts};
+use crate::services::writer::Writer;
 use crate::system::group_view::{GroupReader, ReaderParts};
 
 // the children's names as the status shows them; `proto::health` lists the essential ones
@@ -31,6 +31,7 @@ pub(crate) const METADATA: &str = "topic-metadata";
 pub(crate) const COORDINATOR: &str = "rebalance-coordinator";
 pub(crate) const FETCHERS: &str = "fetcher-manager";
 pub(crate) const COMMITTER: &str = "offset-committer";
+pub(crate) const WRITER: &str = "writer";
 pub(crate) const LETTERS: &str = "dead-letter-writer";
 pub(crate) const GROUP_READER: &str = "group-reader";
 pub(crate) const STREAM: &str = "stream-queue/";
@@ -41,7 +42,7 @@ impl ConsumerSystem {
         self.start_group_session(ctx);
         self.start_committer(ctx);
         self.start_fetchers(ctx);
-        self.start_letters(ctx);
+        self.start_writer(ctx);
         self.start_group_reader(ctx);
         let streams = Arc::clone(&self.parts.streams);
         for stream in streams.all() {
@@ -69,7 +70,7 @@ impl ConsumerSystem {
                 self.parts.coordinator.do_send(ActorRestarted);
             }
             COMMITTER => self.start_committer(ctx),
-            LETTERS => self.start_letters(ctx),
+            WRITER | LETTERS => self.start_writer(ctx),
             GROUP_READER => self.start_group_reader(ctx),
             stream => self.restart_stream(stream, ctx),
         }
@@ -202,25 +203,18 @@ impl ConsumerSystem {
         settings.connect = parts.connect.clone();
         settings.cluster = Arc::clone(&parts.brokers);
         settings.metadata = parts.metadata.clone();
+        settings.retry_topics = parts.writing.delays.keys().cloned().collect();
         let (store, arbiter) = (ResetStore::slot(parts.committer.clone()), parts.fetching.clone());
         let start =
             move |_: &mut Context<FetcherManager>| FetcherManager::with(settings, store, arbiter, guard);
         parts.fetchers.set(FetcherManager::start_in_arbiter(&parts.control, start));
     }
 
-    /// Starts the dead-letter writer if a subscription names a dead-letter topic.
-    fn start_letters(&mut self, ctx: &mut Context<Self>) {
-        if self.parts.dead_letter_topics.is_empty() {
-            return;
-        }
-        let guard = self.guard(LETTERS, ctx);
-        let parts = &self.parts;
-        let mut settings = WriteSettings::from(&*parts.config);
-        settings.connect = parts.connect.clone();
-        let (topics, brokers) = (parts.dead_letter_topics.clone(), Arc::clone(&parts.brokers));
-        let writer = WriterParts { topics, settings, brokers, guard };
-        let start = move |_: &mut Context<DeadLetterWriter>| DeadLetterWriter::new(writer);
-        parts.letters.set(DeadLetterWriter::start_in_arbiter(&parts.fetching, start));
+    fn start_writer(&mut self, ctx: &mut Context<Self>) {
+        let Some(name) = self.parts.writing.name else { return };
+        let (guard, setup) = (self.guard(name, ctx), self.parts.writing.setup.clone());
+        let start = move |_: &mut Context<Writer>| Writer::with(setup, Some(guard));
+        self.parts.writing.setup.output.started(Writer::start_in_arbiter(&self.parts.fetching, start));
     }
 
     fn start_group_reader(&mut self, ctx: &mut Context<Self>) {

@@ -55,6 +55,9 @@ impl Handler<WatchJoin> for ConsumerSystem {
                 life.add_to_outcome(error.to_string());
                 ctx.notify(Shutdown { within: None, why: "the start failed" });
             }
+            if joined.is_ok() {
+                this.check_retry_topics(ctx);
+            }
             life.joined.send_replace(Some(joined));
         }));
     }

@@ -15,6 +15,7 @@ use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use tokio::join;
 use tokio::time::{Instant, timeout};
 
+use super::partition_status::{describe, describe_halts, describe_retried, describe_unwritten};
 use super::sessions::{add_membership, describe_session};
 use super::{ConsumerSystem, GetStatus, GroupMembership, Metrics, Parts, Status, children};
 use crate::actors::coordinator;
@@ -28,7 +29,6 @@ use crate::actors::stream_queue::{PassedOver, StreamStatus, Unreadable};
 use crate::actors::zk_session;
 use crate::actors::zk_session::SessionStatus;
 use crate::base::clock::{self, millis};
-use crate::data::registry::{NO_OFFSET, OwnedPartition, TopicRegistry};
 use crate::services::dead_letters;
 use crate::services::topic_metadata;
 use crate::services::topic_metadata::TopicMetadataStatus;
@@ -55,7 +55,7 @@ impl Handler<GetStatus> for ConsumerSystem {
         let group = ask(parts.coordinator.send(coordinator::DescribeGroup));
         let committer = ask(parts.committer.send(offset_committer::Describe));
         let fetchers = ask(parts.fetchers.send(fetcher_manager::Describe));
-        let letters = ask(parts.letters.send(dead_letters::Describe));
+        let letters = ask(parts.writer.send(dead_letters::Describe));
         let reader = ask(parts.group_reader.send(group_view::Describe));
         let (own, config) = (begin(parts), Arc::clone(&parts.config));
         let mut snapshot = own.snapshot;
@@ -85,7 +85,8 @@ impl Handler<GetStatus> for ConsumerSystem {
             }
             snapshot.health = Some(Health::of(&snapshot).into());
             let membership = asked.member.map(|(member, _)| GroupMembership::new(&config, member));
-            Status { snapshot, membership, added, ..own }
+            let output = asked.letters.map(|(writer, _)| writer.output);
+            Status { snapshot, membership, output, added, ..own }
         })
     }
 }
@@ -108,9 +109,14 @@ fn begin(parts: &Parts) -> Status {
     let mut status = Status { group, consumer_id, snapshot, ..Status::default() };
     (status.skipping_resets, status.records_skipped_by_reset) = parts.registry.skipped.totals();
     status.handlers = parts.streams.describe_handlers();
-    let time_lag =
-        |it: &OwnedPartition| Some((it.topic_partition.clone(), it.log.time_lag(it.positions.acked())?));
-    status.time_lags = claims.iter().filter_map(|claim| time_lag(claim)).collect();
+    for claim in &claims {
+        let key = &claim.topic_partition;
+        let delay = parts.writing.delays.get(&key.topic).copied().unwrap_or_default();
+        let age = claim.log.time_lag(claim.positions.acked());
+        status.time_lags.extend(age.map(|age| (key.clone(), age.saturating_sub(delay))));
+        let left = claim.problems.delayed().and_then(|it| it.until.checked_duration_since(Instant::now()));
+        status.delayed.extend(left.map(|left| (key.clone(), left)));
+    }
     let with_lag = claims.iter().filter(|claim| claim.lag().is_some());
     status.lag_ages = with_lag.map(|it| (it.topic_partition.clone(), it.log.high_watermark_age())).collect();
     status
@@ -152,7 +158,9 @@ impl Replies {
             children::COMMITTER => {
                 self.committer.as_ref().map(|(committer, took)| (committer.messages, took))
             }
-            children::LETTERS => self.letters.as_ref().map(|(writer, took)| (writer.messages, took)),
+            children::WRITER | children::LETTERS => {
+                self.letters.as_ref().map(|(writer, took)| (writer.messages, took))
+            }
             children::GROUP_READER => self.reader.as_ref().map(|(messages, took)| (*messages, took)),
             stream => {
                 let its =
@@ -177,7 +185,11 @@ impl Replies {
         }
         snapshot.commits =
             self.committer.as_ref().map(|(committer, _)| describe_commits(committer, &snapshot.partitions));
-        snapshot.dead_letters = self.letters.as_ref().map(|(writer, _)| writer.letters.clone());
+        snapshot.dead_letters = self
+            .letters
+            .as_ref()
+            .map(|(writer, _)| writer.letters.clone())
+            .filter(|it| !it.topics.is_empty());
         snapshot.streams = self.streams.iter().map(describe_stream).collect();
     }
 }
@@ -248,81 +260,6 @@ fn describe_failing(failing: &offset_committer::FailingCommit) -> status::Failin
         since_ms: millis(failing.since),
         attempts: failing.attempts,
     }
-}
-
-fn describe(registry: &TopicRegistry, partition: &OwnedPartition) -> status::OwnedPartition {
-    let (records, bytes) = registry.counted_of(partition);
-    let unfetched = partition.problems.fetch_failure();
-    let known = |offset: i64| Some(offset).filter(|offset| *offset != NO_OFFSET);
-    status::OwnedPartition {
-        topic: partition.topic_partition.topic.to_string(),
-        partition: partition.topic_partition.partition,
-        thread: partition.thread.to_string(),
-        owned_since_ms: millis(partition.owned_since),
-        fetched: partition.positions.fetched(),
-        delivered: partition.positions.delivered(),
-        acked: partition.positions.acked(),
-        committed: known(partition.commits.committed()),
-        high_watermark: known(partition.log.high_watermark()),
-        lag: partition.lag(),
-        records,
-        bytes,
-        unfetched_since_ms: unfetched.as_ref().map_or(0, |(since, _)| millis(*since)),
-        unfetched: unfetched.map_or_else(String::new, |(_, why)| why),
-        committed_ms: partition.commits.committed_ms(),
-        halted: partition.halts().iter().map(|(reason, _)| reason.as_str().to_owned()).collect(),
-    }
-}
-
-fn describe_halts(partition: &OwnedPartition) -> Vec<status::HaltedPartition> {
-    let halts = partition.halts().into_iter();
-    halts
-        .map(|(reason, halt)| status::HaltedPartition {
-            topic: partition.topic_partition.topic.to_string(),
-            partition: partition.topic_partition.partition,
-            reason: reason.as_str().to_owned(),
-            offset: halt.offset.unwrap_or_else(|| partition.positions.acked()),
-            since_ms: millis(halt.since),
-            why: halt.why,
-            attempts: halt.attempts,
-        })
-        .collect()
-}
-
-fn describe_retried(parts: &Parts, partition: &OwnedPartition) -> Option<status::RetriedRecord> {
-    let limit = parts.config.handler_stuck;
-    partition.retried().map(|retried| status::RetriedRecord {
-        topic: partition.topic_partition.topic.to_string(),
-        partition: partition.topic_partition.partition,
-        offset: retried.offset,
-        attempts: retried.attempts,
-        since_ms: millis(retried.since),
-        why: retried.why,
-        is_stuck: !limit.is_zero() && retried.began.elapsed() >= limit,
-    })
-}
-
-/// Adds the pending dead letters from the registry, so that they show even if the writer does not respond.
-fn describe_unwritten(snapshot: &mut StatusSnapshot, registry: &TopicRegistry) {
-    let unwritten: Vec<_> = registry.all().iter().flat_map(|partition| unwritten(partition)).collect();
-    if !unwritten.is_empty() {
-        snapshot.dead_letters.get_or_insert_default().unwritten = unwritten;
-    }
-}
-
-fn unwritten(partition: &OwnedPartition) -> Vec<status::UnwrittenLetter> {
-    let letters = partition.unwritten_letters().into_iter();
-    letters
-        .map(|(offset, letter)| status::UnwrittenLetter {
-            topic: partition.topic_partition.topic.to_string(),
-            partition: partition.topic_partition.partition,
-            offset,
-            dead_letter_topic: letter.topic.to_string(),
-            since_ms: millis(letter.since),
-            why: letter.why.unwrap_or_default(),
-            lasting: letter.is_lasting,
-        })
-        .collect()
 }
 
 fn describe_group(snapshot: &mut StatusSnapshot, group: &GroupStatus) {

@@ -8,12 +8,12 @@
 //!   stops the threads when this actor is dropped (`life.rs`).
 //! - *Supervision*: restarts any child that panics. The `ZkSession` takes over the live client, the rebalance
 //!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
-//!   receives all partitions again, and a stream resumes at the acknowledged position. The dead-letter writer and the
-//!   group reader start from scratch. So does the `GroupSession`, which loses all partitions.
+//!   receives all partitions again, and a stream resumes at the acknowledged position. The writer resends its batches. The
+//!   group reader starts from scratch. So does the `GroupSession`, which loses all partitions.
 //! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched).
 //!
 //! The control thread runs this actor, the session, topic metadata, rebalance coordinator, committer, fetcher manager
-//! and group reader. The fetch thread runs the fetchers and the dead-letter writer. Each has its own actix `System`, so
+//! and group reader. The fetch thread runs the fetchers and the writer. Each has its own actix `System`, so
 //! the member can still leave its group after the application's runtime ends. Each handler has its own arbiter, so a
 //! blocking handler delays no other stream. These arbiters stop last; if one stops early, the member leaves its group.
 
@@ -29,6 +29,7 @@ mod lag;
 mod life;
 mod metrics;
 mod offsets;
+mod partition_status;
 mod pausing;
 mod ports;
 mod seeking;
@@ -39,6 +40,7 @@ mod status;
 mod stuck;
 mod terminated;
 mod threads;
+mod writing;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -78,15 +80,17 @@ use crate::clients::brokers::{Cluster, ClusterClient};
 use crate::data::lease::Lease;
 use crate::data::membership::Membership;
 use crate::data::registry::TopicRegistry;
-use crate::services::dead_letters::{DeadLetterWriter, DeadLetters};
+use crate::services::dead_letters::DeadLetters;
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
+use crate::services::writer::Writer;
 use crate::system::group_view::GroupReader;
 use lag::LagRefresh;
 use life::Alive;
 use ports::Ports;
 use stalls::Stalls;
 use stuck::StuckHandlers;
+use writing::Writing;
 
 /// Asks for the [`Status`], gathered from the actors by message.
 #[derive(Message)]
@@ -136,10 +140,9 @@ pub(crate) struct Parts {
     pub(crate) fetchers: Slot<FetcherManager>,
     pub(crate) committer: Slot<OffsetCommitter>,
     pub(crate) group_reader: Slot<GroupReader>,
-    /// Empty where no subscription names a dead-letter topic.
-    pub(crate) letters: Slot<DeadLetterWriter>,
-    /// The dead-letter topics that subscriptions name.
-    dead_letter_topics: Vec<String>,
+    /// Empty if the member writes nothing.
+    pub(crate) writer: Slot<Writer>,
+    writing: Writing,
     /// The state of the cluster client.
     brokers: Arc<Cluster>,
     /// The committer state that survives its restarts.
@@ -160,11 +163,11 @@ impl Parts {
         self.config.auto_commit_enable || self.commit_after.is_some()
     }
 
-    /// A stream's handle to the dead-letter writer, if there is one.
+    /// A stream's handle for dead letters, if a failure policy needs one.
     fn dead_letters(&self) -> Option<DeadLetters> {
         let letters =
-            || DeadLetters::new(self.letters.clone(), &self.config.group_id, self.consumer_id.as_str());
-        (!self.dead_letter_topics.is_empty()).then(letters)
+            || DeadLetters::new(self.writer.clone(), &self.config.group_id, self.consumer_id.as_str());
+        self.writing.has_letters.then(letters)
     }
 }
 

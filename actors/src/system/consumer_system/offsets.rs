@@ -49,7 +49,8 @@ impl Offsets {
     }
 
     /// Commits the acknowledged position of every partition that is owned, or revoked but not yet released. When a
-    /// handler calls this, the position excludes the record that it is handling.
+    /// handler calls this, the position excludes the record that it is handling. The commit first waits up to 30 s for
+    /// [emitted](crate::Output::emit) records, and stops before an input whose output is not stored by then.
     ///
     /// With `offsets.storage=kafka`, a failing commit makes 1 + `offsets.commit.max.retries` attempts,
     /// `offsets.channel.backoff.ms` apart, each limited by the lease and by `offsets.channel.socket.timeout.ms`.
@@ -63,6 +64,7 @@ impl Offsets {
 
     /// Commits the given offsets, each the *next* offset to consume in its partition. An offset must lie between the
     /// committed and the delivered position. Delivery is not affected, and later commits do not lower these offsets.
+    /// The commit waits up to 30 s for what the earlier records have [emitted](crate::Output::emit), and fails without it.
     ///
     /// # Errors
     /// See [`commit`](Self::commit). The outcome reports invalid offsets and [`CommitError::NotOwned`] per partition.

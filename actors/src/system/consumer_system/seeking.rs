@@ -192,13 +192,16 @@ fn seek_own(
             if let Some(stream) = streams.of(&partition.topic, claim.thread.index()) {
                 stream.queue.do_send(Clear(vec![partition.clone()]));
             }
-            if !claim.gate.drained(drain_timeout).await {
+            if !claim.wound_up(drain_timeout).await {
                 tracing::warn!(%partition, why = "seek", "timed out waiting for the handler; seeking anyway");
             }
             claim.gate.close();
             // in this order, because a late handler may still advance both
             let (handled, deferred) = (claim.positions.acked(), claim.positions.settled());
-            if deferred < handled.min(offset) {
+            // a seek is the way past a record whose output the broker rejects
+            if deferred < handled.min(offset)
+                && !(claim.outbox().is_rejected() && claim.positions.finished() >= handled)
+            {
                 registry.renew(&claim, Arc::new(claim.renewed()));
                 return Err(SeekError::NotFlushed { partition, deferred });
             }

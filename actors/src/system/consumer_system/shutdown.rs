@@ -20,7 +20,6 @@ use crate::actors::stream_queue;
 use crate::actors::zk_session;
 use crate::actors::zk_session::SessionState;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
-use crate::services::dead_letters;
 use crate::services::topic_metadata;
 use crate::system::group_view;
 
@@ -93,6 +92,8 @@ impl ConsumerSystem {
             for what in others.into_iter().flat_map(|outcome| outcome.cut_off) {
                 this.alive.life().cut_off(what);
             }
+            // last, because the added members' handlers may emit through this member
+            this.parts.writing.setup.output.stop();
             this.alive.left();
             ctx.stop();
         }))
@@ -172,8 +173,6 @@ fn stop_children(parts: &Parts) {
     parts.committer.clear();
     parts.group_reader.do_send(group_view::Stop);
     parts.group_reader.clear();
-    parts.letters.do_send(dead_letters::Stop);
-    parts.letters.clear();
 }
 
 /// Reports the records that the next owner will handle again.

@@ -9,6 +9,7 @@ use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 
 use super::GroupMembership;
 use crate::actors::stream_queue::HandlerStatus;
+use crate::services::writer::OutputStatus;
 
 /// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later releases add
 /// fields.
@@ -32,10 +33,14 @@ pub struct Status {
     /// 10 s while the partition's leader responds.
     pub lag_ages: BTreeMap<TopicPartition, Duration>,
     /// For each owned partition, the age of its first unacknowledged record by that record's timestamp, or zero without
-    /// lag. Absent while the lag is unknown, and for records without timestamps.
+    /// lag. Absent while the lag is unknown, and for records without timestamps. A retry topic's delay does not count.
     pub time_lags: BTreeMap<TopicPartition, Duration>,
     /// The duration, errors and retries of each stream's handler calls. They stay 0 for a pulled stream.
     pub handlers: Vec<HandlerStatus>,
+    /// What the member has written. `None` if it writes nothing, or while its writer is not responding.
+    pub output: Option<OutputStatus>,
+    /// The owned partitions of retry topics whose next record is not due, with the time that is left.
+    pub delayed: BTreeMap<TopicPartition, Duration>,
     /// The member's place in the broker group. `None` with `troupe.coordination=zookeeper`, or while the actor that
     /// keeps the membership is not responding.
     pub membership: Option<GroupMembership>,

@@ -42,6 +42,7 @@
 mod forward;
 mod function;
 mod per_partition;
+pub(crate) mod retry_topics;
 mod runtime;
 pub(crate) mod subscribed;
 

@@ -98,6 +98,7 @@ impl MemoryBrokers {
                 },
                 Err(error) => Err(error),
             },
+            ApiKey::InitProducerId => self.state().producer_id(fate).encode(&mut out, version),
             ApiKey::ApiVersions => versions(generation).encode(&mut out, version),
             _ => {
                 let sender =

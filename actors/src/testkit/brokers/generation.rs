@@ -66,7 +66,8 @@ impl Generation {
                 (DescribeGroups, 0, 0),
             ],
             Self::Kafka1_1 => &[
-                (Produce, 0, 3),
+                (Produce, 0, 5),
+                (InitProducerId, 0, 0),
                 (Fetch, 0, 7),
                 (ListOffsets, 0, 2),
                 (Metadata, 0, 5),
@@ -81,7 +82,8 @@ impl Generation {
                 (DescribeGroups, 0, 1),
             ],
             Self::Kafka2_3 => &[
-                (Produce, 0, 3),
+                (Produce, 0, 7),
+                (InitProducerId, 0, 1),
                 (Fetch, 0, 11),
                 (ListOffsets, 0, 2),
                 (Metadata, 0, 8),
@@ -97,7 +99,8 @@ impl Generation {
                 (DescribeGroups, 0, 3),
             ],
             Self::Kafka2_4 => &[
-                (Produce, 0, 3),
+                (Produce, 0, 8),
+                (InitProducerId, 0, 1),
                 (Fetch, 0, 11),
                 (ListOffsets, 0, 2),
                 (Metadata, 0, 9),
@@ -113,7 +116,8 @@ impl Generation {
                 (DescribeGroups, 0, 5),
             ],
             Self::Latest => &[
-                (Produce, 0, 3),
+                (Produce, 0, 8),
+                (InitProducerId, 0, 1),
                 (Fetch, 0, 11),
                 (ListOffsets, 0, 2),
                 (Metadata, 0, 12),
@@ -132,7 +136,8 @@ impl Generation {
                 (DescribeConfigs, 1, 4),
             ],
             Self::Kafka4 => &[
-                (Produce, 3, 3),
+                (Produce, 3, 8),
+                (InitProducerId, 0, 1),
                 (Fetch, 4, 11),
                 (ListOffsets, 1, 2),
                 (Metadata, 0, 12),

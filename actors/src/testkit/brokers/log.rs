@@ -30,6 +30,7 @@ pub(super) struct Log {
     end: i64,
     /// Each leader epoch and its first offset, in ascending order.
     epochs: Vec<(i32, i64)>,
+    pub(super) producers: super::produce::Producers,
 }
 
 impl Log {
@@ -114,6 +115,7 @@ impl Log {
     pub(super) fn truncate(&mut self, offset: i64) {
         self.batches.retain(|(end, _)| *end <= offset);
         self.end = self.batches.back().map_or(self.start, |(end, _)| *end);
+        self.producers.truncate(self.end);
     }
 
     /// Starts a leader epoch at the log end. As on a broker, it replaces the epochs that have no records.

@@ -89,7 +89,7 @@ struct State {
     offsets: offsets::Offsets,
     refused: Refused,
     members: Members,
-    not_written: produce::NotWritten,
+    producing: produce::Producing,
     acks_seen: BTreeSet<i16>,
     produce_observer: Option<produce::Observer>,
     throttle_ms: i32,

@@ -1,16 +1,16 @@
-//! Responds to Produce requests.
+//! Responds to Produce and InitProducerId requests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use kafka_protocol::messages as wire;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::produce::magic_of;
 
 use super::answers::UNKNOWN_TOPIC_OR_PARTITION;
-use super::{MemoryBrokers, State};
+use super::{Fate, MemoryBrokers, State};
 
 const CORRUPT_MESSAGE: i16 = 2;
 /// The error for records whose format does not match the request version.
@@ -21,9 +21,14 @@ impl MemoryBrokers {
     pub fn refuse_produce(&self, topic: &str, error: Option<ErrorCode>) {
         let mut state = self.state();
         match error {
-            Some(error) => state.not_written.insert(topic.into(), error.code()),
-            None => state.not_written.remove(topic),
+            Some(error) => state.producing.refused.insert(topic.into(), error.code()),
+            None => state.producing.refused.remove(topic),
         };
+    }
+
+    /// Sets the `max.message.bytes` of `topic`, above which a produced batch is rejected. There is no limit by default.
+    pub fn set_max_message_bytes(&self, topic: &str, bytes: usize) {
+        self.state().producing.limits.insert(topic.into(), bytes);
     }
 
     /// Returns the `acks` values of all Produce requests so far; -1 means all in-sync replicas.
@@ -61,6 +66,12 @@ impl MemoryBrokers {
 }
 
 impl State {
+    pub(super) fn producer_id(&mut self, fate: Fate) -> wire::InitProducerIdResponse {
+        self.producing.ids += 1;
+        let response = wire::InitProducerIdResponse::default().with_producer_id(self.producing.ids.into());
+        response.with_error_code(fate.error_of(-1).unwrap_or(0))
+    }
+
     fn append_all(
         &mut self,
         broker: i32,
@@ -91,7 +102,7 @@ impl State {
         version: i16,
     ) -> Result<i64, i16> {
         self.led(broker, topic, data.index)?;
-        if let Some(code) = self.not_written.get(topic.as_str()) {
+        if let Some(code) = self.producing.refused.get(topic.as_str()) {
             return Err(*code);
         }
         let index = usize::try_from(data.index).map_err(|_| UNKNOWN_TOPIC_OR_PARTITION)?;
@@ -103,6 +114,12 @@ impl State {
             let entry = entry(&mut records).ok_or(CORRUPT_MESSAGE)?;
             if entry[super::log::MAGIC] != magic_of(version).unsigned_abs() {
                 return Err(INVALID_RECORD);
+            }
+            if self.producing.limits.get(topic.as_str()).is_some_and(|limit| entry.len() > *limit) {
+                return Err(ErrorCode::MessageTooLarge.code());
+            }
+            if let Some(earlier) = partition.log.producers.admit(&entry, first).map_err(ErrorCode::code)? {
+                return Ok(earlier);
             }
             partition.log.append_entry(&entry, partition.epoch);
         }
@@ -129,5 +146,47 @@ fn entry(records: &mut Bytes) -> Option<Bytes> {
     (super::log::MAGIC < size && size <= records.len()).then(|| records.split_to(size))
 }
 
-/// Topics that reject Produce requests, with the error code.
-pub(super) type NotWritten = std::collections::BTreeMap<Arc<str>, i16>;
+/// The cluster's settings for producers.
+#[derive(Default)]
+pub(super) struct Producing {
+    /// Topics that reject Produce requests, with the error code.
+    refused: BTreeMap<Arc<str>, i16>,
+    limits: BTreeMap<Arc<str>, usize>,
+    ids: i64,
+}
+
+/// The last five batches that each idempotent producer has appended to a log.
+#[derive(Clone, Default)]
+pub(super) struct Producers(BTreeMap<i64, VecDeque<Appended>>);
+
+/// The epoch, base sequence and record count of a batch, and its offset.
+type Appended = ((i16, i32, i32), i64);
+
+impl Producers {
+    /// Checks the sequence of a batch that would get `offset`. Returns the earlier offset of a duplicate.
+    fn admit(&mut self, entry: &[u8], offset: i64) -> Result<Option<i64>, ErrorCode> {
+        let Some(mut fields) = entry.get(43..61).filter(|it| entry[super::log::MAGIC] == 2 && it[0] < 0x80)
+        else {
+            return Ok(None);
+        };
+        let known = self.0.entry(fields.get_i64()).or_default();
+        let batch @ (epoch, base, _) = (fields.get_i16(), fields.get_i32(), fields.get_i32());
+        // as from Kafka 2.5, an unknown producer may begin at any sequence
+        if let Some(&((last_epoch, last, count), _)) = known.back() {
+            match known.iter().find(|(it, _)| *it == batch) {
+                _ if epoch < last_epoch => return Err(ErrorCode::InvalidProducerEpoch),
+                Some((_, earlier)) => return Ok(Some(*earlier)),
+                None if base == if epoch == last_epoch { last.wrapping_add(count) & i32::MAX } else { 0 } => {
+                }
+                None => return Err(ErrorCode::OutOfOrderSequenceNumber),
+            }
+        }
+        known.push_back((batch, offset));
+        known.drain(..known.len().saturating_sub(5));
+        Ok(None)
+    }
+
+    pub(super) fn truncate(&mut self, end: i64) {
+        self.0.values_mut().for_each(|known| known.retain(|(_, offset)| *offset < end));
+    }
+}

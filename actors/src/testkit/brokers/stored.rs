@@ -4,11 +4,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::records::{DecodeOptions, NewRecord, RawRecord, RecordBatches, RecordsError};
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
+use kafka_troupe_proto::{TopicPartition, letters};
 use prost::Message;
 
 use super::log::Log;
@@ -52,9 +52,12 @@ impl StoredRecord {
         String::from_utf8_lossy(self.value.as_deref().unwrap_or_default()).into_owned()
     }
 
-    /// Decodes the value as a dead letter. Returns `None` if the value is null or cannot be decoded.
+    /// Reads the record as a dead letter of either format. Returns `None` if it has neither.
     pub fn dead_letter(&self) -> Option<DeadLetter> {
-        self.value.clone().and_then(|value| DeadLetter::decode(value).ok())
+        let headers =
+            self.headers.iter().map(|(name, value)| letters::header(name.as_bytes(), value.as_deref()));
+        let stored = letters::read(self.key.as_deref(), self.value.as_deref(), Some(self.timestamp), headers);
+        stored.map(|it| it.letter).or_else(|| DeadLetter::decode(self.value.clone()?).ok())
     }
 
     /// Returns the value of the first header called `name`, or `None` if it is missing or null.

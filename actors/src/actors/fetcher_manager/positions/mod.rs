@@ -125,7 +125,9 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Pending>, 
         };
         let was_read = old != NO_OFFSET || recalled.is_some();
         let appeared = partition.log.has_appeared() || recalled == Some(Recalled::Recreated);
-        let rule = reset_rule(settings, appeared, it.doubt);
+        let is_retry_topic = settings.retry_topics.contains(&partition.topic_partition.topic);
+        let rule =
+            if is_retry_topic { ResetRule::RETRY_TOPIC } else { reset_rule(settings, appeared, it.doubt) };
         let time = rule.time(clock::since_1970()).filter(|_| !keeps);
         let is_held =
             matches!(recalled, Some(Recalled::Read { held_until: Some(end), .. }) if Instant::now() < end);

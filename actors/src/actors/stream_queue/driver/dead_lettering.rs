@@ -9,7 +9,7 @@ use super::{Driver, FENCED_RETRY};
 use crate::actors::stream_queue::hold::Hold;
 use crate::actors::stream_queue::policy::PendingLetter;
 use crate::actors::stream_queue::turn::Wait;
-use crate::actors::stream_queue::{DeadLettered, Failure, Skipped, StreamQueue};
+use crate::actors::stream_queue::{Failure, Skipped, StreamQueue};
 use crate::data::record::Record;
 use crate::data::registry::{Gate, Round};
 use crate::services::dead_letters::DeadLetterError;
@@ -48,7 +48,7 @@ impl Attempt {
                 self.error = Some(error);
                 break;
             }
-            queue.do_send(DeadLettered(letter.failure.clone()));
+            letter.report(&queue);
             let after = records.get(index + 1).map_or(next, Record::offset);
             letter.advance(after);
             partition.positions.advance_delivered(after);

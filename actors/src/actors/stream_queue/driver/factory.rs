@@ -176,6 +176,11 @@ impl HandlerFactory {
         Self { handling: Arc::new(handling), ..self.clone() }
     }
 
+    /// A factory for the streams of the subscription's retry topic with this number, from 1.
+    pub(crate) fn at_stage(&self, stage: usize) -> Self {
+        Self { handling: Arc::new(Handling { stage, ..(*self.handling).clone() }), ..self.clone() }
+    }
+
     pub(crate) fn handling(&self) -> &Handling {
         &self.handling
     }

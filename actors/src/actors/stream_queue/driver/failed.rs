@@ -22,11 +22,12 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let undecodable = stopped_at.as_ref().map(|it| it.offset).or_else(|| error.undecodable_offset(key));
         let named = error.named_offset(key);
         if named.is_none() && undecodable.is_some_and(|offset| self.redeliver_before(offset)) {
-            return;
+            return partition.positions.discard_output();
         }
         let Some(reader) = &mut self.reader else { return };
         let (place, records, first) = (named.or(undecodable), reader.records_held(), reader.first_held());
         let Some((offset, next)) = F::failed(reader, place) else { return };
+        partition.positions.discard_output();
         if let Some(first) = first.filter(|first| *first < offset) {
             let (handled, _) = reader.records_between(&mut self.decompressor, first, offset);
             self.tally.add_all(u32::try_from(handled.len()).unwrap_or(u32::MAX));

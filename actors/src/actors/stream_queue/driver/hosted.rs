@@ -39,7 +39,8 @@ pub(super) struct Hosted<H: Actor, F: Feed> {
     ended: LocalBoxFuture<'static, ()>,
     /// Runs from the first deferred record until the flush is due.
     age: Option<Pin<Box<Sleep>>>,
-    fenced: Option<Delay>,
+    /// The flush's wait for the lease or for output.
+    delay: Option<Delay>,
     /// The flush in progress, and whether it is the final one. It holds the gate.
     flushing: Option<(Later<H>, bool)>,
     holds_gate: bool,
@@ -63,7 +64,7 @@ where
             closed: async move { closing.gate.closed().await }.boxed_local().fuse(),
             ended: Box::pin(async move { ending.gate.drain_ended().await }),
             age: None,
-            fenced: None,
+            delay: None,
             flushing: None,
             holds_gate: false,
         }
@@ -99,9 +100,9 @@ where
             if let Some((later, is_final)) = &mut self.flushing {
                 return later.poll(act, ctx, task).map(|result| (result, *is_final));
             }
-            if let Some(fenced) = &mut self.fenced {
-                ready!(fenced.as_mut().poll(task));
-                self.fenced = None;
+            if let Some(delay) = &mut self.delay {
+                ready!(delay.as_mut().poll(task));
+                self.delay = None;
             }
             ready!(self.finish_record(act, ctx, task));
             if ctx.waiting() {
@@ -109,10 +110,17 @@ where
                 task.waker().wake_by_ref();
                 return Poll::Pending;
             }
+            // an offset that the actor stores must not pass unstored output either
+            if self.claim.outbox().holds().is_some() {
+                let claim = Arc::clone(&self.claim);
+                self.delay =
+                    Some(Box::pin(async move { claim.outbox().until(|it| it.holds().is_none()).await }));
+                continue;
+            }
             match self.claim.gate.enter_to_finish() {
                 Gate::Open => self.holds_gate = true,
                 Gate::Fenced => {
-                    self.fenced = Some(while_fenced(&self.claim));
+                    self.delay = Some(while_fenced(&self.claim));
                     continue;
                 }
                 // `ended` is about to wake the actor

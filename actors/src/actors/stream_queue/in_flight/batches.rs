@@ -167,6 +167,8 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
         let records = std::mem::take(&mut self.batch.records);
         let attempts = std::mem::take(&mut self.batch.attempts).saturating_add(1);
         records.iter().for_each(|taken| self.claims.answered(taken.origin));
+        // before any acknowledgement, because the output of one record may summarise the earlier ones
+        records.iter().for_each(|taken| taken.end_attempt(result.is_ok()));
         match result {
             Ok(()) => {
                 for taken in &records {

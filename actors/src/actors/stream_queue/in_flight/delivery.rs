@@ -81,6 +81,7 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
     /// Processes the handler's result. Returns the record that can start next, if any.
     fn answered(&mut self, taken: Taken, result: HandlerResult) -> Option<Taken> {
         self.claims.answered(taken.origin);
+        taken.end_attempt(result.is_ok());
         match result {
             Ok(()) => {
                 self.finish(&taken);

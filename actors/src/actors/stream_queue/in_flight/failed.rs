@@ -10,7 +10,7 @@ use super::taken::{Awaited, Taken};
 use crate::actors::stream_queue::failing::stopped_with;
 use crate::actors::stream_queue::known_failures::FailedWith;
 use crate::actors::stream_queue::policy::{Action, HANDLER_ENDED};
-use crate::actors::stream_queue::{DeadLettered, Failure, PartitionFailed, Skipped, StreamFailed};
+use crate::actors::stream_queue::{Failure, PartitionFailed, Skipped, StreamFailed};
 use crate::data::record::HandlerError;
 use crate::data::record::decoder::Decoder;
 use crate::data::registry::{Halt, HaltReason};
@@ -96,9 +96,8 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
             self.wait_for(delay, taken);
             return None;
         }
-        let failure = letter_job.failure.clone();
         if self.finish(&taken) {
-            self.queue.do_send(DeadLettered(failure));
+            taken.letter_job.as_ref()?.report(&self.queue);
         }
         self.retire(taken)
     }

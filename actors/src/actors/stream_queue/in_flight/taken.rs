@@ -67,6 +67,12 @@ impl Taken {
         &self.claim.topic_partition
     }
 
+    /// Releases or discards what the handler has emitted for this record.
+    pub(super) fn end_attempt(&self, has_succeeded: bool) {
+        let input = self.record.offset()..=self.record.offset();
+        if has_succeeded { self.claim.positions.release(input) } else { self.claim.outbox().discard(input) }
+    }
+
     /// Separates a gathered record that has failed from all others.
     pub(super) fn blame(&mut self, error: HandlerError) {
         (self.batch_limit, self.error) = (1, Some(error));

@@ -33,7 +33,7 @@ impl PartitionClaim {
             partition: claim.topic_partition.clone(),
             topic_id,
             offset,
-            is_sought: claim.actor.is_sought(claim.positions.settled()),
+            is_sought: claim.actor.is_sought(claim.positions.finished()),
             start: Arc::default(),
         }
     }

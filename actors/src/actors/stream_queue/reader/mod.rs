@@ -149,7 +149,7 @@ impl ChunkReader {
         }
         loop {
             match self.hold.open() {
-                Gate::Open if self.turn.is_over_at(self.hold.opened_at()) => return Step::TurnOver,
+                Gate::Open if self.is_turn_over() => return Step::TurnOver,
                 Gate::Open => {}
                 Gate::Fenced => return Step::Fenced,
                 Gate::Closed | Gate::Halted => return Step::Closed,
@@ -176,6 +176,11 @@ impl ChunkReader {
                 return end;
             }
         }
+    }
+
+    #[inline(always)]
+    fn is_turn_over(&self) -> bool {
+        self.turn.is_over_at(self.hold.opened_at()) || self.chunk.partition.outbox().is_full()
     }
 
     #[inline(never)]

@@ -53,7 +53,7 @@ impl ChunkReader {
             return self.failed(&error);
         }
         match self.hold.open() {
-            Gate::Open if self.turn.is_over_at(self.hold.opened_at()) => return Step::TurnOver,
+            Gate::Open if self.is_turn_over() => return Step::TurnOver,
             Gate::Open => {}
             Gate::Fenced => return Step::Fenced,
             Gate::Closed | Gate::Halted => return Step::Closed,

@@ -197,7 +197,7 @@ impl DeliveryGate {
     }
 
     /// Whether the gate is closed, and its drain is over or never began.
-    fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.is_closed() && !self.draining.load(SeqCst)
     }
 

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | the public fields | the claim: partition, generation, membership, thread | nobody |
 //! | [`DeliveryGate`] | whether records may be delivered | rebalance coordinator, stream, pauses |
-//! | [`Positions`] | the fetched, delivered and acknowledged offsets | stream |
+//! | [`Positions`] | the fetched, delivered and acknowledged offsets, and the [`Outbox`] | stream, writer |
 //! | [`LogState`] | the log's end offset and leader epochs | fetchers |
 //! | [`Commits`] | the committed offsets, and commits with an unknown outcome | offset committer |
 //! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
@@ -19,11 +19,13 @@ mod evidence;
 mod gate;
 mod halt;
 mod log_state;
+mod outbox;
 mod positions;
 mod problems;
+mod staging;
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::{InKafka, Origin, Stamp, Start};
@@ -38,10 +40,11 @@ pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
 pub use halt::{Halt, HaltReason};
 pub(crate) use log_state::LogState;
+pub(crate) use outbox::{Binding, Outbox};
 pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;
-pub(crate) use problems::{LetterInFlight, Problems, Retried, SkippedByReset};
+pub(crate) use problems::{Delayed, LetterInFlight, Problems, Retried, SkippedByReset};
 
 use super::{Claim, Credit, QueueLoad, Recalled};
 use crate::base::clock;
@@ -225,7 +228,7 @@ impl OwnedPartition {
         let is_recreated = self.follows_recreation
             || incarnation.number() > 0
             || self.commits.recalled() == Some(Recalled::Recreated);
-        incarnation.is_outdated() || (is_recreated && self.positions.settled() <= 0)
+        incarnation.is_outdated() || (is_recreated && self.positions.finished() <= 0)
     }
 
     /// Restarts delivery at the acknowledged position, or returns `false` if a reason to halt remains. No handler may
@@ -292,6 +295,29 @@ impl OwnedPartition {
         } else {
             settled
         }
+    }
+
+    /// What the partition's handler has emitted.
+    #[inline]
+    pub(crate) fn outbox(&self) -> &Outbox {
+        &self.positions.outbox
+    }
+
+    /// Waits up to `limit` until the output that is released now is stored, or will not be.
+    pub(crate) async fn output_flushed(&self, limit: Duration) {
+        tokio::select! {
+        biased;
+        () = self.outbox().flushed() => {}
+        _ = tokio::time::timeout(limit, self.gate.drain_ended()) => {}
+        }
+    }
+
+    /// Waits up to `limit` for the handler, and then for its output. Returns whether the handler has finished.
+    pub(crate) async fn wound_up(&self, limit: Duration) -> bool {
+        let began = tokio::time::Instant::now();
+        let is_drained = self.gate.drained(limit).await;
+        self.output_flushed(limit.saturating_sub(began.elapsed())).await;
+        is_drained
     }
 
     /// The dead letters that the partition waits for, by record offset.

@@ -1,18 +1,21 @@
 //! How far a partition has been fetched, delivered and acknowledged.
 //!
 //! ```text
-//! ── stored ──┤── deferred ──┤── in handlers ──┤── queued ──┤── in transit or on the broker ──▶
-//!          settled         acked           delivered     fetched
+//! ── stored ──┤── output unstored ──┤── deferred ──┤── in handlers ──┤── queued ──┤── not here yet ──▶
+//!          settled               finished        acked           delivered     fetched
 //! ```
 //!
 //! Only the stream advances the positions, and a reset waits until nothing is unhandled. The per-record updates
 //! therefore need only a load and a store.
 
+use std::ops::RangeInclusive;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::*};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::*};
 
-use super::NO_OFFSET;
+use super::{NO_OFFSET, Outbox};
 use crate::base::sync::lock;
+
+const ALL: RangeInclusive<i64> = i64::MIN..=i64::MAX;
 
 /// How a chunk relates to the chunks queued before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +36,9 @@ pub(crate) struct Positions {
     acked: AtomicI64,
     /// Locked by every update other than an advance.
     deferred: Mutex<Deferred>,
+    /// Spares handlers that never defer the lock.
+    has_deferred: AtomicBool,
+    pub(super) outbox: Outbox,
     resets: AtomicU64,
     /// Chunks in the stream's mailbox, which `fetched` does not include.
     in_transit: AtomicUsize,
@@ -67,6 +73,7 @@ impl Positions {
     pub(super) fn set(&self, offset: i64) {
         let mut deferred = lock(&self.deferred);
         deferred.forget();
+        self.outbox.discard(ALL);
         self.resets.fetch_add(1, AcqRel);
         for position in [&self.fetched, &self.delivered, &self.acked] {
             position.store(offset, Release);
@@ -93,14 +100,43 @@ impl Positions {
         self.acked.load(Acquire)
     }
 
-    /// The first offset that is deferred or not handled, which is what a commit stores.
+    /// The first offset that is deferred or not handled.
+    #[inline]
+    pub(crate) fn finished(&self) -> i64 {
+        // in this order: a record is deferred before it is acknowledged
+        let acked = self.acked();
+        if self.has_deferred.load(Acquire) { lock(&self.deferred).limit(self.acked()) } else { acked }
+    }
+
+    /// The first offset that is not finished or whose output is not stored, which is what a commit stores.
     pub(crate) fn settled(&self) -> i64 {
-        lock(&self.deferred).limit(self.acked())
+        // in this order: output is released before its input finishes
+        let finished = lock(&self.deferred).limit(self.acked());
+        self.outbox.holds().map_or(finished, |held| held.min(finished))
+    }
+
+    /// Passes the output of these inputs to the writer. Call this before they are acknowledged.
+    #[inline]
+    pub(crate) fn release(&self, inputs: RangeInclusive<i64>) {
+        if self.outbox.has_staged() {
+            self.release_staged(inputs);
+        }
+    }
+
+    #[inline(never)]
+    fn release_staged(&self, inputs: RangeInclusive<i64>) {
+        self.outbox.release(inputs, self.finished());
+    }
+
+    /// Drops what was emitted for unacknowledged records, which are handled again or passed over.
+    pub(crate) fn discard_output(&self) {
+        self.outbox.discard(self.acked()..=i64::MAX);
     }
 
     /// Holds the settled position back at a record that is being handled. Returns the era of its receipt.
     pub(crate) fn defer(&self, offset: i64) -> u64 {
         let mut deferred = lock(&self.deferred);
+        self.has_deferred.store(true, Release);
         let (first, last) = deferred.span.unwrap_or((offset, offset));
         deferred.span = Some((first.min(offset), last.max(offset)));
         deferred.era
@@ -113,13 +149,16 @@ impl Positions {
     /// Ends the deferral of the records up to and including `offset`, unless `era` is over.
     pub(crate) fn settle(&self, era: u64, offset: i64) {
         let mut deferred = lock(&self.deferred);
-        if deferred.era == era {
+        if deferred.era == era && deferred.span.is_some() {
+            // any staged record may be the result of the deferred ones
+            self.outbox.release(ALL, deferred.limit(self.acked()));
             let rest = deferred.span.filter(|(_, last)| offset < *last);
             deferred.span = rest.map(|(first, last)| (first.max(offset + 1), last));
         }
     }
 
     pub(crate) fn settle_all(&self) {
+        self.release(ALL);
         lock(&self.deferred).span = None;
     }
 
@@ -127,6 +166,7 @@ impl Positions {
     pub(crate) fn forget_deferred(&self) {
         let mut deferred = lock(&self.deferred);
         self.acked.store(deferred.limit(self.acked()), Release);
+        self.outbox.discard(ALL);
         deferred.forget();
     }
 
@@ -154,6 +194,7 @@ impl Positions {
     #[inline]
     pub(crate) fn ack(&self, next: i64) {
         debug_assert!(next <= self.delivered(), "INV-4: offset {next} acked past delivered");
+        self.release(i64::MIN..=next - 1);
         raise(&self.acked, next);
     }
 
@@ -161,6 +202,7 @@ impl Positions {
     pub(crate) fn rewind(&self) -> i64 {
         let _setting = lock(&self.deferred);
         let acked = self.acked();
+        self.discard_output();
         self.fetched.store(acked, Release);
         self.delivered.store(acked, Release);
         acked

@@ -21,6 +21,7 @@ pub(crate) struct Problems {
     skip_counted_to: Mutex<Option<i64>>,
     retries: Mutex<BTreeMap<i64, Retried>>,
     letters: Mutex<BTreeMap<i64, UnwrittenLetter>>,
+    delayed: Mutex<Option<Delayed>>,
     /// The member's counters, set when the claim enters the registry.
     pub(in crate::data::registry) skipped: OnceLock<Arc<SkippedByReset>>,
 }
@@ -52,6 +53,14 @@ impl Retried {
         let (attempts, since, began) = earlier.unwrap_or_else(|| (1, clock::now(), Instant::now()));
         Self { offset, attempts, since, began, why, is_resumed: false, stopped: None }
     }
+}
+
+/// The last wait of a retry topic's partition for a record that was not due.
+#[derive(Clone, Copy)]
+pub(crate) struct Delayed {
+    pub(crate) until: Instant,
+    /// An offset, and a time at which the log already had all records before it.
+    pub(crate) seen: (i64, Instant),
 }
 
 /// A dead letter that is not written yet.
@@ -187,6 +196,15 @@ impl Problems {
 
     pub(super) fn clear_retries(&self) {
         lock(&self.retries).clear();
+        *lock(&self.delayed) = None;
+    }
+
+    pub(crate) fn delayed(&self) -> Option<Delayed> {
+        *lock(&self.delayed)
+    }
+
+    pub(crate) fn set_delayed(&self, delayed: Delayed) {
+        *lock(&self.delayed) = Some(delayed);
     }
 
     /// The first retry at or after `acked`. Earlier ones are removed here, so that a success costs no lock.

@@ -78,11 +78,11 @@ impl Groups {
         resource: &DescribeConfigsResource,
     ) -> Result<DescribeConfigsResult, Error> {
         if resource.resource_type == TOPIC_RESOURCE {
-            let policy = self.policies.get(resource.resource_name.as_str()).map_or("delete", String::as_str);
-            let config = DescribeConfigsResourceResult::default().with_name(text("cleanup.policy"));
-            return Ok(
-                DescribeConfigsResult::default().with_configs(vec![config.with_value(Some(text(policy)))])
-            );
+            let set = self.topic_configs.get(resource.resource_name.as_str()).into_iter().flatten();
+            let configs = set.map(|(key, value)| {
+                DescribeConfigsResourceResult::default().with_name(text(key)).with_value(Some(text(value)))
+            });
+            return Ok(DescribeConfigsResult::default().with_configs(configs.collect()));
         }
         require(resource.resource_type == GROUP_RESOURCE, Error::InvalidRequest)?;
         let all = [

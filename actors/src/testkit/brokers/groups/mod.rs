@@ -80,8 +80,8 @@ pub(super) struct Groups {
     session_timeout: Duration,
     /// `group.consumer.heartbeat.interval.ms`.
     heartbeat_interval: Duration,
-    /// The `cleanup.policy` that DescribeConfigs reports, by topic.
-    policies: BTreeMap<String, String>,
+    /// The settings that DescribeConfigs reports, by topic and key.
+    topic_configs: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 impl Default for Groups {
@@ -92,7 +92,7 @@ impl Default for Groups {
             joins: 0,
             session_timeout,
             heartbeat_interval,
-            policies: BTreeMap::new(),
+            topic_configs: BTreeMap::new(),
         }
     }
 }
@@ -121,7 +121,20 @@ impl MemoryBrokers {
     /// Sets the `cleanup.policy` that the brokers report for a topic. They never compact its log.
     #[doc(hidden)]
     pub fn set_cleanup_policy(&self, topic: &str, policy: &str) {
-        self.state().coordinator.groups().policies.insert(topic.to_owned(), policy.to_owned());
+        self.set_topic_config(topic, "cleanup.policy", policy);
+    }
+
+    /// Sets what the brokers report for a topic's setting, on which they do not act.
+    #[doc(hidden)]
+    pub fn set_topic_config(&self, topic: &str, key: &str, value: &str) {
+        let mut state = self.state();
+        state
+            .coordinator
+            .groups()
+            .topic_configs
+            .entry(topic.to_owned())
+            .or_default()
+            .insert(key.to_owned(), value.to_owned());
     }
 
     /// Sets the session timeout and the heartbeat interval of KIP-848 groups. The defaults are 45 and 5 seconds.

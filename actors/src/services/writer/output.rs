@@ -1,0 +1,261 @@
+//! The handle through which an application produces records.
+
+use std::error::Error;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use actix::Addr;
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::kafka::compression::compress;
+use kafka_troupe_proto::producer::{LARGEST_RECORD, Packing};
+use kafka_troupe_proto::{Compression, CompressionError, Outgoing, OutputProblem, Partitioner};
+use tokio::time::{Instant, timeout_at};
+
+use super::submission::new_sender;
+use super::{Announced, Stop, Submission, Writer, Written, trace_context};
+use crate::base::supervise::Slot;
+use crate::base::sync::lock;
+use crate::data::record::{MarkedError, Record};
+use crate::data::registry::{Binding, OwnedPartition};
+
+/// How long [`Output::send`] retries: the Java producer's default `delivery.timeout.ms`.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long [`Output::send`] waits for a new topic or partition to appear in the metadata.
+const PROPAGATION: Duration = Duration::from_secs(1);
+
+/// Writes records with a member's brokers and security settings. Get it from
+/// [`Builder::output`](crate::consumer_system::Builder::output); clones are cheap and share one producer.
+///
+/// ```
+/// # use kafka_troupe_actors::{Subscription, consumer_system::Builder};
+/// # use kafka_troupe_proto::Outgoing;
+/// fn subscribe(builder: Builder) -> Builder {
+///     let out = builder.output();
+///     builder.subscription(Subscription::topic("orders").handle_async(async move |order| {
+///         out.emit(&order, Outgoing::to("invoices").key(order.key()).value(order.value()))
+///     }))
+/// }
+/// ```
+#[derive(Clone)]
+pub struct Output(Arc<Shared>);
+
+struct Shared {
+    writer: Slot<Writer>,
+    is_running: AtomicBool,
+    /// The claims that have released records since the last collection, with their sender numbers.
+    announced: Mutex<Vec<(u64, Weak<OwnedPartition>)>>,
+    codec: Compression,
+    linger: Duration,
+    max_bytes: usize,
+    record_max_bytes: usize,
+}
+
+impl fmt::Debug for Output {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Output").field("is_running", &self.0.is_running).finish_non_exhaustive()
+    }
+}
+
+impl Output {
+    /// Emits `record` as a result of `input`, without waiting. Call this while `input` is being handled or is deferred.
+    ///
+    /// The record is sent once the handler has succeeded for `input`, and dropped if that attempt fails. No commit of
+    /// `input`'s partition passes `input` until all in-sync replicas have the record. A failed write is retried without a
+    /// limit, and shows in the member's health. The record continues `input`'s trace unless it has a `traceparent` header.
+    ///
+    /// # Errors
+    /// Fails if the record is invalid or exceeds `troupe.output.record.max.bytes`, if `input` is already acknowledged,
+    /// or if the member is not running. Return the error from the handler, so that the failure policy applies.
+    #[inline]
+    pub fn emit<'a, T>(&self, input: &'a Record<T>, mut record: Outgoing<'a>) -> Result<(), OutputError> {
+        trace_context::add(&mut record, input.headers());
+        self.stage(input.claim(), input.offset(), &record)
+            .map_err(|problem| OutputError::new(record.topic(), problem))
+    }
+
+    fn stage(
+        &self,
+        claim: Option<&Arc<OwnedPartition>>,
+        input: i64,
+        record: &Outgoing<'_>,
+    ) -> Result<(), OutputProblem> {
+        record.check(self.0.record_max_bytes)?;
+        let writer = Arc::as_ptr(&self.0).addr();
+        let why = match claim {
+            _ if !self.0.is_running.load(Relaxed) => return Err(OutputProblem::NotRunning),
+            None => {
+                "the input was read without a group, so no commit can wait for its output; use Output::send"
+            }
+            Some(claim) if input < claim.positions.finished() => {
+                "the input is already acknowledged; emit before the handler returns, or use Output::send"
+            }
+            Some(claim)
+                if claim.outbox().stage(input, writer, || self.bind(claim), |out| record.encode(out)) =>
+            {
+                return Ok(());
+            }
+            Some(_) => {
+                "the input's partition already emits through the Output of another member; use Output::send"
+            }
+        };
+        Err(OutputProblem::Invalid { why })
+    }
+
+    #[cold]
+    fn bind(&self, claim: &Arc<OwnedPartition>) -> Binding {
+        let (shared, entry) = (Arc::clone(&self.0), (new_sender(), Arc::downgrade(claim)));
+        let announce = Box::new(move || {
+            let mut announced = lock(&shared.announced);
+            announced.push(entry.clone());
+            if announced.len() == 1 {
+                shared.writer.do_send(Announced);
+            }
+        });
+        let (writer, credit) = (Arc::as_ptr(&self.0).addr(), Arc::clone(&claim.credit));
+        Binding { writer, announce, credit, max_bytes: self.0.max_bytes }
+    }
+
+    /// Writes a record that belongs to no input, and waits until all in-sync replicas have it. The future needs a tokio
+    /// runtime. Records are queued in the order in which their futures are first polled, and concurrent ones share
+    /// batches. If the future is dropped, the record may or may not be stored.
+    ///
+    /// # Errors
+    /// Fails promptly if the record is refused, the topic is missing, an ACL is missing or the member is not running.
+    /// Other problems are retried for two minutes. An attempt without a response may have stored the record.
+    pub fn send(
+        &self,
+        mut record: Outgoing<'_>,
+    ) -> impl Future<Output = Result<Written, OutputError>> + Send + use<> {
+        trace_context::add(&mut record, std::iter::empty());
+        let (this, topic, mut encoded) = (self.clone(), record.topic().to_owned(), Vec::new());
+        let checked = record.check(self.0.record_max_bytes).map(|()| record.encode(&mut encoded));
+        let written = async move {
+            let writer = checked.and(this.0.writer.get().ok_or(OutputProblem::NotRunning))?;
+            let (mut submission, began) = (Submission::new(writer, encoded, this.packing()), Instant::now());
+            let mut last = None;
+            while let Ok(attempt) = timeout_at(began + DELIVERY_TIMEOUT, submission.attempt()).await {
+                use OutputProblem::*;
+                match attempt {
+                    Err(UnknownTopic { .. } | UnknownPartition { .. }) if began.elapsed() < PROPAGATION => {}
+                    Err(problem) if !problem.is_lasting() && problem != NotRunning => last = Some(problem),
+                    ended => return ended,
+                }
+            }
+            Err(last.unwrap_or_else(|| OutputProblem::NoAnswer {
+                why: format!("waited {DELIVERY_TIMEOUT:?} for the brokers"),
+            }))
+        };
+        async move { written.await.map_err(|problem| OutputError::new(&topic, problem)) }
+    }
+}
+
+impl Output {
+    /// The output of a member. An invalid codec is left to [`check`](Self::check).
+    pub(crate) fn of(config: &ConsumerConfig) -> Self {
+        Self(Arc::new(Shared {
+            linger: config.output_linger,
+            max_bytes: config.output_max_bytes as usize,
+            record_max_bytes: LARGEST_RECORD.min(config.output_record_max_bytes as usize),
+            ..Shared::new(codec(config).unwrap_or(Compression::None))
+        }))
+    }
+
+    /// An output for [`send`](Self::send) alone, which leaves the size limit to the brokers.
+    pub(crate) fn unlimited(codec: Compression) -> Self {
+        Self(Arc::new(Shared::new(codec)))
+    }
+
+    /// Validates the properties that a configuration may also hold for another producer.
+    pub(crate) fn check(config: &ConsumerConfig) -> Result<Partitioner, String> {
+        codec(config)?;
+        match config.partitioner.trim() {
+            "murmur2_random" => Ok(Partitioner::Murmur2),
+            "consistent_random" => Ok(Partitioner::Crc32),
+            other => Err(format!(
+                "partitioner is {other:?}; set murmur2_random (as in Java) or consistent_random (as in librdkafka)"
+            )),
+        }
+    }
+
+    pub(crate) fn writer(&self) -> &Slot<Writer> {
+        &self.0.writer
+    }
+
+    pub(crate) fn started(&self, writer: Addr<Writer>) {
+        self.0.writer.set(writer);
+        self.0.is_running.store(true, Relaxed);
+        // an announcement may have gone to the previous instance
+        self.0.writer.do_send(Announced);
+    }
+
+    pub(crate) fn stop(&self) {
+        self.0.is_running.store(false, Relaxed);
+        self.0.writer.do_send(Stop);
+        self.0.writer.clear();
+    }
+
+    pub(super) fn take_announced(&self) -> Vec<(u64, Weak<OwnedPartition>)> {
+        std::mem::take(&mut lock(&self.0.announced))
+    }
+
+    pub(super) fn packing(&self) -> Packing {
+        Packing { codec: self.0.codec, from_magic: 0 }
+    }
+
+    pub(super) fn linger(&self) -> Duration {
+        self.0.linger
+    }
+}
+
+impl Shared {
+    fn new(codec: Compression) -> Self {
+        let (writer, is_running, announced, linger, max_bytes) = Default::default();
+        Self { writer, is_running, announced, codec, linger, max_bytes, record_max_bytes: LARGEST_RECORD }
+    }
+}
+
+fn codec(config: &ConsumerConfig) -> Result<Compression, String> {
+    let name = config.compression_type.trim();
+    let mut codecs = (0..).map_while(|number| Compression::from_attributes(number).ok());
+    match codecs.find(|it| it.to_string().eq_ignore_ascii_case(name)) {
+        Some(codec) if codec == Compression::None || compress(codec, &[]).is_some() => Ok(codec),
+        Some(codec) => Err(format!("compression.type: {}", CompressionError::NotBuilt(codec))),
+        None => Err(format!("compression.type is {name:?}; set none, gzip, snappy, lz4 or zstd")),
+    }
+}
+
+/// An [`Output`] did not accept or store a record.
+///
+/// If a handler returns this error, it counts as [permanent](crate::HandlerError::permanent) where the record itself is
+/// the cause, and otherwise as [transient](crate::HandlerError::transient).
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct OutputError {
+    /// The topic that the record was addressed to.
+    pub topic: String,
+    /// What went wrong.
+    pub problem: OutputProblem,
+    mark: MarkedError,
+}
+
+impl OutputError {
+    #[cold]
+    fn new(topic: &str, problem: OutputProblem) -> Self {
+        let mark = if problem.is_of_record() { MarkedError::permanent } else { MarkedError::transient };
+        Self { topic: topic.to_owned(), mark: mark(problem.clone()), problem }
+    }
+}
+
+impl fmt::Display for OutputError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "cannot write to topic {}: {}", self.topic.escape_debug(), self.problem)
+    }
+}
+
+impl Error for OutputError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        self.mark.source()
+    }
+}

@@ -1,0 +1,202 @@
+//! The writer's requests: leaders, a producer id, and the Produce requests to one broker.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use futures_util::future::join_all;
+use kafka_troupe_proto::kafka::init_producer_id::InitProducerIdRequest;
+use kafka_troupe_proto::kafka::produce::{ProduceRequest, ProduceResponse};
+use kafka_troupe_proto::producer::{Leaders, Outcome, RecordSet, Sending};
+use kafka_troupe_proto::{ErrorCode, OutputProblem as Problem, TopicPartition};
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use crate::clients::broker_connection::ConnectionError;
+use crate::clients::brokers::{BrokerAddress, ClusterClient, Connection};
+
+/// A smaller batch is compressed sooner than another thread would wake.
+const SMALL: usize = 1024;
+
+/// Finds the leaders of a topic's partitions, and the addresses of the brokers.
+pub(super) async fn look_up(client: ClusterClient, topic: &Arc<str>) -> (Leaders, Vec<BrokerAddress>) {
+    let found = match client.leaders([Arc::clone(topic)].into(), BTreeSet::new()).await {
+        Ok(found) => found,
+        Err(why) => return (Err(Problem::Unreached { why }), Vec::new()),
+    };
+    let broker = format!("broker {} at {}", found.source.id, found.source.address());
+    let leader = |partition| {
+        let key = TopicPartition::new(Arc::clone(topic), partition as i32);
+        found.broker_of(&key).map(|(led, _)| led.broker).map_err(|why| format!("{key}: {why}"))
+    };
+    let leaders = match (found.refusal(topic), found.partitions_of(topic)) {
+        (Some(ErrorCode::UnknownTopicOrPartition), _) | (None, 0) => Err(Problem::UnknownTopic { broker }),
+        (Some(error), 0) => Err(Problem::refused(&broker, error)),
+        (_, count) => Ok((0..count).map(leader).collect()),
+    };
+    (leaders, found.brokers.clone())
+}
+
+/// Requests a producer id and its epoch. The inner error says why the cluster gives this client none.
+pub(super) async fn identify(client: ClusterClient) -> Result<Result<(i64, i16), String>, Problem> {
+    let request = |mut connection: Connection| async move {
+        match connection.version_of::<InitProducerIdRequest>() {
+            Ok(_) => connection.call(&InitProducerIdRequest).await.map(Some),
+            Err(_) => Ok(None),
+        }
+    };
+    let asked = client.ask_any(client.candidates(), request).await;
+    let (broker, response) = asked.map_err(|why| Problem::Unreached { why: why.into() })?;
+    let Some(response) = response else { return Ok(Err("the broker is older than Kafka 0.11".to_owned())) };
+    match (response.error, Problem::refused(&broker.address().to_string(), response.error)) {
+        (ErrorCode::None, _) => Ok(Ok((response.producer_id, response.epoch))),
+        (error, Problem::NotAuthorized { .. }) => Ok(Err(format!(
+            "{error}; grant IdempotentWrite on the cluster, or from Kafka 2.8 Write on a topic"
+        ))),
+        (error, problem) if problem.is_lasting() || error == ErrorCode::UnsupportedVersion => {
+            Ok(Err(problem.to_string()))
+        }
+        // a broker that is loading its ids will have them first
+        (ErrorCode::CoordinatorLoadInProgress, problem) => Err(problem),
+        (_, problem) => {
+            client.rotate();
+            Err(problem)
+        }
+    }
+}
+
+/// A request whose outcomes are not reported yet.
+struct Unanswered {
+    /// `None` if no batch could be sent.
+    id: Option<i32>,
+    /// The size of each batch, or why it was left out.
+    batches: Vec<(TopicPartition, Result<usize, Problem>)>,
+}
+
+/// The requests for one broker.
+pub(super) struct Link<F> {
+    requests: UnboundedReceiver<Vec<Sending>>,
+    unanswered: VecDeque<Unanswered>,
+    answered: F,
+}
+
+impl<F: Fn(Vec<Outcome>)> Link<F> {
+    /// `answered` gets the outcomes of each request, in order.
+    pub(super) fn new(requests: UnboundedReceiver<Vec<Sending>>, answered: F) -> Self {
+        Self { requests, unanswered: VecDeque::new(), answered }
+    }
+
+    /// Sends the requests on one connection until none is left. If the connection fails, they all do.
+    pub(super) async fn run(mut self, client: ClusterClient, broker: BrokerAddress) {
+        let failure = match client.connect(&broker).await {
+            // not `NoAnswer`: nothing was sent, so nothing can have been stored
+            Err(error) => Outcome::Failed(Problem::NoLeader { why: error.to_string() }),
+            Ok(mut connection) => {
+                let Err(error) = self.exchange(&mut connection).await else { return };
+                let outcome = if connection.was_stale(&error) { Outcome::Stale } else { Outcome::Failed };
+                connection.abort_all();
+                outcome(Problem::NoAnswer { why: error.to_string() })
+            }
+        };
+        let unsent = std::iter::from_fn(|| self.requests.try_recv().ok().map(|it| it.len()));
+        for batches in self.unanswered.iter().map(|it| it.batches.len()).chain(unsent) {
+            (self.answered)(vec![failure.clone(); batches]);
+        }
+    }
+
+    async fn exchange(&mut self, connection: &mut Connection) -> Result<(), ConnectionError> {
+        let (version, mut head) = (connection.version_of::<ProduceRequest>()?, BytesMut::new());
+        loop {
+            let batches = match self.unanswered.front().map(|it| it.id) {
+                None => match self.requests.try_recv() {
+                    Ok(batches) => batches,
+                    Err(_) => return Ok(()),
+                },
+                Some(None) => {
+                    self.answer(None, connection.address());
+                    continue;
+                }
+                Some(Some(id)) => tokio::select! {
+                    biased;
+                    begun = connection.response_begun(&mut head) => {
+                        begun?;
+                        let response = connection.receive_produce(&mut head, version, id).await?;
+                        self.answer(Some(response), connection.address());
+                        continue;
+                    }
+                    Some(batches) = self.requests.recv(), if connection.can_pipeline() => batches,
+                },
+            };
+            self.send(connection, version, &batches).await?;
+        }
+    }
+
+    async fn send(
+        &mut self,
+        connection: &mut Connection,
+        version: i16,
+        batches: &[Sending],
+    ) -> Result<(), ConnectionError> {
+        let sets = join_all(batches.iter().map(|it| encode(it, version, connection.address()))).await;
+        let parts = batches
+            .iter()
+            .zip(&sets)
+            .map(|(it, set)| (&it.partition, set.as_ref().map(|set| set.parts(&it.batch))));
+        let sent: Vec<_> = parts.clone().filter_map(|(key, parts)| Some((key, parts.ok()?))).collect();
+        let id =
+            if sent.is_empty() { Ok(None) } else { connection.send_produce(version, &sent).await.map(Some) };
+        let size = |[head, body]: [&[u8]; 2]| head.len() + body.len();
+        let batches =
+            parts.map(|(key, parts)| (key.clone(), parts.map(size).map_err(Problem::clone))).collect();
+        self.unanswered.push_back(Unanswered { id: *id.as_ref().unwrap_or(&None), batches });
+        id.map(drop)
+    }
+
+    fn answer(&mut self, response: Option<ProduceResponse>, broker: &str) {
+        use ErrorCode::*;
+        let topics = response.iter().flat_map(|it| &it.topics);
+        let results = topics.flat_map(|topic| {
+            topic.partitions.iter().map(move |it| ((&*topic.topic, it.partition), (topic, it)))
+        });
+        let results: BTreeMap<_, _> = results.collect();
+        let outcome = |(key, bytes): (TopicPartition, Result<usize, Problem>)| {
+            let omitted = || Problem::NoAnswer { why: format!("{broker} omitted {key} from its response") };
+            let (bytes, (topic, result)) =
+                (bytes?, *results.get(&(&*key.topic, key.partition)).ok_or_else(omitted)?);
+            match result.error {
+                None | DuplicateSequenceNumber => Ok(result.base_offset),
+                error @ (MessageTooLarge | RecordListTooLarge) => Err(Problem::TooLarge { bytes, error }),
+                // brokers before 2.4 report an invalid record as corrupt
+                error @ (InvalidRecord | InvalidTimestamp | CorruptMessage) => {
+                    let message = topic.messages.iter().find(|(partition, _)| *partition == key.partition);
+                    let usual =
+                        "check the record's timestamp, and that it has a key if the topic is compacted";
+                    let why = message.map_or(usual, |(_, message)| message).to_owned();
+                    Err(Problem::Rejected { broker: broker.to_owned(), error, why })
+                }
+                error => Err(Problem::refused(broker, error)),
+            }
+        };
+        let batches = self.unanswered.pop_front().into_iter().flat_map(|it| it.batches);
+        (self.answered)(
+            batches.map(|it| outcome(it).map_or_else(Outcome::Failed, Outcome::Stored)).collect(),
+        );
+    }
+}
+
+/// Compression runs on tokio's blocking pool, because the writer shares its thread with the fetchers.
+async fn encode(sending: &Sending, version: i16, broker: &str) -> Result<RecordSet, Problem> {
+    let (batch, sequence) = (Arc::clone(&sending.batch), sending.sequence);
+    let error = ErrorCode::UnsupportedForMessageFormat;
+    if sending.is_legacy && batch.has_headers() {
+        let why = "headers need brokers and a message.format.version of 0.11 or later".to_owned();
+        return Err(Problem::Rejected { broker: broker.to_owned(), error, why });
+    }
+    let set = if batch.is_compressed() && batch.bytes() >= SMALL {
+        tokio::task::spawn_blocking(move || batch.encode(version, sequence))
+            .await
+            .or(Err(Problem::NotRunning))?
+    } else {
+        batch.encode(version, sequence)
+    };
+    set.ok_or_else(|| Problem::refused(broker, error))
+}
