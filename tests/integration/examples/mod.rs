@@ -5,6 +5,7 @@
 mod databases;
 mod manual;
 mod msk_iam;
+mod pipeline;
 mod postgres;
 mod printing;
 mod process;

@@ -1,0 +1,27 @@
+//! Copies the topic `orders` to `invoices`, with the same keys and values, until Ctrl-C. Both topics must exist.
+//!
+//! An order's offset is committed only after its invoice is stored, so a crash can repeat an invoice but not lose one.
+//!
+//! Run: `BROKERS=host:9092 cargo run --example pipeline`
+//! Dependencies: kafka-troupe, anyhow, tokio, tracing-subscriber (feature `env-filter`).
+
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Outgoing, Subscription};
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").init();
+    let config = ConsumerConfig::builder()
+        .bootstrap_servers(std::env::var("BROKERS").as_deref().unwrap_or("localhost:9092"))
+        .group_id("pipeline")
+        .property("auto.offset.reset", "earliest")
+        .build()?;
+    let builder = ConsumerSystem::builder(config);
+    let output = builder.output(); // uses the member's brokers and security settings
+    let orders = Subscription::topic("orders").streams(2).handle_async(async move |order| {
+        let invoice = Outgoing::to("invoices").key(order.key()).value(order.value());
+        output.emit(&order, invoice)?; // does not wait for the broker
+        anyhow::Ok(())
+    });
+    builder.subscription(orders).spawn().await?.run_until_terminated().await?;
+    Ok(())
+}
