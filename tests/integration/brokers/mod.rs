@@ -1,4 +1,4 @@
-//! Brokers: their generations, discovery, outages, connections and record formats.
+//! Brokers: their generations, discovery, outages, connections, record formats and producing.
 
 mod admin;
 mod bootstrap;
@@ -9,5 +9,6 @@ mod formats;
 mod generations;
 mod outages;
 mod oversize;
+mod producing;
 mod registrations;
 mod transactions;

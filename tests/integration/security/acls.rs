@@ -1,8 +1,13 @@
 //! Denied operations, and the least ACLs that members and tools need.
 
+use std::collections::BTreeSet;
 use std::process::Stdio;
+use std::time::Duration;
 
-use kafka_troupe::{ConsumerSystem, FailurePolicy, Health, Record, Subscription, Then, TopicFilter};
+use futures_util::future::join_all;
+use kafka_troupe::{
+    ConsumerSystem, FailurePolicy, Health, Outgoing, Record, Subscription, Then, TopicFilter,
+};
 use troupe_cluster::secure::Resource::{self, Group, Topic};
 use troupe_cluster::secure::{Listener, PASSWORD, SecureCluster, login};
 use troupe_cluster::{KafkaVersion, ProduceRecord, Running, until, until_async};
@@ -71,6 +76,46 @@ async fn a_member_names_each_missing_acl_and_continues_when_it_is_granted() {
     check_member(SecureCluster::shared()).await;
 }
 
+/// Write on the target is enough. On [`Listener::Reauth`], the output also outlasts a SASL session without a failure.
+async fn check_output(cluster: &SecureCluster, listener: Listener) {
+    let (name, target) = (topic(cluster, "emitting"), "emitting-copy");
+    cluster.create_topic(target, 1, 1).unwrap();
+    // not bob: Write on the topic of another test would grant a producer id
+    cluster.add_scram_user(name, PASSWORD);
+    cluster.grant(name, "Read", Topic(name));
+    let file = cluster.client_file(listener) + &login("SCRAM-SHA-512", name, PASSWORD);
+    let builder = ConsumerSystem::builder(config(cluster, name, &(file + "auto.commit.interval.ms=100\n")));
+    let (output, sender) = (builder.output(), builder.output());
+    let handler = async move |it: Record| output.emit(&it, Outgoing::to(target).value(it.value()));
+    let member = builder.subscription(Subscription::topic(name).handle_async(handler)).start().await.unwrap();
+    for part in [target, "grant Write (and Describe)"] {
+        fails_with(&member, part).await;
+    }
+    let committed = Running::at(&cluster.zookeeper_connect()).unwrap().zookeeper_offsets(name, name).unwrap();
+    assert_eq!(committed.values().sum::<i64>(), 0);
+    cluster.grant(name, "Write", Topic(target));
+    final_commit(cluster, name).await;
+    until_async("the member is healthy", async || member.health().await == Health::Healthy).await;
+
+    let status = async || member.status().await.unwrap().output.unwrap();
+    let before = status().await;
+    let sends = (0..500).map(async |number| {
+        tokio::time::sleep(Duration::from_millis(5 * number)).await;
+        sender.send(Outgoing::to(target).value("later")).await.unwrap().offset.unwrap()
+    });
+    assert_eq!(BTreeSet::from_iter(join_all(sends).await), (END..END + 500).collect());
+    let after = status().await;
+    // before Kafka 2.8, a producer id needs IdempotentWrite on the cluster
+    let is_idempotent = cluster.oldest() >= Some(KafkaVersion::V2_8_2);
+    assert_eq!((after.failures, after.is_idempotent), (before.failures, Some(is_idempotent)));
+    member.shutdown().await;
+}
+
+#[actix::test]
+async fn output_waits_for_its_acl_and_continues_through_reauthentication() {
+    check_output(SecureCluster::shared(), Listener::Reauth).await;
+}
+
 /// Offsets are stored in ZooKeeper, so the member needs no ACL on the group.
 async fn check_revocation(cluster: &SecureCluster, name: &str, has_bootstrap_servers: bool) {
     let file = set_up(cluster, name) + "auto.commit.interval.ms=3600000\n";
@@ -128,11 +173,13 @@ async fn a_filter_commits_and_skips_a_hidden_topic_without_failing() {
     member.shutdown().await;
 }
 
-/// Waits for the commit of a revoked partition, which a deleted topic does not get.
+/// Waits until ZooKeeper has the end offset. A revoked partition gets this commit, but a deleted topic does not.
 async fn final_commit(cluster: &SecureCluster, name: &str) {
     let zookeeper = Running::at(&cluster.zookeeper_connect()).unwrap();
-    until_async("the final commit", async || zookeeper.zookeeper_offsets(name, name).unwrap()[&0] == END)
-        .await;
+    until_async("the final commit", async || {
+        zookeeper.zookeeper_offsets(name, name).unwrap().get(&0) == Some(&END)
+    })
+    .await;
 }
 
 /// Each command must name the listed ACLs one after another, and then succeed with only those.
@@ -196,5 +243,6 @@ async fn other_kafka_versions_need_the_same_acls() {
         let cluster = SecureCluster::start(version, |builder| builder).unwrap();
         check_member(&cluster).await;
         check_tools(&cluster);
+        check_output(&cluster, if version.is_kraft() { Listener::Reauth } else { Listener::SaslSsl }).await;
     }
 }

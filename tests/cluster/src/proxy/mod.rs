@@ -18,6 +18,9 @@ pub struct Proxy {
     network: Arc<Network>,
 }
 
+/// Selects replies by their bytes, which include the length.
+type Matches = fn(&[u8]) -> bool;
+
 /// The state of the faults, and a bell for those who wait for one to end.
 #[derive(Debug)]
 struct Network {
@@ -42,8 +45,8 @@ struct State {
     cut: bool,
     /// The proxy is dropped.
     ended: bool,
-    /// Replies until the one that is lost.
-    until_lost: Option<u64>,
+    /// Replies until the one that is lost, and which replies count.
+    until_lost: Option<(u64, Matches)>,
     /// Both ends of the open connections, by number.
     open: HashMap<u64, [TcpStream; 2]>,
     /// Connections so far.
@@ -128,7 +131,17 @@ impl Proxy {
     /// Loses the `n`-th reply from now (1 is the next), of whichever connection, by closing its connection instead:
     /// the server has done what was asked, and the client does not know. ZooKeeper's pings and watch events count.
     pub fn lose_reply(&self, n: u64) {
-        self.network.state().until_lost = Some(n);
+        self.network.state().until_lost = Some((n, |_| true));
+    }
+
+    /// As [`Proxy::lose_reply`], for the next reply whose frame `matches`.
+    pub fn lose_matching_reply(&self, matches: Matches) {
+        self.network.state().until_lost = Some((1, matches));
+    }
+
+    /// Whether the reply to lose has yet to arrive.
+    pub fn will_lose_reply(&self) -> bool {
+        self.network.state().until_lost.is_some()
     }
 
     /// Ends every fault; what was frozen flows on.
@@ -161,13 +174,10 @@ impl State {
     }
 
     /// Whether the reply that has come is the one to lose.
-    fn loses_this_reply(&mut self) -> bool {
-        self.until_lost = self.until_lost.map(|n| n.saturating_sub(1));
-        let lost = self.until_lost == Some(0);
-        if lost {
-            self.until_lost = None;
-        }
-        lost
+    fn loses_this_reply(&mut self, reply: &[u8]) -> bool {
+        let Some((n, matches)) = self.until_lost.filter(|(_, matches)| matches(reply)) else { return false };
+        self.until_lost = (n > 1).then(|| (n - 1, matches));
+        self.until_lost.is_none()
     }
 }
 
@@ -243,7 +253,7 @@ impl Network {
         let reply = if self.framed { read_frame(from)? } else { read_some(from)? };
         let delay = {
             let mut state = self.state();
-            if state.loses_this_reply() {
+            if state.loses_this_reply(&reply) {
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
             state.delay + state.latency

@@ -82,6 +82,9 @@ fn what_was_frozen_flows_on() -> Result {
 fn only_the_chosen_reply_is_lost() -> Result {
     let proxy = Proxy::start(echo()?)?;
     let client = connect(&proxy)?;
+    proxy.lose_matching_reply(|reply| reply[4] != 7);
+    ask(&client)?;
+    assert!(proxy.will_lose_reply());
     proxy.lose_reply(2);
     ask(&client)?;
     assert_eq!(ask(&client).map_err(|error| error.kind()), Err(io::ErrorKind::UnexpectedEof));
