@@ -46,6 +46,7 @@
 //! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
 //! | Keep state per partition, and query it | [`Subscription::handle_partitions`], and `docs/state.md` in the package |
+//! | Produce records, and use retry topics | [`Output`], and `docs/producing.md` in the package |
 //! | Run without ZooKeeper | [`broker_groups`] |
 //! | Retry, skip or dead-letter records | [`FailurePolicy`] |
 //! | Commit, seek, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
@@ -101,6 +102,10 @@ struct HandlersPage;
 #[cfg(doctest)]
 #[doc = include_str!("../docs/state.md")]
 struct StatePage;
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/producing.md")]
+struct ProducingPage;
 
 #[cfg(doctest)]
 #[doc = include_str!("../docs/security.md")]
