@@ -278,7 +278,7 @@ fn flush_output(what: &ToCommit, registry: &TopicRegistry) -> impl Future<Output
         ToCommit::Acknowledged => registry.committable(),
         ToCommit::Offsets(offsets) => offsets.iter().filter_map(release).collect(),
     };
-    claims.retain(|it| it.outbox().holds().is_some());
+    claims.retain(|it| it.has_unstored_output());
     async move { _ = join_all(claims.iter().map(|it| it.output_flushed(OUTPUT_WAIT))).await }
 }
 

@@ -100,11 +100,24 @@ impl KafkaAdmin {
         group: &str,
         offsets: &[(TopicPartition, i64)],
     ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, AdminError> {
+        let offsets: Vec<_> =
+            offsets.iter().map(|(key, offset)| (key.clone(), *offset, String::new())).collect();
+        self.commit_with_metadata(group, &offsets).await
+    }
+
+    /// Like [`commit`](Self::commit), with a metadata string for each offset.
+    #[doc(hidden)]
+    pub async fn commit_with_metadata(
+        &self,
+        group: &str,
+        commits: &[(TopicPartition, i64, String)],
+    ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, AdminError> {
+        let offsets = &Vec::from_iter(commits.iter().map(|(key, offset, _)| (key.clone(), *offset)));
         if offsets.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let topics = by_topic(offsets.iter().map(|(key, offset)| {
-            let metadata = Arc::from("");
+        let topics = by_topic(commits.iter().map(|(key, offset, metadata)| {
+            let metadata = Arc::from(metadata.as_str());
             (key, CommitPartition { partition: key.partition, offset: *offset, metadata })
         }));
         let topics =

@@ -87,7 +87,7 @@ impl Ledger {
     /// Forgets the claims that have ended or have nothing unstored.
     pub(super) fn review_claims(&mut self) {
         self.claims.retain(|_, claim| match claim.upgrade() {
-            Some(claim) if !claim.gate.has_ended() => claim.outbox().holds().is_some(),
+            Some(claim) if !claim.gate.has_ended() => claim.has_unstored_output(),
             ended => {
                 ended.inspect(|claim| claim.outbox().abandon());
                 self.has_orphans = true;

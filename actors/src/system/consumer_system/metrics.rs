@@ -114,8 +114,7 @@ fn begin(parts: &Parts) -> Status {
         let delay = parts.writing.delays.get(&key.topic).copied().unwrap_or_default();
         let age = claim.log.time_lag(claim.positions.acked());
         status.time_lags.extend(age.map(|age| (key.clone(), age.saturating_sub(delay))));
-        let left = claim.problems.delayed().and_then(|it| it.until.checked_duration_since(Instant::now()));
-        status.delayed.extend(left.map(|left| (key.clone(), left)));
+        status.delayed.extend(claim.due_in().map(|left| (key.clone(), left)));
     }
     let with_lag = claims.iter().filter(|claim| claim.lag().is_some());
     status.lag_ages = with_lag.map(|it| (it.topic_partition.clone(), it.log.high_watermark_age())).collect();

@@ -64,6 +64,17 @@ pub enum SeekError {
         /// The first deferred offset.
         deferred: i64,
     },
+    /// The seek would have skipped records whose [output](crate::Output::emit) is not stored. They are redelivered.
+    #[error(
+        "seek {partition}: the output of the records from offset {offset} is not stored; seek again once it can be written"
+    )]
+    #[non_exhaustive]
+    OutputNotStored {
+        /// The partition to move.
+        partition: TopicPartition,
+        /// The first offset that is redelivered.
+        offset: i64,
+    },
     /// The system has shut down.
     #[error("seek {0}: the consumer system has shut down")]
     NotRunning(TopicPartition),
@@ -197,13 +208,15 @@ fn seek_own(
             }
             claim.gate.close();
             // in this order, because a late handler may still advance both
-            let (handled, deferred) = (claim.positions.acked(), claim.positions.settled());
+            let (handled, deferred) = (claim.positions.acked(), claim.positions.finished());
             // a seek is the way past a record whose output the broker rejects
-            if deferred < handled.min(offset)
-                && !(claim.outbox().is_rejected() && claim.positions.finished() >= handled)
-            {
+            let held = claim.outbox().holds().filter(|held| *held < offset && !claim.outbox().is_rejected());
+            if held.is_some() || deferred < handled.min(offset) {
                 registry.renew(&claim, Arc::new(claim.renewed()));
-                return Err(SeekError::NotFlushed { partition, deferred });
+                return Err(match held {
+                    Some(offset) => SeekError::OutputNotStored { partition, offset },
+                    None => SeekError::NotFlushed { partition, deferred },
+                });
             }
             let sought = CommitSeek { claim: Arc::clone(&claim), offset };
             match committer.send(sought).await.unwrap_or(Err(CommitError::NotRunning)) {

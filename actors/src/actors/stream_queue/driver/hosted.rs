@@ -111,7 +111,7 @@ where
                 return Poll::Pending;
             }
             // an offset that the actor stores must not pass unstored output either
-            if self.claim.outbox().holds().is_some() {
+            if self.claim.has_unstored_output() {
                 let claim = Arc::clone(&self.claim);
                 self.delay =
                     Some(Box::pin(async move { claim.outbox().until(|it| it.holds().is_none()).await }));

@@ -303,6 +303,18 @@ impl OwnedPartition {
         &self.positions.outbox
     }
 
+    /// Whether any output that the partition's handler has released is not stored yet.
+    #[doc(hidden)]
+    pub fn has_unstored_output(&self) -> bool {
+        self.outbox().holds().is_some()
+    }
+
+    /// The time until the next record of a retry topic is due, if that record waits.
+    #[doc(hidden)]
+    pub fn due_in(&self) -> Option<Duration> {
+        self.problems.delayed()?.until.checked_duration_since(tokio::time::Instant::now())
+    }
+
     /// Waits up to `limit` until the output that is released now is stored, or will not be.
     pub(crate) async fn output_flushed(&self, limit: Duration) {
         tokio::select! {
