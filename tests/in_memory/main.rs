@@ -22,6 +22,7 @@ mod move_command;
 mod new_owners;
 mod partition_actors;
 mod pausing;
+mod producing;
 mod pulling;
 mod recreated_topics;
 mod restarts;

@@ -43,7 +43,7 @@ impl World {
 async fn a_letter_is_written_with_acks_all_to_every_broker_generation() {
     use Generation::{Kafka0_8_2, Kafka0_9, Kafka1_1, Kafka2_4, Kafka4, Latest};
     for (generation, version) in
-        [(Kafka0_8_2, 0), (Kafka0_9, 0), (Kafka1_1, 3), (Kafka2_4, 3), (Latest, 3), (Kafka4, 3)]
+        [(Kafka0_8_2, 0), (Kafka0_9, 0), (Kafka1_1, 5), (Kafka2_4, 8), (Latest, 8), (Kafka4, 8)]
     {
         let world = world();
         (0..2).for_each(|broker| world.brokers.set_generation(broker, generation));
@@ -153,7 +153,7 @@ async fn a_rejection_names_the_limit_to_raise_or_the_right_to_grant() {
 }
 
 #[actix_macros::test(system = "Paused")]
-async fn a_letter_with_a_lost_response_is_written_twice() {
+async fn a_letter_with_a_lost_response_is_written_once() {
     let world = world();
     // the connection breaks while the response is in flight
     world.brokers.set_pace(Arc::new(|| Duration::from_millis(10)));
@@ -165,7 +165,7 @@ async fn a_letter_with_a_lost_response_is_written_twice() {
     }));
     world.send(letter(0, 1)).await.unwrap();
     let stored = world.stored(0);
-    assert!(stored.len() == 2 && stored.iter().all(|(_, _, it)| *it == letter(0, 1)));
+    assert!(stored.len() == 1 && stored.iter().all(|(_, _, it)| *it == letter(0, 1)));
     assert_eq!(status(&world.writer).await.written, 1);
 }
 

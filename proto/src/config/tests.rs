@@ -298,7 +298,14 @@ const OLD: [(&str, &str); 34] = [
 ];
 
 /// The keys adopted from the Java consumer.
-const NEWER: [&str; 4] = ["bootstrap.servers", "check.crcs", "client.rack", "metadata.max.age.ms"];
+const NEWER: [&str; 4] = [
+    "bootstrap.servers",
+    "check.crcs",
+    "client.rack",
+    "compression.type",
+    "partitioner",
+    "metadata.max.age.ms",
+];
 
 #[test]
 fn the_table_knows_every_old_key_once() {

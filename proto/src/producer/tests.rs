@@ -1,1 +1,164 @@
+//! The producer against a model of one partition's leader, under arbitrary failures.
 
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::*;
+use crate::ErrorCode;
+
+/// A producer with three senders, and the log of its only partition.
+struct World {
+    producer: Producer,
+    now: u64,
+    next: [Ticket; 3],
+    /// Sender 0 can stop waiting.
+    has_left: bool,
+    rejected: Vec<Ticket>,
+    requests: VecDeque<Sending>,
+    /// The sequence and the length of each appended batch.
+    appended: Vec<(Sequence, usize)>,
+    log: Vec<Ticket>,
+    confirmed: Vec<Ticket>,
+}
+
+impl World {
+    fn new() -> Self {
+        let (now, has_left, rejected, requests, appended, log, confirmed) = Default::default();
+        let (producer, next) =
+            (Producer::new(Partitioner::Murmur2, 100), [0, 1, 2].map(|sender| Ticket { sender, number: 0 }));
+        Self { producer, now, next, has_left, rejected, requests, appended, log, confirmed }
+    }
+
+    fn push(&mut self, sender: usize) {
+        let mut record = Vec::new();
+        Outgoing::to("t").value("x").encode(&mut record);
+        self.producer.push(
+            &mut self.next[sender],
+            &record,
+            Packing { codec: Compression::None, from_magic: 0 },
+            0,
+        );
+    }
+
+    fn wait(&mut self, millis: u64) {
+        self.now += millis;
+        self.producer.set_time(self.now);
+        self.producer.retain(|sender| sender > 0 || !self.has_left);
+        while let Some(effects) = Some(self.producer.poll().0).filter(|it| !it.is_empty()) {
+            for effect in effects {
+                match effect {
+                    Effect::LookUp(topic) => self.producer.looked_up(&topic, Ok(vec![Ok(0)])),
+                    // the epochs of each id run out soon
+                    Effect::Identify => self.producer.identified(Ok(Some((self.now as i64, i16::MAX - 4)))),
+                    Effect::Produce { batches, .. } => self.requests.extend(batches),
+                    Effect::Stored { batch, .. } => self.confirmed.extend(batch.tickets()),
+                    Effect::Failed { .. } => {}
+                }
+            }
+        }
+    }
+
+    /// Kafka's `UnifiedLog.append` and `ProducerAppendInfo.checkSequence`.
+    fn append(&mut self, Sending { batch, sequence, .. }: &Sending) -> Result<(), OutputProblem> {
+        let (sequence, count) = (sequence.unwrap(), batch.tickets().len());
+        if count > 6 {
+            return Err(OutputProblem::TooLarge { bytes: 0, error: ErrorCode::MessageTooLarge });
+        } else if batch.tickets().any(|it| self.rejected.contains(&it)) {
+            return Err(OutputProblem::Invalid { why: "" });
+        }
+        let mut known =
+            self.appended.iter().rev().filter(|it| it.0.producer_id == sequence.producer_id).take(5);
+        match known.clone().next() {
+            _ if known.any(|it| *it == (sequence, count)) => return Ok(()),
+            Some((last, count))
+                if last.after(*count) != sequence && (sequence.epoch <= last.epoch || sequence.base > 0) =>
+            {
+                return Err(OutputProblem::refused("", ErrorCode::OutOfOrderSequenceNumber));
+            }
+            _ => self.appended.push((sequence, count)),
+        }
+        self.log.extend(batch.tickets());
+        Ok(())
+    }
+
+    fn answer(&mut self, is_applied: bool, error: Option<ErrorCode>) {
+        let Some(request) = self.requests.pop_front() else { return };
+        let result = if is_applied { self.append(&request) } else { Ok(()) };
+        let result = error.map_or(result, |error| Err(OutputProblem::refused("", error)));
+        self.producer.answered(0, [result.map_or_else(Outcome::Failed, |()| Outcome::Stored(None))]);
+    }
+
+    fn settle(&mut self) {
+        for _ in 0..400 {
+            self.wait(100);
+            self.answer(true, None);
+        }
+    }
+
+    #[track_caller]
+    fn assert_stored_once_in_order(&self, sender: u64) {
+        let numbers =
+            |all: &[Ticket]| Vec::from_iter(all.iter().filter(|it| it.sender == sender).map(|it| it.number));
+        let (all, mut confirmed) =
+            (Vec::from_iter(0..self.next[sender as usize].number), numbers(&self.confirmed));
+        confirmed.sort_unstable();
+        assert_eq!((&numbers(&self.log), &confirmed), (&all, &all), "sender {sender}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn every_record_is_stored_once_and_in_order(steps in vec(0..24usize, 0..120)) {
+        let mut world = World::new();
+        for step in steps {
+            match step {
+                0..9 => world.push(step % 3),
+                9..16 => world.answer(true, None),
+                16 => world.answer(true, Some(ErrorCode::RequestTimedOut)),
+                17 => world.answer(false, Some(ErrorCode::NotLeaderOrFollower)),
+                18 => world.answer(false, Some(ErrorCode::TopicAuthorizationFailed)),
+                19 => world.rejected.push(world.next[1]),
+                20 => world.has_left = true,
+                21 => world.wait(70_000),
+                22 => world.wait(2_000),
+                _ => {
+                    std::mem::take(&mut world.requests).iter().for_each(|it| _ = world.append(it));
+                    world.producer.restart();
+                }
+            }
+            world.wait(30);
+        }
+        world.settle();
+        world.assert_stored_once_in_order(2);
+        world.rejected.clear();
+        world.settle();
+        world.assert_stored_once_in_order(1);
+        prop_assert_eq!(world.producer.batches().count(), 0);
+    }
+}
+
+#[test]
+fn five_batches_overlap_once_the_leader_knows_the_producer_and_a_new_epoch_follows_its_loss() {
+    let mut world = World::new();
+    for (expected, error) in
+        [(1, None), (5, Some(ErrorCode::UnknownProducerId)), (5, Some(ErrorCode::OutOfOrderSequenceNumber))]
+    {
+        for _ in 0..7 {
+            world.push(1);
+            world.wait(1);
+        }
+        assert_eq!(world.requests.len(), expected);
+        let refused = world.requests[0].sequence.unwrap();
+        world.answer(error.is_none(), error);
+        world.settle();
+        assert_eq!(world.appended.iter().any(|it| it.0 == refused), error.is_none());
+        world.push(1);
+        world.wait(1);
+        world.answer(true, None);
+    }
+    world.wait(1);
+    world.assert_stored_once_in_order(1);
+    assert_eq!(Sequence { base: i32::MAX - 1, ..Sequence::NONE }.after(3).base, 1);
+}

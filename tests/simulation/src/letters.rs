@@ -1,11 +1,12 @@
-//! Dead letters and their faults. A failed record counts as handled only once its letter is stored.
+//! Dead letters, output and their faults. A record counts as handled only once its letter or output is stored.
 
 use std::rc::Rc;
 
 use kafka_troupe_actors::testkit::MemoryBrokers;
-use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_actors::{Output, Record};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
+use kafka_troupe_proto::{Outgoing, TopicPartition};
 use prost::Message as _;
 
 use crate::faults::Fault;
@@ -13,7 +14,7 @@ use crate::history::History;
 use crate::plan::Plan;
 use crate::world::World;
 
-/// The dead-letter topic. No member subscribes to it.
+/// The topic of dead letters and output. No member subscribes to it.
 pub const TOPIC: &str = "dead-letters";
 const PARTITIONS: i32 = 2;
 
@@ -36,13 +37,19 @@ pub fn faults(plan: &Plan) -> &'static [Fault] {
 pub fn prepare(brokers: &MemoryBrokers, history: &History) {
     brokers.create_topic(TOPIC, PARTITIONS as usize);
     let (read, history) = (brokers.clone(), history.clone());
-    brokers.observe_produced(move |partition, first| {
+    brokers.observe_produced(move |partition, _| {
         let records = read.records(partition).unwrap_or_default();
-        for record in records.into_iter().filter(|record| record.offset >= first) {
+        read.delete_before(partition, i64::MAX);
+        for record in records {
             match DeadLetter::decode(record.value.unwrap_or_default()) {
                 Ok(it) => {
                     let value = String::from_utf8_lossy(it.value());
-                    history.dead_lettered(&TopicPartition::new(&*it.topic, it.partition), it.offset, &value);
+                    let input = TopicPartition::new(&*it.topic, it.partition);
+                    history.add("outputs", (it.attempts == 0).into());
+                    match it.attempts {
+                        0 => history.done("a broker", &input, it.offset, &value),
+                        _ => history.dead_lettered(&input, it.offset, &value),
+                    }
                 }
                 Err(error) => {
                     history.violated(format!("{partition} contains an invalid dead letter: {error}"));
@@ -50,6 +57,14 @@ pub fn prepare(brokers: &MemoryBrokers, history: &History) {
             }
         }
     });
+}
+
+/// Emits a record as a letter without a failed attempt.
+pub fn emit(output: &Output, record: &Record) {
+    let (topic, partition, offset) = (record.topic().to_owned(), record.partition(), record.offset());
+    let copy = DeadLetter { topic, partition, offset, value: record.value_bytes(), ..DeadLetter::default() };
+    // after an error the record is not handled, which the history notices if a commit passes it
+    let _ = output.emit(record, Outgoing::to(TOPIC).key(offset.to_be_bytes()).value(copy.encode_to_vec()));
 }
 
 /// Makes the brokers accept dead letters again.

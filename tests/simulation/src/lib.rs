@@ -3,6 +3,7 @@
 //! faults, so a seed reproduces its run. ZooKeeper coordinates the groups of small seeds. Adding [`BROKER_SEEDS`] makes
 //! the brokers coordinate, and adding [`CHANGE_SEEDS`] makes topics change together with their owners.
 //! Adding [`SERVICE_SEEDS`] selects error marks, timeouts, actors per partition and gathered batches.
+//! Adding [`PIPELINE_SEEDS`] instead makes those handlers emit their results.
 //!
 //! | Purpose | Modules |
 //! |---|---|
@@ -42,4 +43,4 @@ pub use changes::CHANGE_SEEDS;
 pub use coordination::BROKER_SEEDS;
 pub use history::Counts;
 pub use run::{Report, replay, run};
-pub use service::SERVICE_SEEDS;
+pub use service::{PIPELINE_SEEDS, SERVICE_SEEDS};

@@ -13,8 +13,8 @@ struct Args {
     #[arg(long, default_value_t = 20)]
     seeds: u64,
     /// The first seed. Small seeds use ZooKeeper. Add 10000000000 for broker coordination, 20000000000 for changes
-    /// to topics and their owners, and 40000000000 for the handlers of services. By default, seeds are derived from the
-    /// current time and rotate through all eight ranges.
+    /// to topics and their owners, and 40000000000 for the handlers of services or 80000000000 for pipelines. By default,
+    /// seeds are derived from the current time and rotate through all twelve ranges.
     #[arg(long)]
     from: Option<u64>,
     /// Print the event log of every run.
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     let from = args.from.unwrap_or_else(fresh_seed);
     let mut failed = Vec::new();
     for seed in from..from.saturating_add(args.seeds) {
-        let seed = if args.from.is_none() { seed + seed % 8 * BROKER_SEEDS } else { seed };
+        let seed = if args.from.is_none() { seed + seed % 12 * BROKER_SEEDS } else { seed };
         let mut report = if args.trace { replay(seed) } else { run(seed) };
         if report.wrong.is_some() && !args.keep_going {
             report = replay(seed);

@@ -10,7 +10,7 @@ use crate::changes::CHANGE_SEEDS;
 use crate::coordination::{BROKER_SEEDS, ByBrokers};
 use crate::handling::{self, OnFailure};
 use crate::history::GROUP;
-use crate::service::{SERVICE_SEEDS, Service};
+use crate::service::{PIPELINE_SEEDS, SERVICE_SEEDS, Service};
 use crate::storage::{self, Storage};
 
 /// Seeds that are multiples of this number are loaded runs, unless topics change.
@@ -67,6 +67,8 @@ pub struct Plan {
     /// `None` if ZooKeeper coordinates the group.
     pub by_brokers: Option<ByBrokers>,
     pub service: Option<Service>,
+    /// A record counts as handled only once its output is stored.
+    pub emits: bool,
 }
 
 impl Plan {
@@ -116,6 +118,7 @@ impl Plan {
             per_record: None,
             by_brokers: None,
             service: None,
+            emits: seed >= PIPELINE_SEEDS,
         };
         if seed / BROKER_SEEDS % 2 == 1 {
             let chance = Chance::new(seed, 8);
@@ -169,8 +172,8 @@ impl Plan {
         if self.round_robin { "roundrobin" } else { "range" }
     }
 
-    /// Whether failed records are dead-lettered.
+    /// Whether members write dead letters or output.
     pub fn writes_letters(&self) -> bool {
-        self.on_failure == OnFailure::DeadLetters
+        self.emits || self.on_failure == OnFailure::DeadLetters
     }
 }

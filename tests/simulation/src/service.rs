@@ -19,6 +19,9 @@ use crate::worker::{HandlerState, Patient};
 /// Adding this to a seed selects the same kind of run with the handlers of a service.
 pub const SERVICE_SEEDS: u64 = 40_000_000_000;
 
+/// Adding this to a seed selects the same kind of run with a service that emits its results.
+pub const PIPELINE_SEEDS: u64 = 2 * SERVICE_SEEDS;
+
 /// An application whose handlers also return transient and permanent errors.
 #[derive(Clone, Debug)]
 pub struct Service {
@@ -52,7 +55,7 @@ impl Service {
             // an offset in the application's store does not notice that its log has changed
             _ => Kind::Partitions {
                 flush_after: chance.millis(200, 6_000),
-                chooses_start: !chance.once_in(4) && !plan.changes,
+                chooses_start: !chance.once_in(4) && !plan.changes && !plan.emits,
             },
         };
         if kind != Kind::Records {

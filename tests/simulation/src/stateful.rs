@@ -112,7 +112,7 @@ impl Handler<Includes> for Stateful {
 
     fn handle(&mut self, Includes(offset): Includes, _: &mut Context<Self>) -> bool {
         let State { shared, partition, next, .. } = &*self.0;
-        offset < next.get() || shared.history.is_handled(partition, offset)
+        offset < next.get() || shared.output.get().is_some() || shared.history.is_handled(partition, offset)
     }
 }
 

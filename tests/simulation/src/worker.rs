@@ -1,12 +1,12 @@
 //! Handlers that are slow, fail and panic at random.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt as _;
-use kafka_troupe_actors::{HandlerError, HandlerResult, KafkaStream, Record};
+use kafka_troupe_actors::{HandlerError, HandlerResult, KafkaStream, Output, Record};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::InFlight;
 use tokio::time::{Instant, sleep};
@@ -15,6 +15,7 @@ use crate::chance::Chance;
 use crate::freezing::Freezes;
 use crate::handling::OnFailure;
 use crate::history::{History, Taker};
+use crate::letters;
 use crate::load::Load;
 use crate::service::Service;
 use crate::storage::Storage;
@@ -43,6 +44,8 @@ pub struct HandlerState {
     pub in_flight: InFlight,
     pub on_failure: OnFailure,
     pub service: Option<Service>,
+    /// Set in a pipeline.
+    pub output: OnceLock<Output>,
 }
 
 /// What a handler does with a record.
@@ -147,6 +150,8 @@ impl HandlerState {
 
     pub fn take(&self, record: &Record, in_flight: InFlight) -> TopicPartition {
         let partition = partition_of(record);
+        // the output of earlier records may not be stored yet
+        let in_flight = self.output.get().map_or(in_flight, |_| InFlight::window(2));
         let taker = Taker { member: &self.member, process: &self.process, storage: self.storage, in_flight };
         self.freezes.check(format_args!("{} got {partition}@{}", self.member, record.offset()));
         self.history.delivered(taker, &partition, record.offset(), &record.text());
@@ -154,6 +159,10 @@ impl HandlerState {
     }
 
     pub fn done(&self, record: &Record) {
+        self.output.get().map_or_else(|| self.note_done(record), |output| letters::emit(output, record));
+    }
+
+    fn note_done(&self, record: &Record) {
         self.history.done(&self.member, &partition_of(record), record.offset(), &record.text());
     }
 
@@ -162,7 +171,7 @@ impl HandlerState {
         self.history.failed(&partition_of(record), record.offset());
         if self.on_failure == OnFailure::Skips {
             self.history.count("skipped");
-            self.done(record);
+            self.note_done(record);
         }
     }
 }

@@ -212,6 +212,7 @@ impl World {
                 in_flight: self.plan.in_flight,
                 on_failure: self.plan.on_failure,
                 service: self.plan.service.clone(),
+                output: std::sync::OnceLock::new(),
             }),
             name,
         });
@@ -272,6 +273,9 @@ impl World {
         let builder = ConsumerSystem::builder(self.plan.config(&member.name, member.storage()))
             .connector(Arc::new(self.zookeeper.connector(&member.shared.process)))
             .in_memory(self.brokers.for_process(member.process()));
+        if self.plan.emits {
+            member.shared.output.get_or_init(|| builder.output());
+        }
         let handle =
             |subscription: Subscription, is_quick| match (&self.plan.service, Arc::clone(&member.shared)) {
                 (Some(service), shared) => service.handle(subscription, shared),

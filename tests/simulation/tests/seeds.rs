@@ -1,6 +1,8 @@
 //! Runs the simulation on fixed seeds. The long run adds seeds from `TROUPE_SEED` on.
 
-use troupe_simulation::{BROKER_SEEDS, CHANGE_SEEDS, Counts, Report, SERVICE_SEEDS, replay, run};
+use troupe_simulation::{
+    BROKER_SEEDS, CHANGE_SEEDS, Counts, PIPELINE_SEEDS, Report, SERVICE_SEEDS, replay, run,
+};
 
 /// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
 /// `cargo sim --from 1`, which prints the counts of each seed.
@@ -181,6 +183,11 @@ fn fixed_seeds_of_services_pass_and_cover_every_kind_of_handler_and_failure() {
     }
 }
 
+#[test]
+fn no_commit_of_a_pipeline_passes_unstored_output() {
+    assert!(sum([2, BROKER_SEEDS + 4].map(|seed| check(PIPELINE_SEEDS + seed)))["outputs"] > 0);
+}
+
 /// Kafka refuses the offset that a partition's actor has chosen, or its stream panics during that commit.
 #[test]
 fn an_interrupted_start_offset_does_not_lower_the_committed_offset() {
@@ -231,6 +238,7 @@ fn many_more_seeds_pass() {
         for first in [0, BROKER_SEEDS, CHANGE_SEEDS, CHANGE_SEEDS + BROKER_SEEDS] {
             check(first + seed);
             check(SERVICE_SEEDS + first + seed);
+            check(PIPELINE_SEEDS + first + seed);
         }
     }
 }

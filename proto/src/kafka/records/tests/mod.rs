@@ -6,7 +6,7 @@ mod messages;
 mod transactions;
 
 use super::{DecodeOptions, NewRecord, RecordBatchWriter, RecordBatches, RecordsError};
-use crate::kafka::compression::{Decompressor, gzipped};
+use crate::kafka::compression::{Decompressor, compress};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Offset, timestamp, value.
@@ -100,7 +100,7 @@ fn message(magic: i8, offset: i64, attributes: u8, timestamp: i64, value: Option
 }
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
-    gzipped(bytes).expect("in memory")
+    compress(crate::Compression::Gzip, bytes).expect("in memory")
 }
 
 fn joined(sets: &[Bytes]) -> Bytes {
