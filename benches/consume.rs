@@ -17,6 +17,8 @@ mod chart;
 mod contender;
 #[path = "consume/link.rs"]
 mod link;
+#[path = "consume/output.rs"]
+mod output;
 #[path = "consume/produce.rs"]
 mod produce;
 #[path = "consume/produce_request.rs"]
@@ -54,7 +56,7 @@ struct Arguments {
     /// Partitions of the topic (all cases)
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Vec<i32>,
-    /// Round trips in ms (distance)
+    /// Round trips in ms (distance; pipeline, where 0 is loopback)
     #[arg(long, value_delimiter = ',')]
     delay: Vec<u16>,
     /// Brokers of the cluster (distance)
@@ -63,13 +65,13 @@ struct Arguments {
     /// Codecs of the batches (cost)
     #[arg(long, value_delimiter = ',')]
     codec: Vec<Codec>,
-    /// Bytes of a value (cost)
+    /// Bytes of a value (cost, pipeline)
     #[arg(long, value_delimiter = ',')]
     size: Vec<usize>,
     /// Records in each filled topic, rounded up to whole batches
     #[arg(long)]
     records: Option<i64>,
-    /// How long a run measures, in ms
+    /// How long a run measures, in ms; a pipeline always copies its whole topic
     #[arg(long)]
     millis: Option<u64>,
     /// The streams of a Troupe member
@@ -144,7 +146,10 @@ fn main() -> Result {
 
 fn print_commands(workload: &Workload, servers: &Servers, arguments: &Arguments) -> Result {
     for contender in &workload.contenders {
-        let words = contender.command(workload, servers, &arguments.property)?;
+        let mut words = contender.command(workload, servers, &arguments.property)?;
+        if workload.case == Case::Pipeline {
+            output::create(&mut words, workload, servers)?;
+        }
         let quote =
             |word: &String| if word.contains([' ', '*']) { format!("'{word}'") } else { word.clone() };
         let words: Vec<_> = words.iter().map(quote).collect();
@@ -162,14 +167,19 @@ fn measure<'a>(
 ) -> Result<Measured<'a>> {
     let command = |contender: &Contender| contender.command(workload, servers, &arguments.property);
     let commands = workload.contenders.iter().map(command).collect::<Result<Vec<_>>>()?;
+    let mut first_output = None;
+    let mut run = |index: usize| match workload.case {
+        Case::Pipeline => output::run(commands[index].clone(), workload, servers, &mut first_output),
+        _ => Report::of(&commands[index], workload),
+    };
     if is_cold && !matches!(workload.case, Case::Idle | Case::Memory) {
         // a failure repeats in the first round, which reports it
-        let _ = Report::of(&commands[0], workload);
+        let _ = run(0);
     }
     let mut measured = Measured { workload, reports: vec![Vec::new(); commands.len()], failures: 0 };
     for round in 1..=arguments.runs {
         for (index, contender) in workload.contenders.iter().enumerate() {
-            match Report::of(&commands[index], workload) {
+            match run(index) {
                 Ok(report) => {
                     eprintln!("{workload}, round {round}: {contender} {report}");
                     measured.reports[index].push(report);

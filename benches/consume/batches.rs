@@ -8,6 +8,7 @@ use kafka_troupe::proto::kafka::compression::Compression;
 use kafka_troupe::proto::kafka::records::{NewRecord, RecordBatchWriter};
 
 use crate::Result;
+use crate::cases::Topic;
 
 /// A producer's default `batch.size`; here it limits a batch before compression.
 const BATCH_BYTES: usize = 16 << 10;
@@ -16,6 +17,7 @@ const BATCH_HEADER: usize = 61;
 const RECORD_OVERHEAD: usize = 9;
 /// A topic repeats this many batches: too many for a branch predictor to learn.
 const DISTINCT: usize = 64;
+pub const KEY_BYTES: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Codec {
@@ -66,15 +68,18 @@ pub fn capacity(size: usize) -> usize {
     ((BATCH_BYTES - BATCH_HEADER) / (size + RECORD_OVERHEAD)).max(1)
 }
 
-/// Returns distinct batches of `records` values each.
-pub fn encode(records: usize, size: usize, codec: Codec) -> Result<Vec<Bytes>> {
+/// Returns distinct batches for a topic.
+pub fn encode(topic: &Topic) -> Result<Vec<Bytes>> {
+    let Topic { size, codec, is_keyed, .. } = *topic;
     let mut random = fastrand::Rng::with_seed(1);
     let timestamp = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
     let batch = |_| {
         let mut writer = RecordBatchWriter::new(0);
-        for _ in 0..records {
+        for _ in 0..topic.in_batch() {
             let value = value(&mut random, size);
-            writer.push(&NewRecord { timestamp, value: Some(value.as_bytes()), ..NewRecord::default() });
+            let key = is_keyed.then(|| format!("{:0KEY_BYTES$x}", random.u64(..)));
+            let (key, value) = (key.as_deref().map(str::as_bytes), Some(value.as_bytes()));
+            writer.push(&NewRecord { timestamp, key, value, ..NewRecord::default() });
         }
         let compressed = codec.compress(writer.payload())?;
         Ok(writer.finish_compressed(codec.compression(), &compressed)?)

@@ -16,6 +16,8 @@ pub enum Case {
     Cost,
     /// Rate and memory with the brokers at a distance
     Distance,
+    /// Rate and CPU time of copying keyed records to another topic
+    Pipeline,
     /// The age of records, and CPU time, at 1,000 records/s
     Latency,
     /// Memory with a backlog and a handler that has stopped
@@ -42,13 +44,15 @@ pub struct Topic {
     pub partitions: i32,
     pub size: usize,
     pub codec: Codec,
+    pub is_keyed: bool,
     /// The records that it is filled with; with none, it is fed while it is read.
     pub records: i64,
 }
 
 impl Topic {
     pub fn name(&self) -> String {
-        format!("{}-{}x{}-p{}", self.codec.compression(), self.records, self.size, self.partitions)
+        let keyed = if self.is_keyed { "-keyed" } else { "" };
+        format!("{}-{}x{}-p{}{keyed}", self.codec.compression(), self.records, self.size, self.partitions)
     }
 
     fn share(&self) -> usize {
@@ -57,7 +61,8 @@ impl Topic {
 
     /// Returns the number of records in each batch.
     pub fn in_batch(&self) -> usize {
-        batches::capacity(self.size).min(self.share()).max(1)
+        let key = if self.is_keyed { batches::KEY_BYTES } else { 0 };
+        batches::capacity(key + self.size).min(self.share()).max(1)
     }
 
     /// Returns the number of records in each partition.
@@ -98,6 +103,10 @@ impl Workload {
                 let delay = self.delay.unwrap_or_default();
                 format!("{delay} ms, {}, {partitions}", count(self.setup.brokers, "broker"))
             }
+            Case::Pipeline => {
+                let distance = self.delay.map_or("loopback".to_owned(), |delay| format!("{delay} ms"));
+                format!("{size} B, {distance}, {partitions}")
+            }
             Case::Memory => format!("{partitions}, {}", if self.latest { "no records" } else { "backlog" }),
             Case::Latency | Case::Idle => partitions,
         }
@@ -134,7 +143,7 @@ fn or<T: Clone>(given: &[T], default: &[T]) -> Vec<T> {
 
 fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let default: &[i32] = match case {
-        Case::Cost | Case::Groups | Case::Tls => &[8],
+        Case::Cost | Case::Groups | Case::Tls | Case::Pipeline => &[8],
         Case::Distance => &[1, 8, 64],
         Case::Latency => &[8, 1000],
         Case::Memory => &[100, 1000],
@@ -148,7 +157,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 kafka: if case == Case::Groups { KafkaVersion::V4_1_1 } else { KafkaVersion::V3_9_1 },
                 brokers: 1,
             },
-            topic: Topic { partitions, size, codec: Codec::None, records },
+            topic: Topic { partitions, size, codec: Codec::None, is_keyed: case == Case::Pipeline, records },
             contenders: contenders.to_vec(),
             delay: None,
             latest: case == Case::Latency,
@@ -161,6 +170,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 let contenders = [Handler, Rdkafka, Rskafka, Krafka, FranzGo, Java];
                 distance(&new(1000, 2_000_000, 1500, &contenders), arguments)
             }
+            Case::Pipeline => pipeline(&new(0, 0, 0, &[Emit, Rdkafka, Krafka, FranzGo]), arguments),
             Case::Latency => vec![new(100, 0, 4000, &[Handler, Rdkafka])],
             Case::Memory => {
                 let backlog =
@@ -208,6 +218,16 @@ fn distance(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
             let at = |delay| Workload { setup, delay: Some(delay), ..base.clone() };
             all.extend(or(&arguments.delay, &[2, 20]).into_iter().map(at));
         }
+    }
+    all
+}
+
+fn pipeline(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
+    let mut all = Vec::new();
+    for size in or(&arguments.size, &[100, 1000]) {
+        let topic = Topic { size, records: (750_000_000 / size.max(250)) as i64, ..base.topic };
+        let at = |delay| Workload { topic, delay: (delay > 0).then_some(delay), ..base.clone() };
+        all.extend(or(&arguments.delay, &[0, 20]).into_iter().map(at));
     }
     all
 }

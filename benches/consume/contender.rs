@@ -27,6 +27,7 @@ pub enum Contender {
     SendTo,
     Classic,
     Kip848,
+    Emit,
     Rdkafka,
     Rskafka,
     Krafka,
@@ -46,6 +47,7 @@ impl Contender {
             Self::SendTo => "Troupe, `send_to` another thread",
             Self::Classic => "Troupe, handler, classic protocol",
             Self::Kip848 => "Troupe, handler, KIP-848",
+            Self::Emit => "Troupe, `emit`",
             Self::Rdkafka => "rdkafka",
             Self::Rskafka => "rskafka",
             Self::Krafka => "krafka",
@@ -82,6 +84,7 @@ impl Contender {
         let (task, warmup) = match case {
             Case::Latency => ("latency", 2000),
             Case::Idle => ("idle", 2000),
+            Case::Pipeline => ("copy", 0),
             Case::Memory => ("stall", 0),
             // a JVM is measured after its compiler has warmed up
             _ => ("read", if matches!(self.program(), Program::Java(..)) { 1500 } else { 0 }),

@@ -24,7 +24,7 @@ const INTERVAL: Duration = Duration::from_millis(1);
 /// Writes `topic.end()` records to each partition, by sending a few batches again and again.
 pub fn fill(cluster: &Cluster, topic: &Topic) -> Result {
     let name = topic.name();
-    let batches = batches::encode(topic.in_batch(), topic.size, topic.codec)?;
+    let batches = batches::encode(topic)?;
     let version = if topic.codec == batches::Codec::Zstd { ZSTD_VERSION } else { VERSION };
     let partitions = cluster.client().partitions(&name)?;
     for broker in cluster.brokers() {

@@ -107,6 +107,11 @@ fn tune(builder: ClusterBuilder) -> ClusterBuilder {
         // a broker's session must outlast the stalls of a machine that is filling topics
         .broker_property("zookeeper.session.timeout.ms", "40000")
         .broker_property("broker.session.timeout.ms", "40000")
+        // the default of 100 KiB would limit all producers
+        .broker_property("socket.receive.buffer.bytes", "-1")
+        // the next run waits until the files of a pipeline's output are deleted
+        .broker_property("log.initial.task.delay.ms", "0")
+        .broker_property("log.segment.delete.delay.ms", "200")
         .zookeeper_property("forceSync", "no")
 }
 

@@ -33,11 +33,13 @@ impl Measured<'_> {
         }
     }
 
-    /// Returns the peer with the highest median rate.
-    fn fastest_peer(&self) -> Option<Contender> {
+    /// Returns the peer with the best median: the highest rate, or the lowest of any other figure.
+    fn best_peer(&self, key: &str) -> Option<Contender> {
         let peers = self.workload.contenders.iter().filter(|it| it.is_peer());
-        let rates = peers.filter_map(|peer| Some((*peer, Spread::of(self.values(*peer, "rate"))?.median)));
-        rates.max_by(|one, other| one.1.total_cmp(&other.1)).map(|(peer, _)| peer)
+        let sign = if key == "rate" { 1.0 } else { -1.0 };
+        let scores =
+            peers.filter_map(|peer| Some((*peer, sign * Spread::of(self.values(*peer, key))?.median)));
+        scores.max_by(|one, other| one.1.total_cmp(&other.1)).map(|(peer, _)| peer)
     }
 }
 
@@ -76,6 +78,7 @@ pub fn print(results: &[Measured]) {
             Case::Cost | Case::Groups => cost(&results, Contender::Floor),
             Case::Tls => cost(&results, Contender::Rdkafka),
             Case::Distance => distance(&results),
+            Case::Pipeline => pipeline(&results),
             Case::Latency => {
                 let head = ["p50 ms", "x rdkafka", "p99 ms", "CPU us per record", "x rdkafka"];
                 by_contender(&results, head, |it, contender| {
@@ -102,13 +105,22 @@ fn cost(results: &[&Measured], base: Contender) {
     });
 }
 
+fn pipeline(results: &[&Measured]) {
+    let head = ["1,000 records/s", "x fastest peer", "CPU s per M records", "x cheapest peer", "peak RSS MB"];
+    by_contender(results, head, |it, contender| {
+        let show = |key, scale, digits| it.show(contender, key, scale, digits);
+        let ratio = |key| it.best_peer(key).map(|peer| it.ratio(contender, peer, key)).unwrap_or_default();
+        [show("rate", 1e-3, 0), ratio("rate"), show("cpu", 1.0, 2), ratio("cpu"), show("rss", 1.0, 0)]
+    });
+}
+
 fn distance(results: &[&Measured]) {
     let contenders = &results[0].workload.contenders;
     let titles = || contenders.iter().map(|it| it.title());
     head(["1,000 records/s"].into_iter().chain(titles()).chain(["Troupe x fastest peer"]));
     for it in results {
         let rates = contenders.iter().map(|contender| it.show(*contender, "rate", 1e-3, 0));
-        let lead = it.fastest_peer().map(|peer| it.ratio(Contender::Handler, peer, "rate"));
+        let lead = it.best_peer("rate").map(|peer| it.ratio(Contender::Handler, peer, "rate"));
         row([it.workload.label()].into_iter().chain(rates).chain([lead.unwrap_or_default()]));
     }
     head(["peak RSS MB"].into_iter().chain(titles()));

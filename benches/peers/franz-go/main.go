@@ -1,5 +1,5 @@
-// Command franz-go reads a topic with franz-go's defaults, assigned partitions and no commits.
-// It follows the arguments and the report of ../tally, for the task "read".
+// Command franz-go reads a topic with assigned partitions and no commits.
+// It follows the arguments and the report of ../tally, for the tasks "read" (with franz-go's defaults) and "copy".
 package main
 
 import (
@@ -8,6 +8,7 @@ import (
 	"log"
 	"os"
 	"regexp"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"syscall"
@@ -24,13 +25,26 @@ func main() {
 	}
 	total := must(strconv.Atoi(job["partitions"])) * must(strconv.Atoi(job["end"]))
 	limit := must(time.ParseDuration(job["millis"] + "ms"))
-	client := must(kgo.NewClient(
+	options := []kgo.Opt{
 		kgo.SeedBrokers(strings.Split(job["bootstrap"], ",")...),
 		kgo.ConsumeTopics(job["topic"]),
-	))
+	}
+	copies := job["task"] == "copy"
+	if copies {
+		debug.SetGCPercent(400)
+		// idempotence and Java's partitioner for keys are the defaults
+		options = append(options,
+			kgo.RequiredAcks(kgo.AllISRAcks()),
+			kgo.ProducerBatchCompression(kgo.NoCompression()),
+			kgo.MaxBufferedRecords(1_000_000),
+			kgo.MaxBufferedBytes(64<<20),
+			kgo.FetchMaxPartitionBytes(2<<20),
+		)
+	}
+	client, output := must(kgo.NewClient(options...)), job["output"]
 	var records, bytes int
 	var first time.Time
-	for records < total && (records == 0 || time.Since(first) < limit) {
+	for records < total && (copies || records == 0 || time.Since(first) < limit) {
 		fetches := client.PollFetches(context.Background())
 		if err := fetches.Err(); err != nil {
 			log.Fatal(err)
@@ -41,7 +55,15 @@ func main() {
 		fetches.EachRecord(func(record *kgo.Record) {
 			records++
 			bytes += len(record.Value)
+			if copies {
+				// reusing the fetched record saves an allocation
+				record.Topic = output
+				client.Produce(context.Background(), record, func(record *kgo.Record, err error) { must(record, err) })
+			}
 		})
+	}
+	if err := client.Flush(context.Background()); err != nil {
+		log.Fatal(err)
 	}
 	rate := float64(records) / time.Since(first).Seconds()
 	cpu := cpuMicroseconds() / float64(records)

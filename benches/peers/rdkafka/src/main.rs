@@ -1,10 +1,12 @@
 //! librdkafka's `BaseConsumer` on one thread, with assigned partitions and no commits.
 
+mod copy;
+
 use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
-use tally::{Course, Result};
+use tally::{Course, Result, Task};
 
 /// With the defaults, fetching stops for a second whenever 100,000 records or 64 MiB are queued.
 const TUNING: [(&str, &str); 5] = [
@@ -22,6 +24,10 @@ fn main() -> Result {
     // `assign` needs a group id, but does not join the group
     config.set("bootstrap.servers", &job.bootstrap).set("group.id", job.fresh_group());
     config.extend(TUNING.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    if job.task == Task::Copy {
+        // the producer is the slower side, so a long queue would only cost memory
+        config.set("queued.min.messages", "100000").set("queued.max.messages.kbytes", "65536");
+    }
     config.extend(job.properties.iter().cloned());
     let consumer: BaseConsumer = config.create()?;
     let mut assignment = TopicPartitionList::new();
@@ -30,6 +36,9 @@ fn main() -> Result {
         assignment.add_partition_offset(&job.topic, partition, offset)?;
     }
     consumer.assign(&assignment)?;
+    if job.task == Task::Copy {
+        return copy::run(course, &consumer);
+    }
     course.finish_when_done();
     let mut counter = course.counter();
     loop {

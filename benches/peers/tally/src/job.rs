@@ -11,6 +11,8 @@ pub enum Task {
     /// Reads for `millis` after the first record, or to the end of the topic.
     #[default]
     Read,
+    /// Copies the keys and values of the whole topic to `output`.
+    Copy,
     /// Waits for `warmup` after the first record, then takes the age of every record for `millis`.
     Latency,
     /// Reads the whole topic, waits for `warmup`, then takes the CPU time of `millis` without records.
@@ -25,6 +27,7 @@ pub struct Job {
     pub task: Task,
     pub mode: String,
     pub topic: String,
+    pub output: String,
     pub partitions: i32,
     /// The number of records in each partition.
     pub end: i64,
@@ -53,6 +56,7 @@ impl Job {
             "task" => self.task = value.parse()?,
             "mode" => self.mode = value.to_owned(),
             "topic" => self.topic = value.to_owned(),
+            "output" => self.output = value.to_owned(),
             "partitions" => self.partitions = value.parse()?,
             "end" => self.end = value.parse()?,
             "latest" => self.latest = value.parse()?,
@@ -67,6 +71,11 @@ impl Job {
         Ok(())
     }
 
+    /// Returns the number of records in the topic.
+    pub fn total(&self) -> u64 {
+        self.end as u64 * self.partitions as u64
+    }
+
     /// Returns a group that no other run has used.
     pub fn fresh_group(&self) -> String {
         format!("bench-{}", crate::now().as_micros())
@@ -79,10 +88,11 @@ impl FromStr for Task {
     fn from_str(text: &str) -> std::result::Result<Self, Self::Err> {
         match text {
             "read" => Ok(Self::Read),
+            "copy" => Ok(Self::Copy),
             "latency" => Ok(Self::Latency),
             "idle" => Ok(Self::Idle),
             "stall" => Ok(Self::Stall),
-            _ => Err("expected read, latency, idle or stall"),
+            _ => Err("expected read, copy, latency, idle or stall"),
         }
     }
 }

@@ -42,11 +42,21 @@ impl Course {
         Counter { course: self, last_offset: self.job.end - 1, records: 0, bytes: 0, due: 1 }
     }
 
-    /// Blocks until the task is done.
+    /// Returns whether the last record has been counted.
+    pub fn is_read(&self) -> bool {
+        self.rate.get().is_some()
+    }
+
+    /// Blocks until the task is done. [`Task::Copy`] waits only for its input, and takes the rate up to this call: report
+    /// the figures of a call made after the last output was acknowledged.
     pub fn wait(&self) -> Figures {
         let Job { task, millis, warmup, .. } = self.job;
         Figures(match task {
             Task::Read => vec![("rate", *self.rate.wait())],
+            Task::Copy => {
+                self.rate.wait();
+                vec![("rate", self.job.total() as f64 / self.first.wait().elapsed().as_secs_f64())]
+            }
             Task::Latency => {
                 self.first.wait();
                 thread::sleep(warmup);
@@ -72,10 +82,10 @@ impl Course {
         })
     }
 
-    /// Prints the report and exits. For [`Task::Read`], `cpu` covers the whole process up to here.
+    /// Prints the report and exits. When reading or copying, `cpu` covers the whole process up to here.
     pub fn finish(&self, Figures(mut figures): Figures) -> ! {
         let (records, bytes) = *self.counted.lock().unwrap();
-        if self.job.task == Task::Read {
+        if matches!(self.job.task, Task::Read | Task::Copy) {
             figures.push(("cpu", cpu() * 1e6 / records as f64));
         }
         let figures: String = figures.iter().map(|(key, value)| format!(" {key}={value:.4}")).collect();
@@ -120,10 +130,10 @@ impl Counter {
         };
         (self.records, self.bytes) = (0, 0);
         match job.task {
-            Task::Read | Task::Idle => {
+            Task::Read | Task::Copy | Task::Idle => {
                 self.due = STRIDE;
                 let is_late = job.task == Task::Read && elapsed >= job.millis;
-                if is_late || records >= job.end as u64 * job.partitions as u64 {
+                if is_late || records >= job.total() {
                     course.rate.get_or_init(|| records as f64 / elapsed.as_secs_f64());
                 }
             }

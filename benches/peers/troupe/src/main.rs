@@ -1,5 +1,6 @@
 //! Troupe with its default settings, in a group that commits; and the floor, which is built with the same codecs.
 
+mod emit;
 mod floor;
 #[path = "../../../consume/link.rs"]
 mod link;
@@ -20,6 +21,7 @@ fn main() -> Result {
     let course = Course::from_arguments().map_err(|error| error.to_string())?;
     match course.job.mode.as_str() {
         "floor" => floor::consume(course),
+        "emit" => System::new().block_on(emit::copy(course)),
         _ => System::new().block_on(consume(course)),
     }
 }
