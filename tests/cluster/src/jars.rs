@@ -1,7 +1,7 @@
 //! Downloads the jars of a Kafka release with Maven, and caches them under the target folder.
 
 use crate::debian::{debian_program, queue, report, run};
-use crate::{ClusterError, KafkaVersion, version::Release};
+use crate::{ClusterError, KafkaVersion};
 use std::{
     env,
     fs::{self, File},
@@ -11,6 +11,9 @@ use std::{
 
 /// Debian's package with Java and its compiler.
 const JDK: &str = "default-jdk-headless";
+
+/// Spring Kafka, which brings its own Kafka client.
+const SPRING: &str = "org.springframework.kafka:spring-kafka:4.2.0";
 
 /// The folder of the jars: `TROUPE_CLUSTER_CACHE`, else `cluster` in `CARGO_TARGET_DIR`, else in the workspace's
 /// `target`.
@@ -27,9 +30,20 @@ pub fn cache_root() -> PathBuf {
 /// # Errors
 /// [`ClusterError::Fetch`] if Java or Maven is missing and cannot be installed, or the download fails.
 pub fn jars(version: KafkaVersion) -> Result<PathBuf, ClusterError> {
+    let release = version.release();
+    let kafka = format!("org.apache.kafka:kafka_{}:{}", release.scala, release.name);
+    cached(&format!("Kafka {version}"), release.name, &[&[kafka.as_str()], release.extras].concat())
+}
+
+/// Like [`jars`], for Spring Kafka.
+pub(crate) fn spring() -> Result<PathBuf, ClusterError> {
+    cached("Spring Kafka", "spring", &[SPRING])
+}
+
+fn cached(what: &str, folder: &str, artifacts: &[&str]) -> Result<PathBuf, ClusterError> {
     let root = cache_root();
-    let folder = root.join(version.to_string());
-    let pom = pom(&version.release());
+    let folder = root.join(folder);
+    let pom = pom(artifacts);
     // a release whose dependencies have changed is downloaded again
     let complete = || fs::read_to_string(folder.join("pom.xml")).is_ok_and(|fetched| fetched == pom);
     debian_program("java", JDK)?;
@@ -39,7 +53,7 @@ pub fn jars(version: KafkaVersion) -> Result<PathBuf, ClusterError> {
     debian_program("mvn", "maven")?;
     let _lock = lock(&root)?;
     if !complete() {
-        report(&format!("downloading Kafka {version} with Maven into {}", folder.display()));
+        report(&format!("downloading {what} with Maven into {}", folder.display()));
         fetch(&pom, &folder)?;
     }
     Ok(folder)
@@ -78,11 +92,10 @@ fn fetch(pom: &str, folder: &Path) -> Result<(), ClusterError> {
     fs::rename(&work, folder).map_err(failed("rename"))
 }
 
-/// A project that only depends on the release.
-fn pom(release: &Release) -> String {
-    let kafka = format!("org.apache.kafka:kafka_{}:{}", release.scala, release.name);
-    let dependencies: String = std::iter::once(kafka.as_str())
-        .chain(release.extras.iter().copied())
+/// A project that only depends on the artifacts (`group:artifact:version`).
+fn pom(artifacts: &[&str]) -> String {
+    let dependencies: String = artifacts
+        .iter()
         .filter_map(|coordinates| {
             let (group, rest) = coordinates.split_once(':')?;
             let (artifact, version) = rest.split_once(':')?;

@@ -40,12 +40,15 @@ pub(crate) struct Jvm {
 impl Jvm {
     /// Downloads the jars if needed. `server` is [`BROKER`] or [`ZOOKEEPER`].
     pub(crate) fn new(version: KafkaVersion, server: &str) -> Result<Self, ClusterError> {
-        let jars = jars(version)?;
+        Ok(Self::with_jars(jars(version)?, server))
+    }
+
+    pub(crate) fn with_jars(jars: PathBuf, server: &str) -> Self {
         // an archive is valid only for the JDK that built it
         let path = env::var_os("PATH").unwrap_or_default();
         let java = env::split_paths(&path).find_map(|folder| folder.join("java").metadata().ok());
         let archive = jars.join(format!("{server}-{}.jsa", java.map_or(0, |java| java.mtime())));
-        Ok(Self { jars, archive })
+        Self { jars, archive }
     }
 
     /// The command up to the main class. `classes` is appended to the class path.

@@ -317,8 +317,19 @@ impl Cluster {
         program: &str,
         arguments: &[&str],
     ) -> Result<JavaChild, ClusterError> {
+        self.start_source(&Jvm::new(version, BROKER)?, program, arguments)
+    }
+
+    /// Starts `Spring.java` with Spring Kafka's jars.
+    ///
+    /// # Errors
+    /// Those of [`Cluster::java_source`].
+    pub fn spring(&self, arguments: &[&str]) -> Result<JavaChild, ClusterError> {
+        self.start_source(&Jvm::with_jars(crate::jars::spring()?, "spring"), "Spring", arguments)
+    }
+
+    fn start_source(&self, jvm: &Jvm, program: &str, arguments: &[&str]) -> Result<JavaChild, ClusterError> {
         let number = self.java_children.fetch_add(1, Ordering::Relaxed);
-        let jvm = Jvm::new(version, BROKER)?;
-        JavaChild::start(&self.scratch, number, &jvm, Some(&jvm.compile(program)?), program, arguments)
+        JavaChild::start(&self.scratch, number, jvm, Some(&jvm.compile(program)?), program, arguments)
     }
 }
