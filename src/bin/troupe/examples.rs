@@ -56,6 +56,12 @@ troupe offsets dump --bootstrap-server kafka:9092 --group billing --latest
 troupe offsets partition --bootstrap-server kafka:9092 --group billing
 # Copy a group's offsets to Kafka
 troupe offsets copy --zookeeper zk:2181/kafka --group billing --from zookeeper --to kafka
+# Show what a group gave up, and why
+troupe dead-letters list --bootstrap-server kafka:9092 --topic orders-dlt --group billing
+# Preview a redrive to the group's first retry topic
+troupe dead-letters redrive --bootstrap-server kafka:9092 --topic orders-dlt --group billing
+# Redrive to the source topic, where every group receives the records again
+troupe dead-letters redrive --bootstrap-server kafka:9092 --topic orders-dlt --group billing --to orders --execute
 # Check a group after a deployment
 troupe verify --zookeeper zk:2181/kafka --group billing
 # Check the configuration of a Scala consumer before migrating it

@@ -9,6 +9,7 @@
 //! | `servers` | The connection flags for ZooKeeper and Kafka |
 //! | `output` | Tables or JSON on stdout; notes, logs and progress on stderr |
 //! | `pipeline` | Runs ZooKeeper operations concurrently |
+//! | `reading` | Reads partitions without a group |
 //! | `exit` | Outcomes and exit codes |
 //! | `ends`, `examples`, `time`, `input_file`, `offset_row` | Signals, help examples, times, files, changed offsets |
 
@@ -20,6 +21,7 @@ macro_rules! say {
 mod completions;
 mod config_check;
 mod consume;
+mod dead_letters;
 mod ends;
 mod examples;
 mod exit;
@@ -30,6 +32,7 @@ mod offsets;
 mod old_flags;
 mod output;
 mod pipeline;
+mod reading;
 mod servers;
 mod time;
 mod verify;
@@ -78,6 +81,9 @@ enum Command {
     /// `__consumer_offsets`.
     #[command(subcommand)]
     Offsets(offsets::Command),
+    /// Inspect dead letters and handle them again: list, redrive
+    #[command(subcommand)]
+    DeadLetters(dead_letters::Command),
     /// Check that every partition of a group has one live owner and is being consumed
     ///
     /// Replaces kafka.tools.VerifyConsumerRebalance.
@@ -111,6 +117,7 @@ fn main() -> std::process::ExitCode {
             Command::Consume(args) => consume::run(*args, output).await,
             Command::Groups(command) => command.run(output).await,
             Command::Offsets(command) => command.run(output).await,
+            Command::DeadLetters(command) => command.run(output).await,
             Command::Verify(args) => verify::run(args, output).await,
             Command::Config(command) => command.run(output).await,
             Command::Completions(args) => completions::run(&args, Cli::command()),
@@ -164,6 +171,8 @@ mod tests {
     fn a_flag_has_the_same_value_name_in_every_command() {
         let mut found = BTreeMap::new();
         flags(&Cli::command(), &mut found);
+        // a destination is a store or a topic
+        assert_eq!(found.remove("to").unwrap(), ["TOPIC", "zookeeper|kafka"].map(String::from).into());
         assert!(found.contains_key("group") && found.values().all(|values| values.len() == 1), "{found:#?}");
     }
 }

@@ -42,7 +42,7 @@ fn help_lists_exit_codes_and_the_replaced_tools() {
 fn completions_know_the_commands() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = troupe(&["completions", shell]).printed().join("\n");
-        for word in ["consume", "describe", "from-beginning", "completions"] {
+        for word in ["consume", "describe", "from-beginning", "redrive", "completions"] {
             assert!(script.contains(word), "{shell}: {word}");
         }
         // hidden spellings are not offered

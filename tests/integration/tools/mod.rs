@@ -7,6 +7,7 @@ mod cli;
 mod config_check;
 mod connect_strings;
 mod consume;
+mod dead_letters;
 mod groups;
 mod input_files;
 mod manual;

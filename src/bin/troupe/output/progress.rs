@@ -60,6 +60,11 @@ impl Progress {
         self.0.set_message(what);
     }
 
+    /// Removes the bar for good.
+    pub fn clear(&self) {
+        self.0.finish_and_clear();
+    }
+
     /// Hides the bar while `say` writes to stderr.
     pub fn beside<R>(&self, say: impl FnOnce() -> R) -> R {
         self.0.suspend(say)
@@ -68,7 +73,7 @@ impl Progress {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        self.0.finish_and_clear();
+        self.clear();
     }
 }
 

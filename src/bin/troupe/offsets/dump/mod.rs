@@ -1,19 +1,23 @@
 //! `troupe offsets dump`: prints the records of `__consumer_offsets`.
 
-mod reading;
 mod row;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
+use std::num::NonZeroU32;
 use std::str::FromStr;
 
-use kafka_troupe::proto::kafka::offsets_topic::{OffsetsFormatter, OffsetsRecord, decode};
+use kafka_troupe::TopicPartition;
+use kafka_troupe::admin::StartAt;
+use kafka_troupe::proto::kafka::offsets_topic::{
+    OFFSETS_TOPIC, OffsetsFormatter, OffsetsRecord, decode, partition_for_group,
+};
 
 use crate::exit::{Answer, Failure, Outcome};
 use crate::output::Output;
 use crate::output::shown::shown;
+use crate::reading::{Purpose, Reading};
 use crate::servers::Servers;
-use reading::Reading;
 use row::{DumpedRow, Place};
 
 #[derive(clap::Args)]
@@ -84,14 +88,20 @@ impl Kinds {
 /// Prints the records. Unreadable ones are reported and skipped.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let admin = args.servers.kafka().await?;
-    let Some(mut reading) = Reading::open(&admin, args.group.as_deref(), args.follow, args.latest).await?
-    else {
+    let topics = admin.topics_including([OFFSETS_TOPIC]).await?;
+    let partitions = topics.get(OFFSETS_TOPIC).map_or(&[][..], |topic| &topic.partitions);
+    let Some(count) = u32::try_from(partitions.len()).ok().and_then(NonZeroU32::new) else {
         say!("there is no __consumer_offsets: no group has stored anything in Kafka yet");
         if output == Output::Json && !args.follow {
             writeln!(io::stdout(), "[]")?;
         }
         return Ok(if args.group.is_some() { Answer::No } else { Answer::Yes });
     };
+    let only = args.group.as_deref().map(|group| partition_for_group(group, count));
+    let wanted = partitions.iter().filter(|it| only.is_none_or(|only| only == **it));
+    let wanted = wanted.map(|it| (TopicPartition::new(OFFSETS_TOPIC, *it), StartAt::Earliest));
+    let purpose = if args.follow { Purpose::Follow } else { Purpose::Print };
+    let mut reading = Reading::start(&admin, wanted.collect(), purpose, args.latest).await;
     let mut dump = Dump { kinds: &args.formatter, output, follow: args.follow, printed: 0 };
     // copy the bytes, because a record keeps its whole fetch response in memory
     let mut last = BTreeMap::<Vec<u8>, (Place, Vec<u8>)>::new();
@@ -124,10 +134,10 @@ pub async fn run(args: Args, output: Output) -> Outcome {
             "{skipped} records with unknown or damaged keys are left out; omit --group and --formatter to list them"
         );
     }
-    match (reading.unread(), &args.group) {
+    match (reading.unread(), args.group.as_ref().zip(only)) {
         (Some(failure), _) => Err(failure),
-        (None, Some(group)) if dump.printed == 0 => {
-            say!("{} has no records for group {group}", reading.place());
+        (None, Some((group, partition))) if dump.printed == 0 => {
+            say!("{OFFSETS_TOPIC}-{partition} has no records for group {group}");
             Ok(Answer::No)
         }
         _ => Ok(Answer::Yes),

@@ -1,48 +1,47 @@
-//! Reads all of `__consumer_offsets`, or the partition of one group.
+//! Reads partitions without a group, with a progress bar.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
 
 use kafka_troupe::admin::{
     KafkaAdmin, PartitionReadError, PartitionReadOptions, PartitionReader, ReadUntil, StartAt,
 };
-use kafka_troupe::proto::kafka::offsets_topic::{OFFSETS_TOPIC, partition_for_group};
 use kafka_troupe::{Record, TopicPartition};
 
 use crate::exit::Failure;
 use crate::output::progress::Progress;
 
+/// Decides where reading ends, and what follows an error.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Ends at the log ends, and skips what is unreadable.
+    Print,
+    /// Like `Print`, but waits for new records.
+    Follow,
+    /// Ends at the log ends. A partition stops at its first error, so that no record is skipped.
+    Process,
+}
+
 /// A reader that shows progress and counts errors.
 pub struct Reading {
     reader: PartitionReader,
     progress: Progress,
-    /// The partition, if only one is read.
-    only: Option<i32>,
-    /// Whether reading stops at the log end.
-    ends: bool,
+    purpose: Purpose,
     unread: u64,
 }
 
 impl Reading {
-    /// Starts at the earliest offsets. Returns `None` if the topic does not exist. With `committed`, the records
-    /// of aborted transactions are omitted, and a partition ends at its first open transaction.
-    pub async fn open(
+    /// With `committed`, the records of aborted transactions are omitted, and a partition ends at its first open
+    /// transaction.
+    pub async fn start(
         admin: &KafkaAdmin,
-        group: Option<&str>,
-        follow: bool,
+        wanted: Vec<(TopicPartition, StartAt)>,
+        purpose: Purpose,
         committed: bool,
-    ) -> Result<Option<Self>, Failure> {
-        let topics = admin.topics_including([OFFSETS_TOPIC]).await?;
-        let partitions = topics.get(OFFSETS_TOPIC).map_or(&[][..], |topic| &topic.partitions);
-        let count = u32::try_from(partitions.len()).ok().and_then(NonZeroU32::new);
-        let Some(count) = count else { return Ok(None) };
-        let only = group.map(|group| partition_for_group(group, count));
-        let wanted = partitions.iter().filter(|it| only.is_none_or(|only| only == **it));
-        let wanted = wanted.map(|it| (TopicPartition::new(OFFSETS_TOPIC, *it), StartAt::Earliest));
+    ) -> Self {
+        let (follow, prints) = (purpose == Purpose::Follow, purpose != Purpose::Process);
         let mut options = PartitionReadOptions::default();
         options.until = if follow { ReadUntil::Forever } else { ReadUntil::LogEnd };
-        options.retry_in_background = true;
-        let wanted: Vec<_> = wanted.collect();
+        options.retry_in_background = prints;
         let mut reader = admin.read_partitions(wanted.clone(), options.clone()).await;
         if committed {
             // the high watermarks are read first, so that later records are not mistaken for hidden ones
@@ -57,32 +56,45 @@ impl Reading {
                 }
             }
         }
-        let total = reader.progress().map(|(_, it)| it.log_end.abs_diff(it.start)).sum();
         let is_known = !follow && reader.unavailable().next().is_none();
-        let progress = Progress::beside_results("records read", is_known.then_some(total));
-        Ok(Some(Self { reader, progress, only, ends: !follow, unread: 0 }))
+        let bar = if prints { Progress::beside_results } else { Progress::of };
+        let progress = bar("records read", is_known.then(|| total(&reader)));
+        Self { reader, progress, purpose, unread: 0 }
     }
 
-    /// Returns the next record. Unreadable ones are reported and skipped.
+    /// Starts again, with the same end offsets and a new progress bar.
+    pub fn rewind(&mut self, what: &'static str) {
+        let starts: Vec<_> = self.reader.progress().map(|(key, it)| (key.clone(), it.start)).collect();
+        for (key, start) in starts {
+            self.reader.seek(&key.topic, key.partition, start);
+        }
+        self.progress = Progress::of(what, Some(total(&self.reader)));
+    }
+
+    /// Returns the next record, and reports errors. Clears the progress bar at the end.
     pub async fn next(&mut self) -> Option<Record> {
         loop {
-            let error = match self.reader.next().await? {
-                Ok(record) => {
+            let error = match self.reader.next().await {
+                Some(Ok(record)) => {
                     self.progress.add(1);
                     return Some(record);
                 }
-                Err(error) => error,
+                Some(Err(error)) => error,
+                None => {
+                    self.progress.clear();
+                    return None;
+                }
             };
             self.skip(&error);
             // endless retries would keep the other partitions' results from being printed
-            if self.ends && matches!(error, PartitionReadError::Unavailable { .. }) {
+            if self.purpose != Purpose::Follow && matches!(error, PartitionReadError::Unavailable { .. }) {
                 self.reader.leave(&error.partition());
             }
         }
     }
 
     fn skip(&mut self, error: &PartitionReadError) {
-        let resume_at = error.resume_at();
+        let resume_at = error.resume_at().filter(|_| self.purpose != Purpose::Process);
         let more = resume_at.map_or(String::new(), |offset| format!("; resuming at {offset}"));
         self.progress.beside(|| say!("{error}{more}"));
         self.unread += u64::from(!matches!(error, PartitionReadError::Retrying { .. }));
@@ -98,9 +110,8 @@ impl Reading {
             Failure::work(format!("the output is incomplete: {} read errors, see above", self.unread))
         })
     }
+}
 
-    /// The name of the topic or partition, for messages.
-    pub fn place(&self) -> String {
-        self.only.map_or(OFFSETS_TOPIC.to_owned(), |partition| format!("{OFFSETS_TOPIC}-{partition}"))
-    }
+fn total(reader: &PartitionReader) -> u64 {
+    reader.progress().map(|(_, it)| it.log_end.abs_diff(it.start)).sum()
 }

@@ -1,0 +1,56 @@
+//! `troupe dead-letters`: shows and redrives the records that a group gave up.
+
+mod checkpoints;
+mod list;
+mod plan;
+mod redrive;
+
+use kafka_troupe::admin::KafkaAdmin;
+use kafka_troupe::proto::letters::{self, StoredLetter};
+use kafka_troupe::{Record, TopicPartition};
+
+use crate::exit::{Failure, Outcome};
+use crate::output::Output;
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Print the letters of a dead-letter topic
+    ///
+    /// Reads Troupe's envelopes and Spring Kafka's headers, up to the current end of the topic.
+    List(list::Args),
+    /// Write a group's letters to a topic that the group consumes
+    ///
+    /// Without --execute, only shows the plan. Progress is committed as the group troupe-redrive.GROUP, so the next
+    /// run continues where this one ended. The letters stay in the dead-letter topic.
+    Redrive(redrive::Args),
+}
+
+impl Command {
+    pub async fn run(self, output: Output) -> Outcome {
+        match self {
+            Self::List(args) => list::run(args, output).await,
+            Self::Redrive(args) => redrive::run(args, output).await,
+        }
+    }
+}
+
+/// The partitions of a topic that must exist. `role` introduces its name in the error.
+async fn partitions(admin: &KafkaAdmin, role: &str, topic: &str) -> Result<Vec<TopicPartition>, Failure> {
+    let missing =
+        || Failure::No(format!("{role} {topic:?} does not exist: check the name, or create the topic"));
+    let known = admin.topics_including([topic]).await?.remove(topic).ok_or_else(missing)?;
+    Ok(known.partitions.iter().map(|it| TopicPartition::new(topic, *it)).collect())
+}
+
+fn letter_in(record: &Record) -> Option<StoredLetter> {
+    letters::read(record.key(), record.value(), record.timestamp(), record.headers())
+}
+
+/// Spring does not always name the group, so a letter without one belongs to any.
+fn belongs_to(stored: &StoredLetter, group: &str) -> bool {
+    stored.letter.group.is_empty() || stored.letter.group == group
+}
+
+fn place(record: &Record) -> String {
+    format!("{}-{} offset {}", record.topic(), record.partition(), record.offset())
+}

@@ -1,0 +1,127 @@
+//! What a redrive would write, and the checks before its first write.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_troupe::Record;
+use kafka_troupe::admin::KafkaAdmin;
+use serde::Serialize;
+
+use super::redrive::Args;
+use super::{letter_in, partitions, place};
+use crate::exit::Failure;
+use crate::output::{Column, Row, joined, or_dash};
+
+/// Records that are treated alike. Those that are not letters have no source.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct Route {
+    group: Option<String>,
+    source: Option<String>,
+    to: Option<String>,
+}
+
+#[derive(Serialize)]
+pub struct PlanRow {
+    #[serde(flatten)]
+    route: Route,
+    records: u64,
+}
+
+impl Row for PlanRow {
+    const COLUMNS: &[Column<Self>] = &[
+        ("GROUP", |it| or_dash(it.route.group.as_ref())),
+        ("SOURCE", |it| or_dash(it.route.source.as_ref())),
+        ("RECORDS", |it| it.records.to_string()),
+        ("ACTION", |it| match &it.route {
+            Route { to: Some(to), .. } => format!("write to {to}"),
+            Route { source: Some(_), .. } => "leave: another group".to_owned(),
+            _ => "leave: not a dead letter".to_owned(),
+        }),
+    ];
+}
+
+#[derive(Default)]
+pub struct Plan {
+    counts: BTreeMap<Route, u64>,
+    /// For each target, the partitions to which letters return because they came from there.
+    targets: BTreeMap<String, BTreeSet<i32>>,
+    /// Where the first record that is not a letter is.
+    stray: Option<String>,
+}
+
+impl Plan {
+    pub fn add(&mut self, args: &Args, record: &Record) -> Result<(), Failure> {
+        let mut route = Route::default();
+        if let Some(stored) = letter_in(record) {
+            let (to, letter) = (args.target(record, &stored)?.map(str::to_owned), stored.letter);
+            if let Some(to) = &to {
+                self.targets
+                    .entry(to.clone())
+                    .or_default()
+                    .extend((*to == letter.topic).then_some(letter.partition));
+            }
+            route = Route {
+                group: Some(letter.group).filter(|it| !it.is_empty()),
+                source: Some(letter.topic),
+                to,
+            };
+        } else {
+            self.stray.get_or_insert_with(|| place(record));
+        }
+        *self.counts.entry(route).or_default() += 1;
+        Ok(())
+    }
+
+    pub fn rows(&self) -> Vec<PlanRow> {
+        self.counts.iter().map(|(route, &records)| PlanRow { route: route.clone(), records }).collect()
+    }
+
+    /// How many letters are to be written.
+    pub fn letters(&self) -> u64 {
+        self.counts.iter().filter(|(route, _)| route.to.is_some()).map(|(_, count)| count).sum()
+    }
+
+    /// Looks for a mistyped `--topic` or `--group`. The plan must cover the whole topic.
+    pub async fn check_names(
+        &self,
+        admin: &KafkaAdmin,
+        Args { topic, group, .. }: &Args,
+    ) -> Result<(), Failure> {
+        if self.stray.is_some() && self.counts.len() == 1 {
+            return Err(Failure::No(format!("no record of {topic} is a dead letter: check --topic")));
+        }
+        let named: BTreeSet<_> = self.counts.keys().filter_map(|it| it.group.as_ref()).collect();
+        if named.contains(group) || admin.committed(group, None).await.is_ok_and(|it| !it.is_empty()) {
+            return Ok(());
+        }
+        let why = format!(
+            "no letter names group {group:?}, and no offsets of it were found in Kafka: check --group"
+        );
+        if !named.is_empty() {
+            return Err(Failure::No(format!("{why}. The letters name {}", joined(named, ", "))));
+        }
+        say!("warning: {why}");
+        Ok(())
+    }
+
+    /// Checks that the targets exist, and warns of what the user may not expect.
+    pub async fn check_routes(&self, admin: &KafkaAdmin) -> Result<(), Failure> {
+        if let Some(first) = &self.stray {
+            say!("warning: records that are not dead letters are left out; the first is {first}");
+        }
+        for (to, needed) in &self.targets {
+            let existing = partitions(admin, "the target", to).await?;
+            if let Some(gone) = needed.iter().find(|it| existing.iter().all(|key| key.partition != **it)) {
+                return Err(Failure::No(format!(
+                    "a letter came from partition {gone} of {to}, which does not exist: add it, or use another --to"
+                )));
+            }
+            if !needed.is_empty() {
+                say!("warning: every group that consumes {to} receives the redriven records");
+                if self.counts.keys().any(|it| it.to.as_ref() == Some(to) && it.source != it.to) {
+                    say!("warning: {to} also receives letters that came from other topics");
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,188 @@
+//! `troupe dead-letters redrive`: reads the letters once to plan, and again to write them.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser;
+use futures_util::future::join_all;
+use kafka_troupe::admin::KafkaAdmin;
+use kafka_troupe::proto::letters::{self, StoredLetter};
+use kafka_troupe::{Partitioner, Record};
+use tokio::time::timeout;
+
+use super::checkpoints::{self, Checkpoints};
+use super::plan::Plan;
+use super::{belongs_to, letter_in, partitions, place};
+use crate::ends::Ends;
+use crate::exit::{Failure, Outcome, finish, outcome};
+use crate::output::{Output, diagnostics};
+use crate::reading::{Purpose, Reading};
+use crate::servers::Servers;
+
+/// The limits of a window: the records between two commits, which a killed run may repeat.
+const WINDOW_RECORDS: usize = 1_000;
+const WINDOW_BYTES: usize = 4 << 20;
+/// The writer itself retries without limit.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
+
+#[derive(clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    servers: Servers,
+    /// The dead-letter topic
+    #[arg(long, value_name = "TOPIC")]
+    pub topic: String,
+    /// Redrive the letters of this group, and those that name no group
+    #[arg(long, value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
+    pub group: String,
+    /// Where to write (default: the group's first retry topic). Writing to the source topic repeats the records for
+    /// every group that consumes it
+    #[arg(long, value_name = "TOPIC", value_parser = NonEmptyStringValueParser::new())]
+    to: Option<String>,
+    /// Write the letters
+    #[arg(long, conflicts_with = "dry_run")]
+    execute: bool,
+    /// Only show the plan (the default)
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Args {
+    /// Where a letter goes, or `None` if it belongs to another group.
+    pub fn target<'a>(
+        &'a self,
+        record: &Record,
+        stored: &'a StoredLetter,
+    ) -> Result<Option<&'a str>, Failure> {
+        match self.to.as_deref().or(stored.retry_topic.as_deref()) {
+            _ if !belongs_to(stored, &self.group) => Ok(None),
+            Some(to) if to != self.topic => Ok(Some(to)),
+            Some(to) => {
+                Err(Failure::usage(format!("{to} is the dead-letter topic itself: use another --to")))
+            }
+            None => Err(Failure::usage(format!(
+                "the letter at {} names no retry topic: add --to with a topic that the group consumes. `--to {}` \
+                 repeats the record for every group that consumes that topic",
+                place(record),
+                stored.letter.topic
+            ))),
+        }
+    }
+}
+
+pub async fn run(args: Args, output: Output) -> Outcome {
+    let admin = args.servers.kafka().await?;
+    if let Some(to) = &args.to {
+        partitions(&admin, "--to", to).await?;
+    }
+    let checkpoints = Checkpoints::load(&admin, &args.topic, &args.group).await?;
+    let mut reading = Reading::start(&admin, checkpoints.starts(), Purpose::Process, true).await;
+    let mut plan = Plan::default();
+    while let Some(record) = reading.next().await {
+        if !checkpoints.is_finished(&record)? {
+            plan.add(&args, &record)?;
+        }
+    }
+    if checkpoints.is_first_run && reading.unread().is_none() {
+        plan.check_names(&admin, &args).await?;
+    }
+    plan.check_routes(&admin).await?;
+    // the warnings must not mix with the table or the progress bar
+    diagnostics::flush();
+    let printed = output.print(&plan.rows());
+    let since = if checkpoints.is_first_run { "from the start of the topic" } else { "after the last run" };
+    if !args.execute {
+        say!(
+            "letters to redrive: {}, {since}. Nothing was changed; add --execute to write them",
+            plan.letters()
+        );
+        return finish(printed, outcome(reading.unread(), true));
+    }
+    let (mut ends, is_stopped) = (Ends::new()?, Cell::new(false));
+    let signals = async {
+        ends.next().await;
+        is_stopped.set(true);
+        say!("waiting for the writes in flight; interrupt again to exit at once");
+        ends.next().await;
+    };
+    let mut redrive = Redrive { args: &args, admin: &admin, checkpoints, written: 0 };
+    let result = tokio::select! {
+        result = redrive.write(reading, &is_stopped) => result,
+        () = signals => Err(Failure::work("interrupted: the next run may repeat the last writes")),
+    };
+    say!("letters redriven: {} of {}, {since}", redrive.written, plan.letters());
+    finish(printed, outcome(result.err(), true))
+}
+
+struct Redrive<'a> {
+    args: &'a Args,
+    admin: &'a KafkaAdmin,
+    checkpoints: Checkpoints,
+    written: u64,
+}
+
+impl Redrive<'_> {
+    async fn write(&mut self, mut reading: Reading, is_stopped: &Cell<bool>) -> Result<(), Failure> {
+        // a missing ACL on the group must show before anything is written
+        self.checkpoints.commit(self.admin).await?;
+        // each letter names its partition
+        let out = self.admin.output(Partitioner::default());
+        reading.rewind("redriving");
+        while !is_stopped.get() {
+            let (mut window, mut bytes) = (Vec::new(), 0);
+            while window.len() < WINDOW_RECORDS
+                && bytes < WINDOW_BYTES
+                && let Some(record) = reading.next().await
+            {
+                if !self.checkpoints.is_finished(&record)? {
+                    let parts = record.headers().flat_map(|it| [Some(it.key), it.value]);
+                    bytes +=
+                        parts.chain([record.key(), record.value()]).flatten().map(<[u8]>::len).sum::<usize>();
+                    window.push(record);
+                }
+            }
+            if window.is_empty() {
+                return reading.unread().map_or(Ok(()), Err);
+            }
+            self.store(&out, &window).await?;
+        }
+        Err(Failure::work("interrupted: run the command again to continue"))
+    }
+
+    /// Writes a window, and commits each partition up to its first letter that was not stored.
+    async fn store(&mut self, out: &kafka_troupe::Output, window: &[Record]) -> Result<(), Failure> {
+        let results = join_all(window.iter().map(|record| self.send(out, record))).await;
+        let mut failures = BTreeMap::new();
+        for (record, result) in window.iter().zip(results) {
+            self.written += u64::from(matches!(result, Ok(true)));
+            match result {
+                _ if failures.contains_key(&record.partition()) => {}
+                Ok(_) => self.checkpoints.set(checkpoints::after(record)),
+                Err(why) => drop(failures.insert(record.partition(), (record, why))),
+            }
+        }
+        let committed = self.checkpoints.commit(self.admin).await;
+        let Some((record, why)) = failures.into_values().next() else { return committed };
+        let failed = format!("cannot redrive the letter at {}: {why}", place(record));
+        committed.map_err(|it| it.map_message(|why| format!("{failed}; {why}")))?;
+        let (key, next, _) = checkpoints::after(record);
+        let skip = self.checkpoints.reset_command(&key, format!("--to-offset {next}"));
+        Err(Failure::work(format!("{failed}. The next run starts at this letter; to skip it, run {skip}")))
+    }
+
+    /// Returns whether the record was a letter to write.
+    async fn send(&self, out: &kafka_troupe::Output, record: &Record) -> Result<bool, Failure> {
+        let Some(stored) = letter_in(record) else { return Ok(false) };
+        let outgoing = match self.args.target(record, &stored)? {
+            Some(to) if to == stored.letter.topic => {
+                letters::original(&stored.letter, to).partition(stored.letter.partition)
+            }
+            Some(to) => letters::with_origin(&stored.letter, to),
+            None => return Ok(false),
+        };
+        let late = |_| Failure::work(format!("no broker confirmed the write within {WRITE_TIMEOUT:?}"));
+        timeout(WRITE_TIMEOUT, out.send(outgoing)).await.map_err(late)??;
+        Ok(true)
+    }
+}
