@@ -6,6 +6,7 @@ use std::ops::Range;
 use troupe_cluster::audit::{self, Readers};
 
 use crate::journal::Entry;
+use crate::outputs::Inputs;
 use crate::storage::Commit;
 
 /// How much a warmed-up member's anonymous resident memory may grow.
@@ -25,6 +26,8 @@ pub enum Excuse {
 pub struct Audit {
     pub records: audit::Audit,
     pub readers: Readers,
+    /// The handled records that no cut has destroyed.
+    pub inputs: Inputs,
     /// The line of each member's last handled record.
     last_handled: BTreeMap<String, u64>,
     /// The destroyed offsets of the partitions that were cut and have not settled.
@@ -39,9 +42,9 @@ pub struct Audit {
 
 impl Default for Audit {
     fn default() -> Self {
-        let (records, last_handled, unsettled, lines, skipped, late, panics) = Default::default();
+        let (records, inputs, last_handled, unsettled, lines, skipped, late, panics) = Default::default();
         let readers = Readers::with_reported_claims();
-        Self { records, readers, last_handled, unsettled, lines, skipped, late, panics }
+        Self { records, readers, inputs, last_handled, unsettled, lines, skipped, late, panics }
     }
 }
 
@@ -79,6 +82,7 @@ impl Audit {
                     self.records.handled_in_order(&partition, offset).map_err(by_member)?;
                 }
                 self.last_handled.insert(member.to_owned(), self.lines);
+                self.inputs.insert((partition, offset), key.clone());
             }
             Entry::Committed { partition, offset } => {
                 self.records.committed(&partition, offset).map_err(by_member)?;
@@ -94,6 +98,7 @@ impl Audit {
     /// [`check_reached`](Self::check_reached) shows a loss.
     pub fn cut(&mut self, partition: i32, lost: Range<i64>, excuse: Option<Excuse>) {
         self.records.cut(&partition, lost.start);
+        self.inputs.retain(|&(of, offset), _| of != partition || offset < lost.start);
         self.unsettled.insert(partition, (lost, excuse));
     }
 

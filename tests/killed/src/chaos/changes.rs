@@ -10,6 +10,7 @@ use troupe_killed::storage::Storage;
 
 use crate::faults::{deny, restart, wait_for_takeover};
 use crate::servers::{LEADER, create_topic};
+use crate::verdict::end_era;
 use crate::world::{World, now};
 use crate::{MEMBERS, OTHER_TOPIC, Result, TOPIC, lock};
 
@@ -53,6 +54,10 @@ pub fn combine(
         write_without_followers(world)?;
     }
     let began = now();
+    let rewrites = matches!(of_topic, OfTopic::Recreation | OfTopic::Truncation);
+    if rewrites {
+        end_era(world, began)?;
+    }
     thread::scope(|scope| {
         let owner = scope.spawn(|| {
             world.sleep(owner_delay)?;
@@ -86,7 +91,7 @@ pub fn combine(
         process.start(world)?;
     }
     lock(&world.audits).iter_mut().for_each(|(_, audit)| audit.settle());
-    if matches!(of_topic, OfTopic::Recreation | OfTopic::Truncation) {
+    if rewrites {
         lock(&world.tally).rewritten.push(began..now());
     }
     Ok(())
@@ -124,6 +129,8 @@ fn write_without_followers(world: &World<'_>) -> Result {
     (0..BURST / 2).try_for_each(|_| world.append(&servers.client_of_member(0)))?;
     let ends = lock(&world.ends).clone();
     world.wait("the unreplicated records", || world.check(|_, audit| audit.check_reached(&ends)))?;
+    // their output is acknowledged only when the ISRs of its topics have shrunk too
+    world.wait("their commits", || servers.check_committed(&ends))?;
     world.sleep(Duration::from_secs(1))
 }
 

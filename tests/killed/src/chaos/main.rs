@@ -1,5 +1,5 @@
 //! `cargo chaos`: five member processes consume from real servers under faults, while this process audits their
-//! journals and the offset stores. `docs/contributing.md` lists the faults and the checks.
+//! journals, their output and the offset stores. `docs/contributing.md` lists the faults and the checks.
 
 mod changes;
 mod faults;
@@ -58,6 +58,9 @@ struct Args {
     /// Disable the members' leases, to show that the checks fail
     #[arg(long)]
     without_lease: bool,
+    /// Send the output without making commits wait for it, to show that the checks fail
+    #[arg(long)]
+    detached_output: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -150,6 +153,11 @@ fn inject_rounds(world: &World<'_>) -> Result {
         }
         may_end = true;
     }
+}
+
+/// The topic to which a group emits one record for each record of [`TOPIC`].
+fn output_topic(group: &str) -> String {
+    format!("output-{group}")
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,4 +1,4 @@
-//! The program of a member process. It joins each group, and journals what its handlers receive.
+//! The program of a member process. It joins each group, journals what its handlers receive, and emits an output for it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,14 +8,15 @@ use actix::prelude::*;
 use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use kafka_troupe::{
     BeforeReleasingPartitions, BeforeStartingPartitions, ConsumerConfig, ConsumerSystem, HandlerResult,
-    OwnershipLost, Record,
+    Outgoing, Output, OwnershipLost, Record,
 };
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::prelude::*;
 use troupe_killed::journal::Journal;
+use troupe_killed::outputs::{self, OF_FAILED_ATTEMPT};
 
 use crate::reports::Reports;
-use crate::{OTHER_TOPIC, Result, TOPIC};
+use crate::{OTHER_TOPIC, Result, TOPIC, output_topic};
 
 #[derive(clap::Parser)]
 pub struct Args {
@@ -26,6 +27,8 @@ pub struct Args {
     groups: Vec<String>,
     #[arg(long)]
     without_lease: bool,
+    #[arg(long)]
+    detached_output: bool,
 }
 
 /// How a member's handlers behave. They read it from a file before each record.
@@ -64,6 +67,21 @@ impl Behaviour {
 struct Worker {
     journal: Arc<Journal>,
     behaviour: PathBuf,
+    output: Output,
+    target: String,
+    is_detached: bool,
+}
+
+impl Worker {
+    fn emit(&self, record: &Record, value: &str) -> HandlerResult {
+        let key = outputs::key(record.partition(), &record.text());
+        let outgoing = Outgoing::to(self.target.as_str()).key(key).value(value);
+        if self.is_detached {
+            actix::spawn(self.output.send(outgoing));
+            return Ok(());
+        }
+        Ok(self.output.emit(record, outgoing)?)
+    }
 }
 
 impl Actor for Worker {
@@ -82,12 +100,14 @@ impl Handler<Record> for Worker {
             Behaviour::Slow => 1000,
             Behaviour::Stuck => 10_000,
             Behaviour::Panicking if fastrand::u8(..10) == 0 => {
+                self.emit(&record, OF_FAILED_ATTEMPT)?;
                 self.journal.panicked()?;
                 panic!("an injected panic");
             }
             _ if record.offset() % 10 == 0 => 20,
             _ => 0,
         }));
+        self.emit(&record, "handled")?;
         Ok(self.journal.handled(record.partition(), record.offset(), &record.text())?)
     }
 }
@@ -131,9 +151,16 @@ pub fn run(args: Args) -> Result {
 async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
     let config = ConsumerConfig::from_properties(properties)?.config;
     let journal = Journal::open(args.folder.join(format!("{}.journal", config.group_id)), args.name.clone())?;
-    let worker = Worker { journal: Arc::new(journal), behaviour: Behaviour::path(&args.folder, args.index) };
+    let (target, builder) = (output_topic(&config.group_id), ConsumerSystem::builder(config));
+    let worker = Worker {
+        journal: Arc::new(journal),
+        behaviour: Behaviour::path(&args.folder, args.index),
+        output: builder.output(),
+        target,
+        is_detached: args.detached_output,
+    };
     let (journal, other) = (Arc::clone(&worker.journal), worker.clone());
-    let builder = ConsumerSystem::builder(config)
+    let builder = builder
         .rebalance_listener(worker.clone().start())
         // the audit needs each `started` line before the first delivery, also after a pause
         .rebalance_listener_timeout(Duration::from_secs(600))

@@ -48,6 +48,7 @@ impl Slot {
         command.extend([self.index.to_string().into(), name.clone().into()]);
         command.extend(world.servers.properties(self.index, self.coordination).map(OsString::from));
         command.extend(world.args.without_lease.then(|| "--without-lease".into()));
+        command.extend(world.args.detached_output.then(|| "--detached-output".into()));
         self.program = Some(Process::start(command, &world.folder.join(format!("{name}.log")))?);
         (self.started, self.memory) = (Instant::now(), Vec::new());
         world.log(format_args!("  started {name} ({})", self.coordination));

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use troupe_cluster::secure::Resource;
 use troupe_cluster::{Client, Cluster, KafkaVersion, Operation, Proxy};
-use troupe_killed::storage::Storage;
+use troupe_killed::storage::{Storage, Store};
 
-use crate::{MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC};
+use crate::{MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC, output_topic};
 
 pub const PARTITIONS: usize = 8;
 /// Answers this process's lookups, and is the only controller in KRaft mode. Only its own fault disturbs it.
@@ -56,6 +56,13 @@ impl Servers {
             let name = names.find(|name| client.coordinator(name).is_ok_and(|id| id == COORDINATOR as i32));
             let name = name.ok_or_else(|| format!("broker {COORDINATOR} coordinates no group"))?;
             allow(Resource::Group(&name), &[])?;
+            // without unclean elections, so that no fault destroys acknowledged output
+            cluster.create_topic_with(
+                &output_topic(&name),
+                3,
+                3,
+                &[("message.timestamp.type", "LogAppendTime")],
+            )?;
             groups.push(Group { name, storage, settings });
         }
         let links =
@@ -81,6 +88,17 @@ impl Servers {
                 if stored.len() < count {
                     return Err(format!("group {} has {stored:?} of {topic}", group.name).into());
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that each group with offsets in Kafka has committed these offsets.
+    pub fn check_committed(&self, ends: &[i64]) -> Result {
+        for group in self.groups.iter().filter(|it| it.storage.stores().contains(&Store::Kafka)) {
+            let stored = self.cluster.client().committed_offsets(&group.name, TOPIC)?;
+            if !stored.values().eq(ends) {
+                return Err(format!("group {} has {stored:?} of {ends:?}", group.name).into());
             }
         }
         Ok(())
@@ -122,8 +140,9 @@ impl Servers {
     /// Checks that each partition has all replicas in sync and its preferred leader. Only then does the next fault hit
     /// the broker that it names, and lose no acknowledged write.
     pub fn check_replicas(&self) -> Result {
-        for topic in [TOPIC, "__consumer_offsets"] {
-            let partitions = self.cluster.client().partitions(topic)?;
+        let outputs = self.groups.iter().map(|it| output_topic(&it.name));
+        for topic in outputs.chain([TOPIC, "__consumer_offsets"].map(String::from)) {
+            let partitions = self.cluster.client().partitions(&topic)?;
             if let Some(it) =
                 partitions.iter().find(|it| it.isr.len() < 3 || it.replicas.first() != Some(&it.leader))
             {

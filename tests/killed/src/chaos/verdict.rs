@@ -5,12 +5,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use troupe_killed::audit::{Fenced, check_commits};
+use troupe_killed::outputs::{Inputs, Outputs};
 use troupe_killed::storage::{Commits, Store};
 
 use crate::reports::grown_fetches;
 use crate::servers::{Group, RESPONSE_BYTES};
 use crate::world::World;
-use crate::{Mode, RECOVERY, Result, TOPIC, lock};
+use crate::{Mode, RECOVERY, Result, TOPIC, lock, output_topic};
 
 /// What a run has done, apart from the journals.
 #[derive(Default)]
@@ -21,6 +22,8 @@ pub struct Tally {
     pub memory_growth: u64,
     /// From each truncation or recreation until the groups have passed it. Offsets go back in these periods.
     pub rewritten: Vec<Range<i64>>,
+    /// The periods between those, in which an offset identifies one record, with what each group had handled by their end.
+    eras: Vec<(Range<i64>, BTreeMap<String, Inputs>)>,
     /// Completed moves, in either direction.
     pub switches: usize,
     /// From the end of each move to the brokers until the start of the move back.
@@ -29,35 +32,42 @@ pub struct Tally {
     pub with_outsiders: Vec<Range<i64>>,
 }
 
-/// Waits until everything is handled and committed, stops the members, and audits the offset stores.
+/// Saves the handled records for the check of the output, before a fault destroys them or the run ends.
+pub fn end_era(world: &World<'_>, end: i64) -> Result {
+    world.outcome()?;
+    let names = world.servers.groups.iter().map(|it| it.name.clone());
+    let inputs = names.zip(lock(&world.audits).iter().map(|(_, audit)| audit.inputs.clone())).collect();
+    let mut tally = lock(&world.tally);
+    let start = tally.rewritten.last().map_or(0, |it| it.end);
+    tally.eras.push((start..end, inputs));
+    Ok(())
+}
+
+/// Waits until everything is handled and committed, stops the members, and audits the offset stores and the output.
 pub fn finish(world: &World<'_>) -> Result {
     let (cluster, groups) = (&world.servers.cluster, &world.servers.groups);
     let ends = lock(&world.ends).clone();
     world.wait("the last records", || world.check(|_, audit| audit.check_reached(&ends)))?;
-    for group in groups.iter().filter(|it| it.storage.stores().contains(&Store::Kafka)) {
-        world.wait("the last commits", || {
-            match cluster.client().committed_offsets(&group.name, TOPIC)? {
-                stored if stored.values().eq(&ends) => Ok(()),
-                stored => Err(format!("group {} has {stored:?} of {ends:?}", group.name).into()),
-            }
-        })?;
-    }
+    world.wait("the last commits", || world.servers.check_committed(&ends))?;
     world.members.iter().try_for_each(|member| lock(member).stop(world))?;
-    world.outcome()?;
+    end_era(world, i64::MAX)?;
     world.check(|_, audit| audit.check_exercised())?;
     let (zookeeper, kafka) = (Store::ZooKeeper.commits(cluster)?, Store::Kafka.commits(cluster)?);
     for (group, (_, audit)) in groups.iter().zip(&*lock(&world.audits)) {
-        let (commits, lower) = check_stores(world, group, &zookeeper, &kafka)?;
+        let outputs = Outputs::new(cluster.java_consume(&output_topic(&group.name), &[])?)?;
+        let (commits, lower) = check_stores(world, group, &outputs, &zookeeper, &kafka)?;
         println!(
             "{}: {} records, {} repeated, {} reported as skipped; {} hand-overs, {} with a delivery in flight; {} panics; \
-             {commits} commits, {lower} lower without a fence",
+             {commits} commits, {lower} lower without a fence; {} outputs, {} repeated",
             group.name,
             audit.records.distinct(),
             audit.records.repeated(),
             audit.skipped,
             audit.readers.hand_overs(),
             audit.late,
-            audit.panics
+            audit.panics,
+            outputs.distinct(),
+            outputs.repeated
         );
     }
     let Tally { faults, recoveries, memory_growth, switches, .. } = &*lock(&world.tally);
@@ -68,7 +78,7 @@ pub fn finish(world: &World<'_>) -> Result {
     );
     let (grown, largest) = grown_fetches(world.folder)?;
     println!("{grown} fetches grew beyond {RESPONSE_BYTES} bytes, up to {largest}");
-    println!("PASSED: no silent skip, no two readers, no fenced commit went backwards");
+    println!("PASSED: no silent skip, no two readers, no fenced commit went backwards, no missing output");
     Ok(())
 }
 
@@ -76,6 +86,7 @@ pub fn finish(world: &World<'_>) -> Result {
 fn check_stores(
     world: &World<'_>,
     group: &Group,
+    outputs: &Outputs,
     zookeeper: &Commits,
     kafka: &Commits,
 ) -> Result<(usize, usize)> {
@@ -93,6 +104,12 @@ fn check_stores(
             let place = format!("group {}, partition {partition}, in {store:?}", group.name);
             for part in commits.split(|it| tally.rewritten.iter().any(|period| period.contains(&it.at))) {
                 lower += check_commits(part, fenced).map_err(|why| format!("{place}: {why}"))?;
+            }
+            for (era, inputs) in &tally.eras {
+                let commits = commits.iter().filter(|it| era.contains(&it.at));
+                outputs
+                    .check(&inputs[&group.name], partition, commits)
+                    .map_err(|why| format!("{place}: {why}"))?;
             }
             count += commits.len();
             // a moving group may end with members that do not write to ZooKeeper

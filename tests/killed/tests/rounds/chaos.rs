@@ -3,8 +3,10 @@
 use std::process::Command;
 use std::sync::Mutex;
 
+use troupe_cluster::JavaRecord;
 use troupe_killed::audit::{Audit, Excuse, Fenced, MEMORY_GROWTH_KIB, check_commits, check_memory};
 use troupe_killed::journal::parse;
+use troupe_killed::outputs::{OF_FAILED_ATTEMPT, Outputs};
 use troupe_killed::storage::Commit;
 
 const HAND_OVER: &str = "a started 0; a delivered 0 0; a handled 0 0 0; b started 0; b delivered 0 0";
@@ -91,6 +93,26 @@ fn check_refuses_a_lower_commit_only_where_it_is_fenced() {
 }
 
 #[test]
+fn check_requires_the_output_of_each_input_before_its_commit() {
+    let inputs =
+        audit("a handled 0 0 0; a handled 0 1 1/1; a handled 0 2 2/1; a handled 1 0 0").unwrap().inputs;
+    let commits = [(1, 10), (2, 20), (2, 30)].map(|(offset, at)| Commit { offset, at });
+    let check = |second| {
+        let records = [("0@0", "", 10), second, ("0@0", "", 40)].map(|(key, value, at)| JavaRecord {
+            key: Some(key.into()),
+            value: Some(value.into()),
+            timestamp: Some(at),
+            ..JavaRecord::default()
+        });
+        Outputs::new(records.into())?.check(&inputs, 0, &commits)
+    };
+    assert_eq!(check(("0@1/1", "", 15)), Ok(()));
+    fails_with(check(("0@1/1", "", 25)), "the output of 1 was stored 5 ms later");
+    fails_with(check(("0@1/0", "", 15)), "the output of 1 was never stored");
+    fails_with(check(("0@1/1", OF_FAILED_ATTEMPT, 15)), "a failed attempt");
+}
+
+#[test]
 fn check_refuses_growing_memory() {
     assert_eq!(check_memory(&[5000, 5200, 4000]), Ok(200));
     fails_with(check_memory(&[5000, 6000, 5001 + MEMORY_GROWTH_KIB]), "memory grew");
@@ -122,6 +144,13 @@ fn the_other_modes_keep_the_guarantees_under_faults() {
     run(&format!("--coordination zookeeper {BRIEF}")).unwrap();
     run(&format!("--coordination consumer {BRIEF}")).unwrap();
     run("--coordination moving").unwrap();
+}
+
+#[test]
+#[ignore = "long run"]
+fn commits_that_do_not_wait_for_output_are_caught() {
+    let faults = "--faults kill-member,cut-member-from-leader";
+    fails_with(run(&format!("--coordination classic {faults} --detached-output")), "missing output");
 }
 
 #[test]
