@@ -10,7 +10,7 @@ use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
 
 use super::TestCluster;
-use super::waiting::{PATIENCE, wait};
+use super::waiting::{PATIENCE, wait, wait_with_delays};
 
 /// ZooKeeper has no state that marks the end of a rebalance, so its owners must stay unchanged for this long.
 const QUIET: Duration = Duration::from_secs(5);
@@ -129,13 +129,14 @@ impl TestGroup {
         self.positions(topic).iter().map(owner).collect()
     }
 
-    /// Waits until every record of a topic is handled, skipped or dead-lettered.
+    /// Waits until every record of a topic is handled, skipped, or moved to a retry or dead-letter topic, and its output
+    /// is stored. In a retry topic, the time until a record is due does not count toward the limit below.
     ///
     /// # Panics
     /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
     #[track_caller]
     pub fn until_handled(&self, topic: &str) -> impl Future<Output = ()> + use<> {
-        self.until(topic, |it| it.lag() == 0)
+        self.until(topic, |it| it.lag() == 0 && !it.has_unstored_output)
     }
 
     /// Waits until every partition of a topic is committed up to its end.
@@ -152,13 +153,14 @@ impl TestGroup {
         let (group, topic) = (self.clone(), topic.to_owned());
         // an unknown topic panics here, where the caller's location is known
         group.cluster.partitions(&topic);
-        wait(PATIENCE, move || {
-            let mut missing = String::new();
+        wait_with_delays(PATIENCE, move || {
+            let (mut missing, mut delay) = (String::new(), Duration::ZERO);
             for it in group.positions(&topic).iter().filter(|it| !holds(it)) {
+                delay = delay.max(it.due_in.unwrap_or_default());
                 // writing to a string cannot fail
                 let _ = write!(missing, "\n  {}", it.describe());
             }
-            if missing.is_empty() { Ok(()) } else { Err(format!("group {}:{missing}", group.name)) }
+            if missing.is_empty() { Ok(()) } else { Err((format!("group {}:{missing}", group.name), delay)) }
         })
     }
 
@@ -176,6 +178,8 @@ impl TestGroup {
                 committed,
                 handled: its().map(|it| it.acked()).filter(|acked| *acked >= 0).max(),
                 thread: its().next_back().map(|it| it.thread.to_string()),
+                has_unstored_output: its().any(|it| it.has_unstored_output()),
+                due_in: its().find_map(|it| it.due_in()),
                 halted: its()
                     .flat_map(|it| it.halts())
                     .map(|(reason, halt)| describe_halt(reason, &halt))
@@ -201,6 +205,9 @@ struct Position {
     handled: Option<i64>,
     committed: Option<i64>,
     thread: Option<String>,
+    has_unstored_output: bool,
+    /// The time until the next record of a retry topic is due.
+    due_in: Option<Duration>,
     /// Why the owner delivers no records.
     halted: Vec<String>,
 }
@@ -220,13 +227,14 @@ impl Position {
         let offset =
             |offset: Option<i64>| offset.map_or("nothing".to_owned(), |offset| format!("up to {offset}"));
         format!(
-            "{}: handled {} of {}, committed {}, {}{}",
+            "{}: handled {} of {}, committed {}, {}{}{}",
             self.partition,
             offset(self.handled),
             self.end,
             offset(self.committed),
             self.thread.as_ref().map_or("owned by nobody".to_owned(), |thread| format!("owned by {thread}")),
             self.halted.concat(),
+            if self.has_unstored_output { ", its output is not stored (see `Status::output`)" } else { "" },
         )
     }
 }

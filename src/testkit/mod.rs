@@ -66,6 +66,33 @@
 //! # an_order_is_booked_once_although_the_session_expires();
 //! ```
 //!
+//! # Output and retry topics
+//!
+//! The builder's [`Output`](crate::Output) writes to the test cluster, so create its topics and read them back.
+//!
+//! ```
+//! use kafka_troupe::testkit::{self, TestCluster};
+//! use kafka_troupe::{Outgoing, Subscription};
+//!
+//! testkit::run(async {
+//!     let cluster = TestCluster::new().topic("orders", 1).topic("invoices", 1);
+//!     let builder = cluster.builder(cluster.config("billing").build().unwrap());
+//!     let out = builder.output();
+//!     let orders = Subscription::topic("orders").handle_async(async move |order| {
+//!         out.emit(&order, Outgoing::to("invoices").value(format!("pay for {}", order.text())))
+//!     });
+//!     let app = builder.subscription(orders).start().await.unwrap();
+//!
+//!     cluster.produce("orders", "a book");
+//!     cluster.group("billing").until_handled("orders").await; // also waits for the output
+//!     assert_eq!(cluster.records("invoices")[0].text(), "pay for a book");
+//!     app.shutdown().await;
+//! });
+//! ```
+//!
+//! To follow a record through retry topics, call [`TestGroup::until_handled`] for its topic and then for each retry
+//! topic in order. Members keep fetching during the delays, so raise `fetch.wait.max.ms` to simulate hours quickly.
+//!
 //! # Choosing the coordination
 //!
 //! The member's configuration decides what coordinates its group, as in production. These clusters supply a matching
@@ -93,6 +120,7 @@
 //! | a handler fails | make a fake dependency fail; the subscription's failure policy applies |
 //! | a broker is lost and returns | [`TestCluster::stop_broker`], [`TestCluster::start_broker`] |
 //! | fetches fail | [`TestCluster::fail_fetches`] |
+//! | writes fail | [`MemoryBrokers::refuse_produce`] |
 //! | offsets of an earlier run | [`TestGroup::commit`], before the start |
 //! | a topic is created, grown or deleted | [`TestCluster::create_topic`], [`TestCluster::delete_topic`] |
 //! | other server faults | [`TestCluster::zookeeper`], [`TestCluster::brokers`] |
@@ -107,7 +135,7 @@
 //! | a rebalance has ended | [`TestGroup::until_settled`] |
 //! | any other condition | [`until`], [`until_async`] |
 //! | owners, committed offsets, lag | [`TestGroup::owner`], [`TestGroup::committed`], [`TestGroup::lag`] |
-//! | a topic's records and dead letters | [`TestCluster::records`], [`StoredRecord::dead_letter`] |
+//! | a topic's records, output and dead letters of either format | [`TestCluster::records`], [`StoredRecord::dead_letter`] |
 //! | health, errors, restarts | [`ConsumerHandle::status`](crate::ConsumerHandle::status) |
 //!
 //! # The clock

@@ -43,12 +43,24 @@ pub(super) fn wait<M: Display>(
     patience: Duration,
     mut look: impl FnMut() -> Result<(), M>,
 ) -> impl Future<Output = ()> {
+    wait_with_delays(patience, move || look().map_err(|missing| (missing, Duration::ZERO)))
+}
+
+/// Polls like [`wait`]. An error also has the time for which it is expected to last, which is added to `patience`.
+#[track_caller]
+pub(super) fn wait_with_delays<M: Display>(
+    mut patience: Duration,
+    mut look: impl FnMut() -> Result<(), (M, Duration)>,
+) -> impl Future<Output = ()> {
     let asked_at = Location::caller();
     async move {
         let began = Instant::now();
-        while let Err(missing) = look() {
+        while let Err((missing, delay)) = look() {
             assert!(began.elapsed() < patience, "{asked_at}: not within {patience:?}: {missing}");
-            sleep(POLL).await;
+            // a seek can end the delay early
+            let step = delay.min(100 * POLL);
+            patience += step;
+            sleep(step.max(POLL)).await;
         }
     }
 }
