@@ -7,7 +7,7 @@ use crate::proto::schemas::status::v1::{
     ActorStatus, Broker, Commits, DeadLetters, HealthState, OwnedPartition, RebalanceListener, Rebalances,
     Session, SessionState, Stream, TopicMetadata,
 };
-use crate::{GroupMembership, Status, StatusSnapshot};
+use crate::{GroupMembership, OutputStatus, Status, StatusSnapshot};
 
 const HEALTH: [HealthState; 4] =
     [HealthState::Healthy, HealthState::Rebalancing, HealthState::Suspended, HealthState::Failing];
@@ -48,6 +48,7 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
     for (name, ages) in [
         ("troupe_partition_lag_seconds", &details.time_lags),
         ("troupe_partition_lag_age_seconds", &details.lag_ages),
+        ("troupe_partition_retry_due_seconds", &details.delayed),
     ] {
         for (partition, age) in ages {
             let number = partition.partition.to_string();
@@ -58,7 +59,20 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
         to.counter("troupe_handler_errors_total", &[("stream", &handler.stream)], handler.errors);
         to.counter("troupe_handler_retries_total", &[("stream", &handler.stream)], handler.retries);
     }
+    details.output.iter().for_each(|output| emit_output(output, to));
     details.membership.iter().for_each(|membership| emit_membership(membership, to));
+}
+
+fn emit_output(output: &OutputStatus, to: &Emitter) {
+    to.counter("troupe_output_records_total", &[], output.records);
+    to.counter("troupe_output_bytes_total", &[], output.bytes);
+    to.counter("troupe_output_retry_records_total", &[], output.retry_records);
+    to.counter("troupe_output_failures_total", &[], output.failures);
+    to.gauge("troupe_output_unstored_records", &[], output.unstored_records as f64);
+    to.gauge("troupe_output_unstored_bytes", &[], output.unstored_bytes as f64);
+    if let Some(is_idempotent) = output.is_idempotent {
+        to.gauge("troupe_output_idempotent", &[], one_if(is_idempotent));
+    }
 }
 
 fn emit_membership(member: &GroupMembership, to: &Emitter) {

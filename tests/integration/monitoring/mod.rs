@@ -4,3 +4,4 @@ mod exposition;
 mod group_view;
 mod metrics;
 mod metrics_text;
+mod output;
