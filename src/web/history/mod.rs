@@ -166,7 +166,7 @@ impl History {
         for (key, group) in &mut new {
             let its =
                 observed.iter().flatten().filter(|system| system.is_in(group) && system.ended.is_none());
-            let problems = its.flat_map(|system| problems(&system.observation.status)).collect();
+            let problems = its.flat_map(|system| problems(system.observation)).collect();
             self.memory.entry(key.clone()).or_default().note(group, problems);
         }
         let before = std::mem::replace(&mut self.rebalances, count(&observed));

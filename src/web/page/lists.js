@@ -50,7 +50,7 @@ function fill(cell, value) {
 const owner = id => ({ like: `${id} ${view.marks.get(id)}`, make: () => (id ? [chip(view.marks.get(id), id), el('span', { class: 'name' }, id)] : 'none') });
 
 function drawLaggards() {
-  const worst = view.partitions.filter(of => of.it.get('lag') > 0).sort((a, b) => b.it.get('lag') - a.it.get('lag')).slice(0, MOST_LAGGARDS);
+  const worst = view.partitions.filter(of => of.it.get('lag') > 0 && !of.it.has('due')).sort((a, b) => b.it.get('lag') - a.it.get('lag')).slice(0, MOST_LAGGARDS);
   const most = Math.max(1, worst[0]?.it.get('lag') ?? 1);
   const link = ({ topic, number }) => ({ like: '', make: () => el('a', { href: linkTo({ topic, number }) }, `${topic} ${number}`) });
   const bar = lag => ({ like: lag / most, make: () => el('span', { class: 'bar', 'aria-hidden': 'true' }, el('span', { '--part': lag / most })) });
@@ -176,7 +176,7 @@ function calls(handler) {
 
 function drawActors() {
   const here = view.members.filter(of => of.member.get('here'));
-  const make = of => el('details', { open: here.length <= 2 }, el('summary', {}, chip(of.mark, of.id), el('span', { class: 'name' }, of.id), ' ', el('span', { class: 'quiet' })), el('div'), el('div'), el('div'));
+  const make = of => el('details', { open: here.length <= 2 }, el('summary', {}, chip(of.mark, of.id), el('span', { class: 'name' }, of.id), ' ', el('span', { class: 'quiet' })), el('div'), el('div'), el('div'), el('div', { class: 'writer' }, el('div'), el('p', { class: 'quiet' })));
   keep(byId('actor-tables'), here, of => of.id, make, (child, of) => {
     const actors = [...of.member.get('actors')].sort();
     const restarts = actors.reduce((sum, [, actor]) => sum + actor.get('restarts'), 0);
@@ -197,8 +197,20 @@ function drawActors() {
     const brokers = [...of.member.get('brokers')].sort();
     table(child.children[3], `Brokers of ${of.id}`, [['Broker'], ['Connection'], ['Partitions', 'number'], ['Fetches', 'number'], ['Bytes', 'number']], brokers, ([name]) => name,
       ([name, broker]) => [`${name.replace(/-0$/, '')} at ${broker.get('address')}`, broker.get('connected') ? 'connected' : { like: 'not', make: () => el('span', { 'data-is': 'bad' }, 'not connected') }, count(broker.get('partitions')), count(broker.get('requests')), bytes(broker.get('bytes'))], 'No broker connections.');
+    drawWriter(child.children[4], of);
   });
   note('actor-tables', here.length ? '' : 'No member of this process is known.');
+}
+
+function drawWriter(parent, { id, member }) {
+  const writer = member.get('writer');
+  parent.hidden = !writer;
+  if (!writer) return;
+  const mode = !writer.has('idempotent') ? 'nothing written yet' : writer.get('idempotent') ? 'idempotent' : 'not idempotent: a lost response can duplicate records';
+  const amount = prefix => `${count(writer.get(`${prefix}records`))} (${bytes(writer.get(`${prefix}bytes`))})`;
+  table(parent.firstElementChild, `Writer of ${id}`, [['Writer'], ['Stored', 'number'], ['Unstored', 'number'], ['To retry topics', 'number'], ['Failures', 'number']], [writer], () => id,
+    () => [mode, amount(''), amount('unstored_'), count(writer.get('retry_records')), count(writer.get('failures'))]);
+  text(parent.lastElementChild, writer.has('error') ? `Last error: ${writer.get('error')}` : '');
 }
 
 function drawErrors() {

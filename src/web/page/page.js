@@ -87,13 +87,17 @@ function lagTile(group, partitions) {
   const unowned = sum(known.filter(it => !it.has('member')), 'lag');
   const bound = sum(elsewhere, 'lag') ? '≤ ' : '';
   const behind = Math.max(0, ...here.map(it => it.get('behind') ?? 0));
-  const whole = sum(known, 'trend');
-  const { is, sign, words } = trend(whole ?? sum(here, 'trend'));
+  // records that wait for a retry are expected to pile up
+  const isDue = it => !it.has('due');
+  const delayed = sum(here.filter(it => !isDue(it)), 'lag');
+  const whole = sum(known.filter(isDue), 'trend');
+  const { is, sign, words } = trend(whole ?? sum(here.filter(isDue), 'trend'));
   const more = words ? `${sign} ${words}${whole === undefined ? ' here' : ''}`.trim() : 'records';
   return tile(`Lag of ${group.has('read') ? 'the group' : 'this process'}`, bound + short(sum(known, 'lag')), more, is, [
     here.length && `${short(sum(here, 'lag'))} here, ${ageOf(here)}`,
     elsewhere.length && `${bound}${short(sum(elsewhere, 'lag'))} elsewhere, ${ageOf(elsewhere)}`,
     behind > 0 && `oldest record here: ${span(behind * 1000)}`,
+    delayed && `${short(delayed)} waiting for a retry`,
     unowned && `${short(unowned)} unowned`,
     known.length < partitions.length && `unknown for ${count(partitions.length - known.length)} of ${count(partitions.length)}`,
   ]);
@@ -144,7 +148,7 @@ function drawAttention({ group, members, partitions }) {
   const add = (is, words, to) => all.push({ is, words, to });
   if (!group.has('ended')) {
     // omit health reasons about partitions that get their own entry below
-    const names = partitions.filter(of => of.it.get('state')).map(of => `${of.topic}-${of.number}`);
+    const names = partitions.filter(of => of.it.get('state') in SAYS).map(of => `${of.topic}-${of.number}`);
     const again = why => names.some(name => why.split(name).slice(1).some(rest => !/^\d/.test(rest)));
     for (const why of group.get('why')) if (!again(why)) add('bad', why, '#errors');
     for (const { id, member } of members) {
@@ -158,6 +162,8 @@ function drawAttention({ group, members, partitions }) {
         const left = session.get('lease') - (now() - group.get('at'));
         add('bad', `${id} is about to lose its session: ${state}, ${left > 0 ? `${span(left)} of its lease left` : 'its lease has expired'}`, '#members');
       }
+      const writer = member.get('writer');
+      if (writer?.has('error') && writer.get('unstored_records')) add('warn', `The writer of ${id} has unstored records: ${writer.get('error')}`, '#actors');
       if (member.get('error')) add('warn', `${id}: ${member.get('error')}`, '#members');
     }
     for (const unread of group.get('unread')) add('warn', `Part of the group could not be read: ${unread}`);
@@ -171,7 +177,8 @@ function drawAttention({ group, members, partitions }) {
   }
   byId('attention').parentElement.classList.toggle('calm', all.length === 0);
   if (all.length === 0) {
-    const words = group.has('ended') ? 'All consumers in this process have shut down.' : 'No problems: all partitions are active, no handler is stuck, and all local sessions are connected.';
+    const active = partitions.some(of => of.it.has('due')) ? 'active or waiting for a retry' : 'active';
+    const words = group.has('ended') ? 'All consumers in this process have shut down.' : `No problems: all partitions are ${active}, no handler is stuck, and all local sessions are connected.`;
     all.push({ is: 'good', words });
   }
   keep(byId('attention'), all, it => it.is + it.words.replace(/\d+ (s|min).*/, ''), it => el('li', { 'data-is': it.is }, it.to ? el('a', { href: it.to }) : el('span')), (child, it) => {
@@ -183,7 +190,7 @@ function drawAttention({ group, members, partitions }) {
 /** The message for each partition state, the worst first. */
 const SAYS = {
   stuck: name => `The handler of ${name} is stuck`, failed: name => `${name} has failed and is stopped`, unreadable: name => `${name} has an unreadable record`,
-  blocked: name => `${name} is waiting for its dead letter`, suspended: name => `${name} is suspended: the lease has expired`,
+  blocked: name => `${name} is waiting for a write`, suspended: name => `${name} is suspended: the lease has expired`,
   unowned: name => `${name} has no owner`, waiting: name => `${name} is waiting to be fetched`, paused: name => `${name} is paused`,
   retrying: name => `${name} is retrying the record`, rebalancing: name => `${name} is rebalancing`,
 };

@@ -210,10 +210,11 @@ function facts(it) {
   const thread = it.get('thread');
   if (thread) all.push(['Thread', thread.startsWith(`${member}-`) ? thread.slice(member.length + 1) : thread]);
   if (it.has('since')) all.push(['Since', `${clock(it.get('since'))}, for ${span(now() - it.get('since'))}`]);
-  all.push(['State', state || 'active', state ? 'bad' : '']);
+  if (it.has('due')) all.push(['State', `delayed: waiting for a retry that is due in ${span(it.get('due') - now())}`]);
+  else all.push(['State', state || 'active', state ? 'bad' : '']);
   if (it.has('stands_at')) all.push(['Held', `at offset ${it.get('stands_at')}${it.has('stands_since') ? `, for ${span(now() - it.get('stands_since'))}` : ''}`, 'bad']);
   if (it.get('why')) all.push(['Reason', it.get('why'), 'bad']);
-  all.push(['Lag', lag, moves.is === 'growing' && it.get('lag') >= 100 ? 'warn' : '']);
+  all.push(['Lag', lag, moves.is === 'growing' && it.get('lag') >= 100 && !it.has('due') ? 'warn' : '']);
   if (it.get('behind')) all.push(['Oldest record', span(it.get('behind') * 1000)]);
   if (member && it.has('lag')) all.push(['Age of lag', ageOf([it])]);
   if (it.has('acked')) all.push(['Handled up to', count(it.get('acked'))]);

@@ -9,7 +9,7 @@ use kafka_troupe_proto::schemas::status::v1::{self as status, StatusSnapshot};
 use serde::Serialize;
 
 use super::{LocalIds, Observed, Rebalance};
-use crate::{GroupMembership, HandlerStatus};
+use crate::{GroupMembership, HandlerStatus, OutputStatus};
 
 /// A member. For one in another process, only its entry in the group view is known.
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
@@ -33,6 +33,8 @@ pub(in crate::web) struct Member {
     pub(in crate::web) session: Option<Session>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) membership: Option<Membership>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) writer: Option<Writer>,
     pub(in crate::web) records: u64,
     pub(in crate::web) bytes: u64,
     /// Records delivered each second.
@@ -56,6 +58,31 @@ pub(in crate::web) struct Session {
     /// The remaining lease at the time of the sample, in milliseconds; absent if the member needs none.
     #[serde(skip_serializing_if = "Option::is_none")]
     lease: Option<u64>,
+}
+
+/// The figures of an [`OutputStatus`].
+#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+pub(in crate::web) struct Writer {
+    records: u64,
+    bytes: u64,
+    retry_records: u64,
+    failures: u64,
+    unstored_records: u64,
+    unstored_bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    idempotent: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+impl From<OutputStatus> for Writer {
+    fn from(output: OutputStatus) -> Self {
+        let OutputStatus {
+            records, bytes, retry_records, failures, unstored_records, unstored_bytes, ..
+        } = output;
+        let (idempotent, error) = (output.is_idempotent, output.last_error);
+        Self { records, bytes, retry_records, failures, unstored_records, unstored_bytes, idempotent, error }
+    }
 }
 
 /// A member's place in the broker group. Unknown values are empty.

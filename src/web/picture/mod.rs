@@ -180,11 +180,13 @@ impl Group {
             let since = self.members.get(&status.consumer_id).and_then(|member| member.since);
             let its = details.iter().find(|it| it.consumer_id == status.consumer_id);
             let membership = its.and_then(|it| it.membership.clone()).map(Into::into);
+            let writer = its.and_then(|it| it.output.clone()).map(Into::into);
             let member = Member::of(status, its.map_or(&[], |it| &it.handlers));
-            self.members.insert(status.consumer_id.clone(), Member { since, membership, ..member });
+            self.members.insert(status.consumer_id.clone(), Member { since, membership, writer, ..member });
             partition::add_own(&mut self.topics, status);
             self.note_rebalances(status);
         }
+        partition::add_delays(&mut self.topics, details, status.taken_ms);
         partition::add_ages(&mut self.topics, details, at - status.taken_ms);
     }
 

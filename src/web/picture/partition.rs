@@ -45,8 +45,8 @@ pub(in crate::web) struct Partition {
     /// By how much the lag grows each second, over the last minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) trend: Option<f64>,
-    /// `unowned`, `waiting`, `paused`, `unreadable`, `failed`, `stuck`, `retrying`, `blocked` (by its dead letter),
-    /// `rebalancing` or `suspended`; empty if the partition is active.
+    /// `unowned`, `waiting`, `paused`, `unreadable`, `failed`, `stuck`, `retrying`, `blocked` (by a write),
+    /// `rebalancing`, `suspended` or `delayed` (until a retry is due); empty if the partition is active.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(in crate::web) state: &'static str,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -56,6 +56,9 @@ pub(in crate::web) struct Partition {
     pub(in crate::web) stands_at: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) stands_since: Option<i64>,
+    /// When the next record of a delayed partition is due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) due: Option<i64>,
 }
 
 impl Partition {
@@ -75,6 +78,17 @@ pub(super) fn add_ages(topics: &mut Topics, details: &[Status], elapsed_ms: i64)
     for (key, lag) in details.iter().flat_map(|member| &member.time_lags) {
         if let Some(partition) = topics.get_mut(&*key.topic).and_then(|all| all.get_mut(&key.partition)) {
             partition.behind = Some(lag.as_secs());
+        }
+    }
+}
+
+/// Marks the partitions whose next retry is not due, unless they have another state.
+pub(super) fn add_delays(topics: &mut Topics, details: &[Status], taken_ms: i64) {
+    for (key, left) in details.iter().flat_map(|member| &member.delayed) {
+        let partition = topics.get_mut(&*key.topic).and_then(|all| all.get_mut(&key.partition));
+        if let Some(partition) = partition.filter(|it| it.state.is_empty()) {
+            partition.state = "delayed";
+            partition.due = i64::try_from(left.as_millis()).ok().and_then(|ms| taken_ms.checked_add(ms));
         }
     }
 }
@@ -141,7 +155,12 @@ pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot) {
         note(&it.topic, it.partition, "stuck", "", Some((it.offset, it.since_ms)));
     }
     for it in &status.retried {
-        let state = if it.is_stuck { "stuck" } else { "retrying" };
+        // the snapshot reports unstored output as a retry, although the handler has succeeded
+        let state = match it.is_stuck {
+            true if it.why.starts_with("its output is not stored") => "blocked",
+            true => "stuck",
+            false => "retrying",
+        };
         note(&it.topic, it.partition, state, &it.why, Some((it.offset, it.since_ms)));
     }
     for it in status.dead_letters.iter().flat_map(|it| &it.unwritten).filter(|it| !it.why.is_empty()) {

@@ -1,8 +1,10 @@
-//! Collects the errors in a status snapshot.
+//! Collects the errors in an observation.
 
 use std::collections::BTreeMap;
 
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
+
+use crate::web::Observation;
 
 /// Errors by member id and location.
 pub(in crate::web) type Problems = BTreeMap<(String, String), Reported>;
@@ -14,7 +16,7 @@ pub(in crate::web) struct Reported {
 }
 
 /// The current and last errors of a member and its added members.
-pub(in crate::web) fn problems(status: &StatusSnapshot) -> Problems {
+pub(in crate::web) fn problems(Observation { status, details, .. }: &Observation) -> Problems {
     let mut all = Problems::new();
     for status in std::iter::once(status).chain(&status.added) {
         let mut note = |place: String, text: &str, lasts| {
@@ -23,6 +25,14 @@ pub(in crate::web) fn problems(status: &StatusSnapshot) -> Problems {
             }
         };
         last_errors(status, &mut note);
+        let its = details.iter().find(|it| it.consumer_id == status.consumer_id);
+        if let Some(output) = its.and_then(|it| it.output.as_ref()) {
+            note(
+                "writer".into(),
+                output.last_error.as_deref().unwrap_or_default(),
+                output.unstored_records > 0,
+            );
+        }
         partitions(status, &mut |place, text| note(place, text, true));
         others(status, &mut |place, text| note(place, text, true));
     }

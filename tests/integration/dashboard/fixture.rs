@@ -20,6 +20,8 @@ pub struct Fixture {
     pub rebalances: Vec<RebalanceTrace>,
     /// Modifies each observation.
     pub change: fn(&mut StatusSnapshot, &mut GroupView),
+    /// Changes the figures that are not in the snapshot.
+    pub change_details: fn(&mut StatusDetails),
 }
 
 impl Fixture {
@@ -29,6 +31,7 @@ impl Fixture {
             topics: topics.iter().map(|(topic, partitions)| ((*topic).to_owned(), *partitions)).collect(),
             members: members.iter().map(|member| (*member).to_owned()).collect(),
             rebalances: Vec::new(),
+            change_details: |_| {},
             change: |_, _| {},
         }
     }
@@ -80,6 +83,7 @@ impl Fixture {
         let mut handler = HandlerStatus::default();
         (handler.stream, handler.calls, handler.duration) = ("orders-0".into(), 100, Duration::from_secs(4));
         (details.consumer_id, details.handlers) = (status.consumer_id.clone(), vec![handler]);
+        (self.change_details)(&mut details);
         let mut observation = Observation::new(status, Some(view));
         observation.details.push(details);
         observation

@@ -1,5 +1,6 @@
 //! What people do with the dashboard.
 
+use kafka_troupe::TopicPartition;
 use kafka_troupe::proto::schemas::group::v1::GroupView;
 use kafka_troupe::proto::schemas::status::v1::{
     HaltedPartition, SessionState, StatusSnapshot, StuckHandler, WaitingPartition,
@@ -294,6 +295,43 @@ async fn a_thousand_partitions_and_fifty_members_are_light_and_at_hand() {
     browser.prefer(&[("prefers-color-scheme", "dark")]).await;
     browser.eval("document.querySelector('input[value=lag]').click()").await;
     browser.shoot("large-lag-dark").await;
+    browser.end().await;
+    server.stop().await;
+}
+
+#[actix::test]
+async fn a_failing_writer_needs_attention_and_a_waiting_retry_does_not() {
+    let (running, mut fixture) =
+        (Running::new(), Fixture::new("billing", &[("orders", 4), ("retries", 4)], &MEMBERS[..1]));
+    fixture.change = |status, _| {
+        status.retried.push(Default::default());
+        let it = &mut status.retried[0];
+        (it.topic, it.since_ms, it.is_stuck) = ("orders".into(), now_ms(), true);
+        it.why = "its output is not stored: no response yet".into();
+    };
+    fixture.change_details = |status| {
+        status.delayed.insert(TopicPartition::new("retries", 3), std::time::Duration::from_secs(1_850));
+        let it = status.output.insert(Default::default());
+        (it.records, it.bytes, it.unstored_records, it.unstored_bytes) = (900, 90_000, 12, 1_200);
+        (it.retry_records, it.failures, it.is_idempotent) = (31, 47, Some(false));
+        it.last_error = Some("<b>invoices</b> has no leader".into());
+    };
+    let server = serve([fixture.source(&running.0)]);
+    let browser = Browser::start().await;
+    open(&browser, &server).await;
+    browser.until_text(".writer", &["not idempotent", "900 (90 kB)", "12 (1.2 kB)", "31", "47", "<b>"]).await;
+    browser.until_text("#error-list", &["<b>invoices</b>", "writer; ongoing"]).await;
+    browser.until_text("#attention", &["orders 0 is waiting for a write"]).await;
+    browser.until_text("#tiles", &["8 of 8", "1 delayed", "waiting for a retry"]).await;
+    for (list, entry) in [("#attention", "unstored records: <b>"), ("#laggards", "orders 3")] {
+        let text = browser.until_text(list, &[entry]).await;
+        assert!(!text.contains("retries 3"), "{text}");
+    }
+    browser.eval("location.hash = 'partition=retries/3'").await;
+    browser.until_text("#detail", &["retries 3", "due in 30 min"]).await;
+    assert_eq!(browser.eval("return document.querySelectorAll('#detail [data-is=bad]').length").await, 0);
+    browser.shoot("writer").await;
+    browser.check_requests().await;
     browser.end().await;
     server.stop().await;
 }
