@@ -1,6 +1,6 @@
 //! Applies the delivery checker to a journal, and checks stored offsets and memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use troupe_cluster::audit::{self, Readers};
@@ -32,6 +32,8 @@ pub struct Audit {
     last_handled: BTreeMap<String, u64>,
     /// The destroyed offsets of the partitions that were cut and have not settled.
     unsettled: BTreeMap<i32, (Range<i64>, Option<Excuse>)>,
+    /// The partitions whose new owner has received no record yet, and so knows no leader epoch.
+    unread: BTreeSet<i32>,
     pub lines: u64,
     /// Records that were reported as skipped.
     pub skipped: u64,
@@ -44,7 +46,18 @@ impl Default for Audit {
     fn default() -> Self {
         let (records, inputs, last_handled, unsettled, lines, skipped, late, panics) = Default::default();
         let readers = Readers::with_reported_claims();
-        Self { records, readers, inputs, last_handled, unsettled, lines, skipped, late, panics }
+        Self {
+            records,
+            readers,
+            unread: BTreeSet::new(),
+            inputs,
+            last_handled,
+            unsettled,
+            lines,
+            skipped,
+            late,
+            panics,
+        }
     }
 }
 
@@ -56,6 +69,7 @@ impl Audit {
         match *entry {
             Entry::Started { partition } => {
                 self.readers.claimed(member, partition);
+                self.unread.insert(partition);
                 if let Some((lost, Some(Excuse::HandOver))) = self.unsettled.get(&partition) {
                     self.records.exempt(&partition, lost.clone());
                 }
@@ -67,6 +81,7 @@ impl Audit {
                 }
             }
             Entry::Delivered { partition, offset } => {
+                self.unread.remove(&partition);
                 self.late += u64::from(self.readers.delivered(member, partition, offset)?);
             }
             Entry::Handled { partition, offset, ref key } => {
@@ -99,6 +114,9 @@ impl Audit {
     pub fn cut(&mut self, partition: i32, lost: Range<i64>, excuse: Option<Excuse>) {
         self.records.cut(&partition, lost.start);
         self.inputs.retain(|&(of, offset), _| of != partition || offset < lost.start);
+        if excuse == Some(Excuse::HandOver) && self.unread.contains(&partition) {
+            self.records.exempt(&partition, lost.clone());
+        }
         self.unsettled.insert(partition, (lost, excuse));
     }
 

@@ -52,6 +52,15 @@ fn check_requires_the_records_that_replace_destroyed_ones_unless_they_are_excuse
 }
 
 #[test]
+fn check_excuses_a_hand_over_before_a_cut_until_the_new_owner_reads() {
+    for (reading, next) in [("", 1), ("; b delivered 0 0", 0)] {
+        let mut audit = audit(&format!("a handled 0 0 0; b started 0{reading}")).unwrap();
+        audit.cut(0, 0..1, Some(Excuse::HandOver));
+        assert_eq!(audit.records.next(&0), next);
+    }
+}
+
+#[test]
 fn check_allows_a_former_reader_only_the_delivery_in_flight() {
     let late = format!("{HAND_OVER}; a delivered 0 1; a handled 0 1 1; b delivered 0 1; b delivered 0 2");
     assert_eq!(audit(&late).unwrap().late, 1);
