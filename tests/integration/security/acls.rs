@@ -83,18 +83,21 @@ async fn check_output(cluster: &SecureCluster, listener: Listener) {
     // not bob: Write on the topic of another test would grant a producer id
     cluster.add_scram_user(name, PASSWORD);
     cluster.grant(name, "Read", Topic(name));
-    let file = cluster.client_file(listener) + &login("SCRAM-SHA-512", name, PASSWORD);
-    let builder = ConsumerSystem::builder(config(cluster, name, &(file + "auto.commit.interval.ms=100\n")));
+    cluster.grant(name, "Read", Group(name));
+    let file = cluster.client_file(listener)
+        + &login("SCRAM-SHA-512", name, PASSWORD)
+        + "offsets.storage=kafka\nauto.commit.interval.ms=100\n";
+    let builder = ConsumerSystem::builder(config(cluster, name, &file));
     let (output, sender) = (builder.output(), builder.output());
     let handler = async move |it: Record| output.emit(&it, Outgoing::to(target).value(it.value()));
     let member = builder.subscription(Subscription::topic(name).handle_async(handler)).start().await.unwrap();
     for part in [target, "grant Write (and Describe)"] {
         fails_with(&member, part).await;
     }
-    let committed = Running::at(&cluster.zookeeper_connect()).unwrap().zookeeper_offsets(name, name).unwrap();
-    assert_eq!(committed.values().sum::<i64>(), 0);
+    let committed = || cluster.client().committed_offsets(name, name).unwrap().values().sum::<i64>();
+    assert_eq!(committed(), 0);
     cluster.grant(name, "Write", Topic(target));
-    final_commit(cluster, name).await;
+    until_async("the commit", async || committed() == END).await;
     until_async("the member is healthy", async || member.health().await == Health::Healthy).await;
 
     let status = async || member.status().await.unwrap().output.unwrap();
@@ -173,13 +176,11 @@ async fn a_filter_commits_and_skips_a_hidden_topic_without_failing() {
     member.shutdown().await;
 }
 
-/// Waits until ZooKeeper has the end offset. A revoked partition gets this commit, but a deleted topic does not.
+/// Waits for the commit of a revoked partition, which a deleted topic does not get.
 async fn final_commit(cluster: &SecureCluster, name: &str) {
     let zookeeper = Running::at(&cluster.zookeeper_connect()).unwrap();
-    until_async("the final commit", async || {
-        zookeeper.zookeeper_offsets(name, name).unwrap().get(&0) == Some(&END)
-    })
-    .await;
+    until_async("the final commit", async || zookeeper.zookeeper_offsets(name, name).unwrap()[&0] == END)
+        .await;
 }
 
 /// Each command must name the listed ACLs one after another, and then succeed with only those.
