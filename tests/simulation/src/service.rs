@@ -60,6 +60,9 @@ impl Service {
         };
         if kind != Kind::Records {
             plan.in_flight = InFlight::one();
+        } else if plan.emits && plan.in_flight.is_by_key() {
+            // the order of a key cannot be checked while its last record is handled but its output is not stored
+            plan.in_flight = InFlight::window(plan.in_flight.most());
         }
         if plan.on_failure == OnFailure::Retries && !chance.once_in(4) {
             plan.on_failure = OnFailure::Unset;

@@ -188,6 +188,12 @@ fn no_commit_of_a_pipeline_passes_unstored_output() {
     assert!(sum([2, BROKER_SEEDS + 4].map(|seed| check(PIPELINE_SEEDS + seed)))["outputs"] > 0);
 }
 
+/// A record ends its actor, whose successor rewinds to before a truncation and finds another record at that offset.
+#[test]
+fn a_failure_does_not_count_against_the_record_that_replaces_a_truncated_one() {
+    check(PIPELINE_SEEDS + CHANGE_SEEDS + BROKER_SEEDS + 7);
+}
+
 /// Kafka refuses the offset that a partition's actor has chosen, or its stream panics during that commit.
 #[test]
 fn an_interrupted_start_offset_does_not_lower_the_committed_offset() {

@@ -16,6 +16,8 @@ pub(super) struct FailedWith {
     pub(super) partition: Arc<OwnedPartition>,
     /// The partition's count of resets when the record was read.
     pub(super) resets: u64,
+    /// The leader epoch of the record before `next`. A truncation needs no reset if the stream has rewound to before it.
+    pub(super) epoch: Option<i32>,
     /// The offset of the first record.
     pub(super) offset: i64,
     /// The end of the range that every attempt included. The policy must not skip records that had fewer attempts.
@@ -35,12 +37,29 @@ impl FailedWith {
     /// The first failure of the records in `offset..next`, which has ended the handler unless the policy sees it.
     pub(super) fn new(partition: Arc<OwnedPartition>, offset: i64, next: i64, records: u32) -> Self {
         let (resets, marks) = (partition.positions.resets(), Marks::default());
-        Self { partition, resets, offset, next, records, failures: 1, marks, ended_handler: true, last: None }
+        let epoch = partition.evidence.epoch_before(next);
+        Self {
+            partition,
+            resets,
+            offset,
+            epoch,
+            next,
+            records,
+            failures: 1,
+            marks,
+            ended_handler: true,
+            last: None,
+        }
     }
 
     /// Whether the failure belongs to this claim, and its offset still means the same record.
     pub(super) fn is_of(&self, partition: &Arc<OwnedPartition>) -> bool {
-        Arc::ptr_eq(&self.partition, partition) && self.resets == partition.positions.resets()
+        Arc::ptr_eq(&self.partition, partition)
+            && self.resets == partition.positions.resets()
+            && self
+                .epoch
+                .zip(partition.evidence.epoch_before(self.next))
+                .is_none_or(|(then, now)| then == now)
     }
 
     /// Adds this failure to `before`, if both have the same claim and offset.
@@ -48,6 +67,7 @@ impl FailedWith {
         match before {
             Some(it) if it.offset == self.offset && it.is_of(&self.partition) => Self {
                 next: self.next.min(it.next),
+                epoch: if it.next < self.next { it.epoch } else { self.epoch },
                 records: self.records.min(it.records),
                 failures: it.failures.saturating_add(1),
                 marks: it.marks,
