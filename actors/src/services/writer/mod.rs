@@ -19,7 +19,7 @@ mod requests;
 mod submission;
 mod trace_context;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub use submission::Written;
 
 use crate::base::supervise::ExitGuard;
 use crate::base::sync::lock;
-use crate::clients::brokers::{ClusterClient, MEMORY};
+use crate::clients::brokers::{ClusterClient, MEMORY, Topics};
 
 /// How often claims with unstored output are checked for their end or a renewed lease.
 const REVIEW: Duration = Duration::from_millis(100);
@@ -151,9 +151,10 @@ impl Writer {
         let ledger = &mut *lock(&ledger);
         ledger.drop_orphans();
         let (effects, next) = ledger.producer.poll();
+        let mut topics = Topics::new();
         for effect in effects {
             match effect {
-                Effect::LookUp(topic) => self.look_up(topic, ctx),
+                Effect::LookUp(topic) => _ = topics.insert(topic),
                 Effect::Identify => self.identify(ctx),
                 Effect::Produce { broker, batches } => self.produce(broker, batches, ledger, ctx),
                 Effect::Stored { batch, partition: key, offset } => {
@@ -167,18 +168,22 @@ impl Writer {
                 }
             }
         }
+        if !topics.is_empty() {
+            self.look_up(topics, ctx);
+        }
         if let Some(next) = next {
             self.set(Timer::Poll, ledger.began + Duration::from_millis(next), ctx);
         }
     }
 
-    fn look_up(&self, topic: Arc<str>, ctx: &mut Context<Self>) {
-        let client = self.setup.client.clone();
-        let found = async move { (requests::look_up(client, &topic).await, topic) };
-        ctx.spawn(found.into_actor(self).map(|((leaders, brokers), topic), this, ctx| {
+    fn look_up(&self, topics: Topics, ctx: &mut Context<Self>) {
+        let found = self.setup.client.clone().leaders(topics.clone(), BTreeSet::new());
+        ctx.spawn(found.into_actor(self).map(move |found, this, ctx| {
             this.input(ctx, |ledger| {
-                ledger.brokers.extend(brokers.into_iter().map(|it| (it.id, it)));
-                ledger.producer.looked_up(&topic, leaders);
+                ledger.brokers.extend(found.iter().flat_map(|it| &it.brokers).map(|it| (it.id, it.clone())));
+                topics
+                    .iter()
+                    .for_each(|topic| ledger.producer.looked_up(topic, requests::leaders_of(topic, &found)));
             });
         }));
     }

@@ -1,6 +1,6 @@
 //! The writer's requests: leaders, a producer id, and the Produce requests to one broker.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -12,28 +12,24 @@ use kafka_troupe_proto::{ErrorCode, OutputProblem as Problem, TopicPartition};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::clients::broker_connection::ConnectionError;
-use crate::clients::brokers::{BrokerAddress, ClusterClient, Connection};
+use crate::clients::brokers::{self, BrokerAddress, ClusterClient, Connection};
 
 /// A smaller batch is compressed sooner than another thread would wake.
 const SMALL: usize = 1024;
 
-/// Finds the leaders of a topic's partitions, and the addresses of the brokers.
-pub(super) async fn look_up(client: ClusterClient, topic: &Arc<str>) -> (Leaders, Vec<BrokerAddress>) {
-    let found = match client.leaders([Arc::clone(topic)].into(), BTreeSet::new()).await {
-        Ok(found) => found,
-        Err(why) => return (Err(Problem::Unreached { why }), Vec::new()),
-    };
+/// The leaders of a topic's partitions, from the result of a lookup.
+pub(super) fn leaders_of(topic: &Arc<str>, found: &Result<Arc<brokers::Leaders>, String>) -> Leaders {
+    let found = found.as_ref().map_err(|why| Problem::Unreached { why: why.clone() })?;
     let broker = format!("broker {} at {}", found.source.id, found.source.address());
     let leader = |partition| {
         let key = TopicPartition::new(Arc::clone(topic), partition as i32);
         found.broker_of(&key).map(|(led, _)| led.broker).map_err(|why| format!("{key}: {why}"))
     };
-    let leaders = match (found.refusal(topic), found.partitions_of(topic)) {
+    match (found.refusal(topic), found.partitions_of(topic)) {
         (Some(ErrorCode::UnknownTopicOrPartition), _) | (None, 0) => Err(Problem::UnknownTopic { broker }),
         (Some(error), 0) => Err(Problem::refused(&broker, error)),
         (_, count) => Ok((0..count).map(leader).collect()),
-    };
-    (leaders, found.brokers.clone())
+    }
 }
 
 /// Requests a producer id and its epoch. The inner error says why the cluster gives this client none.
