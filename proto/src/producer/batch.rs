@@ -165,9 +165,9 @@ impl Batch {
     }
 }
 
-/// Records in order, cut into batches.
+/// Records in order, cut into batches, and the size of the batch that was last taken.
 #[derive(Default)]
-pub(super) struct Batches(pub(super) VecDeque<Batch>);
+pub(super) struct Batches(pub(super) VecDeque<Batch>, usize);
 
 impl Batches {
     /// Appends a record. A batch holds `limit` bytes, or one larger record.
@@ -178,13 +178,24 @@ impl Batches {
             Some(last) if fits(last) && !last.is_closed && last.packing == record.packing => {
                 last.push(record);
             }
-            _ => self.begin(record),
+            _ => self.begin(record, limit),
         }
     }
 
-    fn begin(&mut self, record: Queued<'_>) {
-        let (items, payload) =
-            (Vec::new(), Vec::with_capacity((FRAMING + record.body.len()).next_power_of_two()));
+    /// Takes the first batch for sending.
+    pub(super) fn pop(&mut self) -> Option<Batch> {
+        let mut batch = self.0.pop_front()?;
+        self.1 = batch.bytes();
+        batch.payload.shrink_to(2 * batch.payload.len());
+        batch.items.shrink_to(2 * batch.items.len());
+        Some(batch)
+    }
+
+    /// A batch is expected to resemble its predecessor, because growing it would copy its records again.
+    fn begin(&mut self, record: Queued<'_>, limit: usize) {
+        let size = FRAMING + record.body.len();
+        let bytes = (2 * self.0.back().map_or(self.1, Batch::bytes)).min(limit).max(size);
+        let (items, payload) = (Vec::with_capacity(bytes / size * 5 / 4), Vec::with_capacity(bytes));
         let mut batch = Batch { packing: record.packing, items, payload, is_closed: false };
         batch.push(record);
         self.0.push_back(batch);

@@ -131,7 +131,7 @@ impl Partition {
             if self.needs_producer() {
                 self.next = shared.first_sequence()?;
             }
-            let (batch, sequence) = (Arc::new(self.unsent.0.pop_front()?), self.next);
+            let (batch, sequence) = (Arc::new(self.unsent.pop()?), self.next);
             self.next = sequence.map(|it| it.after(batch.tickets().len()));
             self.window.push_back(Sent { batch, sequence, state: State::Waiting, is_in_doubt: false });
         }

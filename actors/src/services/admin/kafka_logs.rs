@@ -84,9 +84,9 @@ impl KafkaAdmin {
     /// Starts a writer on the current actix `System`, for the `troupe` program. It compresses with gzip, so that records
     /// fit that were compressed when they were first produced.
     #[doc(hidden)]
-    pub fn output(&self, partitioner: Partitioner) -> Output {
+    pub fn output(&self) -> Output {
         let output = Output::unlimited(Compression::Gzip);
-        let setup = WriterSetup::new(output.clone(), self.client.clone(), partitioner, BACKOFF);
+        let setup = WriterSetup::new(output.clone(), self.client.clone(), Partitioner::default(), BACKOFF);
         output.started(actix::Actor::start(Writer::with(setup, None)));
         output
     }

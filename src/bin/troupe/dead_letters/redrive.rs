@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use futures_util::future::join_all;
+use kafka_troupe::Record;
 use kafka_troupe::admin::KafkaAdmin;
 use kafka_troupe::proto::letters::{self, StoredLetter};
-use kafka_troupe::{Partitioner, Record};
 use tokio::time::timeout;
 
 use super::checkpoints::{self, Checkpoints};
@@ -127,7 +127,7 @@ impl Redrive<'_> {
         // a missing ACL on the group must show before anything is written
         self.checkpoints.commit(self.admin).await?;
         // each letter names its partition
-        let out = self.admin.output(Partitioner::default());
+        let out = self.admin.output();
         reading.rewind("redriving");
         while !is_stopped.get() {
             let (mut window, mut bytes) = (Vec::new(), 0);
