@@ -298,7 +298,7 @@ const OLD: [(&str, &str); 34] = [
 ];
 
 /// The keys adopted from the Java consumer.
-const NEWER: [&str; 4] = [
+const NEWER: [&str; 6] = [
     "bootstrap.servers",
     "check.crcs",
     "client.rack",

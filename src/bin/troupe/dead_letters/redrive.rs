@@ -2,14 +2,12 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use futures_util::future::join_all;
 use kafka_troupe::Record;
 use kafka_troupe::admin::KafkaAdmin;
 use kafka_troupe::proto::letters::{self, StoredLetter};
-use tokio::time::timeout;
 
 use super::checkpoints::{self, Checkpoints};
 use super::plan::Plan;
@@ -23,8 +21,6 @@ use crate::servers::Servers;
 /// The limits of a window: the records between two commits, which a killed run may repeat.
 const WINDOW_RECORDS: usize = 1_000;
 const WINDOW_BYTES: usize = 4 << 20;
-/// The writer itself retries without limit.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -126,7 +122,6 @@ impl Redrive<'_> {
     async fn write(&mut self, mut reading: Reading, is_stopped: &Cell<bool>) -> Result<(), Failure> {
         // a missing ACL on the group must show before anything is written
         self.checkpoints.commit(self.admin).await?;
-        // each letter names its partition
         let out = self.admin.output();
         reading.rewind("redriving");
         while !is_stopped.get() {
@@ -181,8 +176,7 @@ impl Redrive<'_> {
             Some(to) => letters::with_origin(&stored.letter, to),
             None => return Ok(false),
         };
-        let late = |_| Failure::work(format!("no broker confirmed the write within {WRITE_TIMEOUT:?}"));
-        timeout(WRITE_TIMEOUT, out.send(outgoing)).await.map_err(late)??;
+        out.send(outgoing).await?;
         Ok(true)
     }
 }
