@@ -43,7 +43,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         let entry = Entry::new(&record, stored.as_ref());
         match output {
             Output::Json => {
-                write!(io::stdout(), "{}\n  {}", if printed == 0 { '[' } else { ',' }, entry.json())?
+                write!(io::stdout(), "{}\n  {}", if printed == 0 { '[' } else { ',' }, entry.json())?;
             }
             Output::Table | Output::Old(_) => writeln!(io::stdout(), "{}", entry.text())?,
         }
