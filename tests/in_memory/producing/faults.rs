@@ -63,7 +63,8 @@ fn a_silent_broker_slows_only_the_partitions_that_write_to_it() {
                 assert!((1..30).contains(&unstored) && handle.health().await.is_ready(), "{unstored}");
                 assert_eq!((committed(cluster, 0), committed(cluster, 1)), (Some(100), Some(0)));
                 sleep(secs(10)).await;
-                assert_mentions(&problems(&handle).await, &["orders-1", "output is not stored"]);
+                // the dashboard recognises this beginning of the reason
+                assert_mentions(&problems(&handle).await, &["orders-1", " s: its output is not stored"]);
                 cluster.brokers().set_script(|_| Fate::Respond);
                 group(cluster).until_committed("orders").await;
                 assert_eq!((output(cluster).len(), handle.health().await), (200, Health::Healthy));
