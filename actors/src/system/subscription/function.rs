@@ -1,12 +1,21 @@
 //! The handler actor that stands for an async function or closure.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::prelude::*;
 
 use crate::data::record::{HandlerError, HandlerResult};
 
-pub(super) struct Function<F>(pub(super) Arc<F>);
+/// Each call keeps the function alive. The `Rc` spares it an atomic counter that all streams would share.
+pub(super) struct Function<F>(Rc<Arc<F>>);
+
+impl<F: Send + Sync> Function<F> {
+    pub(super) fn factory(function: F) -> impl Fn() -> Self + Send + Sync {
+        let function = Arc::new(function);
+        move || Self(Rc::new(Arc::clone(&function)))
+    }
+}
 
 impl<F: 'static> Actor for Function<F> {
     type Context = Context<Self>;
@@ -21,7 +30,7 @@ where
     type Result = ResponseFuture<HandlerResult>;
 
     fn handle(&mut self, message: M, _: &mut Context<Self>) -> Self::Result {
-        let function = Arc::clone(&self.0);
+        let function = Rc::clone(&self.0);
         Box::pin(async move { function(message).await.map_err(Into::into) })
     }
 }

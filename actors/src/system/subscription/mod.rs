@@ -204,8 +204,7 @@ impl<D: Decoder> Subscription<D> {
         self,
         handler: impl AsyncFn(Record<D::Output>) -> Result<(), E> + Send + Sync + 'static,
     ) -> Subscribed {
-        let handler = Arc::new(handler);
-        self.handle(move || Function(Arc::clone(&handler)))
+        self.handle(Function::factory(handler))
     }
 
     /// Handles batches of at most `most` records of one partition with an async closure or function, which all streams
@@ -215,8 +214,7 @@ impl<D: Decoder> Subscription<D> {
         most: usize,
         handler: impl AsyncFn(RecordBatch<D::Output>) -> Result<(), E> + Send + Sync + 'static,
     ) -> Subscribed {
-        let handler = Arc::new(handler);
-        self.handle_batches(most, move || Function(Arc::clone(&handler)))
+        self.handle_batches(most, Function::factory(handler))
     }
 
     /// Gathers the records of all partitions of a stream into batches, and handles them with actors created as in
@@ -267,8 +265,7 @@ impl<D: Decoder> Subscription<D> {
         gather: Gather,
         handler: impl AsyncFn(Gathered<D::Output>) -> Result<(), E> + Send + Sync + 'static,
     ) -> Subscribed {
-        let handler = Arc::new(handler);
-        self.handle_gathered(gather, move || Function(Arc::clone(&handler)))
+        self.handle_gathered(gather, Function::factory(handler))
     }
 
     /// Delivers records to an existing actor, which may run on any thread and serve other senders. Records bypass the
