@@ -28,7 +28,7 @@ pub(super) struct Queued<'a> {
 }
 
 impl<'a> Queued<'a> {
-    #[inline]
+    #[inline(always)]
     pub(super) fn key(mut self) -> Option<&'a [u8]> {
         take_field(&mut self.body)
     }
@@ -73,6 +73,8 @@ pub struct Batch {
     items: Vec<Item>,
     /// The records in the format of magic 2.
     payload: Vec<u8>,
+    /// The first and the highest timestamp.
+    timestamps: (i64, i64),
     /// No record may be added.
     is_closed: bool,
 }
@@ -92,9 +94,10 @@ impl RecordSet {
 }
 
 impl Batch {
-    #[inline]
+    #[inline(always)]
     fn push(&mut self, Queued { ticket, target, timestamp, body, .. }: Queued<'_>) {
-        let time = self.items.first().map_or(0, |first| timestamp - first.timestamp);
+        let time = timestamp - self.timestamps.0;
+        self.timestamps.1 = self.timestamps.1.max(timestamp);
         let (offset, out) = (self.items.len() as i64, &mut self.payload);
         varint::push(out, (1 + varint::length(time) + varint::length(offset) + body.len()) as i64);
         out.push(0);
@@ -157,7 +160,7 @@ impl Batch {
             base_offset: 0,
             attributes: body.as_ref().map_or(0, |_| codec.attribute()),
             last_offset_delta: count - 1,
-            timestamps: (self.items.first()?.timestamp, self.items.iter().map(|it| it.timestamp).max()?),
+            timestamps: self.timestamps,
             sequence: sequence.unwrap_or(Sequence::NONE),
             count,
         };
@@ -165,52 +168,61 @@ impl Batch {
     }
 }
 
-/// Records in order, cut into batches, and the size of the batch that was last taken.
+/// Records in order, cut into batches.
 #[derive(Default)]
-pub(super) struct Batches(pub(super) VecDeque<Batch>, usize);
+pub(super) struct Batches {
+    pub(super) queue: VecDeque<Batch>,
+    /// The size of the batch that was last taken.
+    last_bytes: usize,
+    /// A stored batch, whose memory the next one may use.
+    pub(super) spare: Option<Batch>,
+}
 
 impl Batches {
     /// Appends a record. A batch holds `limit` bytes, or one larger record.
-    #[inline]
+    #[inline(always)]
     pub(super) fn push(&mut self, record: Queued<'_>, limit: usize) {
         let fits = |it: &Batch| it.bytes() + FRAMING + record.body.len() <= limit;
-        match self.0.back_mut() {
-            Some(last) if fits(last) && !last.is_closed && last.packing == record.packing => {
-                last.push(record);
-            }
-            _ => self.begin(record, limit),
+        if !self.queue.back().is_some_and(|it| fits(it) && !it.is_closed && it.packing == record.packing) {
+            self.begin(record.packing, record.timestamp, FRAMING + record.body.len(), limit);
+        }
+        if let Some(last) = self.queue.back_mut() {
+            last.push(record);
         }
     }
 
     /// Takes the first batch for sending.
     pub(super) fn pop(&mut self) -> Option<Batch> {
-        let mut batch = self.0.pop_front()?;
-        self.1 = batch.bytes();
+        let mut batch = self.queue.pop_front()?;
+        self.last_bytes = batch.bytes();
         batch.payload.shrink_to(2 * batch.payload.len());
         batch.items.shrink_to(2 * batch.items.len());
         Some(batch)
     }
 
     /// A batch is expected to resemble its predecessor, because growing it would copy its records again.
-    fn begin(&mut self, record: Queued<'_>, limit: usize) {
-        let size = FRAMING + record.body.len();
-        let bytes = (2 * self.0.back().map_or(self.1, Batch::bytes)).min(limit).max(size);
-        let (items, payload) = (Vec::with_capacity(bytes / size * 5 / 4), Vec::with_capacity(bytes));
-        let mut batch = Batch { packing: record.packing, items, payload, is_closed: false };
-        batch.push(record);
-        self.0.push_back(batch);
+    #[inline(never)]
+    fn begin(&mut self, packing: Packing, time: i64, size: usize, limit: usize) {
+        let bytes = (2 * self.queue.back().map_or(self.last_bytes, Batch::bytes)).min(limit).max(size);
+        let (mut items, mut payload) = match self.spare.take().filter(|it| it.payload.capacity() >= bytes) {
+            Some(spare) => (spare.items, spare.payload),
+            None => (Vec::with_capacity(bytes / size * 5 / 4), Vec::with_capacity(bytes)),
+        };
+        items.clear();
+        payload.clear();
+        self.queue.push_back(Batch { packing, items, payload, timestamps: (time, time), is_closed: false });
     }
 
     /// Removes the records, and passes each to `put` with the emptied queue.
     pub(super) fn rebuild(&mut self, mut put: impl FnMut(&mut Self, Queued<'_>)) {
-        for batch in std::mem::take(&mut self.0) {
+        for batch in std::mem::take(&mut self.queue) {
             batch.records().for_each(|record| put(self, record));
         }
     }
 
     /// Keeps only the records of senders that still wait for them.
     pub(super) fn retain(&mut self, is_waiting: &impl Fn(u64) -> bool, limit: usize) {
-        if self.0.iter().flat_map(Batch::tickets).any(|it| !is_waiting(it.sender)) {
+        if self.queue.iter().flat_map(Batch::tickets).any(|it| !is_waiting(it.sender)) {
             self.rebuild(|kept, record| {
                 if is_waiting(record.ticket.sender) {
                     kept.push(record, limit);

@@ -197,8 +197,9 @@ impl Producer {
 
     /// Queues [encoded](Outgoing::encode) records, whose tickets count up from `next`. `timestamp` is their default.
     pub fn push(&mut self, next: &mut Ticket, mut records: &[u8], packing: Packing, timestamp: i64) {
-        let mut records = std::iter::from_fn(|| Encoded::take(&mut records)).peekable();
-        while let Some(&Encoded { topic: name, .. }) = records.peek() {
+        // a ticket that is reloaded from memory would make each record wait for the copy of the previous one
+        let Ticket { sender, mut number } = *next;
+        while let Some(Encoded { topic: name, .. }) = Encoded::take(&mut { records }) {
             let text = String::from_utf8_lossy(name);
             let topic = match self.topics.get_mut(&*text) {
                 Some(topic) => topic,
@@ -208,15 +209,16 @@ impl Producer {
                     .entry(text.into())
                     .or_insert_with_key(|it| Topic::new(Arc::clone(it), timestamp as u16)),
             };
-            while let Some(Encoded { target, timestamp: own, body, .. }) =
-                records.next_if(|it| it.topic == name)
+            let mut rest = records;
+            while let Some(Encoded { topic: its, target, timestamp: own, body }) = Encoded::take(&mut rest)
+                && its == name
             {
-                let record =
-                    Queued { ticket: *next, target, timestamp: own.unwrap_or(timestamp), packing, body };
-                topic.push(record, self.shared.partitioner);
-                next.number += 1;
+                let (ticket, timestamp) = (Ticket { sender, number }, own.unwrap_or(timestamp));
+                topic.push(Queued { ticket, target, timestamp, packing, body }, self.shared.partitioner);
+                (records, number) = (rest, number + 1);
             }
         }
+        next.number = number;
     }
 
     /// Drops the records of senders that no longer wait. Records that a broker may have received can still be stored.
@@ -253,6 +255,14 @@ impl Producer {
             if let Some(topic) = self.topics.get_mut(&key.topic) {
                 topic.partitions[key.partition as usize].answered(outcome, &mut self.shared);
             }
+        }
+    }
+
+    /// Takes back the memory of a stored batch, because fresh memory costs page faults.
+    pub fn recycle(&mut self, key: &TopicPartition, batch: Arc<Batch>) {
+        let topic = self.topics.get_mut(&key.topic);
+        if let Some(partition) = topic.and_then(|it| it.partitions.get_mut(key.partition as usize)) {
+            partition.recycle(Arc::into_inner(batch));
         }
     }
 

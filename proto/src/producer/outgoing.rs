@@ -182,11 +182,12 @@ impl<'a> Outgoing<'a> {
             Target::Exactly(partition) => (1, partition),
             Target::Modulo(number) => (2, number),
         };
-        let (start, mut head) = (out.len(), [0; HEAD]);
+        let start = out.len();
+        out.extend_from_slice(&[0; HEAD]);
+        let head = &mut out[start..start + HEAD];
         (head[4], head[5]) = (self.topic.len() as u8, kind);
         head[6..10].copy_from_slice(&partition.to_le_bytes());
         head[10..].copy_from_slice(&self.timestamp.unwrap_or(-1).to_le_bytes());
-        out.extend_from_slice(&head);
         out.extend_from_slice(self.topic.as_bytes());
         let body = out.len();
         put_field(out, self.key.as_deref());
@@ -208,8 +209,17 @@ pub const TOPIC_NAME_RULE: &str =
 /// Whether a broker could have a topic of this name.
 #[inline]
 pub fn is_topic_name(name: &str) -> bool {
-    let is_legal = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'.' | b'_' | b'-');
-    (1..=LONGEST_NAME).contains(&name.len()) && name.bytes().all(is_legal)
+    // this runs for every record, and a table needs no branch per byte
+    static IS_LEGAL: [bool; 256] = {
+        let (mut table, mut byte) = ([false; 256], 0_u8);
+        while byte.is_ascii() {
+            table[byte as usize] = byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+            byte += 1;
+        }
+        table
+    };
+    (1..=LONGEST_NAME).contains(&name.len())
+        && name.bytes().fold(true, |all, it| all & IS_LEGAL[usize::from(it)])
 }
 
 #[inline]
@@ -229,7 +239,7 @@ pub(super) struct Encoded<'a> {
 
 impl<'a> Encoded<'a> {
     /// Removes the first record from `bytes`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn take(bytes: &mut &'a [u8]) -> Option<Self> {
         let mut head = bytes.split_off(..HEAD)?;
         let (body, topic) = (head.get_u32_le() as usize, usize::from(head.get_u8()));

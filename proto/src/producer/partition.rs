@@ -82,20 +82,25 @@ impl Partition {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn push(&mut self, record: Queued<'_>) {
         self.parked.get_mut(&record.ticket.sender).unwrap_or(&mut self.unsent).push(record, self.batch_bytes);
     }
 
+    /// Keeps a stored batch's memory for the next one, unless the partition is idle.
+    pub(super) fn recycle(&mut self, batch: Option<Batch>) {
+        self.unsent.spare = batch.filter(|_| self.has_work());
+    }
+
     /// Whether any record is unsent or unconfirmed, other than parked ones.
     pub(super) fn has_work(&self) -> bool {
-        !self.window.is_empty() || !self.unsent.0.is_empty()
+        !self.window.is_empty() || !self.unsent.queue.is_empty()
     }
 
     /// The batches that are not stored.
     pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
         let sent = self.window.iter().filter(|it| it.state != State::Stored).map(|it| &*it.batch);
-        sent.chain(&self.unsent.0).chain(self.parked.values().flat_map(|it| &it.0))
+        sent.chain(&self.unsent.queue).chain(self.parked.values().flat_map(|it| &it.queue))
     }
 
     pub(super) fn is_due(&self, now: u64) -> bool {
@@ -117,7 +122,7 @@ impl Partition {
     /// Queues the parked records again when that is due. Returns the times at which a wait of this partition ends.
     pub(super) fn tick(&mut self, now: u64) -> [u64; 2] {
         if self.unpark_at <= now && !self.parked.is_empty() {
-            self.unsent.0.extend(std::mem::take(&mut self.parked).into_values().flat_map(|it| it.0));
+            self.unsent.queue.extend(std::mem::take(&mut self.parked).into_values().flat_map(|it| it.queue));
         }
         [self.backoff.until, self.unpark_at]
     }
@@ -219,7 +224,7 @@ impl Partition {
     /// Returns the window to the unsent batches, which may then change: they get the sequences of a new epoch.
     fn take_back(&mut self, shared: &mut Shared) {
         for sent in self.window.drain(..).rev().filter(|it| it.state != State::Stored) {
-            self.unsent.0.push_front(Arc::unwrap_or_clone(sent.batch));
+            self.unsent.queue.push_front(Arc::unwrap_or_clone(sent.batch));
         }
         (self.next, self.known_until) = (None, 0);
         shared.next_epoch();
@@ -227,10 +232,10 @@ impl Partition {
 
     /// Halves the first batch, which the leader has rejected, or parks it if it has one record.
     fn isolate(&mut self, problem: OutputProblem, shared: &mut Shared) {
-        let Some(batch) = self.unsent.0.pop_front() else { return };
+        let Some(batch) = self.unsent.queue.pop_front() else { return };
         let tickets: Vec<_> = batch.tickets().collect();
         if let [ticket] = tickets[..] {
-            self.parked.entry(ticket.sender).or_default().0.push_back(batch.closed());
+            self.parked.entry(ticket.sender).or_default().queue.push_back(batch.closed());
             if self.unpark_at <= shared.now {
                 self.unpark_at = shared.now + PARKED_MS;
             }
@@ -239,14 +244,18 @@ impl Partition {
             self.is_legacy = false;
         } else if let OutputProblem::TooLarge { .. } = problem {
             self.batch_bytes = self.batch_bytes.min(batch.bytes() / 2);
-            self.unsent.0.push_front(batch);
+            self.unsent.queue.push_front(batch);
         } else {
             let mut halves = [Batches::default(), Batches::default()];
             batch
                 .records()
                 .enumerate()
                 .for_each(|(at, it)| halves[at * 2 / tickets.len()].push(it, usize::MAX));
-            return halves.into_iter().flat_map(|it| it.0).rev().for_each(|it| self.unsent.0.push_front(it));
+            return halves
+                .into_iter()
+                .flat_map(|it| it.queue)
+                .rev()
+                .for_each(|it| self.unsent.queue.push_front(it));
         }
         std::mem::take(&mut self.unsent).rebuild(|_, record| self.push(record));
     }

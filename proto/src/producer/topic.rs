@@ -33,7 +33,7 @@ impl Topic {
         Self { name, partitions, unrouted, backoff, refresh_at, is_looking_up, sticky: (seed.into(), 0) }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn push(&mut self, record: Queued<'_>, partitioner: Partitioner) {
         match self.choose(record, partitioner) {
             Some(index) => self.partitions[index].push(record),
@@ -41,7 +41,7 @@ impl Topic {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn choose(&mut self, record: Queued<'_>, partitioner: Partitioner) -> Option<usize> {
         let count = NonZeroU32::new(self.partitions.len() as u32)?;
         let index = match (record.target, record.key()) {
@@ -86,11 +86,11 @@ impl Topic {
     }
 
     pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
-        self.partitions.iter().flat_map(Partition::batches).chain(&self.unrouted.0)
+        self.partitions.iter().flat_map(Partition::batches).chain(&self.unrouted.queue)
     }
 
     fn is_due(&self, now: u64) -> bool {
-        !self.unrouted.0.is_empty() && self.backoff.until <= now
+        !self.unrouted.queue.is_empty() && self.backoff.until <= now
     }
 
     pub(super) fn looked_up(&mut self, leaders: Leaders, shared: &mut Shared) {
@@ -114,7 +114,7 @@ impl Topic {
         if self.is_due(shared.now) {
             let problem =
                 leaders.map_or_else(|it| it, |it| OutputProblem::UnknownPartition { partitions: it.len() });
-            let (topic, tickets) = (Arc::clone(&self.name), first_tickets(&self.unrouted.0));
+            let (topic, tickets) = (Arc::clone(&self.name), first_tickets(&self.unrouted.queue));
             shared.effects.push(Effect::Failed { topic, tickets, problem });
             self.backoff.failed(shared);
         }
@@ -143,7 +143,7 @@ impl Topic {
     pub(super) fn retain(&mut self, is_waiting: &impl Fn(u64) -> bool, shared: &mut Shared) {
         self.partitions.iter_mut().for_each(|it| it.retain(is_waiting, shared));
         self.unrouted.retain(is_waiting, BATCH_BYTES);
-        if self.unrouted.0.is_empty() {
+        if self.unrouted.queue.is_empty() {
             self.backoff = Backoff::default();
         }
     }

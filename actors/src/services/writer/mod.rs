@@ -159,6 +159,7 @@ impl Writer {
                 Effect::Produce { broker, batches } => self.produce(broker, batches, ledger, ctx),
                 Effect::Stored { batch, partition: key, offset } => {
                     ledger.stored(&batch, &key.topic, key.partition, offset);
+                    ledger.producer.recycle(&key, batch);
                 }
                 Effect::Failed { topic, tickets, problem } => {
                     let is_news = || self.setup.client.cluster.is_news(&topic, &problem.to_string(), MEMORY);

@@ -80,7 +80,7 @@ pub(crate) fn put_unsigned(out: &mut impl bytes::BufMut, mut raw: u64) {
 }
 
 /// Like [`put`], for a `Vec`, whose `put_u8` copies a slice.
-#[inline]
+#[inline(always)]
 pub(crate) fn push(out: &mut Vec<u8>, value: i64) {
     let mut raw = ((value << 1) ^ (value >> 63)) as u64;
     while raw >= 0x80 {
