@@ -249,7 +249,7 @@ declare! {
         }
         output_linger: Duration {
             "troupe.output.linger.ms", "milliseconds", default "5", check checks::millis::<0>;
-            "How long emitted records are gathered before they are sent. Lower values reduce latency, but send smaller batches and use more CPU time."
+            "How long emitted records are gathered before they are sent. The wait ends early once one input partition has emitted 512 KiB. Lower values reduce latency, but send smaller batches and use more CPU time."
         }
         output_max_bytes: u32 {
             "troupe.output.max.bytes", "bytes", default "33554432", check checks::at_least::<1>;

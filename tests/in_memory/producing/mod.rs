@@ -101,6 +101,22 @@ fn keys_follow_the_partitioner_and_other_records_avoid_a_partition_without_a_lea
 }
 
 #[test]
+fn output_lingers_until_an_input_partition_has_emitted_enough() {
+    run_pipeline(async |cluster| {
+        let _member = start_with(cluster, &[("troupe.output.linger.ms", "10000")], copying).await;
+        let large = "x".repeat(300_000);
+        // the count begins again after each send
+        for (value, wait, stored) in
+            [("x", 3, 0), (&large, 3, 0), (&large, 2, 3), (&large, 1, 3), ("x", 12, 5)]
+        {
+            produce(cluster, &[value]);
+            sleep(secs(wait)).await;
+            assert_eq!(output(cluster).len(), stored);
+        }
+    });
+}
+
+#[test]
 fn a_send_that_cannot_succeed_names_the_cause_promptly() {
     run_pipeline(async |cluster| {
         for (key, cure) in [("compression.type", "zstd"), ("partitioner", "consistent_random")] {

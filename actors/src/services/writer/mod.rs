@@ -5,7 +5,7 @@
 //!
 //! - *Mailbox*: `Announced` (a claim's outbox has records), `Submit` and `Abandon` (one record that a caller awaits),
 //!   `Answered`, [`Stop`], and the messages of `dead_letters`. Emitted records pass through the outboxes, so they cost a
-//!   message per `troupe.output.linger.ms` and not per record.
+//!   message per `troupe.output.linger.ms` or per 512 KiB, and not per record.
 //! - *State*: the [`Ledger`], and a link to each broker that has unanswered requests.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The ledger survives, and unanswered batches are sent
 //!   again under their sequence numbers.
@@ -48,10 +48,12 @@ const REVIEW: Duration = Duration::from_millis(100);
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// The first claim since the last collection has released records.
+/// The first claim since the last collection has released records, or a claim has released enough to end the linger.
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Announced;
+struct Announced {
+    may_linger: bool,
+}
 
 /// The outcomes of a broker's earliest unanswered request.
 #[derive(Message)]
@@ -226,10 +228,12 @@ impl Actor for Writer {
 impl Handler<Announced> for Writer {
     type Result = ();
 
-    fn handle(&mut self, _: Announced, ctx: &mut Self::Context) {
+    fn handle(&mut self, Announced { may_linger }: Announced, ctx: &mut Self::Context) {
         match self.setup.output.linger() {
-            Duration::ZERO => self.collect(ctx),
-            linger => self.set(Timer::Collect, Instant::now() + linger, ctx),
+            linger if may_linger && !linger.is_zero() => {
+                self.set(Timer::Collect, Instant::now() + linger, ctx)
+            }
+            _ => self.collect(ctx),
         }
     }
 }

@@ -106,11 +106,11 @@ impl Output {
     #[cold]
     fn bind(&self, claim: &Arc<OwnedPartition>) -> Binding {
         let (shared, entry) = (Arc::clone(&self.0), (new_sender(), Arc::downgrade(claim)));
-        let announce = Box::new(move || {
+        let announce = Box::new(move |may_linger: bool| {
             let mut announced = lock(&shared.announced);
             announced.push(entry.clone());
-            if announced.len() == 1 {
-                shared.writer.do_send(Announced);
+            if announced.len() == 1 || !may_linger {
+                shared.writer.do_send(Announced { may_linger });
             }
         });
         let (writer, credit) = (Arc::as_ptr(&self.0).addr(), Arc::clone(&claim.credit));
@@ -187,7 +187,7 @@ impl Output {
         self.0.writer.set(writer);
         self.0.is_running.store(true, Relaxed);
         // an announcement may have gone to the previous instance
-        self.0.writer.do_send(Announced);
+        self.0.writer.do_send(Announced { may_linger: true });
     }
 
     pub(crate) fn stop(&self) {

@@ -20,6 +20,8 @@ use crate::data::registry::Credit;
 
 /// The bytes that the outbox and the writer need to track one record.
 const OVERHEAD: usize = 64;
+/// The linger ends once a claim has released this much, which the writer can still read from the processor's cache.
+const ENOUGH: usize = 512 << 10;
 
 #[derive(Default)]
 pub(crate) struct Outbox {
@@ -35,8 +37,8 @@ pub(crate) struct Outbox {
 pub(crate) struct Binding {
     /// Tells writers apart.
     pub(crate) writer: usize,
-    /// Asks the writer to call [`Outbox::take`].
-    pub(crate) announce: Box<dyn Fn() + Send>,
+    /// Asks the writer to call [`Outbox::take`], and says whether it may linger first.
+    pub(crate) announce: Box<dyn Fn(bool) + Send>,
     pub(crate) credit: Arc<Credit>,
     /// `troupe.output.max.bytes`.
     pub(crate) max_bytes: usize,
@@ -47,9 +49,13 @@ struct State {
     staging: Staging,
     /// The released records, from the first that is not stored, which has the number `first`.
     released: VecDeque<Released>,
+    /// The size of each of them, or 0 once it is stored. Every stored batch scans these, so they are kept dense.
+    sizes: VecDeque<u32>,
     first: u64,
     /// The number of the first record that the writer has not taken.
     taken: u64,
+    /// The memory of the records that the writer has not taken.
+    untaken: usize,
     /// The memory that is charged to the stream.
     bytes: usize,
     /// Since when `first` has been waiting.
@@ -60,8 +66,6 @@ struct State {
 struct Released {
     input: i64,
     holds: i64,
-    /// 0 once the record is stored.
-    size: usize,
 }
 
 /// The earliest record that has failed and is not stored yet.
@@ -130,13 +134,15 @@ impl Outbox {
     ) -> bool {
         let mut state = lock(&self.state);
         let state = state.get_or_insert_with(|| {
-            let (staging, released, first, taken, bytes, failure) = Default::default();
+            let (staging, released, sizes, first, taken, untaken, bytes, failure) = Default::default();
             Box::new(State {
                 binding: bind(),
                 staging,
                 released,
+                sizes,
                 first,
                 taken,
+                untaken,
                 bytes,
                 since: Instant::now(),
                 failure,
@@ -159,14 +165,19 @@ impl Outbox {
         self.update(|state| {
             let (next, mut bytes) = (state.next(), 0);
             state.staging.release(inputs, |input, size| {
-                state.released.push_back(Released { input, holds, size });
+                state.released.push_back(Released { input, holds });
+                state.sizes.push_back(size as u32);
                 bytes += size + OVERHEAD;
             });
             state.bytes += bytes;
             state.binding.credit.output.fetch_add(bytes, Relaxed);
-            if bytes > 0 && state.taken == next {
-                state.since = if state.first == next { Instant::now() } else { state.since };
-                (state.binding.announce)();
+            if bytes > 0 && state.first == next {
+                state.since = Instant::now();
+            }
+            let (before, after) = (state.untaken, state.untaken + bytes);
+            state.untaken = after;
+            if (before == 0 && after > 0) || (before < ENOUGH && after >= ENOUGH) {
+                (state.binding.announce)(after < ENOUGH);
             }
         });
     }
@@ -180,6 +191,7 @@ impl Outbox {
     pub(crate) fn take(&self) -> (u64, Vec<Vec<u8>>) {
         let take = |state: &mut State| {
             let next = state.next();
+            state.untaken = 0;
             (std::mem::replace(&mut state.taken, next), state.staging.take())
         };
         self.update(take).unwrap_or_default()
@@ -190,13 +202,15 @@ impl Outbox {
         self.update(|state| {
             let mut bytes = 0;
             for number in numbers {
-                bytes += std::mem::take(&mut state.released[(number - state.first) as usize].size);
+                bytes += std::mem::take(&mut state.sizes[(number - state.first) as usize]) as usize;
                 state.failure.take_if(|it| it.number == number);
             }
-            let done = state.released.iter().take_while(|it| it.size == 0).count();
+            let done = state.sizes.iter().take_while(|size| **size == 0).count();
+            state.sizes.drain(..done);
             state.released.drain(..done);
             if state.released.is_empty() {
                 state.released.shrink_to(OVERHEAD);
+                state.sizes.shrink_to(OVERHEAD);
             }
             state.first += done as u64;
             state.since = if done > 0 { Instant::now() } else { state.since };
@@ -233,8 +247,8 @@ impl Outbox {
     /// An input before `offset` whose output is not stored.
     pub(crate) fn unstored_before(&self, offset: i64) -> Option<i64> {
         self.read(|state| {
-            let mut candidates = state.released.iter().take_while(|it| it.holds < offset);
-            Some(candidates.find(|it| it.size > 0 && it.input < offset)?.input)
+            let mut candidates = state.released.iter().take_while(|it| it.holds < offset).zip(&state.sizes);
+            Some(candidates.find(|(it, size)| **size > 0 && it.input < offset)?.0.input)
         })
     }
 
