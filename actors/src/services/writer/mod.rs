@@ -231,7 +231,7 @@ impl Handler<Announced> for Writer {
     fn handle(&mut self, Announced { may_linger }: Announced, ctx: &mut Self::Context) {
         match self.setup.output.linger() {
             linger if may_linger && !linger.is_zero() => {
-                self.set(Timer::Collect, Instant::now() + linger, ctx)
+                self.set(Timer::Collect, Instant::now() + linger, ctx);
             }
             _ => self.collect(ctx),
         }

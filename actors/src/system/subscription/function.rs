@@ -7,7 +7,8 @@ use actix::prelude::*;
 
 use crate::data::record::{HandlerError, HandlerResult};
 
-/// Each call keeps the function alive. The `Rc` spares it an atomic counter that all streams would share.
+/// Each call keeps the function alive.
+#[expect(clippy::redundant_allocation, reason = "a call would otherwise count in an atomic of all streams")]
 pub(super) struct Function<F>(Rc<Arc<F>>);
 
 impl<F: Send + Sync> Function<F> {
