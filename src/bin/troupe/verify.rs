@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kafka_troupe::GroupView;
 use kafka_troupe::admin::{
-    AdminError, GroupMove, KafkaAdmin, KafkaGroup, MoveStage, MoveTarget, ZooKeeperAdmin,
+    AdminError, GroupMove, KafkaAdmin, KafkaGroup, MoveStage, MoveTarget, PartitionReadOptions, ReadUntil,
+    StartAt, ZooKeeperAdmin,
 };
-use kafka_troupe::proto::group::verify::{Looking, Reason, Verdict};
+use kafka_troupe::proto::group::verify::{Looking, Reason, ReasonKind, Verdict};
+use kafka_troupe::proto::letters;
+use kafka_troupe::{GroupView, TopicPartition};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -16,9 +18,12 @@ use crate::output::old::print_lines;
 use crate::output::progress::Progress;
 use crate::output::{Column, Output, Row, or_dash};
 use crate::servers::Servers;
+use crate::time;
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How long a leader may take to return the next record of a lagging partition.
+const READ_PATIENCE: Duration = Duration::from_secs(10);
 
 const SUCCESSFUL: &str = "Rebalance operation successful !";
 const FAILED: &str = "Rebalance operation failed !";
@@ -88,7 +93,9 @@ async fn answer(args: &Args, output: Output, zookeeper: &ZooKeeperAdmin) -> Outc
         return absent(args, zookeeper, error).await;
     }
     let kafka = args.servers.kafka_beside(zookeeper).await?;
+    let began_ms = time::now_ms();
     let (view, mut verdict) = settled(args, zookeeper, &kafka).await?;
+    excuse_retries(&kafka, &view, began_ms, &mut verdict).await;
     let stage = zookeeper.move_stage(&args.group).await?;
     if stage != MoveStage::ZooKeeper {
         say!("stage of the move: {stage}");
@@ -151,6 +158,38 @@ async fn settled(
             progress.show(format!("waiting for {} lagging offsets to advance", verdict.reasons.len()));
         }
         sleep(PAUSE.min(left)).await;
+    }
+}
+
+/// Withdraws the problem of each lagging partition whose next record is a retry that was not due at `began_ms`. The
+/// problem stays if that record cannot be read.
+async fn excuse_retries(kafka: &KafkaAdmin, view: &GroupView, began_ms: i64, verdict: &mut Verdict) {
+    let is_lag = |reason: &Reason, topic: &str, partition: i32| {
+        matches!(reason.kind, ReasonKind::OffsetStuck | ReasonKind::NoOffset)
+            && (reason.topic.as_deref(), reason.partition) == (Some(topic), Some(partition))
+    };
+    let lagging = view.partitions.iter().filter_map(|it| {
+        verdict.reasons.iter().find(|reason| is_lag(reason, &it.topic, it.partition))?;
+        let start = it.committed_zookeeper.max(it.committed_kafka).map_or(StartAt::Earliest, StartAt::Offset);
+        Some((TopicPartition::new(&*it.topic, it.partition), start))
+    });
+    let mut options = PartitionReadOptions::default();
+    (options.until, options.patience) = (ReadUntil::LogEnd, READ_PATIENCE);
+    let mut reader = kafka.read_partitions(lagging, options).await;
+    while let Some(read) = reader.next().await {
+        let key = match &read {
+            Ok(record) => TopicPartition::new(record.topic(), record.partition()),
+            Err(error) => error.partition(),
+        };
+        reader.leave(&key);
+        let due = read.ok().and_then(|record| {
+            let header = record.headers().find(|it| it.key == letters::DUE.as_bytes())?;
+            header.value?.try_into().ok().map(i64::from_be_bytes)
+        });
+        if let Some(due) = due.filter(|due| *due > began_ms).and_then(time::text) {
+            say!("the next record of {key} is a retry that is due at {due}");
+            verdict.reasons.retain(|reason| !is_lag(reason, &key.topic, key.partition));
+        }
     }
 }
 

@@ -4,6 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use kafka_troupe::Outgoing;
+use kafka_troupe::actors::broker_connection::ConnectOptions;
+use kafka_troupe::admin::KafkaAdmin;
+use kafka_troupe::proto::letters;
+
 use crate::tools::support::*;
 
 const OLD: &str = "kafka.tools.VerifyConsumerRebalance";
@@ -179,6 +184,28 @@ fn a_stuck_invalid_or_missing_offset_fails_only_troupe() {
     is_about(&by_hand.found().0, "offset_unreadable", 1, owner, &path);
     by_hand.nodes.delete(&path);
     is_about(&by_hand.found().0, "no_offset", 1, owner, &path);
+}
+
+#[test]
+fn a_retry_that_is_not_due_is_no_stuck_offset() {
+    let (cluster, name) = (on_1_1_1(), "verify-retry");
+    topic(cluster, name, 1, 0);
+    actix::System::new().block_on(async {
+        let servers = cluster.bootstrap().split(',').map(|it| it.parse().unwrap()).collect();
+        let out = KafkaAdmin::connect(servers, ConnectOptions::new(name, PATIENCE)).await.unwrap().output();
+        for due in [4_102_444_800_000_i64, 1_000, 4_102_444_800_000] {
+            out.send(Outgoing::to(name).header(letters::DUE, due.to_be_bytes())).await.unwrap();
+        }
+    });
+    let nodes = Znodes::of(cluster);
+    let record = r#"{"version":1,"subscription":{"verify-retry":1},"pattern":"static","timestamp":"1"}"#;
+    nodes.ephemeral("/consumers/verify-retry/ids/verify-retry_a", record);
+    nodes.ephemeral("/consumers/verify-retry/owners/verify-retry/0", "verify-retry_a-0");
+    verify(cluster, name, &AT_ONCE).assert(0, "verify-retry-0 is a retry that is due at 2100-01-01");
+    nodes.commit(name, name, 0, 1);
+    verify(cluster, name, &AT_ONCE).assert(1, FAILED);
+    nodes.commit(name, name, 0, 2);
+    is_good(&verify(cluster, name, &AT_ONCE));
 }
 
 #[test]
