@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use kafka_troupe_proto::producer::{Batch, Packing, Producer, Ticket};
+use kafka_troupe_proto::producer::{Batch, Effect, Packing, Producer, Ticket};
 use kafka_troupe_proto::schemas::status::v1::DeadLetters;
 use kafka_troupe_proto::{OutputProblem, Partitioner};
 use tokio::sync::mpsc::UnboundedSender;
@@ -50,6 +50,8 @@ pub(crate) struct Ledger {
     pub(super) callers: BTreeMap<u64, Caller>,
     /// The producer may hold records that nobody waits for.
     pub(super) has_orphans: bool,
+    /// A push has dropped orphans since the last poll.
+    has_swept: bool,
     /// The topic of the last error.
     failing: Arc<str>,
     pub(crate) status: OutputStatus,
@@ -59,7 +61,7 @@ pub(crate) struct Ledger {
 impl Ledger {
     pub(super) fn new(partitioner: Partitioner, backoff: Duration) -> Self {
         let producer = Producer::new(partitioner, backoff.as_millis().clamp(1, u32::MAX.into()) as u64);
-        let (brokers, claims, callers, has_orphans, failing, status, letters) = Default::default();
+        let (brokers, claims, callers, has_orphans, has_swept, failing, status, letters) = Default::default();
         Self {
             producer,
             began: Instant::now(),
@@ -67,6 +69,7 @@ impl Ledger {
             claims,
             callers,
             has_orphans,
+            has_swept,
             failing,
             status,
             letters,
@@ -79,7 +82,10 @@ impl Ledger {
         blocks: impl IntoIterator<Item = Vec<u8>>,
         packing: Packing,
     ) {
-        self.drop_orphans();
+        // the backoff of orphans must not delay new records, but a sweep for each push would take quadratic time
+        if self.has_orphans && !std::mem::replace(&mut self.has_swept, true) {
+            self.drop_orphans();
+        }
         let now = clock::millis(clock::now());
         blocks.into_iter().for_each(|records| self.producer.push(&mut next, &records, packing, now));
     }
@@ -96,7 +102,14 @@ impl Ledger {
         });
     }
 
-    pub(super) fn drop_orphans(&mut self) {
+    /// Polls the producer, which then holds only records that somebody waits for.
+    pub(super) fn poll(&mut self) -> (Vec<Effect>, Option<u64>) {
+        self.has_swept = false;
+        self.drop_orphans();
+        self.producer.poll()
+    }
+
+    fn drop_orphans(&mut self) {
         if std::mem::take(&mut self.has_orphans) {
             self.producer
                 .retain(|sender| self.claims.contains_key(&sender) || self.callers.contains_key(&sender));
@@ -144,5 +157,29 @@ impl Ledger {
         }
         status.is_idempotent = status.is_idempotent.map(|it| it && !self.producer.has_legacy_topic());
         status
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_troupe_proto::Outgoing;
+    use kafka_troupe_proto::kafka::compression::Compression;
+
+    use super::*;
+
+    #[test]
+    fn a_burst_of_abandoned_records_is_swept_once_before_the_poll() {
+        let (mut ledger, mut record) = (Ledger::new(Partitioner::Murmur2, Duration::ZERO), Vec::new());
+        Outgoing::to("t").encode(&mut record);
+        let packing = Packing { codec: Compression::None, from_magic: 0 };
+        for _ in 0..2 {
+            for sender in 0..10 {
+                ledger.push(Ticket { sender, number: 0 }, [record.clone()], packing);
+                ledger.has_orphans = true;
+            }
+            assert_eq!(ledger.describe().unstored_records, 9);
+            ledger.poll();
+            assert_eq!(ledger.describe().unstored_records, 0);
+        }
     }
 }

@@ -151,8 +151,7 @@ impl Writer {
         self.will_poll = false;
         let ledger = Arc::clone(&self.setup.ledger);
         let ledger = &mut *lock(&ledger);
-        ledger.drop_orphans();
-        let (effects, next) = ledger.producer.poll();
+        let (effects, next) = ledger.poll();
         let mut topics = Topics::new();
         for effect in effects {
             match effect {
