@@ -51,7 +51,10 @@ impl World {
                     // the epochs of each id run out soon
                     Effect::Identify => self.producer.identified(Ok(Some((self.now as i64, i16::MAX - 4)))),
                     Effect::Produce { batches, .. } => self.requests.extend(batches),
-                    Effect::Stored { batch, .. } => self.confirmed.extend(batch.tickets()),
+                    Effect::Stored { batch, partition, .. } => {
+                        self.confirmed.extend(batch.tickets());
+                        self.producer.recycle(&partition, batch);
+                    }
                     Effect::Failed { .. } => {}
                 }
             }
