@@ -152,12 +152,24 @@ error_codes! {
     46 DuplicateSequenceNumber Retry "The broker has already stored this batch.";
     47 InvalidProducerEpoch Retry "The broker knows a later epoch of this producer.";
     59 UnknownProducerId Retry "The broker has forgotten this producer.";
+    48 InvalidTxnState Fatal "The request does not fit the state of the transaction, which may have timed out.";
+    49 InvalidProducerIdMapping Fatal "The transaction coordinator has forgotten this producer.";
+    50 InvalidTransactionTimeout Fatal "`transaction.timeout.ms` is above the broker's `transaction.max.timeout.ms`.";
+    53 TransactionalIdAuthorizationFailed Fatal "Access to the transactional id is denied: an ACL is missing.";
+    90 ProducerFenced Fatal "The transaction has timed out, or another producer uses the transactional id.";
+    120 TransactionAbortable Fatal "The transaction must be aborted.";
 }
 
 impl ErrorCode {
     /// Whether this is code 0.
     pub const fn is_ok(self) -> bool {
         matches!(self, Self::None)
+    }
+
+    /// Whether a transaction that meets this error cannot commit, although the next one may.
+    #[doc(hidden)]
+    pub const fn ends_transaction(self) -> bool {
+        matches!(self.code(), 45 | 47..=49 | 53 | 59 | 90 | 120)
     }
 
     /// `Ok` for code 0, else the code as an error.

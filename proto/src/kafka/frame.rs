@@ -55,6 +55,14 @@ pub enum ApiKey {
     ConsumerGroupHeartbeat = 68,
     /// Requests the id of an idempotent producer.
     InitProducerId = 22,
+    /// Adds partitions to a transaction.
+    AddPartitionsToTxn = 24,
+    /// Adds a group's offsets to a transaction.
+    AddOffsetsToTxn = 25,
+    /// Ends a transaction.
+    EndTxn = 26,
+    /// Commits offsets in a transaction.
+    TxnOffsetCommit = 28,
 }
 
 impl ApiKey {

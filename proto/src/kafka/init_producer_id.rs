@@ -5,9 +5,10 @@ use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 
-/// Requests a new id for a producer without transactions. Any broker can answer.
+/// Requests a new producer id from any broker. With a transactional id and its transaction timeout in milliseconds,
+/// requests a new epoch from the transaction coordinator, which ends the open transaction first.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InitProducerIdRequest;
+pub struct InitProducerIdRequest(pub Option<(std::sync::Arc<str>, i32)>);
 
 /// A producer id and its epoch, unless `error` is set.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,8 +26,8 @@ impl Request for InitProducerIdRequest {
     type Response = InitProducerIdResponse;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
-        out.nullable_string("InitProducerIdRequest.transactional_id", None);
-        out.i32(i32::MAX); // transaction_timeout_ms, unused without a transactional id
+        out.nullable_string("InitProducerIdRequest.transactional_id", self.0.as_ref().map(|(id, _)| &**id));
+        out.i32(self.0.as_ref().map_or(i32::MAX, |(_, timeout_ms)| *timeout_ms));
     }
 }
 

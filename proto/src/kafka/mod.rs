@@ -65,6 +65,8 @@ pub mod join_group;
 pub mod leave_group;
 #[doc(hidden)]
 pub mod sync_group;
+#[doc(hidden)]
+pub mod transactions;
 
 #[cfg(test)]
 mod judge_tests;

@@ -83,7 +83,8 @@ impl Request for OffsetCommitRequest {
     type Response = OffsetCommitResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
-        self.encode_as(None, &BTreeMap::new(), version, out);
+        out.string("OffsetCommitRequest.group_id", &self.group);
+        self.encode_after_group(None, &BTreeMap::new(), version, out);
     }
 }
 
@@ -95,19 +96,19 @@ impl Request for MemberCommitRequest {
     type Response = OffsetCommitResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
-        self.commit.encode_as(self.instance.as_deref(), &self.epochs, version, out);
+        out.string("OffsetCommitRequest.group_id", &self.commit.group);
+        self.commit.encode_after_group(self.instance.as_deref(), &self.epochs, version, out);
     }
 }
 
 impl OffsetCommitRequest {
-    fn encode_as(
+    pub(super) fn encode_after_group(
         &self,
         instance: Option<&str>,
         epochs: &BTreeMap<TopicPartition, i32>,
         version: i16,
         out: &mut Writer,
     ) {
-        out.string("OffsetCommitRequest.group_id", &self.group);
         out.i32(self.generation);
         out.string("OffsetCommitRequest.member_id", &self.member);
         if version >= 7 {

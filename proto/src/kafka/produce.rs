@@ -95,7 +95,7 @@ impl Request for ProduceRequest {
     type Response = ProduceResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
-        begin(version, self.acks, self.timeout_ms, out);
+        begin(version, None, self.acks, self.timeout_ms, out);
         out.array("ProduceRequest.topic_data", &self.topics, |out, topic| {
             out.string("ProduceRequest.topic_data.name", &topic.topic);
             let what = "ProduceRequest.topic_data.partition_data";
@@ -107,9 +107,9 @@ impl Request for ProduceRequest {
     }
 }
 
-fn begin(version: i16, acks: i16, timeout_ms: i32, out: &mut Writer) {
+fn begin(version: i16, transactional_id: Option<&str>, acks: i16, timeout_ms: i32, out: &mut Writer) {
     if version >= 3 {
-        out.nullable_string("ProduceRequest.transactional_id", None);
+        out.nullable_string("ProduceRequest.transactional_id", transactional_id);
     }
     out.i16(acks);
     out.i32(timeout_ms);
@@ -120,13 +120,14 @@ fn begin(version: i16, acks: i16, timeout_ms: i32, out: &mut Writer) {
 #[doc(hidden)]
 pub fn frame_around(
     header: RequestHeader<'_>,
+    transactional_id: Option<&str>,
     timeout_ms: i32,
     sets: &[(&TopicPartition, usize)],
 ) -> Result<Vec<BytesMut>, WireError> {
     let (mut out, mut ends) = (Writer::default(), vec![0]);
     out.i32(0);
     header.encode(&mut out);
-    begin(header.version, -1, timeout_ms, &mut out);
+    begin(header.version, transactional_id, -1, timeout_ms, &mut out);
     let topics: Vec<_> = sets.chunk_by(|one, other| one.0.topic == other.0.topic).collect();
     out.array("ProduceRequest.topic_data", &topics, |out, sets| {
         out.string("ProduceRequest.topic_data.name", &sets[0].0.topic);

@@ -7,7 +7,7 @@ use super::outgoing::Target;
 use super::{Packing, Ticket};
 use crate::kafka::compression::{Compression, compress};
 use crate::kafka::produce::{WITH_ZSTD, magic_of};
-use crate::kafka::records::{BatchHeader, NewRecord, Sequence, legacy_set};
+use crate::kafka::records::{BatchHeader, NewRecord, Sequence, TRANSACTIONAL, legacy_set};
 use crate::kafka::wire::varint;
 
 /// The most bytes of a record's length, attributes, timestamp and offset.
@@ -112,6 +112,11 @@ impl Batch {
         Self { is_closed: true, ..self }
     }
 
+    /// Switches to gzip, or returns `false` if the batch has it already.
+    pub(super) fn compress(&mut self) -> bool {
+        std::mem::replace(&mut self.packing.codec, Compression::Gzip) != Compression::Gzip
+    }
+
     pub(super) fn records(&self) -> impl Iterator<Item = Queued<'_>> {
         self.items.iter().map(|&Item { ticket, target, timestamp, ref body }| {
             let body = &self.payload[body.start as usize..body.end as usize];
@@ -140,7 +145,12 @@ impl Batch {
     }
 
     /// Encodes the batch for a Produce request of `version`. Returns `None` if that version's format cannot hold it.
-    pub fn encode(&self, version: i16, sequence: Option<Sequence>) -> Option<RecordSet> {
+    pub fn encode(
+        &self,
+        version: i16,
+        sequence: Option<Sequence>,
+        in_transaction: bool,
+    ) -> Option<RecordSet> {
         let magic = magic_of(version);
         let codec = match self.packing.codec {
             _ if magic < self.packing.from_magic => Compression::None,
@@ -158,7 +168,8 @@ impl Batch {
         let count = self.items.len() as i32;
         let header = BatchHeader {
             base_offset: 0,
-            attributes: body.as_ref().map_or(0, |_| codec.attribute()),
+            attributes: body.as_ref().map_or(0, |_| codec.attribute())
+                | if in_transaction { TRANSACTIONAL } else { 0 },
             last_offset_delta: count - 1,
             timestamps: self.timestamps,
             sequence: sequence.unwrap_or(Sequence::NONE),

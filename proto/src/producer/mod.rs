@@ -9,16 +9,21 @@
 //! * Batches change only under a new epoch, which begins at sequence 0. Brokers keep the epoch per partition, and accept
 //!   a higher one from any producer without a transactional id (KIP-360).
 //! * Without a producer id, a partition has one batch in flight: a retry can duplicate records, but none overtakes another.
+//! * A [transactional](Producer::transactional) producer gets its epochs from the caller, and writes to a partition only
+//!   once that was added to the transaction. Where it would need a new epoch, it reports a failure, and the caller aborts.
 
 mod batch;
+#[cfg(test)]
+mod model;
 mod outgoing;
 mod partition;
 mod problem;
 #[cfg(test)]
 mod tests;
 mod topic;
+pub mod transaction;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use batch::Queued;
@@ -125,6 +130,16 @@ struct Shared {
     first_backoff_ms: u64,
     identity: Identity,
     effects: Vec<Effect>,
+    /// `None` without transactions.
+    transaction: Option<Enlisted>,
+}
+
+/// The partitions of the current transaction.
+#[derive(Default)]
+struct Enlisted {
+    added: BTreeSet<TopicPartition>,
+    /// The partitions whose batches wait until they are added.
+    wanted: BTreeSet<TopicPartition>,
 }
 
 impl Shared {
@@ -143,6 +158,7 @@ impl Shared {
     /// Must be called whenever a partition forgets its sequence, or the broker would drop its next batch as a duplicate.
     fn next_epoch(&mut self) {
         match &mut self.identity {
+            _ if self.transaction.is_some() => {}
             Identity::Known(first) if first.epoch < i16::MAX - 1 => first.epoch += 1,
             Identity::Known(_) => self.forget_producer(),
             _ => {}
@@ -150,7 +166,7 @@ impl Shared {
     }
 
     fn forget_producer(&mut self) {
-        if !matches!(self.identity, Identity::Requested) {
+        if !matches!(self.identity, Identity::Requested) && self.transaction.is_none() {
             self.identity = Identity::Absent { until: 0 };
         }
     }
@@ -181,7 +197,14 @@ pub struct Producer {
 impl Producer {
     pub fn new(partitioner: Partitioner, first_backoff_ms: u64) -> Self {
         let identity = Identity::Absent { until: 0 };
-        let shared = Shared { now: 0, partitioner, first_backoff_ms, identity, effects: Vec::new() };
+        let shared = Shared {
+            now: 0,
+            partitioner,
+            first_backoff_ms,
+            identity,
+            effects: Vec::new(),
+            transaction: None,
+        };
         Self { shared, topics: BTreeMap::new(), requests: BTreeMap::new(), turns: 0 }
     }
 
@@ -189,7 +212,7 @@ impl Producer {
     pub fn set_time(&mut self, now: u64) {
         let topics = self.topics.len();
         self.shared.now = now;
-        self.topics.retain(|_, topic| !topic.is_idle(now));
+        self.topics.retain(|_, topic| self.shared.transaction.is_some() || !topic.is_idle(now));
         if self.topics.len() < topics {
             self.shared.next_epoch();
         }
@@ -273,7 +296,7 @@ impl Producer {
             self.answered(broker, std::iter::repeat(lost.clone()));
         }
         self.topics.values_mut().for_each(|topic| topic.is_looking_up = false);
-        if let Identity::Requested = self.shared.identity {
+        if let (Identity::Requested, None) = (self.shared.identity, &self.shared.transaction) {
             self.shared.identity = Identity::Absent { until: 0 };
         }
     }
@@ -320,5 +343,41 @@ impl Producer {
             }
         }
         (std::mem::take(&mut shared.effects), next)
+    }
+}
+
+/// The part of a transactional producer.
+impl Producer {
+    /// Drops all records and sequences. The producer then writes only in transactions, once it is
+    /// [identified](Self::identified).
+    pub fn transactional(&mut self) {
+        self.topics.clear();
+        self.shared.effects.clear();
+        self.requests.values_mut().flatten().for_each(Vec::clear);
+        (self.shared.identity, self.shared.transaction) = (Identity::Requested, Some(Enlisted::default()));
+    }
+
+    /// Begins the next transaction of the same epoch.
+    pub fn next_transaction(&mut self) {
+        self.shared.transaction = Some(Enlisted::default());
+    }
+
+    /// The partitions that must be added to the transaction, in order.
+    pub fn wanted(&self) -> Vec<TopicPartition> {
+        self.shared.transaction.iter().flat_map(|it| &it.wanted).cloned().collect()
+    }
+
+    /// Takes the result of adding a partition to the transaction.
+    pub fn added(&mut self, key: TopicPartition, result: Result<(), OutputProblem>) {
+        let (Some(enlisted), Some(topic)) = (&mut self.shared.transaction, self.topics.get_mut(&key.topic))
+        else {
+            return;
+        };
+        enlisted.wanted.remove(&key);
+        match (result, topic.partitions.get_mut(key.partition as usize)) {
+            (Ok(()), _) => _ = enlisted.added.insert(key),
+            (Err(problem), Some(partition)) => partition.fail(problem, &mut self.shared),
+            (Err(_), None) => {}
+        }
     }
 }

@@ -132,6 +132,10 @@ impl Partition {
         if self.awaited().is_some_and(|it| it != broker || self.known_until <= shared.now) {
             return None;
         }
+        if let Some(enlisted) = shared.transaction.as_mut().filter(|it| !it.added.contains(&self.key)) {
+            enlisted.wanted.insert(self.key.clone());
+            return None;
+        }
         if self.window.iter().all(|it| it.state != State::Waiting) && self.window.len() < IN_FLIGHT {
             if self.needs_producer() {
                 self.next = shared.first_sequence()?;
@@ -166,8 +170,10 @@ impl Partition {
             }
             Outcome::Stale(problem) | Outcome::Failed(problem) => {
                 (sent.state, self.known_until) = (State::Waiting, 0);
-                sent.is_in_doubt |=
-                    matches!(problem, OutputProblem::NoAnswer { .. } | OutputProblem::Refused { .. });
+                sent.is_in_doubt |= match problem {
+                    OutputProblem::Refused { error, .. } => error != ErrorCode::OutOfOrderSequenceNumber,
+                    _ => matches!(problem, OutputProblem::NoAnswer { .. }),
+                };
                 // a later batch fails because of the first, and is simply sent after it
                 if at == 0 && (!is_stale || std::mem::replace(&mut self.has_reconnected, true)) {
                     self.first_failed(problem, shared);
@@ -193,6 +199,7 @@ impl Partition {
             };
         };
         match error {
+            _ if shared.transaction.is_some() => {}
             UnsupportedForMessageFormat if !self.is_legacy => {
                 (self.is_legacy, self.restart) = (true, Some(problem));
                 return;
@@ -221,20 +228,30 @@ impl Partition {
         self.backoff.failed(shared);
     }
 
-    /// Returns the window to the unsent batches, which may then change: they get the sequences of a new epoch.
+    /// Returns the window to the unsent batches, which may then change: they get the sequences of a new epoch. A
+    /// transaction has only one epoch, so it uses the sequences again, unless a broker may have seen them.
     fn take_back(&mut self, shared: &mut Shared) {
+        let first = self.window.front().and_then(|it| it.sequence).filter(|_| shared.transaction.is_some());
+        if first.is_some() && self.window.iter().any(|it| it.is_in_doubt || it.state == State::Stored) {
+            self.fail(OutputProblem::refused("the leader", ErrorCode::OutOfOrderSequenceNumber), shared);
+        }
         for sent in self.window.drain(..).rev().filter(|it| it.state != State::Stored) {
             self.unsent.queue.push_front(Arc::unwrap_or_clone(sent.batch));
         }
-        (self.next, self.known_until) = (None, 0);
+        (self.next, self.known_until) = (first, 0);
         shared.next_epoch();
     }
 
     /// Halves the first batch, which the leader has rejected, or parks it if it has one record.
     fn isolate(&mut self, problem: OutputProblem, shared: &mut Shared) {
-        let Some(batch) = self.unsent.queue.pop_front() else { return };
+        let Some(mut batch) = self.unsent.queue.pop_front() else { return };
         let tickets: Vec<_> = batch.tickets().collect();
         if let [ticket] = tickets[..] {
+            // in a transaction, nobody else can try a smaller form of a dead letter
+            let is_large = shared.transaction.is_some() && matches!(problem, OutputProblem::TooLarge { .. });
+            if is_large && batch.compress() {
+                return self.unsent.queue.push_front(batch.closed());
+            }
             self.parked.entry(ticket.sender).or_default().queue.push_back(batch.closed());
             if self.unpark_at <= shared.now {
                 self.unpark_at = shared.now + PARKED_MS;

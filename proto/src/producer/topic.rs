@@ -76,9 +76,12 @@ impl Topic {
     pub(super) fn tick(&mut self, shared: &mut Shared) -> Option<u64> {
         let now = shared.now;
         let waits = self.partitions.iter_mut().flat_map(|it| it.tick(now)).chain([self.backoff.until]);
-        let next = waits.filter(|at| *at > now).min();
+        // an idle topic keeps its sequences in a transaction, so its metadata must not grow old
+        let refresh_at = shared.transaction.as_ref().map(|_| self.refresh_at);
+        let next = waits.chain(refresh_at).filter(|at| *at > now).min();
+        let is_due = self.is_due(now) || refresh_at.is_some_and(|at| at <= now);
         let lacks_leader = |it: &Partition| it.is_due(now) && (it.leader.is_none() || self.refresh_at <= now);
-        if !self.is_looking_up && (self.is_due(now) || self.partitions.iter().any(lacks_leader)) {
+        if !self.is_looking_up && (is_due || self.partitions.iter().any(lacks_leader)) {
             self.is_looking_up = true;
             shared.effects.push(Effect::LookUp(Arc::clone(&self.name)));
         }

@@ -278,7 +278,8 @@ impl MembershipMachine {
         }
         let ends_session = match (code, &mut self.protocol) {
             (E::None, _) => return session.proofs.write(coordinator, sent),
-            (E::StaleMemberEpoch, Protocol::Consumer(consumer)) => {
+            // TxnOffsetCommit reports a stale epoch as an illegal generation
+            (E::StaleMemberEpoch | E::IllegalGeneration, Protocol::Consumer(consumer)) => {
                 return consumer.commit_was_stale(generation);
             }
             (E::UnknownMemberId | E::FencedMemberEpoch | E::FencedInstanceId | E::GroupIdNotFound, _) => true,

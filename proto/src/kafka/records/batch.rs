@@ -11,7 +11,7 @@ pub(super) const BATCH_HEADER: usize = 61;
 /// The position of the first byte that the batch checksum covers.
 pub(super) const CHECKED_FROM: usize = 21;
 pub(super) const LOG_APPEND: i16 = 0x08;
-pub(super) const TRANSACTIONAL: i16 = 0x10;
+pub(crate) const TRANSACTIONAL: i16 = 0x10;
 pub(super) const CONTROL: i16 = 0x20;
 /// Length, attributes, two deltas, key and value length, header count: one byte each.
 const MIN_RECORD: usize = 7;

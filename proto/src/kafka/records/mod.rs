@@ -37,6 +37,7 @@ mod times;
 mod transactions;
 mod writer;
 
+pub(crate) use batch::TRANSACTIONAL;
 pub use batch::{ControlType, RecordBatch, TimestampType};
 pub use batches::{DecodeOptions, RecordBatches};
 pub use checksum::message_checksum;
