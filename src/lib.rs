@@ -132,7 +132,7 @@ pub use kafka_troupe_actors::{
     ConsumerSystem, DeadLetterError, DeadLetterProblem, DecodeError, DecodedStream, Flush, Gathered,
     GroupViewError, HandlerError, HandlerResult, Header, KafkaStream, MarkError, MarkedError, Output,
     OutputError, OutputStatus, PartitionClaim, PullError, Receipt, Record, RecordBatch, ShutdownOutcome,
-    StartError, Subscription, TimestampType, ToCommit, Written, on_runtime,
+    StartError, Subscription, TimestampType, ToCommit, TransactionStatus, Written, on_runtime,
 };
 pub use kafka_troupe_proto::config::{
     Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupProtocol, KerberosConfig,

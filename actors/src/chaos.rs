@@ -13,7 +13,8 @@ use crate::services::topic_metadata::TopicMetadata;
 use crate::services::writer::Writer;
 use crate::system::consumer_system::ConsumerSystem;
 use crate::system::consumer_system::children::{
-    COMMITTER, COORDINATOR, FETCHERS, GROUP_READER, GROUP_SESSION, LETTERS, METADATA, SESSION, STREAM, WRITER,
+    COMMITTER, COORDINATOR, DIRECT_WRITER, FETCHERS, GROUP_READER, GROUP_SESSION, LETTERS, METADATA, SESSION,
+    STREAM, WRITER,
 };
 use crate::system::group_view::GroupReader;
 
@@ -22,6 +23,13 @@ use crate::system::group_view::GroupReader;
 #[doc(hidden)]
 pub fn disable_leases() {
     crate::data::lease::LEASES_DISABLED.store(true, std::sync::atomic::Ordering::SeqCst);
+}
+
+/// Makes every transactional member of this process prove its membership with frequent plain commits, which can discard
+/// a transaction's offsets. This exists to show that a checker detects the repeated output, and cannot be undone.
+#[doc(hidden)]
+pub fn send_plain_commits() {
+    crate::actors::offset_committer::PLAIN_PROOFS.store(true, std::sync::atomic::Ordering::SeqCst);
 }
 
 /// Makes the receiving actor panic.
@@ -113,6 +121,7 @@ impl ConsumerSystem {
             FETCHERS => self.parts.fetchers.do_send(Crash),
             COMMITTER => self.parts.committer.do_send(Crash),
             WRITER | LETTERS => self.parts.writer.do_send(Crash),
+            DIRECT_WRITER => self.parts.direct_writer().into_iter().for_each(|it| it.do_send(Crash)),
             GROUP_READER => self.parts.group_reader.do_send(Crash),
             "consumer-system" => panic!("the consumer system was told to panic"),
             "broker-fetchers" => self.parts.fetchers.do_send(CrashFetchers),
@@ -134,6 +143,7 @@ impl ConsumerSystem {
         parts.fetchers.do_send(Vanish);
         parts.committer.do_send(Vanish);
         parts.writer.do_send(Vanish);
+        parts.direct_writer().into_iter().for_each(|it| it.do_send(Vanish));
         parts.group_reader.do_send(Vanish);
         for stream in parts.streams.all() {
             stream.queue.do_send(Vanish);

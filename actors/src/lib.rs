@@ -51,7 +51,7 @@ pub use fetcher_manager::BrokerAddress;
 pub use group_view::GroupViewError;
 pub use offset_committer::{CommitError, CommitOutcome, CommittedOffset, ToCommit};
 pub use record_batch::RecordBatch;
-pub use services::writer::{Output, OutputError, OutputStatus, Written};
+pub use services::writer::{Output, OutputError, OutputStatus, TransactionStatus, Written};
 pub use stream_queue::{
     Attach, BlockingStream, DecodedStream, Flush, KafkaStream, PartitionClaim, PullError, ReadOptions,
     Receipt,

@@ -178,7 +178,7 @@ impl TestGroup {
                 committed,
                 handled: its().map(|it| it.acked()).filter(|acked| *acked >= 0).max(),
                 thread: its().next_back().map(|it| it.thread.to_string()),
-                has_unstored_output: its().any(|it| it.has_unstored_output()),
+                has_unstored_output: its().any(|it| it.has_unstored_output() || it.is_uncommitted()),
                 due_in: its().find_map(|it| it.due_in()),
                 halted: its()
                     .flat_map(|it| it.halts())

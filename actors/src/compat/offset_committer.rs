@@ -37,6 +37,7 @@ impl OffsetCommitter {
             session,
             kafka,
             member: None,
+            transactions: None,
             lost,
             interval,
             automatic,

@@ -165,6 +165,10 @@ pub(super) fn across(config: &ConsumerConfig) -> Vec<ConfigError> {
         reason,
     );
 
+    if let Some((property, reason)) = config.refuses_transactions() {
+        refuse(true, property, reason.to_owned());
+    }
+
     let message = config.fetch_message_max_bytes;
     for (property, bytes) in [
         ("troupe.queued.max.bytes", config.queued_max_bytes),
@@ -179,4 +183,27 @@ pub(super) fn across(config: &ConsumerConfig) -> Vec<ConfigError> {
     let reason = format!("{limit} is less than the {message} of fetch.message.max.bytes");
     refuse(limit < message, "troupe.fetch.message.max.bytes.limit", reason);
     problems
+}
+
+impl ConsumerConfig {
+    /// The property that conflicts with `troupe.exactly.once=true`, and the reason.
+    #[doc(hidden)]
+    pub fn refuses_transactions(&self) -> Option<(&'static str, &'static str)> {
+        Some(match () {
+            () if !self.exactly_once => return None,
+            () if self.coordination != Coordination::Kafka => (
+                "troupe.exactly.once",
+                "only the generation of a broker-coordinated group can fence a former owner's transaction, and a \
+                 ZooKeeper group or a bridge has none; move the group to troupe.coordination=kafka first",
+            ),
+            () if self.isolation_level != super::IsolationLevel::ReadCommitted => {
+                ("isolation.level", "troupe.exactly.once must not read aborted records; set read_committed")
+            }
+            () if self.transaction_interval > self.transaction_timeout / 2 => (
+                "troupe.transaction.interval.ms",
+                "the interval must be at most half of transaction.timeout.ms",
+            ),
+            () => return None,
+        })
+    }
 }

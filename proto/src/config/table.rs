@@ -159,8 +159,25 @@ declare! {
             "consumer.timeout.ms", "milliseconds, negative for none", default "-1", check checks::optional_millis;
             "How long a blocking iterator (`KafkaStream::blocking`) waits for a record before it returns a timeout. The iterator remains usable. Does not apply to asynchronous streams; wrap those in your own timeout."
         }
+        exactly_once: bool {
+            "troupe.exactly.once", "true or false", default "false";
+            "Commits emitted records, dead letters, retries and the offsets of their inputs together, in Kafka transactions. Needs a broker-coordinated group and Kafka 2.5 or later. The transactions replace the automatic commits, whatever `auto.commit.enable` says."
+        }
+        transaction_interval: Duration {
+            "troupe.transaction.interval.ms", "milliseconds", default "100", check checks::millis::<1>;
+            "With `troupe.exactly.once`, the interval between commits. Readers with `read_committed` see output up to this much later. Higher values send fewer requests. At most half of `transaction.timeout.ms`."
+        }
+        transaction_timeout: Duration {
+            "transaction.timeout.ms", "milliseconds", default "10000", check checks::millis::<1>;
+            "With `troupe.exactly.once`, the age at which a transaction is aborted. After a member has crashed, its partitions' next owners and the readers of its output can wait this long, and up to 10 s more."
+        }
+        transactional_id_prefix: Option<String>, set by String {
+            "troupe.transactional.id.prefix", "name", default "none" => None, check checks::optional_string;
+            "With `troupe.exactly.once`, the text before the member's transactional id, for ACLs. The rest of the id is `group.id`, a hyphen, and `group.instance.id` or a random number."
+        }
         isolation_level: IsolationLevel {
-            "isolation.level", "read_uncommitted or read_committed", default "read_uncommitted";
+            "isolation.level", "read_uncommitted or read_committed", default "read_uncommitted, or read_committed with troupe.exactly.once"
+                => if exactly_once { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted };
             "Which transactional records are delivered. `read_uncommitted` delivers all, like the old consumer. `read_committed` omits aborted records and waits at the first open transaction. Transaction markers are never delivered. Brokers before 0.11 have no transactions."
         }
         check_crcs: bool {

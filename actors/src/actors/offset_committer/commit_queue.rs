@@ -159,9 +159,19 @@ impl CommitQueue {
         });
         let outcome: CommitOutcome = outcomes.collect();
         let written = outcome.iter().filter(|(_, it)| it.as_ref().is_ok_and(|it| it.written)).count();
-        self.commits.fetch_add(written as u64, Relaxed);
+        if self.stores.kafka.as_ref().is_none_or(|it| it.transactions.is_none()) {
+            self.commits.fetch_add(written as u64, Relaxed);
+        }
         tracing::debug!(written, why, "offsets committed");
         outcome
+    }
+
+    /// Counts an offset that a transaction has committed.
+    pub(super) fn committed(&self, claim: &OwnedPartition) {
+        self.failing().remove(&claim.topic_partition);
+        claim.commits.set_committed_now();
+        self.commits.fetch_add(1, Relaxed);
+        self.stores.kafka.iter().for_each(|it| _ = it.written.fetch_add(1, Relaxed));
     }
 
     /// Validates explicit offsets and commits the valid ones.

@@ -10,12 +10,19 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use super::offsets_channel::{Commit, OffsetsChannel};
 use super::sink::{Sink, Write};
 use super::stores::Purpose;
+use super::transactor::Transactions;
 use super::{CommitError, CommitReset};
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
+
+/// Breaks exactly-once delivery, to show that a checker notices.
+#[cfg(feature = "chaos")]
+pub(crate) static PLAIN_PROOFS: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
 
 /// Reads and writes the group's offsets through the channel.
 pub(super) struct KafkaStore {
     pub(super) channel: OffsetsChannel,
+    /// With `troupe.exactly.once`, every write goes here.
+    pub(super) transactions: Option<Transactions>,
     /// Whether no other store shows that a topic was recreated.
     is_only_store: bool,
     /// The number of offsets that commits have written.
@@ -23,8 +30,12 @@ pub(super) struct KafkaStore {
 }
 
 impl KafkaStore {
-    pub(super) fn new(channel: OffsetsChannel, is_only_store: bool) -> Self {
-        Self { channel, is_only_store, written: AtomicU64::new(0) }
+    pub(super) fn new(
+        channel: OffsetsChannel,
+        transactions: Option<Transactions>,
+        is_only_store: bool,
+    ) -> Self {
+        Self { channel, transactions, is_only_store, written: AtomicU64::new(0) }
     }
 
     /// Leaves evidence of a recreation until the claim has a position in the new topic. Brokers have deleted the
@@ -78,7 +89,15 @@ impl KafkaStore {
         offset: i64,
         purpose: Purpose,
     ) -> Result<bool, CommitError> {
-        self.channel.commit(Commit::new(claim, topic, offset, purpose)).await
+        let commit = Commit::new(claim, topic, offset, purpose);
+        match &self.transactions {
+            #[cfg(feature = "chaos")]
+            Some(_) if purpose == Purpose::Proof && PLAIN_PROOFS.load(Relaxed) => {
+                self.channel.commit(commit).await
+            }
+            Some(transactions) => transactions.commit(commit).await,
+            None => self.channel.commit(commit).await,
+        }
     }
 }
 
@@ -97,7 +116,8 @@ impl Sink for KafkaStore {
             }
             let written =
                 self.write(claim, claim.commits.incarnation.number(), offset, Purpose::Commit).await?;
-            if written {
+            // the transactor records the offset that it has chosen
+            if written && self.transactions.is_none() {
                 claim.commits.set_in_kafka(offset);
                 self.written.fetch_add(1, Relaxed);
             }

@@ -20,6 +20,7 @@
 //!
 //! Commits run one at a time, and reply once the stores have responded. A commit that is queued behind a seek or a
 //! reset writes the resulting position. Every offset is written through a sink (`sink.rs`), of which each store is one.
+//! With `troupe.exactly.once`, the transactor (`transactor/`) makes all writes, and replaces the periodic commit.
 
 mod commit_lock;
 mod commit_queue;
@@ -35,6 +36,7 @@ mod rewriting;
 mod seeking;
 mod sink;
 mod stores;
+mod transactor;
 mod zookeeper_store;
 
 use std::sync::Arc;
@@ -48,6 +50,8 @@ use tokio::time::Instant;
 
 pub use commit_lock::Inherited;
 pub use error::CommitError;
+#[cfg(feature = "chaos")]
+pub(crate) use kafka_store::PLAIN_PROOFS;
 pub(crate) use member::GroupMember;
 pub use offsets_channel::ChannelSettings;
 pub use outcome::{CommitOutcome, CommittedOffset, ToCommit};
@@ -57,6 +61,7 @@ pub use resetting::CommitReset;
 pub(crate) use rewriting::{ProveMembership, TagOffsets};
 pub use seeking::CommitSeek;
 pub(crate) use seeking::{CommitSought, CommitStart};
+pub(crate) use transactor::{Rewind, TransactorSetup};
 
 use crate::actors::zk_session::ZkSession;
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
@@ -66,6 +71,7 @@ use commit_queue::CommitQueue;
 use offsets_channel::OffsetsChannel;
 use rewriting::Rewriter;
 use stores::Stores;
+use transactor::{Transactions, Transactor};
 use zookeeper_store::ZookeeperStore;
 
 /// How often offsets in Kafka are rewritten: half of the shortest possible `offsets.retention.minutes`.
@@ -73,6 +79,9 @@ const REFRESH: Duration = Duration::from_secs(30);
 
 /// How long a requested commit waits for output.
 const OUTPUT_WAIT: Duration = Duration::from_secs(30);
+
+/// How long a final transaction may take if the handlers have used up the drain time.
+const LAST_TRANSACTION: Duration = Duration::from_secs(3);
 
 /// Commits offsets without waiting for the commit interval.
 #[derive(Message)]
@@ -163,6 +172,8 @@ pub(crate) struct CommitterSetup {
     pub(crate) kafka: Option<ChannelSettings>,
     /// The membership in a broker-coordinated group; `None` with ZooKeeper coordination.
     pub(crate) member: Option<GroupMember>,
+    /// Set with `troupe.exactly.once`.
+    pub(crate) transactions: Option<TransactorSetup>,
     /// The recipient of [`PartitionsLost`].
     pub(crate) lost: Inbox<PartitionsLost>,
     /// `auto.commit.interval.ms`; `None` disables periodic commits.
@@ -181,8 +192,8 @@ pub struct OffsetCommitter {
     parts: CommitterSetup,
     queue: Arc<CommitQueue>,
     rewriter: Arc<Rewriter>,
-    /// The offsets channel's task, until it is spawned.
-    channel: Option<LocalBoxFuture<'static, ()>>,
+    /// The tasks of the offsets channel and the transactor, until they are spawned.
+    tasks: Vec<LocalBoxFuture<'static, ()>>,
     /// Whether a periodic commit is queued or running.
     is_committing: bool,
     messages: u64,
@@ -197,11 +208,19 @@ impl OffsetCommitter {
         let dual = parts.kafka.as_ref().is_some_and(|settings| settings.dual);
         let open = |settings| OffsetsChannel::new(settings, &parts.inherited.cluster, parts.member.clone());
         let (channel, task) = parts.kafka.clone().map(open).unzip();
-        let stores = Stores::new(zookeeper, channel, dual);
-        let channel = task.map(FutureExt::boxed_local);
+        let (transactions, requests) = parts.transactions.as_ref().map(Transactions::new).unzip();
+        let stores = Stores::new(zookeeper, channel.clone(), transactions, dual);
+        let mut tasks = Vec::from_iter(task.map(FutureExt::boxed_local));
         let queue = Arc::new(CommitQueue::new(stores, Arc::clone(&parts.lost), Arc::clone(&parts.inherited)));
         let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&parts.registry)));
-        Self { parts, queue, rewriter, channel, is_committing: false, messages: 0 }
+        if let (Some(setup), Some(requests), Some(channel), Some(member)) =
+            (parts.transactions.clone(), requests, channel, parts.member.clone())
+        {
+            let transactor =
+                Transactor::new(setup, Arc::clone(&queue), channel, Arc::clone(&parts.registry), member);
+            tasks.push(transactor.run(requests).boxed_local());
+        }
+        Self { parts, queue, rewriter, tasks, is_committing: false, messages: 0 }
     }
 
     fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
@@ -219,11 +238,12 @@ impl Actor for OffsetCommitter {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        if let Some(channel) = self.channel.take() {
-            // spawned in this context, so that a panic in the channel restarts the committer
-            ctx.spawn(channel.into_actor(self));
+        for task in std::mem::take(&mut self.tasks) {
+            // spawned in this context, so that a panic in a task restarts the committer
+            ctx.spawn(task.into_actor(self));
         }
-        if self.parts.kafka.is_some() && self.parts.interval.is_none_or(|interval| interval > REFRESH * 2) {
+        let commits_rarely = self.parts.interval.is_none_or(|interval| interval > REFRESH * 2);
+        if self.parts.kafka.is_some() && self.parts.transactions.is_none() && commits_rarely {
             let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
             ctx.spawn(fut::wrap_future(async move {
                 loop {
@@ -271,7 +291,7 @@ impl Handler<CommitNow> for OffsetCommitter {
 fn flush_output(what: &ToCommit, registry: &TopicRegistry) -> impl Future<Output = ()> + use<> {
     let release = |(partition, offset): (_, &i64)| {
         let claim = registry.committable_one(partition).filter(|it| *offset <= it.positions.delivered())?;
-        claim.positions.release(i64::MIN..=offset.saturating_sub(1));
+        claim.positions.declare_finished(*offset);
         claim.outbox().unstored_before(*offset).and(Some(claim))
     };
     let mut claims = match what {
@@ -289,9 +309,16 @@ impl Handler<FlushGeneration> for OffsetCommitter {
         self.messages += 1;
         let queue = Arc::clone(&self.queue);
         let automatic = self.parts.automatic;
+        let is_transactional = self.parts.transactions.is_some();
         Box::pin(async move {
             let partitions = if automatic { flush.partitions } else { Vec::new() };
-            queue.flush(partitions, flush.until).await;
+            if !is_transactional {
+                return queue.flush(partitions, flush.until).await;
+            }
+            let deadline = flush.until.max(Instant::now() + LAST_TRANSACTION);
+            let _ = tokio::time::timeout_at(deadline, queue.flush(partitions.clone(), flush.until)).await;
+            // a transaction that still holds one of these claims must not send its offset after the release
+            partitions.iter().for_each(|claim| claim.commits.supersede());
         })
     }
 }

@@ -52,6 +52,12 @@ impl Rewriter {
             };
             let (now, period) = (Instant::now(), identity.session_timeout / 6);
             let mut next = kafka.channel.last_accepted(identity.session).map_or(now, |sent| sent + period);
+            #[cfg(feature = "chaos")]
+            if super::PLAIN_PROOFS.load(std::sync::atomic::Ordering::Relaxed) {
+                sleep(Duration::from_millis(2)).await;
+                futures_util::future::join_all(self.registry.all().iter().map(|it| kafka.prove(it))).await;
+                continue;
+            }
             if next <= now {
                 let mut claims = self.registry.all();
                 claims.retain(|claim| proof_offset(claim).is_some());

@@ -26,7 +26,8 @@ pub struct CommitSeek {
 /// A [`CommitSeek`] to the offset that a partition's actor has chosen.
 ///
 /// The application has stored the results up to that offset, so a move forwards is ordinary progress: it is applied first
-/// and then committed. A seek is stored first, and undoing an interrupted one would lower the committed offset.
+/// and then committed. A seek is stored first, and undoing an interrupted one would lower the committed offset. With
+/// transactions the committed offset stays: earlier records are replayed without output, and later ones are not skipped.
 #[derive(Message)]
 #[rtype(result = "Result<Option<Arc<OwnedPartition>>, CommitError>")]
 pub(crate) struct CommitStart(pub(crate) CommitSeek);
@@ -63,6 +64,10 @@ impl OffsetCommitter {
             if is_start && offset > 0 && claim.starts_new_log() {
                 let why = "the topic was recreated after the actor had loaded".to_owned();
                 return Err(CommitError::Store { partition: claim.topic_partition.clone(), why });
+            }
+            if is_start && claim.outbox().is_transactional() && claim.commits.anchor() >= 0 {
+                let replaying = Arc::new(claim.replaying(offset));
+                return Ok(registry.renew(&claim, Arc::clone(&replaying)).then_some(replaying));
             }
             let sought = Arc::new(claim.sought(offset));
             let is_progress = is_start

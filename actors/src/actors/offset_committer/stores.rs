@@ -20,6 +20,7 @@ use kafka_troupe_proto::group::start::{self, Evidence, InKafka, InZookeeper, Sta
 use super::kafka_store::KafkaStore;
 use super::offsets_channel::OffsetsChannel;
 use super::sink::Sink;
+use super::transactor::Transactions;
 use super::zookeeper_store::{ZookeeperStore, has_no_position};
 use super::{CommitError, CommitReset, Found, Stored, TopicNodes};
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Position};
@@ -65,10 +66,11 @@ impl Stores {
     pub(super) fn new(
         zookeeper: Option<ZookeeperStore>,
         channel: Option<OffsetsChannel>,
+        transactions: Option<Transactions>,
         dual: bool,
     ) -> Self {
         let (zookeeper, in_zookeeper) = (zookeeper.map(Arc::new), dual || channel.is_none());
-        let kafka = channel.map(|channel| Arc::new(KafkaStore::new(channel, !in_zookeeper)));
+        let kafka = channel.map(|channel| Arc::new(KafkaStore::new(channel, transactions, !in_zookeeper)));
         let mut sinks = Vec::<Arc<dyn Sink>>::new();
         sinks.extend(zookeeper.clone().filter(|_| in_zookeeper).map(|it| it as _));
         sinks.extend(kafka.clone().map(|it| it as _));

@@ -24,15 +24,17 @@ impl BrokerConnection {
     pub(crate) async fn send_produce(
         &mut self,
         version: i16,
+        transactional_id: Option<&str>,
         sets: &[(&TopicPartition, [&[u8]; 2])],
     ) -> Result<i32, ConnectionError> {
-        let sent = self.write_produce(version, sets).await;
+        let sent = self.write_produce(version, transactional_id, sets).await;
         sent.or_else(|problem| self.ended(Err(problem)))
     }
 
     async fn write_produce(
         &mut self,
         version: i16,
+        transactional_id: Option<&str>,
         sets: &[(&TopicPartition, [&[u8]; 2])],
     ) -> Result<i32, ConnectionProblem> {
         if std::mem::replace(&mut self.exchange, Exchange::Pending) == Exchange::Complete {
@@ -49,7 +51,7 @@ impl BrokerConnection {
         // the broker's wait for replicas must end before the socket timeout
         let timeout_ms = i32::try_from((limit / 4 * 3).as_millis()).unwrap_or(i32::MAX);
         let sizes: Vec<_> = sets.iter().map(|(key, [head, body])| (*key, head.len() + body.len())).collect();
-        let frame = frame_around(header, timeout_ms, &sizes)?;
+        let frame = frame_around(header, transactional_id, timeout_ms, &sizes)?;
         let parts = frame.iter().zip(sets).flat_map(|(before, (_, [head, body]))| [&before[..], head, body]);
         let mut parts: Vec<_> = parts.map(IoSlice::new).collect();
         let mut rest = &mut parts[..];

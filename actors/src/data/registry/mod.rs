@@ -25,7 +25,7 @@ pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
 use partition::SkippedByReset;
-pub(crate) use partition::{ActorStep, Binding, Delayed, DeliveryGate, LetterInFlight, Unanswered};
+pub(crate) use partition::{ActorStep, Binding, Delayed, DeliveryGate, LetterInFlight, Taken, Unanswered};
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
 };
@@ -47,6 +47,8 @@ pub struct TopicRegistry {
     past: DashMap<TopicPartition, (u64, u64)>,
     /// The number of partitions of each topic that the member has read, 0 if it does not exist.
     pub(crate) partition_counts: DashMap<Arc<str>, u32>,
+    /// With `troupe.exactly.once`, identifies the writer whose transactions all claims take part in.
+    pub(crate) transactional_writer: std::sync::OnceLock<usize>,
 }
 
 impl TopicRegistry {
@@ -55,6 +57,7 @@ impl TopicRegistry {
         if let Some(recalled) = self.history.recall(&partition) {
             partition.commits.set_recalled(recalled);
         }
+        self.transactional_writer.get().into_iter().for_each(|writer| partition.transact(*writer));
         partition.problems.skipped.get_or_init(|| Arc::clone(&self.skipped));
         let mut paused = self.paused.lock();
         paused.apply(&partition);

@@ -13,11 +13,14 @@ use crate::base::clock;
 use crate::base::supervise::Slot;
 use crate::data::record::{Record, TimestampType};
 use crate::data::registry::LetterInFlight;
+use crate::services::writer::WriterSetup;
 
 /// The handle through which a member's streams reach its [`DeadLetterWriter`]. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct DeadLetters {
     writer: Slot<DeadLetterWriter>,
+    /// The writer, if it is transactional.
+    transactional: Option<WriterSetup>,
     group: Arc<str>,
     consumer_id: Arc<str>,
 }
@@ -25,7 +28,12 @@ pub struct DeadLetters {
 impl DeadLetters {
     /// Creates a handle whose dead letters carry the given group and consumer id.
     pub fn new(writer: Slot<DeadLetterWriter>, group: &str, consumer_id: &str) -> Self {
-        Self { writer, group: group.into(), consumer_id: consumer_id.into() }
+        Self { writer, transactional: None, group: group.into(), consumer_id: consumer_id.into() }
+    }
+
+    /// Makes letters part of the writer's transactions, if it has any.
+    pub(crate) fn through(self, writer: &WriterSetup) -> Self {
+        Self { transactional: writer.direct.is_some().then(|| writer.clone()), ..self }
     }
 
     /// Writes `record` to the dead-letter `topic`, with the `reason` for its failure and the number of `attempts`.
@@ -68,9 +76,23 @@ impl DeadLetters {
         };
         let claim = record.claim();
         let under_way = claim.map(|claim| LetterInFlight::begin(claim, record.offset(), topic));
-        let sent = self.writer.send(WriteLetter(route.clone(), letter));
+        let write = WriteLetter(route.clone(), letter);
+        let sent = match self.transactional.as_ref().zip(claim) {
+            // a commit that names a later offset has passed the record, so the letter commits on its own
+            Some((writer, claim)) if claim.outbox().is_closed_for(record.offset()) => {
+                Err(writer.direct.as_deref().unwrap_or(writer).output.writer().send(write))
+            }
+            Some((writer, claim)) => Ok(write.stage(writer, claim, record.offset())),
+            None => Err(self.writer.send(write)),
+        };
         async move {
-            let result = sent.await.unwrap_or(Err(lost));
+            let result = match sent {
+                Ok(staged) => staged.map_err(|it| DeadLetterError {
+                    problem: DeadLetterProblem::of(it, &lost.topic),
+                    ..lost
+                }),
+                Err(sent) => sent.await.unwrap_or(Err(lost)),
+            };
             if let (Err(error), Some(under_way)) = (&result, under_way) {
                 under_way.failed(error.to_string(), !error.problem.is_transient());
             }

@@ -11,6 +11,7 @@
 //!   partition waits, and its handler does not count as stuck.
 //! * For health checks, the source partition tracks its pending letters until they are written or it is halted, revoked
 //!   or rewound. The writer's last error is unsuitable: it may be obsolete, or hide another topic's failure.
+//! * With `troupe.exactly.once`, a letter is output of its record, and commits with that record's offset.
 //! * A letter has the record's key. Its partition is the source partition modulo the dead-letter topic's partition count,
 //!   which preserves order.
 //! * A letter's timestamp is the time of dead-lettering. With the record's timestamp, retention might delete it at
@@ -124,11 +125,7 @@ impl Handler<Describe> for DeadLetterWriter {
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        let ledger = lock(&self.setup.ledger);
-        MessageResult(WriterStatus {
-            letters: ledger.letters.clone(),
-            messages: self.messages,
-            output: ledger.describe(),
-        })
+        let letters = lock(&self.setup.ledger).letters.clone();
+        MessageResult(WriterStatus { letters, messages: self.messages, output: self.setup.describe() })
     }
 }

@@ -12,12 +12,14 @@ use prost::Message as _;
 use super::{DeadLetterError, DeadLetterProblem, Written};
 use crate::base::sync::lock;
 use crate::clients::brokers::MEMORY;
+use crate::data::registry::OwnedPartition;
 use crate::services::writer::{Submission, Writer, WriterSetup};
 
 /// The number of attempts before the sender gets an error; enough to outlast a leader change.
 const TRIES: u32 = 4;
 /// A letter of fewer bytes gains too little from compression.
 const SMALL: usize = 1024;
+const GZIP_WINDOW: usize = 32 << 10;
 
 /// Where a failed record goes, and in which form.
 #[derive(Clone, Debug, Default)]
@@ -58,7 +60,7 @@ impl Handler<WriteLetter> for Writer {
 
 impl WriteLetter {
     async fn run(self, writer: Addr<Writer>, setup: WriterSetup) -> Result<Written, DeadLetterError> {
-        let Self(Route { topic, delay, .. }, letter) = &self;
+        let Self(Route { topic, .. }, letter) = &self;
         let (partition, offset) =
             (TopicPartition::new(letter.topic.as_str(), letter.partition), letter.offset);
         let failed = |problem| {
@@ -92,6 +94,28 @@ impl WriteLetter {
                 }
             }
         };
+        self.count(&setup, written, form);
+        Ok(written)
+    }
+
+    /// Adds the letter to the output of the record at `input`, which a transaction commits. Its form is final.
+    pub(super) fn stage(
+        &self,
+        setup: &WriterSetup,
+        claim: &Arc<OwnedPartition>,
+        input: i64,
+    ) -> Result<Written, OutputProblem> {
+        let has_long_key = self.1.key.as_ref().is_some_and(|key| key.len() > GZIP_WINDOW);
+        let form = if has_long_key { Form::ShortKey } else { Form::Usual };
+        setup.output.stage(Some(claim), input, &self.record(form)?)?;
+        let written = Written { partition: self.1.partition, offset: None };
+        self.count(setup, written, form);
+        Ok(written)
+    }
+
+    fn count(&self, setup: &WriterSetup, written: Written, form: Form) {
+        let Self(Route { topic, delay, .. }, DeadLetter { topic: source, partition, offset, .. }) = self;
+        let partition = TopicPartition::new(source.as_str(), *partition);
         let mut ledger = lock(&setup.ledger);
         ledger.letters.last_error.clear();
         if delay.is_some() {
@@ -100,7 +124,6 @@ impl WriteLetter {
             ledger.letters.written += 1;
             tracing::info!(%topic, ?written, %partition, offset, ?form, "dead letter written");
         }
-        Ok(written)
     }
 
     /// A key that is unique to the failed record, so a compacted topic accepts the letter and keeps it.
@@ -120,7 +143,7 @@ impl WriteLetter {
         }
     }
 
-    fn submit(&self, form: Form, writer: &Addr<Writer>) -> Result<Submission, OutputProblem> {
+    fn record(&self, form: Form) -> Result<Outgoing<'_>, OutputProblem> {
         let Self(Route { topic, format, delay, first_retry, .. }, letter) = self;
         let envelope =
             || Outgoing::to(&**topic).value(letter.encode_to_vec()).partition_modulo(letter.partition);
@@ -136,10 +159,14 @@ impl WriteLetter {
             (None, Some(first)) => record.header(letters::RETRY_TOPIC, &**first),
             (None, None) => record,
         };
-        let (record, mut encoded) = (record.timestamp(letter.given_up_ms.max(0)), Vec::new());
-        record.check(LARGEST_RECORD)?;
-        record.encode(&mut encoded);
-        let is_plain = form == Form::Usual && letter.encoded_len() < SMALL;
+        let record = record.timestamp(letter.given_up_ms.max(0));
+        record.check(LARGEST_RECORD).map(|()| record)
+    }
+
+    fn submit(&self, form: Form, writer: &Addr<Writer>) -> Result<Submission, OutputProblem> {
+        let mut encoded = Vec::new();
+        self.record(form)?.encode(&mut encoded);
+        let is_plain = form == Form::Usual && self.1.encoded_len() < SMALL;
         let codec = if is_plain { Compression::None } else { Compression::Gzip };
         Ok(Submission::new(
             writer.clone(),

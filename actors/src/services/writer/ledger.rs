@@ -10,7 +10,8 @@ use kafka_troupe_proto::{OutputProblem, Partitioner};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
-use super::Written;
+use super::transaction::Transacting;
+use super::{TransactionStatus, Written};
 use crate::base::clock;
 use crate::clients::brokers::BrokerAddress;
 use crate::data::registry::OwnedPartition;
@@ -35,13 +36,18 @@ pub struct OutputStatus {
     pub is_idempotent: Option<bool>,
     /// The last failure, until its topic stores a record.
     pub last_error: Option<String>,
+    /// `None` without `troupe.exactly.once`. The counts above include the records of aborted transactions.
+    pub transactions: Option<TransactionStatus>,
 }
 
 /// Receives each failed attempt at one record, and then its location.
 pub(super) type Caller = UnboundedSender<Result<Written, OutputProblem>>;
 
 pub(crate) struct Ledger {
-    pub(super) producer: Producer,
+    pub(crate) producer: Producer,
+    /// Unused unless `is_transactional`.
+    pub(crate) transaction: Transacting,
+    pub(super) is_transactional: bool,
     /// The origin of the producer's clock.
     pub(super) began: Instant,
     pub(super) brokers: BTreeMap<i32, BrokerAddress>,
@@ -64,6 +70,8 @@ impl Ledger {
         let (brokers, claims, callers, has_orphans, has_swept, failing, status, letters) = Default::default();
         Self {
             producer,
+            transaction: Transacting::default(),
+            is_transactional: false,
             began: Instant::now(),
             brokers,
             claims,
@@ -102,7 +110,7 @@ impl Ledger {
         });
     }
 
-    /// Polls the producer, which then holds only records that somebody waits for.
+    /// Drops the unsent records that nobody waits for, and polls the producer.
     pub(super) fn poll(&mut self) -> (Vec<Effect>, Option<u64>) {
         self.has_swept = false;
         self.drop_orphans();
@@ -110,7 +118,8 @@ impl Ledger {
     }
 
     fn drop_orphans(&mut self) {
-        if std::mem::take(&mut self.has_orphans) {
+        // a transaction needs all its records, or else is aborted
+        if std::mem::take(&mut self.has_orphans) && !self.is_transactional {
             self.producer
                 .retain(|sender| self.claims.contains_key(&sender) || self.callers.contains_key(&sender));
         }
@@ -138,6 +147,13 @@ impl Ledger {
         self.status.failures += 1;
         self.status.last_error = Some(format!("cannot write to topic {topic}: {problem}"));
         self.failing = Arc::clone(topic);
+        let is_of_epoch = matches!(problem, OutputProblem::Refused { error, .. } if error.ends_transaction());
+        if self.is_transactional && (is_of_epoch || problem.is_lasting()) {
+            self.transaction.failure = self.transaction.failure.take().or(self.status.last_error.clone());
+            if is_of_epoch {
+                return false;
+            }
+        }
         for Ticket { sender, number } in tickets {
             if let Some(claim) = self.claims.get(sender).and_then(Weak::upgrade) {
                 claim.outbox().failed(*number, topic, problem);
@@ -156,6 +172,7 @@ impl Ledger {
             status.unstored_bytes += batch.bytes() as u64;
         }
         status.is_idempotent = status.is_idempotent.map(|it| it && !self.producer.has_legacy_topic());
+        status.transactions = self.is_transactional.then(|| self.transaction.status.clone());
         status
     }
 }

@@ -11,13 +11,16 @@
 //!   again under their sequence numbers.
 //! - *Talks to*: brokers (Metadata, InitProducerId, Produce). Runs only in a member that has something to write.
 //!
-//! The writer takes a claim's output only under its lease, and drops what is unsent when the claim ends.
+//! The writer takes a claim's output only under its lease, and drops what is unsent when the claim ends. With
+//! `troupe.exactly.once` it writes only within the transactions that the offset committer runs, and a second writer serves
+//! [`Output::send`].
 
 mod ledger;
 mod output;
 mod requests;
 mod submission;
 mod trace_context;
+mod transaction;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -35,6 +38,7 @@ pub use output::{Output, OutputError};
 use requests::Link;
 pub(crate) use submission::Submission;
 pub use submission::Written;
+pub use transaction::TransactionStatus;
 
 use crate::base::supervise::ExitGuard;
 use crate::base::sync::lock;
@@ -66,6 +70,14 @@ pub(crate) struct WriterSetup {
     pub(crate) output: Output,
     pub(crate) client: ClusterClient,
     pub(crate) ledger: Arc<Mutex<Ledger>>,
+    /// The writer without transactions that a transactional one has beside it.
+    pub(crate) direct: Option<Box<Self>>,
+}
+
+impl std::fmt::Debug for WriterSetup {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.output.fmt(f)
+    }
 }
 
 impl WriterSetup {
@@ -75,7 +87,28 @@ impl WriterSetup {
         partitioner: Partitioner,
         backoff: Duration,
     ) -> Self {
-        Self { output, client, ledger: Arc::new(Ledger::new(partitioner, backoff).into()) }
+        let direct =
+            output.direct().map(|it| Box::new(Self::new(it.clone(), client.clone(), partitioner, backoff)));
+        let mut ledger = Ledger::new(partitioner, backoff);
+        if let Some(id) = output.transactional_id() {
+            (ledger.is_transactional, ledger.transaction.status.id) = (true, id.to_string());
+            ledger.producer.transactional();
+        }
+        Self { output, client, ledger: Arc::new(ledger.into()), direct }
+    }
+
+    /// The status of this writer and its direct one.
+    pub(crate) fn describe(&self) -> OutputStatus {
+        let mut status = lock(&self.ledger).describe();
+        if let Some(direct) = self.direct.as_ref().map(|it| it.describe()) {
+            status.records += direct.records;
+            status.bytes += direct.bytes;
+            status.failures += direct.failures;
+            status.unstored_records += direct.unstored_records;
+            status.unstored_bytes += direct.unstored_bytes;
+            status.last_error = status.last_error.or(direct.last_error);
+        }
+        status
     }
 }
 
@@ -135,7 +168,10 @@ impl Writer {
             ledger.claims.extend(announced);
             ledger.review_claims();
             for (sender, claim) in ledger.claims.clone() {
-                if let Some(claim) = claim.upgrade().filter(|it| it.gate.is_leased()) {
+                let Some(claim) = claim.upgrade().filter(|it| it.gate.is_leased()) else { continue };
+                if ledger.is_transactional {
+                    ledger.admit(&claim, packing);
+                } else {
                     let (number, blocks) = claim.outbox().take();
                     ledger.push(Ticket { sender, number }, blocks, packing);
                 }
@@ -169,6 +205,12 @@ impl Writer {
                     }
                 }
             }
+        }
+        let open = &ledger.transaction;
+        let needs_step =
+            || !open.machine.is_open() || open.failure.is_some() || !ledger.producer.wanted().is_empty();
+        if open.began.is_some() && needs_step() {
+            open.changed.notify_one();
         }
         if !topics.is_empty() {
             self.look_up(topics, ctx);
@@ -207,7 +249,8 @@ impl Writer {
     fn produce(&mut self, broker: i32, batches: Vec<Sending>, ledger: &Ledger, ctx: &mut Context<Self>) {
         if self.links.get(&broker).is_none_or(UnboundedSender::is_closed) {
             let ((link, requests), writer) = (unbounded_channel(), ctx.address());
-            let task = Link::new(requests, move |outcomes| writer.do_send(Answered(broker, outcomes)));
+            let id = self.setup.output.transactional_id().cloned();
+            let task = Link::new(requests, id, move |outcomes| writer.do_send(Answered(broker, outcomes)));
             ctx.spawn(task.run(self.setup.client.clone(), ledger.brokers[&broker].clone()).into_actor(self));
             self.links.insert(broker, link);
         }

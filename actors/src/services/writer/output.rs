@@ -50,6 +50,8 @@ struct Shared {
     linger: Duration,
     max_bytes: usize,
     record_max_bytes: usize,
+    /// With `troupe.exactly.once`: the transactional id, and the output that sends records outside the transactions.
+    transactional: Option<(Arc<str>, Output)>,
 }
 
 impl fmt::Debug for Output {
@@ -64,6 +66,7 @@ impl Output {
     /// The record is sent once the handler has succeeded for `input`, and dropped if that attempt fails. No commit of
     /// `input`'s partition passes `input` until all in-sync replicas have the record. A failed write is retried without a
     /// limit, and shows in the member's health. The record continues `input`'s trace unless it has a `traceparent` header.
+    /// With `troupe.exactly.once`, the record and `input`'s offset are committed in one transaction.
     ///
     /// # Errors
     /// Fails if the record is invalid or exceeds `troupe.output.record.max.bytes`, if `input` is already acknowledged,
@@ -71,24 +74,28 @@ impl Output {
     #[inline]
     pub fn emit<'a, T>(&self, input: &'a Record<T>, mut record: Outgoing<'a>) -> Result<(), OutputError> {
         trace_context::add(&mut record, input.headers());
-        self.stage(input.claim(), input.offset(), &record)
+        record
+            .check(self.0.record_max_bytes)
+            .and_then(|()| self.stage(input.claim(), input.offset(), &record))
             .map_err(|problem| OutputError::new(record.topic(), problem))
     }
 
-    fn stage(
+    pub(crate) fn stage(
         &self,
         claim: Option<&Arc<OwnedPartition>>,
         input: i64,
         record: &Outgoing<'_>,
     ) -> Result<(), OutputProblem> {
-        record.check(self.0.record_max_bytes)?;
-        let writer = Arc::as_ptr(&self.0).addr();
+        let writer = self.id();
         let why = match claim {
             _ if !self.0.is_running.load(Relaxed) => return Err(OutputProblem::NotRunning),
             None => {
                 "the input was read without a group, so no commit can wait for its output; use Output::send"
             }
-            Some(claim) if input < claim.positions.finished() => {
+            Some(claim) if claim.outbox().transactional_writer() != self.direct().map(|_| writer) => {
+                "with troupe.exactly.once, an input and its Output must belong to the same member"
+            }
+            Some(claim) if input < claim.positions.finished() || claim.outbox().is_closed_for(input) => {
                 "the input is already acknowledged; emit before the handler returns, or use Output::send"
             }
             Some(claim)
@@ -106,6 +113,7 @@ impl Output {
     #[cold]
     fn bind(&self, claim: &Arc<OwnedPartition>) -> Binding {
         let (shared, entry) = (Arc::clone(&self.0), (new_sender(), Arc::downgrade(claim)));
+        let (sender, is_transactional) = (entry.0, self.direct().is_some());
         let announce = Box::new(move |may_linger: bool| {
             let mut announced = lock(&shared.announced);
             announced.push(entry.clone());
@@ -113,13 +121,13 @@ impl Output {
                 shared.writer.do_send(Announced { may_linger });
             }
         });
-        let (writer, credit) = (Arc::as_ptr(&self.0).addr(), Arc::clone(&claim.credit));
-        Binding { writer, announce, credit, max_bytes: self.0.max_bytes }
+        let (writer, credit) = (self.id(), Arc::clone(&claim.credit));
+        Binding { writer, sender, is_transactional, announce, credit, max_bytes: self.0.max_bytes }
     }
 
     /// Writes a record that belongs to no input, and waits until all in-sync replicas have it. The future needs a tokio
     /// runtime. Records are queued in the order in which their futures are first polled, and concurrent ones share
-    /// batches. If the future is dropped, the record may or may not be stored.
+    /// batches. If the future is dropped, the record may or may not be stored. It is never part of a transaction.
     ///
     /// # Errors
     /// Fails promptly if the record is refused, the topic is missing, an ACL is missing or the member is not running.
@@ -129,7 +137,8 @@ impl Output {
         mut record: Outgoing<'_>,
     ) -> impl Future<Output = Result<Written, OutputError>> + Send + use<> {
         trace_context::add(&mut record, std::iter::empty());
-        let (this, topic, mut encoded) = (self.clone(), record.topic().to_owned(), Vec::new());
+        let (this, topic, mut encoded) =
+            (self.direct().unwrap_or(self).clone(), record.topic().to_owned(), Vec::new());
         let checked = record.check(self.0.record_max_bytes).map(|()| record.encode(&mut encoded));
         let written = async move {
             let writer = checked.and(this.0.writer.get().ok_or(OutputProblem::NotRunning))?;
@@ -154,11 +163,13 @@ impl Output {
 impl Output {
     /// The output of a member. An invalid codec is left to [`check`](Self::check).
     pub(crate) fn of(config: &ConsumerConfig) -> Self {
+        let codec = codec(config).unwrap_or(Compression::None);
         Self(Arc::new(Shared {
+            transactional: config.exactly_once.then(|| (transactional_id(config), Self::unlimited(codec))),
             linger: config.output_linger,
             max_bytes: config.output_max_bytes as usize,
             record_max_bytes: LARGEST_RECORD.min(config.output_record_max_bytes as usize),
-            ..Shared::new(codec(config).unwrap_or(Compression::None))
+            ..Shared::new(codec)
         }))
     }
 
@@ -183,6 +194,24 @@ impl Output {
         &self.0.writer
     }
 
+    /// Tells outputs apart.
+    pub(crate) fn id(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
+    pub(super) fn transactional_id(&self) -> Option<&Arc<str>> {
+        self.0.transactional.as_ref().map(|(id, _)| id)
+    }
+
+    pub(super) fn direct(&self) -> Option<&Self> {
+        self.0.transactional.as_ref().map(|(_, direct)| direct)
+    }
+
+    /// Makes the writer collect and send now.
+    pub(crate) fn wake(&self) {
+        self.0.writer.do_send(Announced { may_linger: false });
+    }
+
     pub(crate) fn started(&self, writer: Addr<Writer>) {
         self.0.writer.set(writer);
         self.0.is_running.store(true, Relaxed);
@@ -194,13 +223,14 @@ impl Output {
         self.0.is_running.store(false, Relaxed);
         self.0.writer.do_send(Stop);
         self.0.writer.clear();
+        self.direct().into_iter().for_each(Self::stop);
     }
 
     pub(super) fn take_announced(&self) -> Vec<(u64, Weak<OwnedPartition>)> {
         std::mem::take(&mut lock(&self.0.announced))
     }
 
-    pub(super) fn packing(&self) -> Packing {
+    pub(crate) fn packing(&self) -> Packing {
         Packing { codec: self.0.codec, from_magic: 0 }
     }
 
@@ -211,9 +241,25 @@ impl Output {
 
 impl Shared {
     fn new(codec: Compression) -> Self {
-        let (writer, is_running, announced, linger, max_bytes) = Default::default();
-        Self { writer, is_running, announced, codec, linger, max_bytes, record_max_bytes: LARGEST_RECORD }
+        let (writer, is_running, announced, linger, max_bytes, transactional) = Default::default();
+        Self {
+            writer,
+            is_running,
+            announced,
+            codec,
+            linger,
+            max_bytes,
+            record_max_bytes: LARGEST_RECORD,
+            transactional,
+        }
     }
+}
+
+/// A static member's id outlives the process, so that its successor aborts the open transaction at once.
+fn transactional_id(config: &ConsumerConfig) -> Arc<str> {
+    let random = || format!("{:016x}", std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ()));
+    let prefix = config.transactional_id_prefix.as_deref().unwrap_or_default();
+    format!("{prefix}{}-{}", config.group_id, config.group_instance_id.clone().unwrap_or_else(random)).into()
 }
 
 fn codec(config: &ConsumerConfig) -> Result<Compression, String> {

@@ -36,7 +36,7 @@ pub(super) fn leaders_of(topic: &Arc<str>, found: &Result<Arc<brokers::Leaders>,
 pub(super) async fn identify(client: ClusterClient) -> Result<Result<(i64, i16), String>, Problem> {
     let request = |mut connection: Connection| async move {
         match connection.version_of::<InitProducerIdRequest>() {
-            Ok(_) => connection.call(&InitProducerIdRequest).await.map(Some),
+            Ok(_) => connection.call(&InitProducerIdRequest(None)).await.map(Some),
             Err(_) => Ok(None),
         }
     };
@@ -72,13 +72,18 @@ struct Unanswered {
 pub(super) struct Link<F> {
     requests: UnboundedReceiver<Vec<Sending>>,
     unanswered: VecDeque<Unanswered>,
+    transactional_id: Option<Arc<str>>,
     answered: F,
 }
 
 impl<F: Fn(Vec<Outcome>)> Link<F> {
     /// `answered` gets the outcomes of each request, in order.
-    pub(super) fn new(requests: UnboundedReceiver<Vec<Sending>>, answered: F) -> Self {
-        Self { requests, unanswered: VecDeque::new(), answered }
+    pub(super) fn new(
+        requests: UnboundedReceiver<Vec<Sending>>,
+        transactional_id: Option<Arc<str>>,
+        answered: F,
+    ) -> Self {
+        Self { requests, unanswered: VecDeque::new(), transactional_id, answered }
     }
 
     /// Sends the requests on one connection until none is left. If the connection fails, they all do.
@@ -132,14 +137,19 @@ impl<F: Fn(Vec<Outcome>)> Link<F> {
         version: i16,
         batches: &[Sending],
     ) -> Result<(), ConnectionError> {
-        let sets = join_all(batches.iter().map(|it| encode(it, version, connection.address()))).await;
+        let id = self.transactional_id.as_deref();
+        let sets =
+            join_all(batches.iter().map(|it| encode(it, version, id.is_some(), connection.address()))).await;
         let parts = batches
             .iter()
             .zip(&sets)
             .map(|(it, set)| (&it.partition, set.as_ref().map(|set| set.parts(&it.batch))));
         let sent: Vec<_> = parts.clone().filter_map(|(key, parts)| Some((key, parts.ok()?))).collect();
-        let id =
-            if sent.is_empty() { Ok(None) } else { connection.send_produce(version, &sent).await.map(Some) };
+        let id = if sent.is_empty() {
+            Ok(None)
+        } else {
+            connection.send_produce(version, id, &sent).await.map(Some)
+        };
         let size = |[head, body]: [&[u8]; 2]| head.len() + body.len();
         let batches =
             parts.map(|(key, parts)| (key.clone(), parts.map(size).map_err(Problem::clone))).collect();
@@ -180,7 +190,12 @@ impl<F: Fn(Vec<Outcome>)> Link<F> {
 }
 
 /// Compression runs on tokio's blocking pool, because the writer shares its thread with the fetchers.
-async fn encode(sending: &Sending, version: i16, broker: &str) -> Result<RecordSet, Problem> {
+async fn encode(
+    sending: &Sending,
+    version: i16,
+    in_transaction: bool,
+    broker: &str,
+) -> Result<RecordSet, Problem> {
     let (batch, sequence) = (Arc::clone(&sending.batch), sending.sequence);
     let error = ErrorCode::UnsupportedForMessageFormat;
     if sending.is_legacy && batch.has_headers() {
@@ -188,11 +203,11 @@ async fn encode(sending: &Sending, version: i16, broker: &str) -> Result<RecordS
         return Err(Problem::Rejected { broker: broker.to_owned(), error, why });
     }
     let set = if batch.is_compressed() && batch.bytes() >= SMALL {
-        tokio::task::spawn_blocking(move || batch.encode(version, sequence))
+        tokio::task::spawn_blocking(move || batch.encode(version, sequence, in_transaction))
             .await
             .or(Err(Problem::NotRunning))?
     } else {
-        batch.encode(version, sequence)
+        batch.encode(version, sequence, in_transaction)
     };
     set.ok_or_else(|| Problem::refused(broker, error))
 }

@@ -59,7 +59,7 @@ pub enum StartError {
     /// A security setting cannot be used, or the brokers refuse it. The text names the cause and the setting.
     #[error("{0}")]
     Security(String),
-    /// A property of the [`Output`] is invalid. The text names the property and its possible values.
+    /// A property of the [`Output`] is invalid, or the brokers refuse `troupe.exactly.once`. The text names the remedy.
     #[error("{0}")]
     Output(String),
 }
@@ -288,6 +288,9 @@ impl Builder {
         let lease = Arc::new(Lease::new());
         let config = Arc::new(self.config);
         let registry = Arc::new(TopicRegistry::default());
+        if config.exactly_once {
+            registry.transactional_writer.get_or_init(|| writing.setup.output.id());
+        }
         let consumer_id = consumer_id(&config);
         #[cfg(feature = "testkit")]
         self.ports.introduce(&config.group_id, &registry);

@@ -13,7 +13,9 @@ use crate::actors::broker_fetcher::{Assigned, FetchSettings};
 use crate::actors::coordinator::{ActorRestarted, CoordinatorParts, RebalanceCoordinator};
 use crate::actors::fetcher_manager::{FetcherManager, ResetStore, StartFetching};
 use crate::actors::group_session::{GroupSession, GroupSessionParts};
-use crate::actors::offset_committer::{ChannelSettings, CommitterSetup, GroupMember, OffsetCommitter};
+use crate::actors::offset_committer::{
+    ChannelSettings, CommitterSetup, GroupMember, OffsetCommitter, TransactorSetup,
+};
 use crate::actors::stream_queue::{Claimed, StreamHandle, StreamParts, StreamQueue};
 use crate::actors::zk_session::ZkSession;
 use crate::base::supervise::ExitGuard;
@@ -21,7 +23,7 @@ use crate::clients::zookeeper::SessionConfig;
 use crate::data::record::ReadOptions;
 use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::{Changes, TopicMetadata, TopicMetadataParts};
-use crate::services::writer::Writer;
+use crate::services::writer::{Writer, WriterSetup};
 use crate::system::group_view::{GroupReader, ReaderParts};
 
 // the children's names as the status shows them; `proto::health` lists the essential ones
@@ -32,6 +34,7 @@ pub(crate) const COORDINATOR: &str = "rebalance-coordinator";
 pub(crate) const FETCHERS: &str = "fetcher-manager";
 pub(crate) const COMMITTER: &str = "offset-committer";
 pub(crate) const WRITER: &str = "writer";
+pub(crate) const DIRECT_WRITER: &str = "direct-writer";
 pub(crate) const LETTERS: &str = "dead-letter-writer";
 pub(crate) const GROUP_READER: &str = "group-reader";
 pub(crate) const STREAM: &str = "stream-queue/";
@@ -43,6 +46,7 @@ impl ConsumerSystem {
         self.start_committer(ctx);
         self.start_fetchers(ctx);
         self.start_writer(ctx);
+        self.start_direct_writer(ctx);
         self.start_group_reader(ctx);
         let streams = Arc::clone(&self.parts.streams);
         for stream in streams.all() {
@@ -71,6 +75,7 @@ impl ConsumerSystem {
             }
             COMMITTER => self.start_committer(ctx),
             WRITER | LETTERS => self.start_writer(ctx),
+            DIRECT_WRITER => self.start_direct_writer(ctx),
             GROUP_READER => self.start_group_reader(ctx),
             stream => self.restart_stream(stream, ctx),
         }
@@ -176,13 +181,23 @@ impl ConsumerSystem {
         if let Some(kafka) = &mut kafka {
             kafka.connect = parts.connect.clone().with_timeout(kafka.connect.socket_timeout);
         }
+        let config = &parts.config;
         let committer = CommitterSetup {
             kafka,
             paths: GroupPaths::new(&parts.config.group_id),
             registry: Arc::clone(&parts.registry),
             session: parts.session.clone(),
             lost: parts.coordinator.inbox(),
-            interval: parts.config.auto_commit_enable.then_some(parts.config.auto_commit_interval),
+            interval: (config.auto_commit_enable && !config.exactly_once)
+                .then_some(config.auto_commit_interval),
+            transactions: config.exactly_once.then(|| TransactorSetup {
+                writer: parts.writing.setup.clone(),
+                group: config.group_id.as_str().into(),
+                interval: config.transaction_interval,
+                timeout: config.transaction_timeout,
+                is_static: config.group_instance_id.is_some(),
+                rewind: parts.offsets.system().inbox(),
+            }),
             automatic: parts.commits_automatically(),
             member: (parts.config.coordination != Coordination::Zookeeper).then(|| GroupMember {
                 membership: Arc::clone(&parts.membership),
@@ -212,9 +227,18 @@ impl ConsumerSystem {
 
     fn start_writer(&mut self, ctx: &mut Context<Self>) {
         let Some(name) = self.parts.writing.name else { return };
-        let (guard, setup) = (self.guard(name, ctx), self.parts.writing.setup.clone());
+        self.launch_writer(name, self.parts.writing.setup.clone(), ctx);
+    }
+
+    fn start_direct_writer(&mut self, ctx: &mut Context<Self>) {
+        let Some(setup) = self.parts.writing.setup.direct.clone() else { return };
+        self.launch_writer(DIRECT_WRITER, *setup, ctx);
+    }
+
+    fn launch_writer(&mut self, name: &str, setup: WriterSetup, ctx: &mut Context<Self>) {
+        let (guard, output) = (self.guard(name, ctx), setup.output.clone());
         let start = move |_: &mut Context<Writer>| Writer::with(setup, Some(guard));
-        self.parts.writing.setup.output.started(Writer::start_in_arbiter(&self.parts.fetching, start));
+        output.started(Writer::start_in_arbiter(&self.parts.fetching, start));
     }
 
     fn start_group_reader(&mut self, ctx: &mut Context<Self>) {
@@ -285,14 +309,11 @@ impl ConsumerSystem {
 
     /// Restarts fetching for the owned partitions that `which` selects.
     pub(super) fn fetch_again(&self, which: impl Fn(&OwnedPartition) -> bool) {
-        let assigned = self.parts.registry.all().into_iter().filter(|partition| which(partition)).filter_map(
-            |partition| {
-                let stream =
-                    self.parts.streams.of(&partition.topic_partition.topic, partition.thread.index())?;
-                let stream = stream.queue.get()?.recipient();
-                Some(Assigned { partition, stream })
-            },
-        );
+        let assigned = self.parts.registry.matching(which).into_iter().filter_map(|partition| {
+            let stream = self.parts.streams.of(&partition.topic_partition.topic, partition.thread.index())?;
+            let stream = stream.queue.get()?.recipient();
+            Some(Assigned { partition, stream })
+        });
         self.parts.fetchers.do_send(StartFetching(assigned.collect()));
     }
 }

@@ -16,6 +16,7 @@ pub(super) enum JoinError {
     ZooKeeper(ZkError),
     Group(String),
     Security(String),
+    Output(String),
 }
 
 impl From<JoinError> for StartError {
@@ -24,6 +25,7 @@ impl From<JoinError> for StartError {
             JoinError::ZooKeeper(error) => Self::ZooKeeper(error),
             JoinError::Group(why) => Self::Group(why),
             JoinError::Security(why) => Self::Security(why),
+            JoinError::Output(why) => Self::Output(why),
         }
     }
 }
@@ -57,6 +59,7 @@ impl Handler<WatchJoin> for ConsumerSystem {
             }
             if joined.is_ok() {
                 this.check_retry_topics(ctx);
+                this.stop_if_refused(ctx);
             }
             life.joined.send_replace(Some(joined));
         }));
@@ -72,9 +75,15 @@ async fn registered(parts: Arc<Parts>) -> Result<(), JoinError> {
     }
     let registered = parts.coordinator.send(WaitRegistered).await.map_err(ended)?;
     match parts.security_check.get() {
-        Some(Err(why)) => Err(JoinError::Security(why.clone())),
-        _ => registered.map(drop).map_err(JoinError::Group),
+        Some(Err(why)) => return Err(JoinError::Security(why.clone())),
+        _ => registered.map(drop).map_err(JoinError::Group)?,
     }
+    if !parts.config.exactly_once {
+        return Ok(());
+    }
+    // a transaction coordinator that is merely unavailable may come later
+    let verdict = tokio::time::timeout(parts.config.socket_timeout, parts.verdict(|_| true)).await;
+    verdict.unwrap_or(Ok(())).map_err(JoinError::Output)
 }
 
 /// Shuts a member down if its start is cancelled. Otherwise a member without a handle would keep claiming partitions.

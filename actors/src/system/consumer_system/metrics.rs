@@ -157,7 +157,7 @@ impl Replies {
             children::COMMITTER => {
                 self.committer.as_ref().map(|(committer, took)| (committer.messages, took))
             }
-            children::WRITER | children::LETTERS => {
+            children::WRITER | children::DIRECT_WRITER | children::LETTERS => {
                 self.letters.as_ref().map(|(writer, took)| (writer.messages, took))
             }
             children::GROUP_READER => self.reader.as_ref().map(|(messages, took)| (*messages, took)),

@@ -2,7 +2,7 @@
 //!
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], [`Pause`], [`Resume`], [`PauseTopic`],
 //!   [`ResumeTopic`], [`Shutdown`], `WatchJoin`, `ListAdded`; events `ChildExited`,
-//!   `CommitDue`, `MemberRefused`, `Added` (a second member, for subscriptions added at runtime).
+//!   `CommitDue`, `MemberRefused`, `Rewind`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
 //!   (`stuck.rs`), stalled partitions (`stalls.rs`), the lag refreshes in progress (`lag.rs`), and a guard that
 //!   stops the threads when this actor is dropped (`life.rs`).
@@ -32,6 +32,7 @@ mod offsets;
 mod partition_status;
 mod pausing;
 mod ports;
+mod rewinding;
 mod seeking;
 mod sessions;
 mod shutdown;
@@ -159,15 +160,20 @@ impl Parts {
         ClusterClient::new(&self.brokers, self.connect.clone())
     }
 
+    #[cfg(feature = "chaos")]
+    pub(crate) fn direct_writer(&self) -> Option<&Slot<Writer>> {
+        self.writing.setup.direct.as_ref().map(|it| it.output.writer())
+    }
+
     fn commits_automatically(&self) -> bool {
-        self.config.auto_commit_enable || self.commit_after.is_some()
+        self.config.auto_commit_enable || self.config.exactly_once || self.commit_after.is_some()
     }
 
     /// A stream's handle for dead letters, if a failure policy needs one.
     fn dead_letters(&self) -> Option<DeadLetters> {
         let letters =
             || DeadLetters::new(self.writer.clone(), &self.config.group_id, self.consumer_id.as_str());
-        self.writing.has_letters.then(letters)
+        self.writing.has_letters.then(|| letters().through(&self.writing.setup))
     }
 }
 

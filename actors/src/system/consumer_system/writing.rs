@@ -35,6 +35,9 @@ impl Writing {
         subscribed: &[Subscribed],
         client: ClusterClient,
     ) -> Result<Self, String> {
+        if let Some((property, why)) = config.refuses_transactions() {
+            return Err(format!("{property}: {why}"));
+        }
         let partitioner = output.map_or(Ok(Partitioner::default()), |_| Output::check(config))?;
         let handlers = subscribed.iter().filter_map(|it| it.handler.as_ref());
         let delays: BTreeMap<_, _> =
@@ -42,8 +45,11 @@ impl Writing {
         let topics = dead_letter_topics(subscribed);
         let has_letters = !topics.is_empty() || !delays.is_empty();
         // the released name is a metric label
-        let name =
-            (has_letters || output.is_some()).then_some(if topics.is_empty() { WRITER } else { LETTERS });
+        let name = (has_letters || output.is_some() || config.exactly_once).then_some(if topics.is_empty() {
+            WRITER
+        } else {
+            LETTERS
+        });
         let output = output.cloned().unwrap_or_else(|| Output::of(config));
         let setup = WriterSetup::new(output, client, partitioner, config.refresh_leader_backoff);
         lock(&setup.ledger).letters.topics = topics;

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::connection::HungUp;
 use super::generation::{Generation, Reaction};
 use super::groups::Sender;
-use super::{Fate, MemoryBrokers, PORT, Partition, RequestSeen, State, TopicAccess};
+use super::{Fate, Log, MemoryBrokers, PORT, Partition, RequestSeen, State, TopicAccess};
 
 /// An invalid or unsupported request, which closes the connection.
 #[derive(Debug, thiserror::Error)]
@@ -98,7 +98,13 @@ impl MemoryBrokers {
                 },
                 Err(error) => Err(error),
             },
-            ApiKey::InitProducerId => self.state().producer_id(fate).encode(&mut out, version),
+            ApiKey::InitProducerId
+            | ApiKey::AddPartitionsToTxn
+            | ApiKey::AddOffsetsToTxn
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::EndTxn => {
+                Ok(self.answer_transaction(broker, (api, version, request), fate, &mut out)?)
+            }
             ApiKey::ApiVersions => versions(generation).encode(&mut out, version),
             _ => {
                 let sender =
@@ -239,17 +245,23 @@ impl State {
                     partitions.push(data.with_preferred_read_replica(BrokerId(follower)));
                     continue;
                 }
+                let is_readable = self.read(broker, &topic.topic, asked, (limit, 0), false).is_ok();
+                let refused = is_readable.then(|| self.refused.take(&topic.topic, asked.partition)).flatten();
                 let read = self.read(broker, &topic.topic, asked, (limit, room), total == 0);
-                let mut refused = || self.refused.take(&topic.topic, asked.partition);
-                match read.and_then(|read| refused().map_or(Ok(read), Err)) {
-                    Ok((records, end)) => {
+                match refused.map_or(read, Err) {
+                    Ok((mut records, log)) => {
+                        if request.isolation_level == 1 {
+                            records = log.stable(records);
+                            data.aborted_transactions = Some(log.aborted_from(asked.fetch_offset));
+                        }
+                        let (end, stable) = (log.end(), log.stable_end());
                         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
                         let is_late = self
                             .partition(&topic.topic, asked.partition)
                             .is_some_and(|it| it.read_time > wait);
                         let records = if is_late { Bytes::new() } else { records };
                         (room, total) = (room.saturating_sub(records.len()), total + records.len());
-                        data = data.with_high_watermark(end).with_last_stable_offset(end);
+                        data = data.with_high_watermark(end).with_last_stable_offset(stable);
                         data = data.with_records(Some(records));
                     }
                     Err(code) => data = data.with_error_code(code),
@@ -273,7 +285,7 @@ impl State {
         asked: &wire::fetch_request::FetchPartition,
         (limit, room): (Limit, usize),
         is_first: bool,
-    ) -> Result<(Bytes, i64), i16> {
+    ) -> Result<(Bytes, &Log), i16> {
         self.authorize(topic, TopicAccess::Read)?;
         let followed = self.partition(topic, asked.partition).filter(|it| it.follower == Some(broker));
         let led = followed.map_or_else(|| self.led(broker, topic, asked.partition), Ok)?;
@@ -285,11 +297,11 @@ impl State {
         let most = usize::try_from(asked.partition_max_bytes).unwrap_or(0).min(room);
         let records = log.read(asked.fetch_offset, most);
         if limit == Limit::Partition {
-            return Ok((records.slice(..records.len().min(most)), log.end()));
+            return Ok((records.slice(..records.len().min(most)), log));
         }
         // only the first record set of a response may exceed the limits
         let records = if is_first || records.len() <= most { records } else { Bytes::new() };
-        Ok((records, log.end()))
+        Ok((records, log))
     }
 
     fn list_offsets(
@@ -305,6 +317,7 @@ impl State {
                 let found = self.led(broker, &topic.name, asked.partition_index).map(|partition| {
                     match asked.timestamp {
                         EARLIEST => Some(partition.log.start()),
+                        LATEST if request.isolation_level == 1 => Some(partition.log.stable_end()),
                         LATEST => Some(partition.log.end()),
                         // treats every segment's time as 0
                         time if version == 0 => (time <= 0).then(|| partition.log.start()),

@@ -1,9 +1,10 @@
 //! One partition's batches.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
-use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
+use bytes::{Buf, Bytes};
+use kafka_protocol::messages::fetch_response::AbortedTransaction;
+use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatch, RecordBatchWriter};
 
 /// Positions of the length field and the magic byte in a batch.
 pub(super) const SIZE: std::ops::Range<usize> = 8..12;
@@ -31,6 +32,10 @@ pub(super) struct Log {
     /// Each leader epoch and its first offset, in ascending order.
     epochs: Vec<(i32, i64)>,
     pub(super) producers: super::produce::Producers,
+    /// The first offset of each producer's open transaction.
+    open: BTreeMap<i64, i64>,
+    /// The aborted transactions, each with the offset of its marker.
+    aborted: Vec<(AbortedTransaction, i64)>,
 }
 
 impl Log {
@@ -79,6 +84,63 @@ impl Log {
             _ => bytes.into(),
         };
         self.batches.push_back((self.end, bytes));
+    }
+
+    /// Notes that the next batch is part of a producer's transaction.
+    pub(super) fn continue_transaction(&mut self, producer_id: i64) {
+        self.open.entry(producer_id).or_insert(self.end);
+    }
+
+    /// Ends a producer's transaction.
+    pub(super) fn append_marker(
+        &mut self,
+        producer_id: i64,
+        its_epoch: i16,
+        commits: bool,
+        epoch: Option<i32>,
+    ) {
+        if let Some(first) = self.open.remove(&producer_id).filter(|_| !commits) {
+            let aborted = AbortedTransaction::default().with_producer_id(producer_id.into());
+            self.aborted.push((aborted.with_first_offset(first), self.end));
+        }
+        let mut batch = RecordBatchWriter::new(0).transactional(producer_id, its_epoch).control();
+        batch.push(&NewRecord {
+            key: Some(&[0, 0, 0, commits.into()]),
+            value: Some(&[0; 6]),
+            ..NewRecord::default()
+        });
+        batch.finish().into_iter().for_each(|batch| self.append_entry(&batch, epoch));
+    }
+
+    /// The last stable offset: the start of the earliest open transaction, or the end of the log.
+    pub(super) fn stable_end(&self) -> i64 {
+        self.open.values().copied().fold(self.end, i64::min)
+    }
+
+    /// Drops the batches from the last stable offset on.
+    pub(super) fn stable(&self, records: Bytes) -> Bytes {
+        if self.open.is_empty() {
+            return records;
+        }
+        let mut rest = &records[..];
+        while rest.len() >= SIZE.end && { rest }.get_i64() < self.stable_end() {
+            rest = rest.get(SIZE.end + (&rest[SIZE]).get_u32() as usize..).unwrap_or_default();
+        }
+        records.slice(..records.len() - rest.len())
+    }
+
+    /// Whether a batch before the last stable offset has records that no transaction has aborted.
+    pub(super) fn is_committed(&self, batch: &RecordBatch) -> bool {
+        let covers = |(it, marker): &(AbortedTransaction, i64)| {
+            it.producer_id == batch.producer_id
+                && (it.first_offset..*marker).contains(&(batch.next_offset - 1))
+        };
+        !batch.is_control && !self.aborted.iter().any(covers)
+    }
+
+    /// The aborted transactions that end at or after `offset`.
+    pub(super) fn aborted_from(&self, offset: i64) -> Vec<AbortedTransaction> {
+        self.aborted.iter().filter(|(_, marker)| offset <= *marker).map(|(it, _)| it.clone()).collect()
     }
 
     /// Flips a bit in the last byte of the batch that holds `offset`.

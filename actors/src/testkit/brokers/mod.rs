@@ -1,7 +1,7 @@
 //! An in-memory Kafka cluster.
 //!
 //! The brokers serve ApiVersions, Metadata, ListOffsets, Fetch, OffsetForLeaderEpoch, FindCoordinator, OffsetCommit,
-//! OffsetFetch, Produce and both group protocols over in-process byte streams, encoded by `kafka-protocol`. After
+//! OffsetFetch, Produce, transactions and both group protocols over in-process byte streams, encoded by `kafka-protocol`. After
 //! [`register`](MemoryBrokers::register), they publish themselves and their topics in an in-memory ZooKeeper.
 
 mod acls;
@@ -20,6 +20,7 @@ mod script;
 mod sessions;
 mod stale;
 mod stored;
+mod transactions;
 mod znodes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,6 +91,7 @@ struct State {
     refused: Refused,
     members: Members,
     producing: produce::Producing,
+    transactions: transactions::Transactions,
     acks_seen: BTreeSet<i16>,
     produce_observer: Option<produce::Observer>,
     throttle_ms: i32,

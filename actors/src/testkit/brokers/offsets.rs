@@ -137,9 +137,14 @@ impl MemoryBrokers {
     }
 
     /// Stores offsets, then calls the observer without the lock, so that it can use the brokers.
-    fn store_offsets(&self, stored: Vec<OffsetStored>) {
+    pub(super) fn store_offsets(&self, stored: Vec<OffsetStored>) {
         let mut state = self.state();
-        stored.iter().for_each(|stored| state.offsets.store(stored));
+        for stored in &stored {
+            state.offsets.store(stored);
+            // the later record in the offsets topic wins, even if the earlier one's transaction commits afterwards
+            let is_other = |it: &OffsetStored| it.group != stored.group || it.partition != stored.partition;
+            state.transactions.values_mut().for_each(|it| it.offsets.retain(is_other));
+        }
         let observer = state.offsets.observer.clone();
         drop(state);
         if let Some(observer) = observer {
@@ -236,7 +241,7 @@ impl State {
     }
 
     /// Returns the response and the offsets to store.
-    fn commit_offsets(
+    pub(super) fn commit_offsets(
         &mut self,
         broker: i32,
         request: &wire::OffsetCommitRequest,
@@ -308,7 +313,21 @@ impl State {
             let name = topic.name;
             let indexes = topic.partition_indexes.into_iter().filter(|it| fate != Fate::OmitPartition(*it));
             let partitions = indexes.map(|index| {
-                self.offsets.fetch_one(group, &name, index, refusal.or(fate.error_of(index)), stale)
+                let mut pending = self.transactions.values().flat_map(|it| &it.offsets);
+                let is_its = |it: &OffsetStored| {
+                    *it.group == *group
+                        && *it.partition.topic == *name.as_str()
+                        && it.partition.partition == index
+                };
+                let unstable = (request.require_stable && pending.any(is_its))
+                    .then_some(ErrorCode::UnstableOffsetCommit.code());
+                self.offsets.fetch_one(
+                    group,
+                    &name,
+                    index,
+                    refusal.or(fate.error_of(index)).or(unstable),
+                    stale,
+                )
             });
             let partitions = partitions.collect();
             OffsetFetchResponseTopic::default().with_partitions(partitions).with_name(name)

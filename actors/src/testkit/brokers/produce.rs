@@ -51,8 +51,12 @@ impl MemoryBrokers {
     ) -> Option<wire::ProduceResponse> {
         let mut state = self.state();
         state.acks_seen.insert(request.acks);
-        let topics: Vec<_> =
-            request.topic_data.into_iter().map(|topic| state.append_all(broker, topic, version)).collect();
+        let id = request.transactional_id.as_ref().map(|it| it.as_str());
+        let topics: Vec<_> = request
+            .topic_data
+            .into_iter()
+            .map(|topic| state.append_all(broker, id, topic, version))
+            .collect();
         let throttle = if version >= 1 { state.throttle_ms } else { 0 };
         let observer = state.produce_observer.clone();
         drop(state);
@@ -75,11 +79,12 @@ impl State {
     fn append_all(
         &mut self,
         broker: i32,
+        transactional_id: Option<&str>,
         topic: wire::produce_request::TopicProduceData,
         version: i16,
     ) -> wire::produce_response::TopicProduceResponse {
         let partitions = topic.partition_data.iter().map(|data| {
-            let appended = self.append(broker, &topic.name, data, version);
+            let appended = self.append(broker, transactional_id, &topic.name, data, version);
             let (code, offset) = appended.map_or_else(|code| (code, -1), |offset| (0, offset));
             wire::produce_response::PartitionProduceResponse::default()
                 .with_index(data.index)
@@ -97,6 +102,7 @@ impl State {
     fn append(
         &mut self,
         broker: i32,
+        transactional_id: Option<&str>,
         topic: &wire::TopicName,
         data: &wire::produce_request::PartitionProduceData,
         version: i16,
@@ -104,6 +110,17 @@ impl State {
         self.led(broker, topic, data.index)?;
         if let Some(code) = self.producing.refused.get(topic.as_str()) {
             return Err(*code);
+        }
+        // the attributes, and further on the producer id and its epoch
+        let header = data
+            .records
+            .as_ref()
+            .and_then(|it| it.get(22..53))
+            .filter(|it| version >= 3 && it[0] & 0x10 != 0);
+        let producer = header.map(|it| ((&it[21..]).get_i64(), (&it[29..]).get_i16()));
+        if let Some((_, epoch)) = producer {
+            let key = TopicPartition::new(topic.as_str(), data.index);
+            self.check_producer(transactional_id.unwrap_or_default(), epoch, Some(&key))?;
         }
         let index = usize::try_from(data.index).map_err(|_| UNKNOWN_TOPIC_OR_PARTITION)?;
         let topics = self.topics.get_mut(topic.as_str());
@@ -121,6 +138,7 @@ impl State {
             if let Some(earlier) = partition.log.producers.admit(&entry, first).map_err(ErrorCode::code)? {
                 return Ok(earlier);
             }
+            producer.into_iter().for_each(|(id, _)| partition.log.continue_transaction(id));
             partition.log.append_entry(&entry, partition.epoch);
         }
         Ok(first)

@@ -45,7 +45,7 @@ pub enum Fate {
     Ignore,
     /// Sends these bytes without framing, then closes the connection.
     Raw(&'static [u8]),
-    /// Fails a FindCoordinator, InitProducerId or group request, or each partition of an OffsetCommit or OffsetFetch, with this code.
+    /// Fails a FindCoordinator, transaction or group request, or each partition of an OffsetCommit or OffsetFetch, with this code.
     Refuse(i16),
     /// Fails one partition of an OffsetCommit or OffsetFetch with this error code.
     RefusePartition(i32, i16),

@@ -93,7 +93,8 @@ impl MemoryBrokers {
         end.map(|end| end - 1)
     }
 
-    /// Returns a partition's records in order. The list is empty if the partition does not exist.
+    /// Returns a partition's records in order, as a reader with `read_committed` sees them. The list is empty if the
+    /// partition does not exist.
     ///
     /// # Errors
     /// Returns [`RecordsError`] if a batch is corrupt.
@@ -136,11 +137,13 @@ impl MemoryBrokers {
 }
 
 fn records_of(partition: i32, log: &Log) -> Result<Vec<StoredRecord>, RecordsError> {
-    let mut batches =
-        RecordBatches::new(log.read(log.start(), usize::MAX), log.start(), DecodeOptions::default());
+    let stable = log.stable(log.read(log.start(), usize::MAX));
+    let mut batches = RecordBatches::new(stable, log.start(), DecodeOptions::default());
     let (mut decompressor, mut records) = (Decompressor::default(), Vec::new());
     while let Some(batch) = batches.next_batch(&mut decompressor) {
-        let mut cursor = batch?.records();
+        let Some(mut cursor) = Some(batch?).filter(|it| log.is_committed(it)).map(|it| it.records()) else {
+            continue;
+        };
         let payload = cursor.payload().clone();
         while let Some(raw) = cursor.next() {
             records.push(StoredRecord::new(partition, raw?, &payload));

@@ -2,10 +2,12 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::frame::Request;
+use kafka_troupe_proto::kafka::transactions::TxnOffsetCommit;
 use tokio::select;
 use tokio::time::{Instant, sleep_until};
 
@@ -35,6 +37,7 @@ impl Task {
             // the identity may have changed, or the lease ended, while connecting
             let role = self.role();
             let jobs = fit_to_commit(jobs, &role);
+            let is_sent = opened.is_ok();
             let answered = match opened {
                 Ok(()) if jobs.is_empty() => continue,
                 Ok(()) => self.send_commit(&jobs, &role).await,
@@ -50,9 +53,20 @@ impl Task {
                 continue;
             }
             lost = answered.as_ref().err().cloned();
+            let is_silent = is_sent && answered.is_err();
             let retries = self.retries(self.flush_until());
             let mut outcome = self.outcome(answered, "commit to");
-            self.commits.settle(jobs, retries, |job| match outcome(&job.partition) {
+            let mut outcome = |job: &CommitJob| match (outcome(&job.partition), &job.detail.transaction) {
+                (Err(Failure { why, retry }), Some(transaction))
+                    if is_silent || (is_sent && retry == Retry::Later) =>
+                {
+                    transaction.is_in_doubt.store(true, Relaxed);
+                    // the transaction must be aborted, or the unanswered request could arrive during the next one
+                    Err(Failure { why, retry: if is_silent { Retry::Never } else { retry } })
+                }
+                (outcome, _) => outcome,
+            };
+            self.commits.settle(jobs, retries, |job| match outcome(job) {
                 // ZooKeeper has a bridge's offset. Readers take the larger one, so only lowering it needs both stores.
                 Err(Failure { retry: Retry::GroupIsActive, .. }) if !job.detail.repositions() => Ok(false),
                 Err(Failure { why, retry: Retry::UnknownTopic }) if !job.detail.repositions() => {
@@ -78,7 +92,13 @@ impl Task {
         // a later response could not renew the lease
         let limit = self.settings.timeout().min(identity.session_timeout * 2 / 3);
         let (sent, began) = (BootInstant::now(), Instant::now());
-        let outcomes = requests::committed(self.ask_while_allowed(&request, jobs, limit).await?, role);
+        let response = match &jobs[0].detail.transaction {
+            Some(it) => {
+                self.ask_while_allowed(&TxnOffsetCommit(&it.producer, &request), jobs, limit).await?.0
+            }
+            None => self.ask_while_allowed(&request, jobs, limit).await?,
+        };
+        let outcomes = requests::committed(response, role);
         if let (Some(error), Some(coordinator)) = (outcomes.verdict(), self.coordinator.connection()) {
             if error == ErrorCode::None {
                 *lock(&self.accepted) = Some((identity.session, began));

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::{InKafka, Stamp};
+use kafka_troupe_proto::kafka::transactions::TxnProducer;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -20,11 +22,29 @@ const MIN_LEASE: Duration = Duration::from_millis(100);
 /// How long a commit waits for a new identity, even past a drain deadline.
 const MIN_REBALANCE_WAIT: Duration = Duration::from_secs(1);
 
+/// A transaction timeout of 10 s, the coordinator's sweep of 10 s, and a margin.
+const UNSTABLE_WAIT: Duration = Duration::from_secs(25);
+
+/// The transaction that offsets are committed in.
+pub(in crate::actors::offset_committer) struct InTransaction {
+    pub(crate) producer: TxnProducer,
+    /// A failed attempt may have stored an offset, or may still store one.
+    pub(crate) is_in_doubt: AtomicBool,
+}
+
+impl InTransaction {
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt.load(Relaxed)
+    }
+}
+
 /// An offset to store.
+#[derive(Clone)]
 pub(in crate::actors::offset_committer) struct Commit {
-    pub(super) claim: Arc<OwnedPartition>,
-    pub(super) offset: i64,
-    purpose: Purpose,
+    pub(crate) claim: Arc<OwnedPartition>,
+    pub(crate) offset: i64,
+    pub(in crate::actors::offset_committer) purpose: Purpose,
+    pub(super) transaction: Option<Arc<InTransaction>>,
     /// The claim's topic number when the commit was requested, to detect a recreation.
     topic: u64,
     /// What a refresh writes back unchanged.
@@ -39,7 +59,11 @@ impl Commit {
         offset: i64,
         purpose: Purpose,
     ) -> Self {
-        Self { claim: Arc::clone(claim), offset, purpose, topic, kept: None, stamp: None }
+        Self { claim: Arc::clone(claim), offset, purpose, transaction: None, topic, kept: None, stamp: None }
+    }
+
+    pub(crate) fn within(self, transaction: &Arc<InTransaction>) -> Self {
+        Self { transaction: Some(Arc::clone(transaction)), ..self }
     }
 
     pub(in crate::actors::offset_committer) fn keeping(self, kept: Option<InKafka>) -> Self {
@@ -58,13 +82,13 @@ impl Commit {
 
     /// Records that an ordinary commit may be stored from now on, so that later commits do not write less.
     pub(super) fn sending(&self) {
-        if self.purpose == Purpose::Commit {
+        if self.purpose == Purpose::Commit && self.transaction.is_none() {
             self.claim.commits.sending_to_kafka(self.offset);
         }
     }
 
     /// Whether the write moves the position, as a reset or a seek does.
-    pub(super) fn repositions(&self) -> bool {
+    pub(crate) fn repositions(&self) -> bool {
         matches!(self.purpose, Purpose::Reset { .. } | Purpose::Seek)
     }
 
@@ -150,6 +174,9 @@ pub(super) enum Retry {
     GroupIsActive,
     /// The group coordinator does not know the topic. Like `Later`, but only for reads, resets and seeks.
     UnknownTopic,
+    /// An open transaction has an offset for the partition. The read is repeated soon, and for as long as a crashed
+    /// member's transaction can last with default settings; these attempts are not counted.
+    Unstable,
 }
 
 impl Failure {
@@ -259,6 +286,12 @@ impl<D, T> Queue<D, T> {
                 Err(Failure { retry: Retry::AtOnce, .. }) => {
                     job.due = now;
                     self.0.push(job);
+                }
+                Err(Failure { why, retry: Retry::Unstable }) => {
+                    let waited = now - *job.refused.get_or_insert(now);
+                    job.due =
+                        now + (waited / 2).clamp(Duration::from_millis(10), policy.backoff.max(MIN_LEASE));
+                    if waited < UNSTABLE_WAIT { self.0.push(job) } else { job.fail(why) }
                 }
                 Err(Failure { why, retry: Retry::Rebalanced(limit) }) => {
                     let since = *job.refused.get_or_insert(now);

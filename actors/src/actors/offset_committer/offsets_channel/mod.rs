@@ -56,7 +56,7 @@ use crate::base::sync::lock;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::Cluster;
 use crate::data::lease::SessionEpoch;
-pub(super) use jobs::{Commit, proof_offset};
+pub(super) use jobs::{Commit, InTransaction, proof_offset};
 use jobs::{CommitJob, Job, ReadJob};
 use task::Task;
 

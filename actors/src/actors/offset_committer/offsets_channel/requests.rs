@@ -64,6 +64,7 @@ impl<T> Outcomes<T> {
     /// Whether the whole request failed with errors that the next request would meet too.
     pub(super) fn is_refused(&self) -> bool {
         let is_final = |error: ErrorCode| match error.disposition() {
+            _ if error.ends_transaction() => false,
             Disposition::Rebalance => self.on_rebalance == Retry::Never,
             other => other == Disposition::Fatal,
         };
@@ -89,6 +90,8 @@ impl<T> Outcomes<T> {
         let is_evicted = matches!(error, ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch);
         match (error.disposition(), self.on_rebalance) {
             (Disposition::Fatal, _) => Retry::Never,
+            _ if error.ends_transaction() => Retry::Never,
+            _ if error == ErrorCode::UnstableOffsetCommit => Retry::Unstable,
             (Disposition::Rebalance, Retry::Rebalanced(_)) if is_evicted => Retry::Never,
             (Disposition::Rebalance, retry) => retry,
             _ if error == ErrorCode::UnknownTopicOrPartition => Retry::UnknownTopic,
@@ -103,7 +106,11 @@ pub(super) fn split(group: &str, jobs: Vec<CommitJob>) -> Vec<Vec<CommitJob>> {
     for job in jobs {
         let size = RECORD_BYTES + group.len() + job.partition.topic.len();
         bytes += size;
-        match requests.last_mut().filter(|_| bytes <= MAX_COMMIT_BYTES) {
+        let transaction = |job: &CommitJob| job.detail.transaction.as_ref().map(Arc::as_ptr);
+        match requests
+            .last_mut()
+            .filter(|it| bytes <= MAX_COMMIT_BYTES && transaction(&it[0]) == transaction(&job))
+        {
             Some(request) => request.push(job),
             None => {
                 requests.push(vec![job]);

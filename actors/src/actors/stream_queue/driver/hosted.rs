@@ -77,7 +77,12 @@ where
         } else if self.age.is_none() {
             self.age = Some(Box::pin(sleep(self.driver.handling.flush_after.unwrap_or(FLUSH_AFTER))));
         }
-        self.claim.gate.is_closed() || self.age.as_mut().is_some_and(|age| age.as_mut().poll(task).is_ready())
+        // a transaction takes no output of deferred records, so only a flush makes room
+        let outbox = self.claim.outbox();
+        let is_stuck = self.age.is_some() && outbox.is_transactional() && outbox.is_full();
+        self.claim.gate.is_closed()
+            || is_stuck
+            || self.age.as_mut().is_some_and(|age| age.as_mut().poll(task).is_ready())
     }
 
     /// Lets the running call and any dead letter finish, and starts neither.

@@ -171,10 +171,9 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
         records.iter().for_each(|taken| taken.end_attempt(result.is_ok()));
         match result {
             Ok(()) => {
-                for taken in &records {
-                    self.finish(taken);
-                    self.forget(taken);
-                }
+                // the first record acknowledges all of its partition's, so that no transaction ends among them
+                records.iter().rev().for_each(|taken| _ = self.finish(taken));
+                records.iter().for_each(|taken| self.forget(taken));
             }
             Err(error) => self.batch_failed(records, error, attempts),
         }

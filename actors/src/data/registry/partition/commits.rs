@@ -30,6 +30,8 @@ struct Stored {
     is_kafka_written: bool,
     /// The last commit sent to Kafka without a response. Later commits must not be lower.
     sent_to_kafka: i64,
+    /// With transactions: the position up to which the claim's output is committed.
+    anchor: i64,
     committed_ms: Option<i64>,
     recalled: Option<Recalled>,
 }
@@ -77,6 +79,7 @@ impl Commits {
             version: position.version,
             kafka: position.in_kafka.unwrap_or(NO_OFFSET),
             sent_to_kafka: NO_OFFSET,
+            anchor: NO_OFFSET,
             committed_ms: None,
             recalled: None,
         };
@@ -136,6 +139,15 @@ impl Commits {
 
     pub(crate) fn set_committed_now(&self) {
         lock(&self.stored).committed_ms = Some(clock::millis(clock::now()));
+    }
+
+    /// With transactions: the position up to which the claim's output is committed, and to which an abort rewinds.
+    pub(crate) fn anchor(&self) -> i64 {
+        self.stored().anchor
+    }
+
+    pub(crate) fn set_anchor(&self, position: i64) {
+        lock(&self.stored).anchor = position;
     }
 
     pub(crate) fn in_zookeeper(&self) -> i64 {

@@ -22,7 +22,6 @@ mod log_state;
 mod outbox;
 mod positions;
 mod problems;
-mod staging;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -40,7 +39,7 @@ pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
 pub use halt::{Halt, HaltReason};
 pub(crate) use log_state::LogState;
-pub(crate) use outbox::{Binding, Outbox};
+pub(crate) use outbox::{Binding, Outbox, Taken};
 pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;
@@ -152,17 +151,22 @@ impl OwnedPartition {
         }
     }
 
-    /// Copies the claim at its settled position, for a restarted stream. Close the original first.
+    /// Copies the claim at its settled position, for a restarted stream; with transactions, at its committed position.
+    /// Close the original first.
     pub fn renewed(&self) -> Self {
         // In this order: a concurrent reset may then look outdated, but an outdated offset never looks current.
         let evidence = self.evidence.renewed();
         let commits = self.commits.renewed();
+        let start =
+            if self.outbox().is_transactional() { commits.anchor() } else { self.positions.settled() };
+        let positions = Positions::at(start.max(NO_OFFSET));
+        positions.outbox.succeed(self.outbox(), start);
         Self {
             topic_partition: self.topic_partition.clone(),
             thread: self.thread.clone(),
             credit: Arc::clone(&self.credit),
             queue: QueueLoad::default(),
-            positions: Positions::at(self.positions.settled().max(NO_OFFSET)),
+            positions,
             log: self.log.renewed(),
             gate: self.gate.renewed(),
             commits,
@@ -182,6 +186,33 @@ impl OwnedPartition {
         sought.gate.lift(&[HaltReason::Failed, HaltReason::Unreadable]);
         sought.reset(offset);
         sought
+    }
+
+    /// Copies a transactional claim to deliver from `offset`. What the committed records emit again is dropped.
+    pub(crate) fn replaying(&self, offset: i64) -> Self {
+        let replaying = self.renewed();
+        let offset = offset.min(replaying.positions.acked());
+        replaying.positions.set(offset);
+        replaying.log.set_last_epoch(replaying.evidence.reset(offset).unwrap_or(NO_EPOCH));
+        replaying
+    }
+
+    /// Makes a new claim's output and offsets part of the transactions of this writer.
+    pub(super) fn transact(&self, writer: usize) {
+        self.commits.set_anchor(self.positions.acked());
+        self.outbox().transact(writer, self.positions.acked());
+    }
+
+    /// Whether the claim's last cut is not the committed position. Unless the open transaction holds that cut, the claim
+    /// can never commit again.
+    pub(crate) fn is_void(&self) -> bool {
+        self.outbox().last_cut() != self.commits.anchor()
+    }
+
+    /// Whether finished records of a transactional claim wait for a commit.
+    #[doc(hidden)]
+    pub fn is_uncommitted(&self) -> bool {
+        self.outbox().is_transactional() && self.positions.finished() > self.commits.anchor()
     }
 
     /// Takes over what happened to `original` since this copy was [renewed](Self::renewed) from it.
@@ -208,6 +239,9 @@ impl OwnedPartition {
         self.commits.forget_above(offset);
         self.gate.next_round();
         self.positions.set(offset);
+        if let Some(writer) = self.outbox().transactional_writer() {
+            self.transact(writer);
+        }
         self.gate.forget_unreadable();
         self.problems.clear_retries();
         self.log.set_last_epoch(self.evidence.reset(offset).unwrap_or(NO_EPOCH));

@@ -53,15 +53,19 @@ struct Deferred {
     span: Option<(i64, i64)>,
     /// Changes when such records are redelivered, which voids their receipts.
     era: u64,
+    /// In a transaction: a position that holds until a later input has finished. That input had staged a record when a
+    /// receipt arrived, and the record may be its own result or that of the earlier inputs.
+    tie: Option<(i64, i64)>,
 }
 
 impl Deferred {
     fn forget(&mut self) {
-        (self.span, self.era) = (None, self.era + 1);
+        (self.span, self.tie, self.era) = (None, None, self.era + 1);
     }
 
     fn limit(&self, acked: i64) -> i64 {
-        self.span.map_or(acked, |(first, _)| first.min(acked))
+        let finished = self.span.map_or(acked, |(first, _)| first.min(acked));
+        self.tie.filter(|(_, input)| finished <= *input).map_or(finished, |(position, _)| position)
     }
 }
 
@@ -125,7 +129,22 @@ impl Positions {
 
     #[inline(never)]
     fn release_staged(&self, inputs: RangeInclusive<i64>) {
-        self.outbox.release(inputs, self.finished());
+        if !self.outbox.is_transactional() {
+            self.outbox.release(inputs, self.finished());
+        } else if *inputs.start() == i64::MIN {
+            // the output of a single input stays staged until all earlier inputs have finished
+            let next = inputs.end() + 1;
+            let is_deferring = self.has_deferred.load(Acquire);
+            self.outbox.release_before(if is_deferring { lock(&self.deferred).limit(next) } else { next });
+        }
+    }
+
+    /// Releases the output of all inputs before `offset`, even of unfinished ones, because a commit names that offset.
+    pub(crate) fn declare_finished(&self, offset: i64) {
+        match self.outbox.is_transactional() {
+            true => self.outbox.release_before(offset),
+            false => self.release(i64::MIN..=offset.saturating_sub(1)),
+        }
     }
 
     /// Drops what was emitted for unacknowledged records, which are handled again or passed over.
@@ -150,16 +169,26 @@ impl Positions {
     pub(crate) fn settle(&self, era: u64, offset: i64) {
         let mut deferred = lock(&self.deferred);
         if deferred.era == era && deferred.span.is_some() {
-            // any staged record may be the result of the deferred ones
-            self.outbox.release(ALL, deferred.limit(self.acked()));
-            let rest = deferred.span.filter(|(_, last)| offset < *last);
+            let (held, rest) =
+                (deferred.limit(self.acked()), deferred.span.filter(|(_, last)| offset < *last));
             deferred.span = rest.map(|(first, last)| (first.max(offset + 1), last));
+            // any staged record may be the result of the deferred ones
+            if self.outbox.is_transactional() {
+                deferred.tie = self.outbox.last_staged().map(|input| (held, input));
+                self.outbox.release_before(deferred.limit(self.acked()));
+            } else {
+                self.outbox.release(ALL, held);
+            }
         }
     }
 
     pub(crate) fn settle_all(&self) {
-        self.release(ALL);
-        lock(&self.deferred).span = None;
+        let mut deferred = lock(&self.deferred);
+        match self.outbox.is_transactional() {
+            true => self.outbox.release_before(self.acked()),
+            false => self.outbox.release(ALL, deferred.limit(self.acked())),
+        }
+        (deferred.span, deferred.tie) = (None, None);
     }
 
     /// Moves the acknowledged position back to the settled one, because the deferred results are lost.

@@ -3,6 +3,9 @@
 //! Each released record *holds* the commit at the position that the claim had settled when the record was released. That
 //! may be before the record's input, because one record can summarise a batch or all deferred inputs.
 
+mod cuts;
+mod staging;
+
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering::*};
@@ -14,9 +17,11 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::Retried;
-use super::staging::Staging;
 use crate::base::sync::lock;
 use crate::data::registry::Credit;
+use cuts::Cuts;
+pub(crate) use cuts::Taken;
+use staging::Staging;
 
 /// The bytes that the outbox and the writer need to track one record.
 const OVERHEAD: usize = 64;
@@ -31,12 +36,16 @@ pub(crate) struct Outbox {
     /// `None` until the first record is emitted.
     state: Mutex<Option<Box<State>>>,
     changed: Notify,
+    cuts: Cuts,
 }
 
 /// The writer that an outbox is bound to.
 pub(crate) struct Binding {
     /// Tells writers apart.
     pub(crate) writer: usize,
+    /// Identifies the claim to the writer.
+    pub(crate) sender: u64,
+    pub(crate) is_transactional: bool,
     /// Asks the writer to call [`Outbox::take`], and says whether it may linger first.
     pub(crate) announce: Box<dyn Fn(bool) + Send>,
     pub(crate) credit: Arc<Credit>,
@@ -69,6 +78,7 @@ struct Released {
 }
 
 /// The earliest record that has failed and is not stored yet.
+#[derive(Clone)]
 struct Failure {
     number: u64,
     problem: OutputProblem,
@@ -78,6 +88,26 @@ struct Failure {
 impl State {
     fn next(&self) -> u64 {
         self.first + self.released.len() as u64
+    }
+
+    #[inline]
+    fn release(&mut self, inputs: RangeInclusive<i64>, holds: i64) {
+        let (next, mut bytes) = (self.next(), 0);
+        self.staging.release(inputs, |input, size| {
+            self.released.push_back(Released { input, holds });
+            self.sizes.push_back(size as u32);
+            bytes += size + OVERHEAD;
+        });
+        self.bytes += bytes;
+        self.binding.credit.output.fetch_add(bytes, Relaxed);
+        if bytes > 0 && self.first == next {
+            self.since = Instant::now();
+        }
+        let (before, after) = (self.untaken, self.untaken + bytes);
+        self.untaken = after;
+        if (before == 0 && after > 0) || (before < ENOUGH && after >= ENOUGH) {
+            (self.binding.announce)(after < ENOUGH);
+        }
     }
 
     fn free(&mut self, bytes: usize) {
@@ -93,7 +123,9 @@ impl State {
     /// A partition may use as much as its stream has left, so partitions whose output is stuck leave room for others.
     fn is_full(&self) -> bool {
         let free = self.binding.max_bytes.saturating_sub(self.binding.credit.output.load(Relaxed));
-        self.bytes > free || self.lasting_failure().is_some()
+        // a transaction keeps the output of finished inputs staged behind an unfinished one
+        let staged = if self.binding.is_transactional { self.staging.staged_bytes() } else { 0 };
+        self.bytes + staged > free || self.lasting_failure().is_some()
     }
 
     /// The problem that keeps the commit where it is until an operator intervenes.
@@ -148,11 +180,17 @@ impl Outbox {
                 failure,
             })
         });
-        if state.binding.writer == writer {
+        if state.binding.writer == writer && input >= self.cuts.replayed.load(Relaxed) {
             state.staging.stage(input, encode);
             self.has_staged.store(true, Release);
         }
         state.binding.writer == writer
+    }
+
+    /// The transactional writer that the claim belongs to.
+    #[inline]
+    pub(crate) fn transactional_writer(&self) -> Option<usize> {
+        self.cuts.writer.get().copied()
     }
 
     #[inline]
@@ -162,29 +200,13 @@ impl Outbox {
 
     /// Offers the records of these inputs to the writer. No commit passes `holds` until they are stored.
     pub(super) fn release(&self, inputs: RangeInclusive<i64>, holds: i64) {
-        self.update(|state| {
-            let (next, mut bytes) = (state.next(), 0);
-            state.staging.release(inputs, |input, size| {
-                state.released.push_back(Released { input, holds });
-                state.sizes.push_back(size as u32);
-                bytes += size + OVERHEAD;
-            });
-            state.bytes += bytes;
-            state.binding.credit.output.fetch_add(bytes, Relaxed);
-            if bytes > 0 && state.first == next {
-                state.since = Instant::now();
-            }
-            let (before, after) = (state.untaken, state.untaken + bytes);
-            state.untaken = after;
-            if (before == 0 && after > 0) || (before < ENOUGH && after >= ENOUGH) {
-                (state.binding.announce)(after < ENOUGH);
-            }
-        });
+        self.update(|state| state.release(inputs, holds));
     }
 
     /// Drops the staged records of these inputs, whose attempts have failed.
     pub(crate) fn discard(&self, inputs: RangeInclusive<i64>) {
         self.update(|state| state.staging.discard(inputs));
+        self.changed.notify_waiters();
     }
 
     /// Hands over the released records, with the number of the first.
@@ -235,7 +257,10 @@ impl Outbox {
 
     /// Returns the memory of a claim that has ended. Its unstored records still hold the commit.
     pub(crate) fn abandon(&self) {
-        self.take();
+        // the final commit of a transactional claim still takes its records
+        if !self.is_transactional() {
+            self.take();
+        }
         self.update(|state| state.free(usize::MAX));
     }
 

@@ -20,6 +20,7 @@ pub(super) struct Staging {
     tail: Vec<(i64, usize)>,
     /// Staged records that another input has overtaken, by input offset.
     overtaken: BTreeMap<i64, Vec<Vec<u8>>>,
+    overtaken_bytes: usize,
 }
 
 impl Staging {
@@ -65,9 +66,30 @@ impl Staging {
             self.overtaken.entry(input).or_default().push(self.buffer[at..at + size].to_vec());
             at += size;
         }
+        self.overtaken_bytes += at - self.released;
         self.buffer.drain(self.released..at);
         let first = *self.overtaken.range(inputs).next()?.0;
-        self.overtaken.remove_entry(&first)
+        let records = self.overtaken.remove(&first)?;
+        self.overtaken_bytes -= records.iter().map(Vec::len).sum::<usize>();
+        Some((first, records))
+    }
+
+    pub(super) fn staged_bytes(&self) -> usize {
+        self.overtaken_bytes + self.buffer.len() - self.released
+    }
+
+    pub(super) fn last_input(&self) -> Option<i64> {
+        self.tail.iter().map(|(input, _)| input).chain(self.overtaken.keys().next_back()).max().copied()
+    }
+
+    /// Removes the first `bytes` of the released records.
+    pub(super) fn take_bytes(&mut self, bytes: usize) -> Vec<Vec<u8>> {
+        if bytes == 0 {
+            return Vec::new();
+        }
+        let mut taken = self.take().concat();
+        self.full.push(taken.split_off(bytes));
+        vec![taken]
     }
 
     /// Removes the released records.

@@ -1,0 +1,280 @@
+//! # The transactor: commits output and offsets together, with `troupe.exactly.once`
+//!
+//! A task in the committer's context, which performs the steps of
+//! [`Transaction`](kafka_troupe_proto::producer::transaction::Transaction) one at a time.
+//!
+//! - The writer adds each claim's output to the open transaction as it is released. At every interval, and for every
+//!   request, the transactor makes a last cut of all claims and commits the positions of those cuts.
+//! - Every write of an offset is such a request: commits, resets, seeks and the lease's proofs. A plain commit that
+//!   landed before the commit marker would discard the transaction's offset.
+//! - A claim whose last cut did not commit is [void](OwnedPartition::is_void), and is [rewound](Rewind). That also
+//!   catches a copy of a claim that was made while the original's transaction was undecided.
+//! - A transaction that holds the cut of a lost or released claim is aborted. The generation would not fence it, because
+//!   the member may have rejoined.
+
+mod offsets;
+mod requests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::Message;
+use kafka_troupe_proto::kafka::transactions::TxnProducer;
+use kafka_troupe_proto::producer::transaction::{Contents, Setback, Step};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::commit_queue::CommitQueue;
+use super::offsets_channel::{Commit, OffsetsChannel};
+use super::{CommitError, GroupMember};
+use crate::base::supervise::Inbox;
+use crate::base::sync::lock;
+use crate::clients::brokers::MEMORY;
+use crate::data::registry::{OwnedPartition, TopicRegistry};
+use crate::services::writer::{Ledger, WriterSetup};
+use offsets::Offer;
+use requests::Trouble;
+
+/// Asks for claims to be delivered again from their committed positions. Their gates are closed.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Rewind(pub(crate) Vec<Arc<OwnedPartition>>);
+
+/// The settings and dependencies of the transactor.
+#[derive(Clone)]
+pub(crate) struct TransactorSetup {
+    pub(crate) writer: WriterSetup,
+    pub(crate) group: Arc<str>,
+    pub(crate) interval: Duration,
+    pub(crate) timeout: Duration,
+    /// Another process may have taken over the transactional id.
+    pub(crate) is_static: bool,
+    pub(crate) rewind: Inbox<Rewind>,
+}
+
+type Reply = oneshot::Sender<Result<bool, CommitError>>;
+
+/// A handle to the transactor.
+pub(super) struct Transactions {
+    requests: mpsc::UnboundedSender<(Commit, Reply)>,
+    limit: Duration,
+}
+
+impl Transactions {
+    pub(super) fn new(setup: &TransactorSetup) -> (Self, mpsc::UnboundedReceiver<(Commit, Reply)>) {
+        let (requests, inbox) = mpsc::unbounded_channel();
+        (Self { requests, limit: setup.timeout * 2 }, inbox)
+    }
+
+    /// Writes an offset in the next transaction. An ordinary commit writes the claim's last cut instead of its own offset.
+    pub(super) async fn commit(&self, commit: Commit) -> Result<bool, CommitError> {
+        let (partition, (reply, replied)) = (commit.claim.topic_partition.clone(), oneshot::channel());
+        let _ = self.requests.send((commit, reply));
+        let why = format!("no transaction has committed in {:?} (twice transaction.timeout.ms)", self.limit);
+        let replied =
+            timeout(self.limit, replied).await.map_err(|_| CommitError::Store { partition, why })?;
+        replied.unwrap_or(Err(CommitError::NotRunning))
+    }
+}
+
+pub(super) struct Transactor {
+    setup: TransactorSetup,
+    queue: Arc<CommitQueue>,
+    channel: OffsetsChannel,
+    registry: Arc<TopicRegistry>,
+    member: GroupMember,
+    producer: TxnProducer,
+    /// The requests for the next transaction.
+    waiting: Vec<(Commit, Reply)>,
+    /// The offsets of the sealed transaction.
+    offers: Vec<Offer>,
+    /// Why the last transaction was given up, until that has been reported.
+    cause: Option<String>,
+    /// The aborts since the last commit.
+    aborts: u32,
+    seal_at: Instant,
+}
+
+impl Transactor {
+    pub(super) fn new(
+        setup: TransactorSetup,
+        queue: Arc<CommitQueue>,
+        channel: OffsetsChannel,
+        registry: Arc<TopicRegistry>,
+        member: GroupMember,
+    ) -> Self {
+        let transactional_id = lock(&setup.writer.ledger).transaction.status.id.as_str().into();
+        let (producer, seal_at) = (TxnProducer { transactional_id, id: -1, epoch: -1 }, Instant::now());
+        let (waiting, offers, cause, aborts) = Default::default();
+        Self { setup, queue, channel, registry, member, producer, waiting, offers, cause, aborts, seal_at }
+    }
+
+    fn ledger<T>(&self, update: impl FnOnce(&mut Ledger) -> T) -> T {
+        update(&mut lock(&self.setup.writer.ledger))
+    }
+
+    /// Runs until the transaction coordinator refuses the member for good.
+    pub(super) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<(Commit, Reply)>) {
+        self.restart();
+        let (changed, mut failures) = (self.ledger(|it| Arc::clone(&it.transaction.changed)), 0);
+        loop {
+            self.waiting.extend(std::iter::from_fn(|| inbox.try_recv().ok()));
+            let Some(step) = self.next_step() else {
+                let at = self.seal_at;
+                tokio::select! {
+                    biased;
+                    Some(request) = inbox.recv() => self.waiting.push(request),
+                    () = changed.notified() => {}
+                    () = sleep_until(at) => {}
+                }
+                continue;
+            };
+            let (setback, why) = match self.perform(step).await {
+                Ok(()) => {
+                    failures = 0;
+                    self.advance(step);
+                    continue;
+                }
+                Err(Trouble::Fatal(why)) => {
+                    self.abort(why.clone());
+                    self.ledger(|it| it.transaction.verdict.send_replace(Some(Err(why))));
+                    return;
+                }
+                Err(Trouble::Busy) => (Setback::Retriable, None),
+                Err(Trouble::Setback(setback, why)) => (setback, Some(why)),
+            };
+            if !self.ledger(|it| it.transaction.machine.answered(step, Err(setback))) {
+                self.abort(why.unwrap_or_default());
+                continue;
+            }
+            sleep(backoff(why.inspect(|why| self.report_delay(why)).map_or(1, |_| 50), failures)).await;
+            failures += 1;
+        }
+    }
+
+    /// Gives up what an earlier instance has left.
+    fn restart(&mut self) {
+        let claims = self.ledger(|it| it.transaction.claims.clone());
+        self.offers = claims.values().map(Offer::progress).collect();
+        if self.ledger(|it| it.transaction.verdict.borrow().is_some()) {
+            self.abort("the offset committer was restarted".to_owned());
+        }
+    }
+
+    fn next_step(&mut self) -> Option<Step> {
+        self.waiting.retain(|(_, reply)| !reply.is_closed());
+        if let Some(why) = self.ledger(|it| self.obstacle(it)) {
+            self.abort(why);
+        }
+        let is_due = self.seal_at <= Instant::now();
+        if is_due {
+            self.seal_at = Instant::now() + self.setup.interval;
+            self.rewind_void_claims();
+        }
+        if (is_due || !self.waiting.is_empty()) && self.ledger(|it| it.transaction.machine.is_open()) {
+            self.seal();
+        }
+        self.ledger(|ledger| {
+            ledger.transaction.machine.step(Contents {
+                has_begun: ledger.transaction.began.is_some(),
+                lacks_partitions: !ledger.producer.wanted().is_empty(),
+                is_stored: ledger.producer.batches().next().is_none(),
+            })
+        })
+    }
+
+    /// Why the current transaction cannot commit.
+    fn obstacle(&self, ledger: &mut Ledger) -> Option<String> {
+        let open = &mut ledger.transaction;
+        let is_late = open.began?.elapsed() >= self.setup.timeout;
+        let offered = self.offers.iter().filter(|it| it.commit.repositions()).map(|it| &it.commit.claim);
+        if let Some(lost) = open.claims.values().chain(offered).find(|it| it.commits.is_superseded()) {
+            return Some(format!("the member no longer owns {}", lost.topic_partition));
+        }
+        open.failure.take().or_else(|| {
+            let last = ledger.status.last_error.as_ref().map(|it| format!("; {it}")).unwrap_or_default();
+            is_late.then(|| format!("it has lasted {:?} (transaction.timeout.ms){last}", self.setup.timeout))
+        })
+    }
+
+    /// Applies the success of a step. The ledger stays locked, because the writer may add to a reopened transaction.
+    fn advance(&mut self, step: Step) {
+        let ledger = Arc::clone(&self.setup.writer.ledger);
+        let ledger = &mut *lock(&ledger);
+        let _ = ledger.transaction.machine.answered(step, Ok(()));
+        match step {
+            Step::Fence => {
+                ledger.producer.transactional();
+                ledger.producer.identified(Ok(Some((self.producer.id, self.producer.epoch))));
+                ledger.status.is_idempotent = Some(true);
+                ledger.transaction.verdict.send_replace(Some(Ok(())));
+                if ledger.transaction.machine.is_open() {
+                    self.conclude(ledger, false);
+                }
+            }
+            Step::Resolve => self.conclude(ledger, self.offers.iter().any(|it| it.is_confirmed)),
+            Step::End => self.conclude(ledger, true),
+            Step::AddPartitions => {}
+            Step::AddGroup | Step::SendOffsets => return,
+        }
+        self.setup.writer.output.wake();
+    }
+
+    /// Gives up the current transaction. Its requests are answered once the coordinator has ended it.
+    fn abort(&mut self, why: String) {
+        let had_begun = self.ledger(|ledger| {
+            let open = &mut ledger.transaction;
+            open.machine.abort();
+            open.claims.values().for_each(|it| it.outbox().aborted());
+            if !open.machine.is_in_doubt() {
+                open.claims.clear();
+            }
+            ledger.producer.transactional();
+            open.failure = None;
+            open.began.take().is_some()
+        });
+        if had_begun {
+            self.cause = Some(why);
+        }
+        self.rewind_void_claims();
+    }
+
+    fn rewind_void_claims(&self) {
+        let mut void = self.ledger(|ledger| {
+            let is_decided =
+                |it: &OwnedPartition| !ledger.transaction.claims.contains_key(&it.topic_partition);
+            let mut claims = self.registry.matching(OwnedPartition::is_void);
+            claims.extend(self.registry.unflushed());
+            claims.retain(|it| it.is_void() && is_decided(it));
+            claims
+        });
+        // a seek or a revocation that has closed the gate replaces or releases the claim itself
+        void.retain(|claim| {
+            let was_open = !claim.gate.is_closed();
+            claim.gate.close();
+            was_open
+        });
+        if !void.is_empty() {
+            (self.setup.rewind)(Rewind(void));
+        }
+    }
+
+    /// Shows a failed attempt in the status of the partitions that wait for a commit.
+    fn report_delay(&self, why: &str) {
+        if self.setup.writer.client.cluster.is_news("transaction", why, MEMORY) {
+            tracing::warn!(why, "a request to the transaction coordinator has failed; retrying");
+        }
+        for claim in self.registry.matching(OwnedPartition::is_uncommitted) {
+            self.fail(&claim, why.to_owned());
+        }
+    }
+
+    fn fail(&self, claim: &OwnedPartition, why: String) {
+        let error = CommitError::Store { partition: claim.topic_partition.clone(), why };
+        self.queue.failed(&claim.topic_partition, error, "troupe.exactly.once");
+    }
+}
+
+fn backoff(first_ms: u64, failures: u32) -> Duration {
+    Duration::from_millis((first_ms << failures.min(10)).min(1_000))
+}

@@ -1,0 +1,153 @@
+//! The offsets of a transaction: which they are, and what follows from its outcome.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use kafka_troupe_proto::producer::transaction::Setback;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Reply, Transactor, Trouble};
+use crate::actors::offset_committer::CommitError;
+use crate::actors::offset_committer::offsets_channel::{Commit, InTransaction};
+use crate::actors::offset_committer::stores::Purpose;
+use crate::base::sync::lock;
+use crate::data::registry::OwnedPartition;
+use crate::services::writer::Ledger;
+
+/// The offset of one partition.
+pub(super) struct Offer {
+    pub(super) commit: Commit,
+    /// The transaction has output of the partition, and must not commit without this offset.
+    is_required: bool,
+    refusal: Option<CommitError>,
+    /// A read has shown that the offset is committed.
+    pub(super) is_confirmed: bool,
+    replies: Vec<Reply>,
+}
+
+impl Offer {
+    fn new(commit: Commit, is_required: bool) -> Self {
+        Self { commit, is_required, refusal: None, is_confirmed: false, replies: Vec::new() }
+    }
+
+    /// Commits the claim's last cut.
+    pub(super) fn progress(claim: &Arc<OwnedPartition>) -> Self {
+        let topic = claim.commits.incarnation.number();
+        Self::new(Commit::new(claim, topic, claim.outbox().last_cut(), Purpose::Commit), true)
+    }
+}
+
+impl Transactor {
+    /// Makes the last cuts, and begins to commit unless there is nothing to write.
+    pub(super) fn seal(&mut self) {
+        let (ledger, packing) = (Arc::clone(&self.setup.writer.ledger), self.setup.writer.output.packing());
+        let ledger = &mut *lock(&ledger);
+        for claim in self.registry.matching(|it| it.is_uncommitted() && !it.gate.has_ended()) {
+            ledger.admit(&claim, packing);
+        }
+        let mut requests = Vec::new();
+        for (commit, reply) in std::mem::take(&mut self.waiting) {
+            let claim = &commit.claim;
+            if commit.purpose == Purpose::Proof || ledger.admit(claim, packing) {
+                requests.push((commit, reply));
+            } else if ledger.transaction.claims.contains_key(&claim.topic_partition) {
+                self.waiting.push((commit, reply));
+            } else {
+                let why =
+                    "not committed, the partition is lost or its last transaction was aborted".to_owned();
+                let _ = reply.send(Err(CommitError::Store { partition: claim.topic_partition.clone(), why }));
+            }
+        }
+        // the output of a deleted topic's records commits without an offset
+        let claims = ledger.transaction.claims.iter().filter(|(_, it)| !it.commits.incarnation.is_outdated());
+        let mut offers: BTreeMap<_, _> =
+            claims.map(|(key, claim)| (key.clone(), Offer::progress(claim))).collect();
+        for (mut commit, reply) in requests {
+            if commit.purpose == Purpose::Commit {
+                commit.offset = commit.claim.outbox().last_cut();
+            }
+            let key = commit.claim.topic_partition.clone();
+            let offer = offers.entry(key).or_insert_with(|| Offer::new(commit.clone(), false));
+            if commit.repositions() || offer.commit.purpose == Purpose::Proof {
+                offer.commit = commit;
+            }
+            offer.replies.push(reply);
+        }
+        self.offers = offers.into_values().collect();
+        if !self.offers.is_empty() || ledger.transaction.began.is_some() {
+            ledger.transaction.began.get_or_insert_with(Instant::now);
+            ledger.transaction.machine.seal();
+            self.setup.writer.output.wake();
+        }
+    }
+
+    pub(super) async fn send_offsets(&mut self) -> Result<(), Trouble> {
+        let transaction =
+            Arc::new(InTransaction { producer: self.producer.clone(), is_in_doubt: false.into() });
+        let deadline =
+            self.ledger(|it| it.transaction.began).unwrap_or_else(Instant::now) + self.setup.timeout;
+        let commits =
+            self.offers.iter().map(|it| self.channel.commit(it.commit.clone().within(&transaction)));
+        let late = "the group coordinator has not accepted the offsets within transaction.timeout.ms";
+        let results = timeout_at(deadline, join_all(commits)).await;
+        let results = results.map_err(|_| Trouble::Setback(Setback::Silent, late.to_owned()))?;
+        for (offer, result) in self.offers.iter_mut().zip(results) {
+            offer.refusal = result.err();
+            if let Some(error) =
+                offer.refusal.as_ref().filter(|_| offer.is_required || transaction.is_in_doubt())
+            {
+                return Err(Trouble::Setback(Setback::Abortable, error.to_string()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the offsets that the transaction would have changed. Those of released partitions prove nothing.
+    pub(super) async fn resolve(&mut self) -> Result<(), Trouble> {
+        let reads = self.offers.iter_mut().map(async |Offer { commit, is_confirmed, .. }| {
+            let commits = &commit.claim.commits;
+            if commit.offset >= 0 && commit.offset != commits.in_kafka() && !commits.is_superseded() {
+                *is_confirmed =
+                    self.channel.read(&commit.claim.topic_partition).await?.offset == Some(commit.offset);
+            }
+            Ok(())
+        });
+        let read: Result<(), CommitError> = join_all(reads).await.into_iter().collect();
+        read.map_err(|error| {
+            Trouble::Setback(Setback::Retriable, format!("the last outcome is unknown: {error}"))
+        })
+    }
+
+    /// Applies the outcome of the last transaction, if there was one, and answers its requests.
+    pub(super) fn conclude(&mut self, ledger: &mut Ledger, has_committed: bool) {
+        let (open, cause) = (&mut ledger.transaction, self.cause.take());
+        let claims = std::mem::take(&mut open.claims);
+        open.began = None;
+        ledger.producer.next_transaction();
+        if has_committed {
+            claims.values().for_each(|claim| claim.commits.set_anchor(claim.outbox().last_cut()));
+            (open.status.committed, self.aborts) = (open.status.committed + 1, 0);
+        } else if let Some(why) = &cause {
+            tracing::warn!(why, "the transaction was aborted; its inputs are delivered again");
+            (open.status.aborted, open.status.last_abort) = (open.status.aborted + 1, Some(why.clone()));
+            self.aborts += 1;
+        }
+        let why = format!("the transaction was aborted: {}", cause.unwrap_or_default());
+        for Offer { commit, refusal, replies, .. } in std::mem::take(&mut self.offers) {
+            let (claim, partition) = (&commit.claim, commit.claim.topic_partition.clone());
+            let result = match refusal {
+                None if has_committed => Ok(true),
+                Some(error) if has_committed => Err(error),
+                _ => Err(CommitError::Store { partition, why: why.clone() }),
+            };
+            if result.is_ok() && commit.purpose == Purpose::Commit {
+                claim.commits.set_in_kafka(commit.offset);
+                self.queue.committed(claim);
+            } else if result.is_err() && replies.is_empty() {
+                self.fail(claim, why.clone());
+            }
+            replies.into_iter().for_each(|reply| _ = reply.send(result.clone()));
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The system's part in transactions: it replaces the claims of an aborted one, and stops a member that is refused.
+
+use std::sync::Arc;
+
+use actix::prelude::*;
+
+use super::{ConsumerSystem, Parts, Shutdown};
+use crate::actors::offset_committer::Rewind;
+use crate::actors::stream_queue::Clear;
+use crate::base::sync::lock;
+use crate::data::registry::HaltReason;
+
+impl Handler<Rewind> for ConsumerSystem {
+    type Result = ();
+
+    fn handle(&mut self, Rewind(claims): Rewind, ctx: &mut Self::Context) {
+        for claim in claims {
+            let (key, limit) = (claim.topic_partition.clone(), self.parts.config.drain_timeout);
+            let Some(stream) = self.parts.streams.of(&key.topic, claim.thread.index()) else { continue };
+            let queue = stream.queue.clone();
+            queue.do_send(Clear(vec![key.clone()]));
+            // a record must not be delivered again while its handler is still running
+            let drained = async move { (claim.gate.drained(limit).await, claim) };
+            ctx.spawn(drained.into_actor(self).map(move |(_, claim), this, _| {
+                let renewed = Arc::new(claim.renewed());
+                // the records before one that has stopped the partition must be delivered again too
+                renewed.gate.lift(&[HaltReason::Failed]);
+                if this.parts.registry.renew(&claim, Arc::clone(&renewed)) {
+                    tracing::debug!(partition = %key, offset = renewed.positions.acked(), "rewound after an abort");
+                    queue.do_send(Clear(vec![key.clone()]));
+                    this.notify_halts(vec![renewed]);
+                    this.fetch_again(|it| it.topic_partition == key);
+                }
+            }));
+        }
+    }
+}
+
+impl Parts {
+    /// Waits until the transaction coordinator's verdict on the member `is_awaited`.
+    pub(super) fn verdict(
+        &self,
+        is_awaited: fn(&Result<(), String>) -> bool,
+    ) -> impl Future<Output = Result<(), String>> + use<> {
+        let mut verdicts = lock(&self.writing.setup.ledger).transaction.verdict.subscribe();
+        async move {
+            let verdict = verdicts.wait_for(|it| it.as_ref().is_some_and(is_awaited)).await;
+            verdict.ok().and_then(|it| it.clone()).unwrap_or(Ok(()))
+        }
+    }
+}
+
+impl ConsumerSystem {
+    pub(super) fn stop_if_refused(&self, ctx: &mut Context<Self>) {
+        ctx.spawn(self.parts.verdict(Result::is_err).into_actor(self).map(|verdict, this, ctx| {
+            if let Err(why) = verdict {
+                this.alive.life().cut_off(why);
+                ctx.notify(Shutdown { within: None, why: "the transaction coordinator refused the member" });
+            }
+        }));
+    }
+}
