@@ -175,11 +175,11 @@ enum Limit {
 }
 
 fn versions(generation: Generation) -> wire::ApiVersionsResponse {
-    let keys = generation.supported().iter().map(|(api, low, high)| {
+    let keys = generation.supported().map(|(api, low, high)| {
         wire::api_versions_response::ApiVersion::default()
             .with_api_key(api.code())
-            .with_min_version(*low)
-            .with_max_version(*high)
+            .with_min_version(low)
+            .with_max_version(high)
     });
     wire::ApiVersionsResponse::default().with_api_keys(keys.collect())
 }

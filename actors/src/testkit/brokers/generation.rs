@@ -38,7 +38,18 @@ pub(super) enum Reaction {
 
 impl Generation {
     /// The supported APIs, each with its lowest and highest version.
-    pub(super) fn supported(self) -> &'static [(ApiKey, i16, i16)] {
+    pub(super) fn supported(self) -> impl Iterator<Item = (ApiKey, i16, i16)> {
+        use ApiKey::*;
+        self.table().iter().map(move |&(api, low, high)| match (self, api) {
+            (Self::Kafka4, Produce) => (api, 3, high),
+            (Self::Kafka4, Fetch) => (api, 4, high),
+            (Self::Kafka4, ListOffsets) => (api, 1, high),
+            (Self::Kafka4, OffsetCommit | JoinGroup) => (api, 2, high),
+            _ => (api, low, high),
+        })
+    }
+
+    fn table(self) -> &'static [(ApiKey, i16, i16)] {
         use ApiKey::*;
         match self {
             Self::Silent | Self::HangsUp => &[],
@@ -115,7 +126,7 @@ impl Generation {
                 (LeaveGroup, 0, 2),
                 (DescribeGroups, 0, 5),
             ],
-            Self::Latest => &[
+            Self::Latest | Self::Kafka4 => &[
                 (Produce, 0, 8),
                 (InitProducerId, 0, 1),
                 (Fetch, 0, 11),
@@ -127,30 +138,6 @@ impl Generation {
                 (OffsetForLeaderEpoch, 3, 3),
                 (ApiVersions, 0, 0),
                 (JoinGroup, 0, 9),
-                (SyncGroup, 0, 3),
-                (Heartbeat, 0, 3),
-                (LeaveGroup, 0, 2),
-                (DescribeGroups, 0, 5),
-                (ConsumerGroupHeartbeat, 1, 1),
-                (ConsumerGroupDescribe, 0, 0),
-                (DescribeConfigs, 1, 4),
-                (AddPartitionsToTxn, 1, 1),
-                (AddOffsetsToTxn, 1, 1),
-                (TxnOffsetCommit, 3, 3),
-                (EndTxn, 1, 1),
-            ],
-            Self::Kafka4 => &[
-                (Produce, 3, 8),
-                (InitProducerId, 0, 1),
-                (Fetch, 4, 11),
-                (ListOffsets, 1, 2),
-                (Metadata, 0, 12),
-                (OffsetCommit, 2, 9),
-                (OffsetFetch, 1, 7),
-                (FindCoordinator, 0, 1),
-                (OffsetForLeaderEpoch, 3, 3),
-                (ApiVersions, 0, 0),
-                (JoinGroup, 2, 9),
                 (SyncGroup, 0, 3),
                 (Heartbeat, 0, 3),
                 (LeaveGroup, 0, 2),
@@ -181,11 +168,11 @@ impl Generation {
     }
 
     pub(super) fn reaction(self, api: i16, version: i16) -> Reaction {
-        let is_it = |(supported, low, high): &&(ApiKey, i16, i16)| {
+        let is_it = |(supported, low, high): &(ApiKey, i16, i16)| {
             supported.code() == api && (*low..=*high).contains(&version)
         };
-        match self.supported().iter().find(is_it) {
-            Some((api, ..)) => Reaction::Answer(*api),
+        match self.supported().find(is_it) {
+            Some((api, ..)) => Reaction::Answer(api),
             None if self == Self::Kafka0_9 && api == ApiKey::ApiVersions.code() => Reaction::Ignore,
             None if self == Self::Silent => Reaction::Ignore,
             None => Reaction::Close,
