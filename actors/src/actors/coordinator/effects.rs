@@ -137,7 +137,10 @@ impl CoordinatorParts {
         let until = end();
         call.ask(&owned, why, until.saturating_duration_since(Instant::now())).await;
         // if the committer is restarting, nothing is committed and the records are redelivered
-        let _ = self.committer.send(FlushGeneration { partitions: self.registry.settle(owned), until }).await;
+        let partitions = self.registry.settle(owned);
+        let _ = self.committer.send(FlushGeneration { partitions: partitions.clone(), until }).await;
+        // a transaction that still holds one of these claims must not send its offset after the release
+        partitions.iter().filter(|it| it.outbox().is_transactional()).for_each(|it| it.commits.supersede());
     }
 }
 

@@ -52,7 +52,7 @@ impl Core {
         let (parts, topic) = (&self.parts, Arc::clone(&start.partition.topic));
         let offsets = self.offsets_in_kafka.get(start.generation, (), || group_offsets(Arc::clone(parts)));
         // Brokers delete a deleted topic's offsets, which leaves the generation as the only trace of earlier members.
-        let has_rebalanced = parts.config.auto_commit_enable
+        let has_rebalanced = (parts.config.auto_commit_enable || parts.config.exactly_once)
             && parts.membership.identity().is_some_and(|it| it.generation > 1);
         offsets.map_ok(move |offsets| Survey {
             stamps: offsets.get(&topic).into_iter().flatten().copied().collect(),

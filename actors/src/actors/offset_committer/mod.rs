@@ -316,9 +316,7 @@ impl Handler<FlushGeneration> for OffsetCommitter {
                 return queue.flush(partitions, flush.until).await;
             }
             let deadline = flush.until.max(Instant::now() + LAST_TRANSACTION);
-            let _ = tokio::time::timeout_at(deadline, queue.flush(partitions.clone(), flush.until)).await;
-            // a transaction that still holds one of these claims must not send its offset after the release
-            partitions.iter().for_each(|claim| claim.commits.supersede());
+            let _ = tokio::time::timeout_at(deadline, queue.flush(partitions, flush.until)).await;
         })
     }
 }

@@ -25,7 +25,7 @@ impl Handler<Rewind> for ConsumerSystem {
                 let renewed = Arc::new(claim.renewed());
                 // the records before one that has stopped the partition must be delivered again too
                 renewed.gate.lift(&[HaltReason::Failed]);
-                if this.parts.registry.renew(&claim, Arc::clone(&renewed)) {
+                if !this.stopping && this.parts.registry.renew(&claim, Arc::clone(&renewed)) {
                     tracing::debug!(partition = %key, offset = renewed.positions.acked(), "rewound after an abort");
                     queue.do_send(Clear(vec![key.clone()]));
                     this.notify_halts(vec![renewed]);
@@ -55,6 +55,8 @@ impl ConsumerSystem {
         ctx.spawn(self.parts.verdict(Result::is_err).into_actor(self).map(|verdict, this, ctx| {
             if let Err(why) = verdict {
                 this.alive.life().cut_off(why);
+                // nothing can commit any more, so the shutdown must not wait for output
+                this.parts.registry.all().iter().for_each(|claim| claim.gate.close());
                 ctx.notify(Shutdown { within: None, why: "the transaction coordinator refused the member" });
             }
         }));

@@ -103,13 +103,14 @@ impl Transactor {
         Ok(())
     }
 
-    /// Reads the offsets that the transaction would have changed. Those of released partitions prove nothing.
+    /// Reads the offsets that the transaction would have changed. That of a released partition proves nothing,
+    /// because its next owner may have committed the same.
     pub(super) async fn resolve(&mut self) -> Result<(), Trouble> {
         let reads = self.offers.iter_mut().map(async |Offer { commit, is_confirmed, .. }| {
             let commits = &commit.claim.commits;
             if commit.offset >= 0 && commit.offset != commits.in_kafka() && !commits.is_superseded() {
-                *is_confirmed =
-                    self.channel.read(&commit.claim.topic_partition).await?.offset == Some(commit.offset);
+                let stored = self.channel.read(&commit.claim.topic_partition).await?.offset;
+                *is_confirmed = stored == Some(commit.offset) && !commits.is_superseded();
             }
             Ok(())
         });

@@ -72,6 +72,9 @@ impl PartitionClaim {
     /// decrease. The application's [seek](Self::is_sought) wins. The offset is also ignored, with a warning,
     /// if the member sees that the topic was recreated. Compare [`topic_id`](Self::topic_id) to be sure of that.
     /// If the log no longer has the offset, `auto.offset.reset` applies.
+    ///
+    /// With `troupe.exactly.once`, the committed offset stays. Records before it are delivered again, but their output is
+    /// dropped, and a later offset is ignored.
     pub fn start_at(&self, offset: i64) {
         *lock(&self.start) = Some(offset);
     }
