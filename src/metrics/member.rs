@@ -73,6 +73,10 @@ fn emit_output(output: &OutputStatus, to: &Emitter) {
     if let Some(is_idempotent) = output.is_idempotent {
         to.gauge("troupe_output_idempotent", &[], one_if(is_idempotent));
     }
+    if let Some(transactions) = &output.transactions {
+        to.counter("troupe_transactions_committed_total", &[], transactions.committed);
+        to.counter("troupe_transactions_aborted_total", &[], transactions.aborted);
+    }
 }
 
 fn emit_membership(member: &GroupMembership, to: &Emitter) {

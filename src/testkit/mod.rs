@@ -121,6 +121,7 @@
 //! | a broker is lost and returns | [`TestCluster::stop_broker`], [`TestCluster::start_broker`] |
 //! | fetches fail | [`TestCluster::fail_fetches`] |
 //! | writes fail | [`MemoryBrokers::refuse_produce`] |
+//! | a transaction of `troupe.exactly.once` is aborted | [`MemoryBrokers::abort_transactions`], while one is open |
 //! | offsets of an earlier run | [`TestGroup::commit`], before the start |
 //! | a topic is created, grown or deleted | [`TestCluster::create_topic`], [`TestCluster::delete_topic`] |
 //! | other server faults | [`TestCluster::zookeeper`], [`TestCluster::brokers`] |
@@ -135,7 +136,7 @@
 //! | a rebalance has ended | [`TestGroup::until_settled`] |
 //! | any other condition | [`until`], [`until_async`] |
 //! | owners, committed offsets, lag | [`TestGroup::owner`], [`TestGroup::committed`], [`TestGroup::lag`] |
-//! | a topic's records, output and dead letters of either format | [`TestCluster::records`], [`StoredRecord::dead_letter`] |
+//! | a topic's committed records, output and dead letters of either format | [`TestCluster::records`], [`StoredRecord::dead_letter`] |
 //! | health, errors, restarts | [`ConsumerHandle::status`](crate::ConsumerHandle::status) |
 //!
 //! # The clock

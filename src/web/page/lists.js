@@ -210,7 +210,10 @@ function drawWriter(parent, { id, member }) {
   const amount = prefix => `${count(writer.get(`${prefix}records`))} (${bytes(writer.get(`${prefix}bytes`))})`;
   table(parent.firstElementChild, `Writer of ${id}`, [['Writer'], ['Stored', 'number'], ['Unstored', 'number'], ['To retry topics', 'number'], ['Failures', 'number']], [writer], () => id,
     () => [mode, amount(''), amount('unstored_'), count(writer.get('retry_records')), count(writer.get('failures'))]);
-  text(parent.lastElementChild, writer.has('error') ? `Last error: ${writer.get('error')}` : '');
+  const its = writer.get('transactions');
+  const outcomes = its && `${count(its.get('committed'))} committed, ${count(its.get('aborted'))} aborted`;
+  const notes = [[`Transactions of ${its?.get('id')}`, outcomes], ['Last abort', its?.get('last_abort')], ['Last error', writer.get('error')]];
+  text(parent.lastElementChild, notes.filter(([, why]) => why).map(([what, why]) => `${what}: ${why}`).join(' · '));
 }
 
 function drawErrors() {

@@ -73,6 +73,17 @@ pub(in crate::web) struct Writer {
     idempotent: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    transactions: Option<Transactions>,
+}
+
+/// The figures of a [`TransactionStatus`](crate::TransactionStatus).
+#[derive(Serialize, Clone, PartialEq, Debug)]
+struct Transactions {
+    id: String,
+    committed: u64,
+    aborted: u64,
+    last_abort: String,
 }
 
 impl From<OutputStatus> for Writer {
@@ -81,7 +92,23 @@ impl From<OutputStatus> for Writer {
             records, bytes, retry_records, failures, unstored_records, unstored_bytes, ..
         } = output;
         let (idempotent, error) = (output.is_idempotent, output.last_error);
-        Self { records, bytes, retry_records, failures, unstored_records, unstored_bytes, idempotent, error }
+        let transactions = output.transactions.map(|it| Transactions {
+            id: it.id,
+            committed: it.committed,
+            aborted: it.aborted,
+            last_abort: it.last_abort.unwrap_or_default(),
+        });
+        Self {
+            records,
+            bytes,
+            retry_records,
+            failures,
+            unstored_records,
+            unstored_bytes,
+            idempotent,
+            error,
+            transactions,
+        }
     }
 }
 

@@ -315,10 +315,14 @@ async fn a_failing_writer_needs_attention_and_a_waiting_retry_does_not() {
         (it.records, it.bytes, it.unstored_records, it.unstored_bytes) = (900, 90_000, 12, 1_200);
         (it.retry_records, it.failures, it.is_idempotent) = (31, 47, Some(false));
         it.last_error = Some("<b>invoices</b> has no leader".into());
+        let it = it.transactions.insert(Default::default());
+        (it.id, it.committed, it.aborted, it.last_abort) =
+            ("billing-0".into(), 812, 3, Some("<i>late".into()));
     };
     let server = serve([fixture.source(&running.0)]);
     let browser = Browser::start().await;
     open(&browser, &server).await;
+    browser.until_text(".writer", &["billing-0", "812 committed", "3 aborted", "Last abort: <i>late"]).await;
     browser.until_text(".writer", &["not idempotent", "900 (90 kB)", "12 (1.2 kB)", "31", "47", "<b>"]).await;
     browser.until_text("#error-list", &["<b>invoices</b>", "writer; ongoing"]).await;
     browser.until_text("#attention", &["orders 0 is waiting for a write"]).await;
