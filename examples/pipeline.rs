@@ -1,6 +1,7 @@
 //! Copies the topic `orders` to `invoices`, with the same keys and values, until Ctrl-C. Both topics must exist.
 //!
 //! An order's offset is committed only after its invoice is stored, so a crash can repeat an invoice but not lose one.
+//! With `EXACTLY_ONCE=1`, a transaction commits both, and readers with `read_committed` see each invoice once.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example pipeline`
 //! Dependencies: kafka-troupe, anyhow, tokio, tracing-subscriber (feature `env-filter`).
@@ -14,6 +15,7 @@ async fn main() -> anyhow::Result<()> {
         .bootstrap_servers(std::env::var("BROKERS").as_deref().unwrap_or("localhost:9092"))
         .group_id("pipeline")
         .property("auto.offset.reset", "earliest")
+        .exactly_once(std::env::var("EXACTLY_ONCE").is_ok_and(|it| it == "1"))
         .build()?;
     let builder = ConsumerSystem::builder(config);
     let output = builder.output(); // uses the member's brokers and security settings
