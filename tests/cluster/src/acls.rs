@@ -44,6 +44,7 @@ impl Client {
             Resource::Topic(name) => (2, name),
             Resource::Group(name) => (3, name),
             Resource::Cluster => (4, "kafka-cluster"),
+            Resource::TransactionalId(name) => (5, name),
         };
         let mut body = Writer::default();
         body.len(1);

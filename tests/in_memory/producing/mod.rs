@@ -3,6 +3,8 @@
 mod attempts;
 mod faults;
 mod retry_topics;
+mod storms;
+mod transactions;
 
 use kafka_troupe::testkit::TestRecord;
 use kafka_troupe::{Outgoing, Output, OutputProblem, Partitioner};

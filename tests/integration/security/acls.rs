@@ -30,6 +30,7 @@ fn advice(operation: &str, resource: Resource<'_>) -> String {
         Topic(name) => format!("grant {operation} on topic {name} "),
         Group(name) => format!("grant {operation} on group {name} "),
         Resource::Cluster => format!("grant {operation} on the cluster "),
+        Resource::TransactionalId(id) => format!("grant {operation} on the transactional id {id}"),
     }
 }
 
@@ -117,6 +118,37 @@ async fn check_output(cluster: &SecureCluster, listener: Listener) {
 #[actix::test]
 async fn output_waits_for_its_acl_and_continues_through_reauthentication() {
     check_output(SecureCluster::shared(), Listener::Reauth).await;
+}
+
+#[actix::test]
+#[ignore = "long run"]
+async fn transactions_need_write_on_their_id_and_on_the_target() {
+    let cluster = SecureCluster::shared();
+    let (name, target) = (topic(cluster, "transacting"), "transacting-copy");
+    cluster.create_topic(target, 1, 1).unwrap();
+    cluster.add_scram_user(name, PASSWORD);
+    for (operation, resource) in [("Read", Topic(name)), ("Read", Group(name)), ("Describe", Topic(target))] {
+        cluster.grant(name, operation, resource);
+    }
+    let file = cluster.client_file(Listener::SaslSsl)
+        + &login("SCRAM-SHA-512", name, PASSWORD)
+        + "troupe.coordination=kafka\ntroupe.exactly.once=true\ngroup.instance.id=0\n";
+    let start = async || {
+        let builder = ConsumerSystem::builder(config(cluster, name, &file));
+        let output = builder.output();
+        let handler = async move |it: Record| output.emit(&it, Outgoing::to(target).value(it.value()));
+        builder.subscription(Subscription::topic(name).handle_async(handler)).start().await
+    };
+    let error = start().await.unwrap_err().to_string();
+    let id = Resource::TransactionalId("transacting-0");
+    assert!(error.contains(&advice("Write", id)), "{error}");
+    cluster.grant(name, "Write", id);
+    let member = start().await.unwrap();
+    fails_with(&member, "grant Write (and Describe)").await;
+    cluster.grant(name, "Write", Topic(target));
+    let committed = || cluster.client().committed_offsets(name, name).unwrap().values().sum::<i64>();
+    until_async("the commit", async || committed() == END).await;
+    member.shutdown().await;
 }
 
 /// Offsets are stored in ZooKeeper, so the member needs no ACL on the group.

@@ -3,6 +3,7 @@
 pub mod groups;
 pub mod offsets;
 mod produce;
+mod transactions;
 pub mod zookeeper;
 
 use kafka_troupe_proto::kafka::fetch::{
@@ -95,6 +96,7 @@ pub async fn conform(brokers: &Brokers<'_>) {
     a_fetch_session_reports_only_changes(brokers).await;
     produce::conform(brokers).await;
     offsets::conform_on_topic(brokers).await;
+    transactions::conform(brokers).await;
 }
 
 async fn metadata_shows_brokers_topics_and_leaders(brokers: &Brokers<'_>) {

@@ -57,6 +57,8 @@ pub enum Resource<'a> {
     Topic(&'a str),
     /// A consumer group.
     Group(&'a str),
+    /// A transactional id.
+    TransactionalId(&'a str),
     /// The cluster.
     Cluster,
 }
@@ -165,6 +167,7 @@ impl SecureCluster {
         let (kind, name) = match resource {
             Resource::Topic(name) => ("TOPIC", name),
             Resource::Group(name) => ("GROUP", name),
+            Resource::TransactionalId(name) => ("TRANSACTIONAL_ID", name),
             Resource::Cluster => ("CLUSTER", "kafka-cluster"),
         };
         self.call(&[command, user, operation, kind, name]).unwrap();

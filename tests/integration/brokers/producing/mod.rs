@@ -3,6 +3,7 @@
 mod clients;
 mod faults;
 mod refusals;
+mod transactions;
 
 use kafka_troupe::{Outgoing, OutputStatus};
 
@@ -13,9 +14,13 @@ const PINNED: &[u8] = b"pinned";
 
 /// Starts a member that copies the group's topic to `target`.
 fn copy(group: &Group<'_>, target: &str, more: &[&str]) -> Local {
-    let builder = group.builder("m", more);
+    copy_as(group, "m", target, more)
+}
+
+fn copy_as(group: &Group<'_>, name: &str, target: &str, more: &[&str]) -> Local {
+    let builder = group.builder(name, more);
     let (output, target) = (builder.output(), target.to_owned());
-    let handler = group.handler("m", move |it: &Record| {
+    let handler = group.handler(name, move |it: &Record| {
         let mut copy = Outgoing::to(target.as_str()).key(it.key()).value(it.value()).headers(it.headers());
         if let Some(timestamp) = it.timestamp() {
             copy = copy.timestamp(timestamp);

@@ -1,0 +1,327 @@
+//! `troupe.exactly.once`. The cluster's records are those that a reader with `read_committed` sees.
+
+use kafka_troupe::{Flush, PartitionClaim, TransactionStatus};
+
+use super::*;
+use crate::broker_groups::{Protocol, each_protocol, settled};
+
+pub(super) const ON: Property = ("troupe.exactly.once", "true");
+
+fn run_exactly_once(test: impl AsyncFnOnce(&TestCluster)) {
+    Protocol::Cooperative.run(async |cluster| {
+        cluster.create_topic(OUT, 1);
+        test(cluster).await;
+    });
+}
+
+async fn transactions(handle: &ConsumerHandle) -> TransactionStatus {
+    handle.status().await.unwrap().output.unwrap().transactions.unwrap()
+}
+
+/// Gives the next request of this API a fate.
+fn once(cluster: &TestCluster, api: ApiKey, fate: Fate) {
+    let is_over = AtomicBool::new(false);
+    let is_next = move |its| its == api.code() && !is_over.swap(true, SeqCst);
+    cluster.brokers().set_script(move |it| if is_next(it.api) { fate } else { Fate::Respond });
+}
+
+#[test]
+fn a_transaction_covers_an_interval_and_a_revocation_ends_it() {
+    each_protocol(async |cluster, _| {
+        [("orders", 2), (OUT, 1)].into_iter().for_each(|(topic, count)| cluster.create_topic(topic, count));
+        let hourly =
+            [ON, ("troupe.transaction.interval.ms", "3600000"), ("transaction.timeout.ms", "7200000")];
+        let (first, out) = start_with(cluster, &hourly, copying).await;
+        group(cluster).until_owned("orders").await;
+        let before = transactions(&first).await.committed;
+        (0..2).for_each(|partition| produce_to(cluster, partition, &["x"; 50]));
+        sleep(secs(2)).await;
+        assert_eq!((output(cluster).len(), first.status().await.unwrap().output.unwrap().records), (0, 100));
+        cluster.create_topic("audit", 1);
+        out.send(Outgoing::to("audit")).await.unwrap();
+        assert_eq!((cluster.records("audit").len(), transactions(&first).await.committed), (1, before));
+        let (calls, handler) = recording();
+        let _second = builder(cluster, "b", &hourly).handle("orders", 1, handler).start().await.unwrap();
+        settled(cluster, 2).await;
+        assert_eq!((output(cluster).len(), calls.settled().await.len()), (100, 0));
+        produce_to(cluster, (owner(cluster, 1) < owner(cluster, 0)).into(), &["last"]);
+        sleep(secs(1)).await;
+        assert_eq!((transactions(&first).await.aborted, first.shutdown().await.is_complete()), (0, true));
+        assert_eq!(output(cluster).len(), 101);
+    });
+}
+
+#[test]
+fn each_failure_is_retried_resolved_or_aborted_with_its_cause() {
+    use ApiKey::*;
+    for (api, fate, cause) in [
+        (EndTxn, Fate::LoseResponse, None),
+        (EndTxn, Fate::Refuse(16), None),
+        (AddPartitionsToTxn, Fate::Refuse(51), None),
+        (TxnOffsetCommit, Fate::Refuse(14), None),
+        (TxnOffsetCommit, Fate::LoseResponse, Some("commit to Kafka")),
+        (TxnOffsetCommit, Fate::Refuse(47), Some("InvalidProducerEpoch")),
+        (AddOffsetsToTxn, Fate::Refuse(49), Some("InvalidProducerIdMapping")),
+        (EndTxn, Fate::Refuse(90), Some("ProducerFenced")),
+        (Produce, Fate::Ignore, Some("transaction.timeout.ms")),
+    ] {
+        run_exactly_once(async |cluster| {
+            let (handle, _) = start_with(cluster, &[ON, ("socket.timeout.ms", "12000")], copying).await;
+            group(cluster).until_owned("orders").await;
+            once(cluster, api, fate);
+            produce(cluster, &["0", "1"]);
+            group(cluster).until_committed("orders").await;
+            let TransactionStatus { aborted, last_abort, .. } = transactions(&handle).await;
+            assert_eq!(
+                (output(cluster).join(" "), aborted),
+                ("0 1".into(), cause.iter().len() as u64),
+                "{api:?} {fate:?}"
+            );
+            assert_mentions(&last_abort.unwrap_or_default(), cause.as_slice());
+        });
+    }
+}
+
+#[test]
+fn a_commit_that_was_never_confirmed_is_looked_up() {
+    run_exactly_once(async |cluster| {
+        let (handle, _) = start_with(cluster, &[ON], copying).await;
+        group(cluster).until_owned("orders").await;
+        cluster.brokers().set_script(|it| match it.api == ApiKey::EndTxn.code() {
+            true => Fate::LoseResponse,
+            false => Fate::Respond,
+        });
+        produce(cluster, &["0"]);
+        sleep(secs(15)).await;
+        let TransactionStatus { aborted, .. } = transactions(&handle).await;
+        assert_eq!(
+            (output(cluster).len(), aborted, status(&handle).await.partitions[0].committed),
+            (1, 0, Some(1))
+        );
+    });
+}
+
+#[test]
+fn a_delayed_end_cannot_commit_half_of_a_later_transaction() {
+    run_exactly_once(async |cluster| {
+        let (handle, _) =
+            start_with(cluster, &[ON, ("troupe.transaction.interval.ms", "4000")], copying).await;
+        group(cluster).until_owned("orders").await;
+        once(cluster, ApiKey::EndTxn, Fate::ApplyLate(secs(6)));
+        produce(cluster, &["0"]);
+        group(cluster).until_committed("orders").await;
+        produce(cluster, &["1"]);
+        sleep(millis(500)).await;
+        cluster.kill(&handle).await;
+        sleep(secs(20)).await;
+        assert_eq!(output(cluster).len() as i64, committed(cluster, 0).unwrap());
+    });
+}
+
+#[test]
+fn a_static_member_aborts_its_predecessors_transaction_at_once() {
+    run_exactly_once(async |cluster| {
+        let properties = [
+            ON,
+            ("group.instance.id", "i"),
+            ("troupe.transactional.id.prefix", "p."),
+            ("transaction.timeout.ms", "60000"),
+        ];
+        let (first, _) = start_with(cluster, &properties, copying).await;
+        group(cluster).until_owned("orders").await;
+        once(cluster, ApiKey::EndTxn, Fate::Ignore);
+        produce(cluster, &["0"]);
+        sleep(secs(1)).await;
+        cluster.kill(&first).await;
+        let (second, _) = start_with(cluster, &properties, copying).await;
+        sleep(secs(2)).await;
+        assert_eq!((output(cluster).len(), transactions(&second).await.id), (1, "p.g-i".into()));
+    });
+}
+
+#[test]
+fn a_rejected_record_stops_only_its_partition_and_a_large_letter_is_compressed() {
+    run_exactly_once(async |cluster| {
+        [("orders", 2), ("dead", 1)]
+            .into_iter()
+            .for_each(|(topic, count)| cluster.create_topic(topic, count));
+        [OUT, "dead"].iter().for_each(|topic| cluster.brokers().set_max_message_bytes(topic, 400));
+        let mut random = fastrand::Rng::with_seed(1);
+        let noise: String = std::iter::repeat_with(|| random.alphanumeric()).take(900).collect();
+        produce_batch(cluster, &["0", &"bad".repeat(900), "2", &noise, "4"]);
+        let subscribe = |out| {
+            topic().on_failure(retry(0).then(Then::DeadLetter("dead".into()))).handle_async(async move |it| {
+                if it.text().starts_with("badbad") { Err("bad".into()) } else { copy(&out, &it) }
+            })
+        };
+        let (handle, _) = start_with(cluster, &[ON], subscribe).await;
+        for _ in 0..60 {
+            produce_to(cluster, 1, &["other"]);
+            sleep(secs(1)).await;
+        }
+        assert_eq!(
+            (committed(cluster, 0), committed(cluster, 1), output(cluster).len()),
+            (Some(3), Some(60), 62)
+        );
+        assert_mentions(&problems(&handle).await, &["orders-0", "offset 3", "max.message.bytes"]);
+        assert_eq!((transactions(&handle).await.aborted, cluster.records("dead").len()), (5, 1));
+        handle.seek("orders", 0, 4).await.unwrap();
+        group(cluster).until_committed("orders").await;
+        assert_eq!((output(cluster).pop().unwrap(), handle.health().await), ("4".into(), Health::Healthy));
+    });
+}
+
+#[test]
+fn seeks_and_changed_topics_commit_in_transactions() {
+    each_protocol(async |cluster, _| {
+        cluster.create_topic(OUT, 1);
+        let (plain_commits, mut expected) = (requests(cluster, ApiKey::OffsetCommit), String::new());
+        let mut adds = async |more: &str| {
+            expected += more;
+            sleep(secs(20)).await;
+            assert_eq!((output(cluster).concat(), group(cluster).lag("orders")), (expected.clone(), 0));
+        };
+        produce(cluster, &["a", "b"]);
+        let (handle, _) = start_with(cluster, &[ON], copying).await;
+        adds("ab").await;
+        handle.seek("orders", 0, 1).await.unwrap();
+        adds("b").await;
+        once(cluster, ApiKey::EndTxn, Fate::Refuse(90));
+        assert_mentions(&handle.seek("orders", 0, 0).await.unwrap_err().to_string(), &["aborted"]);
+        cluster.create_topic("orders", 2);
+        produce_to(cluster, 1, &["c"]);
+        adds("c").await;
+        cluster.delete_topic("orders");
+        sleep(secs(1)).await;
+        cluster.create_topic("orders", 1);
+        produce(cluster, &["d"]);
+        adds("d").await;
+        assert_eq!(
+            (committed(cluster, 0), plain_commits.count(), handle.health().await),
+            (Some(1), 0, Health::Healthy)
+        );
+    });
+}
+
+/// Emits the sum of all its partition's records so far, at every third record. It keeps no state between claims.
+struct Sum(Output, PartitionClaim, i64);
+
+impl Actor for Sum {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Sum {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        let receipt = self.1.defer(&record);
+        self.2 += record.text().parse::<i64>()?;
+        if record.offset() % 3 == 2 {
+            self.0.emit(&record, Outgoing::to(OUT).value(self.2.to_string()))?;
+            receipt.acknowledge();
+        }
+        Ok(())
+    }
+}
+
+impl Handler<Flush> for Sum {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
+        Ok(())
+    }
+}
+
+#[test]
+fn an_abort_recreates_a_partitions_actor_whose_start_offset_neither_repeats_nor_skips_output() {
+    for (start, sums) in [(0, "3 6 9"), (8, "3 3 6")] {
+        run_exactly_once(async |cluster| {
+            let (loads, sink) = Recorder::pair();
+            let subscribe = |out: Output| {
+                topic().handle_partitions(async move |claim| {
+                    sink.push(claim.offset());
+                    claim.offset().into_iter().for_each(|_| claim.start_at(start));
+                    anyhow::Ok(Sum(out.clone(), claim, 0))
+                })
+            };
+            let _member = start_with(cluster, &[ON], subscribe).await;
+            produce(cluster, &["1"; 4]);
+            sleep(secs(1)).await;
+            assert_eq!(committed(cluster, 0), Some(3));
+            once(cluster, ApiKey::EndTxn, Fate::Refuse(90));
+            produce(cluster, &["1"; 5]);
+            group(cluster).until_committed("orders").await;
+            assert_eq!((output(cluster).join(" "), loads.all()), (sums.into(), vec![None, Some(3)]));
+        });
+    }
+}
+
+#[test]
+fn output_waits_for_earlier_records_and_an_explicit_commit_ends_the_transaction() {
+    run_exactly_once(async |cluster| {
+        produce_batch(cluster, &["0", "hung", "2", "3"]);
+        let subscribe = |out| {
+            topic().in_flight(InFlight::window(4)).handle_async(async move |it| {
+                sleep(secs(if it.text() == "hung" { 30 } else { 0 })).await;
+                copy(&out, &it)
+            })
+        };
+        let (handle, _) = start_with(cluster, &[ON], subscribe).await;
+        sleep(secs(20)).await;
+        assert_eq!((output(cluster).len(), committed(cluster, 0)), (1, Some(1)));
+        sleep(secs(20)).await;
+        assert_eq!(
+            (shut_down(cluster, &handle).await, output(cluster).join(" ")),
+            (Some(4), "0 hung 2 3".into())
+        );
+
+        produce(cluster, &["4"]);
+        let (handle, out) = start_with(cluster, &[ON, NO_AUTO_COMMIT], |_| topic().pull()).await;
+        let mut stream = handle.streams("orders").remove(0);
+        let record = next_record(&mut stream).await;
+        copy(&out, &record).unwrap();
+        assert_eq!(
+            (handle.offsets().commit_record(&record).await.unwrap().offset, output(cluster).len()),
+            (5, 5)
+        );
+        assert_mentions(&copy(&out, &record).unwrap_err().to_string(), &["already acknowledged"]);
+    });
+}
+
+#[test]
+fn what_cannot_work_is_refused_with_the_reason() {
+    let error = |cluster: TestCluster, (key, value): Property| {
+        cluster.config("g").exactly_once(true).property(key, value).build().unwrap_err().to_string()
+    };
+    run_exactly_once(async |cluster| {
+        assert_mentions(&error(TestCluster::new(), LONG_POLL), &["troupe.exactly.once", "generation"]);
+        assert_mentions(&error(TestCluster::kraft(1), ("troupe.coordination", "bridge")), &["bridge"]);
+        let uncommitted = ("isolation.level", "read_uncommitted");
+        assert_mentions(&error(TestCluster::without_zookeeper(1), uncommitted), &["set read_committed"]);
+
+        let refusal =
+            async || builder(cluster, "a", &[ON]).pull("orders", 1).start().await.unwrap_err().to_string();
+        once(cluster, ApiKey::InitProducerId, Fate::Refuse(53));
+        assert_mentions(&refusal().await, &["grant Write on the transactional id g-"]);
+
+        let (handle, _) = start_with(cluster, &[ON], copying).await;
+        group(cluster).until_owned("orders").await;
+        let apis = [ApiKey::AddPartitionsToTxn.code(), ApiKey::InitProducerId.code()];
+        let refuse = |code| {
+            cluster
+                .brokers()
+                .set_script(move |it| if apis.contains(&it.api) { Fate::Refuse(code) } else { Fate::Respond })
+        };
+        refuse(15);
+        produce(cluster, &["0"]);
+        sleep(secs(20)).await;
+        assert_mentions(&problems(&handle).await, &["orders-0", "no transaction coordinator"]);
+        refuse(53);
+        sleep(secs(20)).await;
+        assert!(handle.status().await.is_err(), "the member is still running");
+        assert_mentions(&handle.shutdown().await.cut_off[0], &["grant Write"]);
+
+        (0..2).for_each(|broker| cluster.brokers().set_generation(broker, Generation::Kafka2_4));
+        assert_mentions(&refusal().await, &["needs Kafka 2.5"]);
+    });
+}
