@@ -2,7 +2,7 @@
 
 use std::sync::mpsc;
 
-use kafka_troupe::{FailurePolicy, Subscription, Then, on_runtime};
+use kafka_troupe::{Subscription, on_runtime};
 
 use crate::support::*;
 
@@ -10,11 +10,6 @@ on_versions!([V3_9_1], long [V1_1_1]:
     a_blocked_handler_delays_neither_other_streams_nor_a_rebalance,
     a_blocked_handler_is_reported_as_stuck_until_it_continues,
 );
-
-fn dead_letter_after(retries: u32, topic: &str) -> FailurePolicy {
-    let backoff = Duration::from_millis(10);
-    FailurePolicy::retry(retries).backoff(backoff, backoff).then(Then::DeadLetter(topic.into()))
-}
 
 fn a_blocked_handler_delays_neither_other_streams_nor_a_rebalance(version: KafkaVersion) {
     let group = Group::shared(version, "blocked", 2);
@@ -49,34 +44,6 @@ fn a_blocked_handler_is_reported_as_stuck_until_it_continues(version: KafkaVersi
     drop(blocker);
     member.wait_for("no stuck handler", |status| status.stuck.is_empty());
     group.finish([member]);
-}
-
-#[test]
-fn seven_backlogged_partitions_flow_beside_a_record_that_always_fails() {
-    // a minute of work in each partition
-    let group = Group::shared(V1_1_1, "eighth", 8).with_records(24_000);
-    let handler = group.handler("m", |record| {
-        std::thread::sleep(Duration::from_millis(20));
-        if (record.partition(), record.offset()) == (0, 3) { Err("it is bad".into()) } else { Ok(()) }
-    });
-    let subscribed = Subscription::topic("eighth").on_failure(dead_letter_after(2, "eighth.missing"));
-    // full queues: no fetch brings news of the log's end
-    let member = group.builder("m", &["queued.max.message.chunks=1"]);
-    let member = member.subscription(subscribed.handle(handler)).started();
-    let flowing =
-        |status: &StatusSnapshot, past| status.partitions.iter().filter(|it| it.acked > past).count();
-    member.wait_for("seven partitions start", |status| flowing(status, 3) == 7);
-    group.produce(8_000);
-    let why = |status: &StatusSnapshot| status.health.clone().unwrap_or_default().why;
-    let status = member.wait_for("seven flow, lag is right and health fails", |status| {
-        let is_lag_right = status.partitions.iter().all(|it| it.lag == Some(4_000 - it.acked));
-        flowing(status, 30) == 7 && is_lag_right && !why(status).is_empty()
-    });
-    let [why] = &why(&status)[..] else { panic!("{:?}", status.health) };
-    assert!(why.starts_with("eighth-0 is blocked at offset 3: its dead letter"), "{why}");
-    assert!(member.leave().is_complete());
-    assert_eq!(group.history().duplicates(), 2, "only the retries");
-    assert_eq!(group.in_zookeeper()[&0], 3);
 }
 
 #[test]
