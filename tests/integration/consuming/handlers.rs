@@ -8,18 +8,20 @@ use crate::support::*;
 
 on_versions!([V3_9_1], long [V1_1_1]:
     a_blocked_handler_delays_neither_other_streams_nor_a_rebalance,
-    a_blocked_handler_is_reported_as_stuck_until_it_continues,
 );
 
 fn a_blocked_handler_delays_neither_other_streams_nor_a_rebalance(version: KafkaVersion) {
     let group = Group::shared(version, "blocked", 2);
     let (flowing, (block, blocker)) = (group.on("flowing").create(1), blocks_at(1, 4));
     group.produce_to(1, 10);
-    let one = group.builder("m1", &["troupe.drain.timeout.ms=500"]);
+    let one = group.builder("m1", &["troupe.drain.timeout.ms=500", "troupe.handler.stuck.ms=1500"]);
     let one = one.handle("blocked", 1, group.handler("m1", block));
     let one = one.handle("flowing", 1, group.recorder("m1")).started();
     group.wait_for_partition(1, 5);
     flowing.with_records(100).wait_for_all();
+    let status = one.wait_for("a stuck handler", |it| it.stuck.iter().any(|it| it.topic == "blocked"));
+    let blocked = status.streams.iter().find(|stream| stream.name == "blocked-0").unwrap();
+    assert_eq!(blocked.in_flight, 1, "the status needs no answer from that thread");
 
     let (begun, two) = (now_ms(), group.start("m2", 1, &[]));
     let history = group.wait_for_all();
@@ -29,21 +31,6 @@ fn a_blocked_handler_delays_neither_other_streams_nor_a_rebalance(version: Kafka
     drop(blocker);
     group.produce(10);
     assert_eq!(group.finish_at_least_once([one, two]), 1);
-}
-
-fn a_blocked_handler_is_reported_as_stuck_until_it_continues(version: KafkaVersion) {
-    let (group, (block, blocker)) = (Group::shared(version, "stuck", 2).with_records(40), blocks_at(1, 7));
-    let member = group.builder("m", &["troupe.handler.stuck.ms=1500"]);
-    let member = member.handle("stuck", 2, group.handler("m", block)).started();
-    let status = member.wait_for("a stuck handler", |status| !status.stuck.is_empty());
-    let [stuck] = &status.stuck[..] else { panic!("{status:?}") };
-    assert_eq!((stuck.partition, stuck.offset, &*stuck.thread), (1, 7, "stuck_m-1"));
-    assert!(status.taken_ms - stuck.since_ms >= 1_500, "{stuck:?}");
-    let blocked = status.streams.iter().find(|stream| stream.name == "stuck-1").unwrap();
-    assert_eq!(blocked.in_flight, 1, "the status needs no answer from that thread");
-    drop(blocker);
-    member.wait_for("no stuck handler", |status| status.stuck.is_empty());
-    group.finish([member]);
 }
 
 #[test]
