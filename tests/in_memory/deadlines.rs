@@ -81,7 +81,8 @@ fn a_blocked_handler_keeps_its_partition_only_for_the_drain_timeout() {
 fn an_unread_stream_releases_its_partition_at_once() {
     run(async |cluster| {
         produce(cluster, &["queued"]);
-        let _unread = pull_from(builder(cluster, "b", &[DRAIN]), "orders").await;
+        let full = ("queued.max.message.chunks", "1");
+        let _unread = pull_from(builder(cluster, "b", &[DRAIN, full]), "orders").await;
         sleep(secs(5)).await;
         assert_between(take_over(cluster).await, secs(0), secs(1));
     });

@@ -6,7 +6,6 @@ on_versions!([V3_9_1], long [V1_1_1]:
     partitions_are_split_by_range_and_move_without_loss_or_duplicates,
     members_in_one_process_deliver_only_while_they_own,
     kept_partitions_flow_through_rebalances,
-    an_unread_stream_does_not_block_a_rebalance,
     a_blocked_claim_does_not_keep_partitions_from_a_new_member,
 );
 on_versions!([], long [V1_1_1, V3_9_1]:
@@ -68,17 +67,6 @@ fn kept_partitions_flow_through_rebalances(version: KafkaVersion) {
     }
     group.finish([one]);
     assert_eq!([0, 1].map(|partition| group.tenures(partition).len()), [1, 1]);
-}
-
-fn an_unread_stream_does_not_block_a_rebalance(version: KafkaVersion) {
-    let group = Group::shared(version, "unread", 2).with_records(20_000);
-    let (one, unread) = group.pull("m1", &["queued.max.message.chunks=1", "fetch.message.max.bytes=4096"]);
-    group.wait_for_owners(&["m1-0"; 2]);
-    let two = group.start("m2", 1, &[]);
-    group.wait_for_owners(&["m1-0", "m2-0"]);
-    drop(unread);
-    one.leave();
-    group.finish([two]);
 }
 
 #[track_caller]
