@@ -3,7 +3,6 @@
 use crate::support::*;
 
 on_versions!([V3_9_1], long [V1_1_1]:
-    partitions_are_split_by_range_and_move_without_loss_or_duplicates,
     members_in_one_process_deliver_only_while_they_own,
     kept_partitions_flow_through_rebalances,
     a_blocked_claim_does_not_keep_partitions_from_a_new_member,
@@ -11,24 +10,6 @@ on_versions!([V3_9_1], long [V1_1_1]:
 on_versions!([], long [V1_1_1, V3_9_1]:
     a_registration_during_a_rebalance_causes_another,
 );
-
-fn partitions_are_split_by_range_and_move_without_loss_or_duplicates(version: KafkaVersion) {
-    let group = Group::shared(version, "split", 5).with_load();
-    let one = group.spawn("m1", 2, &[]);
-    group.wait_for_owners(&["m1-0", "m1-0", "m1-0", "m1-1", "m1-1"]);
-    let two = group.spawn("m2", 2, &[]);
-    group.wait_for_owners(&["m1-0", "m1-0", "m1-1", "m2-0", "m2-1"]);
-    group.wait_for_more(100);
-    let three = group.spawn("m3", 1, &[]);
-    group.wait_for_owners(&["m1-0", "m1-1", "m2-0", "m2-1", "m3-0"]);
-    group.wait_for_more(100);
-    two.leave();
-    group.wait_for_owners(&["m1-0", "m1-0", "m1-1", "m1-1", "m3-0"]);
-    group.wait_for_more(100);
-    group.finish([one, three]);
-    assert_eq!(group.in_zookeeper(), group.ends());
-    group.check_empty();
-}
 
 /// The backlog keeps the queues full, and deliveries are timed on ZooKeeper's clock.
 fn members_in_one_process_deliver_only_while_they_own(version: KafkaVersion) {
@@ -47,6 +28,8 @@ fn members_in_one_process_deliver_only_while_they_own(version: KafkaVersion) {
     group.wait_for_owners(&["m1-0", "m1-0", "m2-0", "m2-1", "m3-0", "m3-1"]);
     group.wait_for_more(100);
     group.finish([one, two, three]);
+    assert_eq!(group.in_zookeeper(), group.ends());
+    group.check_empty();
 }
 
 fn kept_partitions_flow_through_rebalances(version: KafkaVersion) {
