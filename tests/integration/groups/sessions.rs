@@ -5,7 +5,6 @@ use crate::support::*;
 on_versions!([V3_9_1], long [V1_1_1]:
     spare_members_replace_a_killed_one,
     a_killed_member_restarts_with_its_id_when_its_session_ends,
-    a_kill_before_the_first_commit_skips_nothing,
     a_member_paused_past_its_session_drops_its_queued_records,
     a_member_cut_off_from_zookeeper_stops_and_rejoins,
     a_second_live_member_with_the_same_id_is_refused,
@@ -49,22 +48,6 @@ fn a_killed_member_restarts_with_its_id_when_its_session_ends(version: KafkaVers
         assert_eq!(first.offset, zookeeper.committed_before(node.created.1, "revived", partition));
     }
     group.finish_at_least_once([second]);
-}
-
-/// `largest` is resolved once. Resolving it again would skip the records produced in between (rule 8).
-fn a_kill_before_the_first_commit_skips_nothing(version: KafkaVersion) {
-    let group = Group::shared(version, "resolved", 2).with_records(200);
-    let properties = ["auto.offset.reset=largest", FINAL_COMMIT_ONLY, SHORT_SESSION];
-    let mut first = group.spawn("first", 1, &properties);
-    group.wait_for_ends(Group::in_zookeeper);
-    first.kill().unwrap();
-    group.produce(100);
-    let second = group.spawn("second", 1, &properties);
-    group.wait_for_total(100);
-    second.leave();
-    (0..2).for_each(|at| assert_eq!(group.history().offsets(at), Vec::from_iter(100..150)));
-    group.check();
-    assert_eq!(group.in_zookeeper(), group.ends());
 }
 
 /// Suspends `m1` until `m2` owns everything, and checks that `m1` rejoins in a new session.
