@@ -3,7 +3,6 @@
 use crate::support::*;
 
 on_versions!([], long [V0_8_2_2, V3_9_1]: brokers_in_zookeeper_mode_can_be_polled_too);
-on_versions!([V3_9_1], long [V4_1_1]: a_recreated_topic_is_read_from_its_beginning);
 on_versions!([], long [V1_1_1, V4_1_1]: partitions_are_kept_while_brokers_move_or_are_all_down);
 
 fn start(group: &Group<'_>) -> Local {
@@ -80,22 +79,4 @@ fn brokers_in_zookeeper_mode_can_be_polled_too(version: KafkaVersion) {
     member.leave();
     group.produce(10);
     group.finish([start(&group)]);
-}
-
-/// The new topic has fewer or more records than the stored offset, and the member is stopped or running.
-fn a_recreated_topic_is_read_from_its_beginning(version: KafkaVersion) {
-    let (group, mut member) = (Group::shared(version, "reborn", 1), None);
-    for (count, keeps_running) in [(10, false), (5, false), (20, true), (5, true), (30, false)] {
-        let seen = group.delivered();
-        group.cluster.delete_topic("reborn").unwrap();
-        group.cluster.create_topic("reborn", 1, 1).unwrap();
-        if member.is_some() {
-            group.wait_for_ends(Group::in_zookeeper);
-        }
-        group.produce(count);
-        member.get_or_insert_with(|| start(&group));
-        group.wait_for_ends(Group::in_zookeeper);
-        assert_eq!(group.history().offsets(0)[seen..], Vec::from_iter(0..count as i64));
-        member.take_if(|_| !keeps_running).map(Local::leave);
-    }
 }

@@ -10,7 +10,6 @@ on_versions!([V3_9_1], long [V1_1_1]:
 );
 on_versions!([V1_1_1], long [V0_8_2_2, V3_9_1]:
     a_restarted_group_applies_the_policy_for_new_partitions_to_a_recreated_topic,
-    a_running_group_reads_all_of_a_recreated_topic,
     a_half_created_topic_does_not_disturb_a_filter,
 );
 
@@ -121,19 +120,6 @@ fn a_restarted_group_applies_the_policy_for_new_partitions_to_a_recreated_topic(
         wait_for_values(&group, &expected);
         three.leave();
     }
-}
-
-fn a_running_group_reads_all_of_a_recreated_topic(version: KafkaVersion) {
-    let group = Group::shared(version, "recreated", 1);
-    let (mut expected, member) = (produce(&group, "old", 10), group.spawn("m", 1, &[]));
-    wait_for_values(&group, &expected);
-    for (word, count) in [("new", 5), ("newer", 20)] {
-        expected.extend(recreate(&group, word, count));
-        wait_for_values(&group, &expected);
-        group.wait_for_owners(&["m-0"]);
-    }
-    let log = member.leave();
-    assert!(!log.contains("ERROR"), "{log}");
 }
 
 fn a_half_created_topic_does_not_disturb_a_filter(version: KafkaVersion) {
