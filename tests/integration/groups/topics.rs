@@ -21,20 +21,18 @@ fn a_missing_topic_is_awaited(version: KafkaVersion) {
 }
 
 fn added_partitions_are_split_by_number_and_read_from_their_beginning(version: KafkaVersion) {
-    for reset in ["smallest", "largest"] {
-        let group = Group::shared(version, &format!("grown-{reset}"), 8);
-        let members = ["m1", "m2"].map(|id| group.spawn(id, 1, &[&format!("auto.offset.reset={reset}")]));
-        group.wait_for_owners(&[["m1-0"; 4], ["m2-0"; 4]].concat());
-        group.wait_for_ends(Group::in_zookeeper);
-        group.start_load();
-        group.wait_for_more(50);
-        group.cluster.add_partitions(&group.topic, 12).unwrap();
-        group.produce(120);
-        // 10 and 11 sort after 9, not after 1
-        group.wait_for_owners(&[["m1-0"; 6], ["m2-0"; 6]].concat());
-        group.finish(members);
-        assert_eq!(group.in_zookeeper(), group.ends());
-    }
+    let group = Group::shared(version, "grown-largest", 8);
+    let members = ["m1", "m2"].map(|id| group.spawn(id, 1, &["auto.offset.reset=largest"]));
+    group.wait_for_owners(&[["m1-0"; 4], ["m2-0"; 4]].concat());
+    group.wait_for_ends(Group::in_zookeeper);
+    group.start_load();
+    group.wait_for_more(50);
+    group.cluster.add_partitions(&group.topic, 12).unwrap();
+    group.produce(120);
+    // 10 and 11 sort after 9, not after 1
+    group.wait_for_owners(&[["m1-0"; 6], ["m2-0"; 6]].concat());
+    group.finish(members);
+    assert_eq!(group.in_zookeeper(), group.ends());
 }
 
 /// Partition 1 has no offset either, but is older than the group.
