@@ -38,36 +38,6 @@ fn unchanged_offsets_are_rewritten_in_kafka_only(version: KafkaVersion) {
     }
 }
 
-/// The Scala consumer stores -1 for a missing offset.
-#[test]
-fn the_larger_of_two_stored_offsets_wins_and_a_negative_one_is_ignored() {
-    let group = Group::shared(V3_9_1, "merged", 6).with_records(6 * 200);
-    let cases = [
-        // ZooKeeper, Kafka, and where the partition starts
-        (Some(120), Some(100), 120),
-        (Some(100), Some(120), 120),
-        (Some(-1), Some(-1), 0),
-        (None, Some(150), 150),
-        (Some(150), None, 150),
-        (Some(-1), Some(50), 50),
-    ];
-    for (partition, (in_zookeeper, in_kafka, _)) in (0..).zip(cases) {
-        if let Some(offset) = in_zookeeper {
-            ZkClient::of(&group).put(&format!("offsets/merged/{partition}"), &offset.to_string());
-        }
-        if let Some(offset) = in_kafka {
-            group.cluster.client().commit_offset("merged", "merged", partition, offset).unwrap();
-        }
-    }
-    let member = group.start("m", 2, &BOTH);
-    group.wait_for_ends(Group::in_kafka);
-    member.leave();
-    for (partition, (.., first)) in (0..).zip(cases) {
-        assert_eq!(group.history().offsets(partition), Vec::from_iter(first..200), "partition {partition}");
-    }
-    assert_eq!(group.in_zookeeper(), group.ends());
-}
-
 /// In ZooKeeper the offset's zxid shows its age. In Kafka, brokers from 0.10.2 delete it with the topic.
 fn a_recreated_topic_does_not_inherit_an_offset(version: KafkaVersion) {
     for (name, storage) in [("deleted-kafka", KAFKA), ("deleted-both", BOTH)] {

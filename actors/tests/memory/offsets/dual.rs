@@ -19,7 +19,8 @@ async fn both_stores_are_written_but_only_kafka_is_refreshed() {
 /// One store lags after a migration in either direction.
 #[actix_macros::test(system = "Paused")]
 async fn the_first_commit_updates_the_store_that_lags() {
-    for (zookeeper, kafka) in [(None, Some(50)), (Some(20), Some(50)), (Some(50), None), (Some(50), Some(20))]
+    for (zookeeper, kafka) in
+        [None, Some(-1), Some(20)].into_iter().flat_map(|it| [(it, Some(50)), (Some(50), it)])
     {
         let (member, brokers, other, claimed) = in_both(zookeeper, kafka).await;
         assert_eq!((claimed.acked(), claimed.committed()), (50, 50));
