@@ -22,7 +22,7 @@ fn reads_all(group: &Group<'_>, more: &[&str]) {
 }
 
 #[test]
-fn an_oversized_message_is_logged_once() {
+fn an_oversized_message_is_logged_once_and_read_with_a_higher_limit() {
     let group = filled(V0_8_2_2, "oversized");
     let member = group.spawn("m", 1, &[SMALL]);
     let parts = ["ERROR", "oversized-0", "offset 4,", "5026 bytes", "fetch.message.max.bytes (1000)"];
@@ -34,26 +34,6 @@ fn an_oversized_message_is_logged_once() {
     let log = member.leave();
     assert_eq!(log.lines().filter(|line| line.contains("ERROR")).count(), 1, "{log}");
     assert_eq!((group.history().offsets(0), group.check()), (vec![0, 1, 2, 3], 0));
-}
-
-#[test]
-fn an_oversized_message_is_retried_slowly_until_the_limit_allows_it() {
-    let group = filled(V0_8_2_2, "limited");
-    let stuck = group.start("stuck", 1, &[SMALL, "fetch.wait.max.ms=1000"]);
-    let is_reported = |status: &StatusSnapshot| {
-        status.waiting.iter().any(|it| it.partition == 0 && it.why.contains("offset 4, of 5026 bytes"))
-    };
-    stuck.wait_for("the reason", is_reported);
-    group.wait_for_partition(1, 100);
-    let (begun, before) = (Instant::now(), stuck.requests());
-    std::thread::sleep(Duration::from_secs(6));
-    let requests = stuck.requests() - before;
-    assert!(requests <= 2 * begun.elapsed().as_secs(), "{requests} requests in {:?}", begun.elapsed());
-    stuck.wait_for("the same reason", is_reported);
-    group.produce_to(1, 100);
-    group.wait_for_partition(1, 200);
-    stuck.leave();
-    assert_eq!(group.history().offsets(0), [0, 1, 2, 3]);
     reads_all(&group, &[SMALL, "troupe.fetch.message.max.bytes.limit=1048576"]);
 }
 

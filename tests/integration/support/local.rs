@@ -39,11 +39,6 @@ impl Local {
         self.commit().wait().unwrap().all().map_err(|error| error.to_string())
     }
 
-    /// The number of fetch responses from all brokers.
-    pub fn requests(&self) -> u64 {
-        self.status().brokers.iter().map(|broker| broker.requests).sum()
-    }
-
     /// Makes an actor panic.
     pub fn crash(&self, actor: &str) {
         self.address().send(CrashChild(actor.to_owned())).wait().unwrap();
