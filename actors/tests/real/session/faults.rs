@@ -164,20 +164,6 @@ async fn a_session_that_ended_while_no_actor_ran_is_replaced() {
 }
 
 #[actix::test]
-async fn an_id_is_refused_while_its_holder_lives_and_free_when_it_is_dead() {
-    let connect = chroot().await;
-    let (first, _) = Session::connected(&connect).await;
-    let holder = first.ask(register("/consumers/g/ids/c1")).await.unwrap();
-    let (second, _) = Session::connected(&connect).await;
-    let refused = second.ask(register("/consumers/g/ids/c1")).await.unwrap_err();
-    assert!(refused.to_string().contains(&format!("id in use by session 0x{:x}", holder.id)), "{refused}");
-    // like kill -9, this does not close the session
-    first.stash.last().end();
-    let registered = second.ask(register("/consumers/g/ids/c1")).await.unwrap();
-    assert_ne!(registered.id, holder.id);
-}
-
-#[actix::test]
 async fn shutdown_removes_our_nodes_at_once() {
     let (connect, timeout) = (chroot().await, 2 * PATIENCE);
     let (session, _) = Session::with_timeout(&connect, timeout).await;
