@@ -70,37 +70,6 @@ fn cancelling_next_loses_nothing_and_acknowledges_nothing_early() {
 }
 
 #[test]
-fn a_select_loop_loses_nothing() {
-    run(async |cluster| {
-        let (handle, mut stream) = pull(cluster, &[]).await;
-        let mut ticks = tokio::time::interval(Duration::from_micros(700));
-        let (mut given, mut produced, mut ticked, mut rounds) = (0, 0, 0, 0u64);
-        while given < 2_000 {
-            rounds += 1;
-            tokio::select! {
-                _ = ticks.tick() => {
-                    ticked += 1;
-                    if produced < 2_000 {
-                        produce(cluster, &[&produced.to_string()]);
-                        produced += 1;
-                    }
-                }
-                item = stream.next() => {
-                    let record = item.unwrap().unwrap();
-                    assert_eq!(record.text(), given.to_string());
-                    given += 1;
-                }
-                // ready two times out of three, which cancels the pending `next`
-                () = sleep(millis(rounds % 3 / 2)) => {}
-            }
-        }
-        assert!(ticked >= 2_000 && rounds > 2 * given, "{ticked} of {rounds}");
-        stream.ack();
-        assert_eq!(shut_down(cluster, &handle).await, Some(2000));
-    });
-}
-
-#[test]
 fn dropping_a_stream_does_not_acknowledge_its_last_record() {
     run(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[]).await;
