@@ -1,8 +1,6 @@
 //! [`ConsumerHandle::health`] reports each problem, and recovers when the problem ends.
 
 use kafka_troupe::proto::health;
-use kafka_troupe::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
-use tokio::sync::oneshot;
 
 use super::*;
 
@@ -155,50 +153,15 @@ fn a_problem_of_an_added_member_is_reported_with_its_name() {
     });
 }
 
-/// Replies to `BeforeStartingPartitions` only when the test allows it.
-#[derive(Default)]
-struct SlowListener(Vec<oneshot::Receiver<()>>);
-
-impl Actor for SlowListener {
-    type Context = Context<Self>;
-}
-
-impl Handler<BeforeStartingPartitions> for SlowListener {
-    type Result = ResponseFuture<()>;
-
-    fn handle(&mut self, _: BeforeStartingPartitions, _: &mut Self::Context) -> Self::Result {
-        let let_go = self.0.pop();
-        Box::pin(async move {
-            if let Some(let_go) = let_go {
-                let_go.await.unwrap_or(());
-            }
-        })
-    }
-}
-
-impl Handler<BeforeReleasingPartitions> for SlowListener {
-    type Result = ();
-
-    fn handle(&mut self, _: BeforeReleasingPartitions, _: &mut Self::Context) {}
-}
-
-impl Handler<OwnershipLost> for SlowListener {
-    type Result = ();
-
-    fn handle(&mut self, _: OwnershipLost, _: &mut Self::Context) {}
-}
-
 #[test]
 fn a_late_listener_fails_health_until_it_replies() {
     run(async |cluster| {
-        let (let_go, wait) = oneshot::channel();
-        let listener = SlowListener(vec![wait]).start();
-        let builder = builder(cluster, "a", &[]).pull("orders", 1).rebalance_listener(listener);
-        let builder = builder.rebalance_listener_timeout(secs(3));
-        let handle = builder.start().await.unwrap();
+        let builder = builder(cluster, "a", &[]).rebalance_listener_timeout(secs(3));
+        let (handle, _stream, mut starts) = crate::listener::listening(builder, |_| {}).await;
+        let call = starts().await;
         let why = fails(&handle).await;
-        assert!(why.contains("SlowListener") && why.contains("orders-0") && why.contains("3000 ms"), "{why}");
-        let_go.send(()).unwrap();
+        assert!(why.contains("Listener") && why.contains("orders-0") && why.contains("3000 ms"), "{why}");
+        drop(call);
         becomes(&handle, &Health::Healthy).await;
         let listener = handle.metrics().await.unwrap().listener.unwrap();
         assert_eq!((listener.late, &*listener.failing), (1, ""));

@@ -43,7 +43,7 @@ impl Handler<OwnershipLost> for Listener {
 }
 
 /// Starts a member, and returns its stream and a function that waits for the listener's next start.
-async fn listening(
+pub async fn listening(
     builder: Builder,
     flush: fn(&BeforeReleasingPartitions),
 ) -> (ConsumerHandle, KafkaStream, impl AsyncFnMut() -> Call<BeforeStartingPartitions>) {
