@@ -1,7 +1,6 @@
 //! Tests of the harness itself, on real servers.
 
 mod cli;
-mod ensemble;
 mod faults;
 mod generations;
 mod upgrades;
