@@ -183,13 +183,6 @@ impl<P: Ord + Clone + Display> Audit<P> {
         self.partitions.get(partition).is_some_and(|it| it.is_handled(offset))
     }
 
-    /// Whether the record is delivered or handled.
-    pub fn is_delivered(&self, partition: &P, offset: i64) -> bool {
-        self.partitions
-            .get(partition)
-            .is_some_and(|it| it.is_handled(offset) || it.delivered.contains(&offset))
-    }
-
     /// The number of handled records, each counted once.
     pub fn distinct(&self) -> u64 {
         self.distinct
