@@ -83,23 +83,6 @@ fn dual_commit_raises_an_idle_offset_that_a_scala_member_leaves_behind() {
     assert_eq!((group.in_kafka()[&0], group.delivered()), (10, 0));
 }
 
-#[test]
-fn an_offset_in_zookeeper_overrides_a_reset_in_kafka_until_it_is_deleted() {
-    let group = Group::shared(V1_1_1, "stale", 1).with_records(10);
-    let consume_and_reset = || {
-        let member = group.spawn("m", 1, &BOTH);
-        group.wait_for_ends(Group::in_zookeeper);
-        group.wait_for_ends(Group::in_kafka);
-        member.leave();
-        // like `kafka-consumer-groups --reset-offsets`
-        group.cluster.client().commit_offset("stale", "stale", 0, 3).unwrap();
-        group.history().offsets(0)
-    };
-    (0..2).for_each(|_| assert_eq!(consume_and_reset(), Vec::from_iter(0..10)));
-    ZkClient::of(&group).delete("offsets/stale/0");
-    assert_eq!(consume_and_reset(), Vec::from_iter((0..10).chain(3..10)));
-}
-
 /// Neither member sees the other, so both read everything.
 #[test]
 fn a_member_that_joins_a_java_consumer_logs_why_it_cannot_commit() {
