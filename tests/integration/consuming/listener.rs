@@ -46,6 +46,8 @@ fn check_stopped_at(group: &Group<'_>, event: &Event, partitions: &[i32]) {
 fn a_release_and_a_start_wait_for_the_listener(version: KafkaVersion) {
     let group = Group::shared(version, "listened", 4).with_load();
     let (one, first) = start_first(&group, &PATIENT);
+    let kept_since = |status: StatusSnapshot| [0, 1].map(|at| status.partitions[at].owned_since_ms);
+    let since = kept_since(one.wait_for("all partitions", |status| status.partitions.len() == 4));
     for event in first.events() {
         assert!(event.member == "listened_m1" && event.positions.values().all(Option::is_none), "{event:?}");
         assert_eq!(event.assignment, ["listened_m1-0"; 4]);
@@ -78,7 +80,9 @@ fn a_release_and_a_start_wait_for_the_listener(version: KafkaVersion) {
     group.wait_for_flow(0..4);
     let status = one.status().listener.unwrap();
     assert!(status.name.ends_with("Listener") && status.late == 0, "{status:?}");
+    assert_eq!(kept_since(one.status()), since);
     group.finish([one]);
+    assert_eq!([0, 1].map(|partition| group.tenures(partition).len()), [1, 1]);
 }
 
 fn delivery_of_a_backlog_stops_before_the_listener_is_called(version: KafkaVersion) {

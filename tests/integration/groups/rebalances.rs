@@ -4,7 +4,6 @@ use crate::support::*;
 
 on_versions!([V3_9_1], long [V1_1_1]:
     members_in_one_process_deliver_only_while_they_own,
-    kept_partitions_flow_through_rebalances,
     a_blocked_claim_does_not_keep_partitions_from_a_new_member,
 );
 on_versions!([], long [V1_1_1, V3_9_1]:
@@ -30,26 +29,6 @@ fn members_in_one_process_deliver_only_while_they_own(version: KafkaVersion) {
     group.finish([one, two, three]);
     assert_eq!(group.in_zookeeper(), group.ends());
     group.check_empty();
-}
-
-fn kept_partitions_flow_through_rebalances(version: KafkaVersion) {
-    let group = Group::shared(version, "kept", 4).with_load();
-    let one = group.start("m1", 1, &[]);
-    group.wait_for_flow(0..4);
-    let kept_since = |status: StatusSnapshot| [0, 1].map(|at| status.partitions[at].owned_since_ms);
-    let since = kept_since(one.wait_for("all partitions", |status| status.partitions.len() == 4));
-    for _ in 0..rounds().unwrap_or(3) {
-        let two = group.start("m2", 1, &[]);
-        group.wait_for_owners(&HALVES);
-        group.wait_for_flow(0..2);
-        assert_eq!(kept_since(one.status()), since);
-        two.leave();
-        group.wait_for_owners(&["m1-0"; 4]);
-        group.wait_for_flow(0..2);
-        assert_eq!(kept_since(one.status()), since);
-    }
-    group.finish([one]);
-    assert_eq!([0, 1].map(|partition| group.tenures(partition).len()), [1, 1]);
 }
 
 #[track_caller]
