@@ -50,11 +50,6 @@ impl JavaChild {
         ClusterError::server(self.keeper.name(), what, &self.log)
     }
 
-    /// The process id.
-    pub fn pid(&self) -> u32 {
-        self.keeper.pid()
-    }
-
     /// The file with its standard error, which has its log too; it goes with the cluster.
     pub fn log(&self) -> &Path {
         &self.log
@@ -66,22 +61,6 @@ impl JavaChild {
     /// [`ClusterError::Server`] if it has ended.
     pub fn term(&mut self) -> Result<(), ClusterError> {
         self.keeper.signal(Signal::TERM)
-    }
-
-    /// Stops its world by SIGSTOP.
-    ///
-    /// # Errors
-    /// [`ClusterError::Server`] if it has ended.
-    pub fn pause(&mut self) -> Result<(), ClusterError> {
-        self.keeper.pause()
-    }
-
-    /// Lets it run again after [`JavaChild::pause`].
-    ///
-    /// # Errors
-    /// [`ClusterError::Server`] if it has ended.
-    pub fn resume(&mut self) -> Result<(), ClusterError> {
-        self.keeper.resume()
     }
 
     /// Ends it by SIGKILL, which loses output that it has buffered, and waits until it is gone.
