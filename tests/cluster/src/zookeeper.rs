@@ -69,11 +69,6 @@ impl ZooKeeper {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// Its client port.
-    pub fn port(&self) -> u16 {
-        self.port
-    }
-
     /// The process id, or `None` while it is not running.
     pub fn pid(&self) -> Option<u32> {
         self.server.pid()

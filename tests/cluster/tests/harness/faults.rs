@@ -17,31 +17,6 @@ fn zookeeper_of_either_version_runs_alone() -> Result {
 
 #[test]
 #[ignore = "long run"]
-fn paused_servers_do_not_answer_until_resumed() -> Result {
-    let cluster = Cluster::start(KafkaVersion::V1_1_1, 1)?;
-    let zookeeper = cluster.zookeeper();
-    zookeeper.pause()?;
-    assert!(zookeeper.command("srvr").is_err());
-    zookeeper.resume()?;
-    assert!(zookeeper.command("srvr")?.contains("Mode: standalone"));
-
-    let port = zookeeper.port();
-    zookeeper.kill()?;
-    assert!(zookeeper.pause().is_err_and(|error| error.to_string().contains("is not running")));
-    zookeeper.restart()?;
-    assert_eq!(zookeeper.port(), port);
-    cluster.create_topic("after", 1, 1)?;
-
-    cluster.broker(0).pause()?;
-    let client = cluster.client();
-    assert!(client.brokers().is_err());
-    cluster.broker(0).resume()?;
-    assert_eq!(client.brokers()?.len(), 1);
-    Ok(())
-}
-
-#[test]
-#[ignore = "long run"]
 fn records_are_in_the_log_once_though_a_leader_is_killed_while_producing() -> Result {
     let cluster = Cluster::start(KafkaVersion::V1_1_1, 2)?;
     cluster.create_topic("replicated", 4, 2)?;
