@@ -157,7 +157,7 @@ fn a_problem_of_an_added_member_is_reported_with_its_name() {
 fn a_late_listener_fails_health_until_it_replies() {
     run(async |cluster| {
         let builder = builder(cluster, "a", &[]).rebalance_listener_timeout(secs(3));
-        let (handle, _stream, mut starts) = crate::listener::listening(builder, |_| {}).await;
+        let (handle, _stream, mut starts) = listener::listening(builder, |_| {}).await;
         let call = starts().await;
         let why = fails(&handle).await;
         assert!(why.contains("Listener") && why.contains("orders-0") && why.contains("3000 ms"), "{why}");

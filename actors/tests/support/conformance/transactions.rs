@@ -19,7 +19,7 @@ async fn settled<T>(mut ask: impl AsyncFnMut() -> (ErrorCode, T)) -> T {
             (ErrorCode::None, answer) => return answer,
             (error, _) => assert!([14, 15, 16, 51, 88].contains(&error.code()), "{error}"),
         }
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        sleep(Duration::from_millis(100)).await;
     }
     panic!("the coordinator is still not ready");
 }
