@@ -20,7 +20,7 @@ use crate::services::writer::WriterSetup;
 pub struct DeadLetters {
     writer: Slot<DeadLetterWriter>,
     /// The writer, if it is transactional.
-    transactional: Option<WriterSetup>,
+    transactional: Option<Arc<WriterSetup>>,
     group: Arc<str>,
     consumer_id: Arc<str>,
 }
@@ -33,7 +33,7 @@ impl DeadLetters {
 
     /// Makes letters part of the writer's transactions, if it has any.
     pub(crate) fn through(self, writer: &WriterSetup) -> Self {
-        Self { transactional: writer.direct.is_some().then(|| writer.clone()), ..self }
+        Self { transactional: writer.direct.is_some().then(|| Arc::new(writer.clone())), ..self }
     }
 
     /// Writes `record` to the dead-letter `topic`, with the `reason` for its failure and the number of `attempts`.
@@ -77,7 +77,7 @@ impl DeadLetters {
         let claim = record.claim();
         let under_way = claim.map(|claim| LetterInFlight::begin(claim, record.offset(), topic));
         let write = WriteLetter(route.clone(), letter);
-        let sent = match self.transactional.as_ref().zip(claim) {
+        let sent = match self.transactional.as_deref().zip(claim) {
             // a commit that names a later offset has passed the record, so the letter commits on its own
             Some((writer, claim)) if claim.outbox().is_closed_for(record.offset()) => {
                 Err(writer.direct.as_deref().unwrap_or(writer).output.writer().send(write))
