@@ -25,7 +25,18 @@ impl Cluster {
     /// # Errors
     /// Those of [`Cluster::java_consume`]; [`ClusterError::Io`] for a record that is cut.
     pub fn stored_offsets(&self) -> Result<Vec<StoredOffset>, ClusterError> {
-        let records = self.java_consume("__consumer_offsets", &[])?;
+        self.stored_offsets_with(&[])
+    }
+
+    /// As [`Cluster::stored_offsets`], with consumer properties such as `isolation.level`.
+    ///
+    /// # Errors
+    /// Those of [`Cluster::stored_offsets`].
+    pub fn stored_offsets_with(
+        &self,
+        properties: &[(&str, &str)],
+    ) -> Result<Vec<StoredOffset>, ClusterError> {
+        let records = self.java_consume("__consumer_offsets", properties)?;
         let offsets = records.iter().filter_map(|record| stored_offset(record).transpose());
         offsets.collect::<io::Result<_>>().map_err(ClusterError::io("read a record of __consumer_offsets"))
     }

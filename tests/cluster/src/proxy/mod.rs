@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A TCP proxy on a port of 127.0.0.1 in front of a server that frames its replies with a length of four bytes, as
+/// A TCP proxy on a port of 127.0.0.1 in front of a server that frames its messages with a length of four bytes, as
 /// ZooKeeper and Kafka do for their clients; it ends when dropped.
 #[derive(Debug)]
 pub struct Proxy {
@@ -18,14 +18,14 @@ pub struct Proxy {
     network: Arc<Network>,
 }
 
-/// Selects replies by their bytes, which include the length.
+/// Selects requests or replies by their bytes, which include the length.
 type Matches = fn(&[u8]) -> bool;
 
 /// The state of the faults, and a bell for those who wait for one to end.
 #[derive(Debug)]
 struct Network {
     target: String,
-    /// Whether replies begin with their length.
+    /// Whether requests and replies begin with their length.
     framed: bool,
     /// How long a target that refuses connections is tried again.
     patience: Duration,
@@ -47,6 +47,10 @@ struct State {
     ended: bool,
     /// Replies until the one that is lost, and which replies count.
     until_lost: Option<(u64, Matches)>,
+    /// Selects the request to hold back.
+    to_hold: Option<Matches>,
+    /// That request, and the number of its connection.
+    held: Option<(u64, Vec<u8>)>,
     /// Both ends of the open connections, by number.
     open: HashMap<u64, [TcpStream; 2]>,
     /// Connections so far.
@@ -144,10 +148,35 @@ impl Proxy {
         self.network.state().until_lost.is_some()
     }
 
-    /// Ends every fault; what was frozen flows on.
+    /// Holds back the next request whose frame `matches`. Its connection stays open and forwards no further request.
+    pub fn hold_request(&self, matches: Matches) {
+        self.network.state().to_hold = Some(matches);
+    }
+
+    /// Whether a request is held back.
+    pub fn holds_request(&self) -> bool {
+        self.network.state().held.is_some()
+    }
+
+    /// Delivers the held request on a new connection, and returns the server's reply.
+    ///
+    /// # Errors
+    /// If no request is held, its client is still connected, or the server does not reply.
+    pub fn deliver_abandoned_request(&self) -> io::Result<Vec<u8>> {
+        let mut server = self.network.dial()?;
+        let abandoned = {
+            let State { held, open, .. } = &mut *self.network.state();
+            held.take_if(|(number, _)| !open.contains_key(number))
+        };
+        server.write_all(&abandoned.ok_or_else(|| io::Error::other("no request is abandoned"))?.1)?;
+        server.set_read_timeout(Some(Duration::from_secs(30)))?;
+        read_frame(&mut server)
+    }
+
+    /// Ends every fault; what was frozen flows on. A request that is already held stays held.
     pub fn heal(&self) {
         let mut state = self.network.state();
-        (state.delay, state.frozen, state.cut, state.until_lost) = Default::default();
+        (state.delay, state.frozen, state.cut, state.until_lost, state.to_hold) = Default::default();
         self.network.changed.notify_all();
     }
 }
@@ -211,7 +240,9 @@ impl Network {
         drop(state);
         let (requests, replies) = (Arc::clone(self), Arc::clone(self));
         let (to_server, from_client) = (server.try_clone()?, client.try_clone()?);
-        thread::spawn(move || requests.forward(number, from_client, to_server, read_some));
+        thread::spawn(move || {
+            requests.forward(number, from_client, to_server, |from| requests.read_request(number, from));
+        });
         thread::spawn(move || replies.forward(number, server, client, |from| replies.read_reply(from)));
         Ok(())
     }
@@ -247,6 +278,16 @@ impl Network {
             let _ = stream.shutdown(Shutdown::Both);
         }
         self.state().open.remove(&number);
+    }
+
+    fn read_request(&self, number: u64, from: &mut TcpStream) -> io::Result<Vec<u8>> {
+        let request = if self.framed { read_frame(from)? } else { read_some(from)? };
+        if self.state().to_hold.take_if(|matches| matches(&request)).is_none() {
+            return Ok(request);
+        }
+        self.state().held = Some((number, request));
+        io::copy(from, &mut io::sink())?;
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 
     fn read_reply(&self, from: &mut TcpStream) -> io::Result<Vec<u8>> {

@@ -93,6 +93,21 @@ fn only_the_chosen_reply_is_lost() -> Result {
 }
 
 #[test]
+fn a_held_request_is_delivered_only_after_its_client_has_hung_up() -> Result {
+    let proxy = Proxy::start(echo()?)?;
+    let client = connect(&proxy)?;
+    proxy.hold_request(|request| request[4] == 7);
+    assert_eq!(ask(&client).map_err(|error| error.kind()), Err(io::ErrorKind::WouldBlock));
+    assert!(proxy.deliver_abandoned_request().is_err());
+    drop(client);
+    while proxy.connections() > 0 {
+        thread::yield_now();
+    }
+    assert_eq!(proxy.deliver_abandoned_request()?, [0, 0, 0, 2, 7, 9]);
+    Ok(())
+}
+
+#[test]
 fn nothing_listens_after_the_drop() -> Result {
     let proxy = Proxy::start(echo()?)?;
     let address = proxy.address();
