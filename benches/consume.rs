@@ -56,7 +56,7 @@ struct Arguments {
     /// Partitions of the topic (all cases)
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Vec<i32>,
-    /// Round trips in ms (distance; pipeline, where 0 is loopback)
+    /// Round trips in ms (distance; pipeline and transactions, where 0 is loopback)
     #[arg(long, value_delimiter = ',')]
     delay: Vec<u16>,
     /// Brokers of the cluster (distance)
@@ -65,7 +65,7 @@ struct Arguments {
     /// Codecs of the batches (cost)
     #[arg(long, value_delimiter = ',')]
     codec: Vec<Codec>,
-    /// Bytes of a value (cost, pipeline)
+    /// Bytes of a value (cost, pipeline, transactions)
     #[arg(long, value_delimiter = ',')]
     size: Vec<usize>,
     /// Records in each filled topic, rounded up to whole batches
@@ -107,8 +107,9 @@ fn main() -> Result {
     if arguments.chart.is_some() && !workloads.iter().any(|it| it.case == Case::Distance) {
         return Err("--chart needs the case distance".into());
     }
-    let programs: BTreeSet<_> =
+    let mut programs: BTreeSet<_> =
         workloads.iter().flat_map(|it| &it.contenders).map(|it| it.program()).collect();
+    programs.extend(workloads.iter().any(|it| it.case == Case::Transactions).then_some(output::COUNTER));
     programs.into_iter().try_for_each(contender::Program::build)?;
     let (mut kept, mut results) = (Vec::new(), Vec::new());
     for workloads in workloads.chunk_by(|one, other| one.setup == other.setup) {
@@ -147,7 +148,7 @@ fn main() -> Result {
 fn print_commands(workload: &Workload, servers: &Servers, arguments: &Arguments) -> Result {
     for contender in &workload.contenders {
         let mut words = contender.command(workload, servers, &arguments.property)?;
-        if workload.case == Case::Pipeline {
+        if workload.case.copies() {
             output::create(&mut words, workload, servers)?;
         }
         let quote =
@@ -168,9 +169,9 @@ fn measure<'a>(
     let command = |contender: &Contender| contender.command(workload, servers, &arguments.property);
     let commands = workload.contenders.iter().map(command).collect::<Result<Vec<_>>>()?;
     let mut first_output = None;
-    let mut run = |index: usize| match workload.case {
-        Case::Pipeline => output::run(commands[index].clone(), workload, servers, &mut first_output),
-        _ => Report::of(&commands[index], workload),
+    let mut run = |index: usize| match workload.case.copies() {
+        true => output::run(commands[index].clone(), workload, servers, &mut first_output),
+        false => Report::of(&commands[index], workload),
     };
     if is_cold && !matches!(workload.case, Case::Idle | Case::Memory) {
         // a failure repeats in the first round, which reports it

@@ -18,6 +18,8 @@ pub enum Case {
     Distance,
     /// Rate and CPU time of copying keyed records to another topic
     Pipeline,
+    /// The same in transactions of 100 ms
+    Transactions,
     /// The age of records, and CPU time, at 1,000 records/s
     Latency,
     /// Memory with a backlog and a handler that has stopped
@@ -28,6 +30,12 @@ pub enum Case {
     Groups,
     /// CPU time per record over TLS
     Tls,
+}
+
+impl Case {
+    pub fn copies(self) -> bool {
+        matches!(self, Self::Pipeline | Self::Transactions)
+    }
 }
 
 /// A cluster. Workloads with the same setup share one.
@@ -103,7 +111,7 @@ impl Workload {
                 let delay = self.delay.unwrap_or_default();
                 format!("{delay} ms, {}, {partitions}", count(self.setup.brokers, "broker"))
             }
-            Case::Pipeline => {
+            Case::Pipeline | Case::Transactions => {
                 let distance = self.delay.map_or("loopback".to_owned(), |delay| format!("{delay} ms"));
                 format!("{size} B, {distance}, {partitions}")
             }
@@ -143,7 +151,7 @@ fn or<T: Clone>(given: &[T], default: &[T]) -> Vec<T> {
 
 fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let default: &[i32] = match case {
-        Case::Cost | Case::Groups | Case::Tls | Case::Pipeline => &[8],
+        Case::Cost | Case::Groups | Case::Tls | Case::Pipeline | Case::Transactions => &[8],
         Case::Distance => &[1, 8, 64],
         Case::Latency => &[8, 1000],
         Case::Memory => &[100, 1000],
@@ -157,7 +165,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 kafka: if case == Case::Groups { KafkaVersion::V4_1_1 } else { KafkaVersion::V3_9_1 },
                 brokers: 1,
             },
-            topic: Topic { partitions, size, codec: Codec::None, is_keyed: case == Case::Pipeline, records },
+            topic: Topic { partitions, size, codec: Codec::None, is_keyed: case.copies(), records },
             contenders: contenders.to_vec(),
             delay: None,
             latest: case == Case::Latency,
@@ -171,6 +179,9 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 distance(&new(1000, 2_000_000, 1500, &contenders), arguments)
             }
             Case::Pipeline => pipeline(&new(0, 0, 0, &[Emit, Rdkafka, Krafka, FranzGo]), arguments),
+            Case::Transactions => {
+                pipeline(&new(0, 0, 0, &[ExactlyOnce, Classic, FranzGo, JavaPipeline]), arguments)
+            }
             Case::Latency => vec![new(100, 0, 4000, &[Handler, Rdkafka])],
             Case::Memory => {
                 let backlog =

@@ -28,11 +28,13 @@ pub enum Contender {
     Classic,
     Kip848,
     Emit,
+    ExactlyOnce,
     Rdkafka,
     Rskafka,
     Krafka,
     FranzGo,
     Java,
+    JavaPipeline,
     Scala,
 }
 
@@ -48,11 +50,13 @@ impl Contender {
             Self::Classic => "Troupe, handler, classic protocol",
             Self::Kip848 => "Troupe, handler, KIP-848",
             Self::Emit => "Troupe, `emit`",
+            Self::ExactlyOnce => "Troupe, handler, classic protocol, exactly once",
             Self::Rdkafka => "rdkafka",
             Self::Rskafka => "rskafka",
             Self::Krafka => "krafka",
             Self::FranzGo => "franz-go",
             Self::Java => "Java consumer",
+            Self::JavaPipeline => "Java consumer and producer",
             Self::Scala => "Scala consumer",
         }
     }
@@ -64,6 +68,7 @@ impl Contender {
             Self::Krafka => Program::Rust("krafka"),
             Self::FranzGo => Program::Go,
             Self::Java => Program::Java("JavaConsumer", KafkaVersion::V3_9_1),
+            Self::JavaPipeline => Program::Java("JavaPipeline", KafkaVersion::V3_9_1),
             Self::Scala => Program::Java("ScalaConsumer", KafkaVersion::V1_1_1),
             _ => Program::Rust("troupe"),
         }
@@ -81,13 +86,15 @@ impl Contender {
         properties: &[String],
     ) -> Result<Vec<String>> {
         let Workload { case, setup, topic, delay, latest, millis, streams, .. } = *workload;
+        // a JVM is measured after its compiler has warmed up
+        let compiling = if matches!(self.program(), Program::Java(..)) { 1500 } else { 0 };
         let (task, warmup) = match case {
             Case::Latency => ("latency", 2000),
             Case::Idle => ("idle", 2000),
-            Case::Pipeline => ("copy", 0),
+            Case::Transactions if self.is_peer() => ("transact", compiling),
+            Case::Pipeline | Case::Transactions => ("copy", 0),
             Case::Memory => ("stall", 0),
-            // a JVM is measured after its compiler has warmed up
-            _ => ("read", if matches!(self.program(), Program::Java(..)) { 1500 } else { 0 }),
+            _ => ("read", compiling),
         };
         let mut words = self.program().command()?;
         let (name, partitions, end) = (topic.name(), topic.partitions, topic.end());
@@ -98,7 +105,8 @@ impl Contender {
         );
         words.extend(job.split(' ').map(str::to_owned));
         // as documented, a ZooKeeper group finds its brokers in ZooKeeper if it can
-        let uses_zookeeper = !self.is_peer() && !matches!(self, Self::Floor | Self::Classic | Self::Kip848);
+        let uses_zookeeper = !self.is_peer()
+            && !matches!(self, Self::Floor | Self::Classic | Self::Kip848 | Self::ExactlyOnce);
         if !uses_zookeeper || delay.is_some() || setup.kafka.is_kraft() {
             words.push(format!("bootstrap={}", servers.bootstrap(delay)));
         }

@@ -3,10 +3,14 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use troupe_cluster::KafkaVersion;
+
 use crate::Result;
-use crate::cases::Workload;
-use crate::contender::Report;
+use crate::cases::{Case, Workload};
+use crate::contender::{Program, Report};
 use crate::servers::Servers;
+
+pub const COUNTER: Program = Program::Java("CountCommitted", KafkaVersion::V3_9_1);
 
 /// Creates an output topic, adds it to a contender's command, and returns its name.
 pub fn create(command: &mut Vec<String>, workload: &Workload, servers: &Servers) -> Result<String> {
@@ -28,20 +32,34 @@ pub fn run(
 ) -> Result<Report> {
     let name = create(&mut command, workload, servers)?;
     let report = Report::of(&command, workload);
-    let ends = servers.log_end_offsets(&name)?;
+    let counts = count(&name, workload, servers);
     delete(&name, servers)?;
-    let report = report?;
-    let (stored, input) = (ends.iter().sum::<i64>(), workload.topic.end() * ends.len() as i64);
+    let (report, counts) = (report?, counts?);
+    let (stored, input) = (counts.iter().sum::<i64>(), workload.topic.end() * counts.len() as i64);
     if stored != input {
         return Err(format!("the output has {stored} records, but the input has {input}").into());
     }
-    let first = first.get_or_insert_with(|| ends.clone());
-    if ends != *first {
-        return Err(
-            format!("the output's partitions end at {ends:?}, but at {first:?} in the first run").into()
-        );
+    let first = first.get_or_insert_with(|| counts.clone());
+    if counts != *first {
+        return Err(format!(
+            "the output's partitions have {counts:?} records, but {first:?} in the first run"
+        )
+        .into());
     }
     Ok(report)
+}
+
+/// Returns the committed records of each partition. Transaction markers and aborted records also take offsets.
+fn count(name: &str, workload: &Workload, servers: &Servers) -> Result<Vec<i64>> {
+    if workload.case != Case::Transactions {
+        return Ok(servers.log_end_offsets(name)?);
+    }
+    let words = COUNTER.command()?;
+    let output = Command::new(&words[0]).args(&words[1..]).args([&servers.bootstrap(None), name]).output()?;
+    if !output.status.success() {
+        return Err(format!("counting the output failed: {}", String::from_utf8_lossy(&output.stderr)).into());
+    }
+    String::from_utf8(output.stdout)?.lines().map(|line| Ok(line.parse()?)).collect()
 }
 
 /// Waits until the topic's files are gone, so that they are neither written nor deleted during the next run.

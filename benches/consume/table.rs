@@ -79,6 +79,12 @@ pub fn print(results: &[Measured]) {
             Case::Tls => cost(&results, Contender::Rdkafka),
             Case::Distance => distance(&results),
             Case::Pipeline => pipeline(&results),
+            Case::Transactions => {
+                pipeline(&results);
+                by_contender(&results, ["rate x Troupe without transactions"], |it, contender| {
+                    [it.ratio(contender, Contender::Classic, "rate")]
+                });
+            }
             Case::Latency => {
                 let head = ["p50 ms", "x rdkafka", "p99 ms", "CPU us per record", "x rdkafka"];
                 by_contender(&results, head, |it, contender| {

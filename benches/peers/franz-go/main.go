@@ -1,5 +1,5 @@
-// Command franz-go reads a topic with assigned partitions and no commits.
-// It follows the arguments and the report of ../tally, for the tasks "read" (with franz-go's defaults) and "copy".
+// Command franz-go follows the arguments and the report of ../tally. The tasks "read" (with franz-go's defaults) and
+// "copy" use assigned partitions and no commits. The task "transact" copies in a group, in transactions of 100 ms.
 package main
 
 import (
@@ -17,6 +17,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+const (
+	interval = 100 * time.Millisecond
+	// a whole fetch can take longer than the interval
+	pollRecords = 10_000
+)
+
 func main() {
 	job := map[string]string{}
 	for _, argument := range os.Args[1:] {
@@ -29,7 +35,7 @@ func main() {
 		kgo.SeedBrokers(strings.Split(job["bootstrap"], ",")...),
 		kgo.ConsumeTopics(job["topic"]),
 	}
-	copies := job["task"] == "copy"
+	copies := job["task"] != "read"
 	if copies {
 		debug.SetGCPercent(400)
 		// idempotence and Java's partitioner for keys are the defaults
@@ -41,14 +47,13 @@ func main() {
 			kgo.FetchMaxPartitionBytes(2<<20),
 		)
 	}
-	client, output := must(kgo.NewClient(options...)), job["output"]
+	output := job["output"]
 	var records, bytes int
 	var first time.Time
-	for records < total && (copies || records == 0 || time.Since(first) < limit) {
-		fetches := client.PollFetches(context.Background())
-		if err := fetches.Err(); err != nil {
-			log.Fatal(err)
-		}
+	// poll handles at most this many records, or with 0 all that are fetched
+	poll := func(client *kgo.Client, most int) {
+		fetches := client.PollRecords(context.Background(), most)
+		check(fetches.Err())
 		if records == 0 {
 			first = time.Now()
 		}
@@ -58,12 +63,36 @@ func main() {
 			if copies {
 				// reusing the fetched record saves an allocation
 				record.Topic = output
-				client.Produce(context.Background(), record, func(record *kgo.Record, err error) { must(record, err) })
+				client.Produce(context.Background(), record, func(_ *kgo.Record, err error) { check(err) })
 			}
 		})
 	}
-	if err := client.Flush(context.Background()); err != nil {
-		log.Fatal(err)
+	if job["task"] == "transact" {
+		// the output's name is unique to the run
+		session := must(kgo.NewGroupTransactSession(append(options,
+			kgo.ConsumerGroup(output),
+			kgo.TransactionalID(output),
+			kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		)...))
+		// loads the producer id before the clock starts
+		_, _, err := session.Client().ProducerID(context.Background())
+		check(err)
+		for records < total {
+			check(session.Begin())
+			poll(session.Client(), pollRecords)
+			for began := time.Now(); records < total && time.Since(began) < interval; {
+				poll(session.Client(), pollRecords)
+			}
+			if !must(session.End(context.Background(), kgo.TryCommit)) {
+				log.Fatal("a transaction was aborted")
+			}
+		}
+	} else {
+		client := must(kgo.NewClient(options...))
+		for records < total && (copies || records == 0 || time.Since(first) < limit) {
+			poll(client, 0)
+		}
+		check(client.Flush(context.Background()))
 	}
 	rate := float64(records) / time.Since(first).Seconds()
 	cpu := cpuMicroseconds() / float64(records)
@@ -72,9 +101,7 @@ func main() {
 
 func cpuMicroseconds() float64 {
 	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		log.Fatal(err)
-	}
+	check(syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
 	return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e3
 }
 
@@ -84,8 +111,12 @@ func peakRSS() float64 {
 }
 
 func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+func check(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	return value
 }

@@ -6,8 +6,8 @@ import java.util.Locale;
 import java.util.Map;
 
 /**
- * The arguments, the work per record and the report of ../tally, for the task "read". Rate and CPU time leave out the
- * JVM's start and the warm-up, which ends after `warmup` ms or a third of the topic.
+ * The arguments, the work per record and the report of ../tally, for the tasks "read" and "transact". Rate and CPU time
+ * leave out the JVM's start and the warm-up, which ends after `warmup` ms or a third of the topic.
  */
 final class Tally {
     private static final int STRIDE = 256;
@@ -44,13 +44,26 @@ final class Tally {
 
     /** Counts a record. Reports and exits when the topic or the time has ended. */
     void add(byte[] value) throws IOException {
-        bytes += value.length;
-        if (++records % STRIDE == 1 || records == total) {
-            check(System.nanoTime());
+        if (count(value) && (isRead() || warmRecords > 0 && System.nanoTime() - warmNanos >= limit)) {
+            finish();
         }
     }
 
-    private void check(long now) throws IOException {
+    /** Counts a record, and returns whether it is one of those at which the clock is read. */
+    boolean count(byte[] value) {
+        bytes += value.length;
+        boolean isDue = ++records % STRIDE == 1 || isRead();
+        if (isDue) {
+            warmUp(System.nanoTime());
+        }
+        return isDue;
+    }
+
+    boolean isRead() {
+        return records == total;
+    }
+
+    private void warmUp(long now) {
         if (records == 1) {
             first = now;
         }
@@ -59,13 +72,16 @@ final class Tally {
             warmNanos = now;
             warmCpu = cpuNanos();
         }
-        if (records == total || warmRecords > 0 && now - warmNanos >= limit) {
-            double measured = records - warmRecords;
-            double cpu = (cpuNanos() - warmCpu) / 1e3 / measured;
-            System.out.printf(Locale.ROOT, "records=%d bytes=%d rss=%.1f rate=%.4f cpu=%.4f%n",
-                records, bytes, peakRss(), measured * 1e9 / (now - warmNanos), cpu);
-            Runtime.getRuntime().halt(0);
-        }
+    }
+
+    /** Reports and exits. */
+    void finish() throws IOException {
+        double measured = records - warmRecords;
+        double rate = measured * 1e9 / (System.nanoTime() - warmNanos);
+        double cpu = (cpuNanos() - warmCpu) / 1e3 / measured;
+        System.out.printf(Locale.ROOT, "records=%d bytes=%d rss=%.1f rate=%.4f cpu=%.4f%n",
+            records, bytes, peakRss(), rate, cpu);
+        Runtime.getRuntime().halt(0);
     }
 
     private static long cpuNanos() {

@@ -25,9 +25,11 @@ pub async fn copy(course: &'static Course) -> Result {
         });
     let system = builder.subscription(subscription).start().await?;
     tokio::task::spawn_blocking(|| course.wait()).await?;
-    // a commit waits for the output, but the first one can precede the end of the last call
-    while system.status().await?.output.is_none_or(|output| output.records < job.total()) {
-        let _ = system.commit().await?;
+    // a commit waits for the output or ends its transaction, but the first one can precede the end of the last call
+    let mut committed = 0;
+    while committed < job.total() {
+        let outcome = system.commit().await?;
+        committed = outcome.iter().flat_map(|(_, result)| result).map(|it| it.offset.unsigned_abs()).sum();
     }
     let figures = course.wait();
     system.shutdown().await;

@@ -21,7 +21,7 @@ fn main() -> Result {
     let course = Course::from_arguments().map_err(|error| error.to_string())?;
     match course.job.mode.as_str() {
         "floor" => floor::consume(course),
-        "emit" => System::new().block_on(emit::copy(course)),
+        _ if course.job.task == Task::Copy => System::new().block_on(emit::copy(course)),
         _ => System::new().block_on(consume(course)),
     }
 }
@@ -63,6 +63,9 @@ fn config(job: &Job) -> Result<ConsumerConfig> {
         .property("auto.offset.reset", if job.latest { "largest" } else { "smallest" });
     config = match job.mode.as_str() {
         "classic" => config.property("group.protocol", "classic"),
+        "exactly-once" => {
+            config.property("group.protocol", "classic").property("troupe.exactly.once", "true")
+        }
         "kip848" => config.property("group.protocol", "consumer"),
         _ => config.property("zookeeper.connect", &job.zookeeper),
     };
