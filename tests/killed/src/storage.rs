@@ -5,6 +5,9 @@ use std::fmt;
 
 use troupe_cluster::{Change, Cluster, ClusterError};
 
+/// The properties with which Java's consumer omits aborted transactions.
+pub const READ_COMMITTED: &[(&str, &str)] = &[("isolation.level", "read_committed")];
+
 /// `offsets.storage` and `dual.commit.enabled`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Storage {
@@ -69,7 +72,7 @@ impl Store {
                 all.filter_map(|it| Some((in_zookeeper(&it.change)?, it.time))).collect()
             }
             Self::Kafka => {
-                let all = cluster.stored_offsets()?.into_iter();
+                let all = cluster.stored_offsets_with(READ_COMMITTED)?.into_iter();
                 all.filter_map(|it| {
                     Some(((it.group, it.topic, it.partition, it.offset?), it.timestamp.unwrap_or(-1)))
                 })

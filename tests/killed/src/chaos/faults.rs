@@ -11,7 +11,7 @@ use crate::changes::OfTopic;
 use crate::member::Behaviour;
 use crate::servers::{CONTROLLER, COORDINATOR, LEADER};
 use crate::world::World;
-use crate::{MEMBERS, Mode, Result, SESSION, TOPIC, lock};
+use crate::{Args, MEMBERS, Mode, Result, SESSION, TOPIC, lock, transactions};
 
 /// Long enough for a session to expire and for a successor to read.
 const PAST_SESSION: Duration = Duration::from_secs(SESSION.as_secs() + 5);
@@ -29,6 +29,9 @@ pub enum Fault {
     CutZookeeperFollower,
     KillCoordinator,
     KillLeader,
+    KillTransactionCoordinator,
+    PauseTransactionCoordinator,
+    DelayEndTxn,
     KillController,
     KillZookeeperLeader,
     FailLogDirectory,
@@ -48,12 +51,18 @@ impl fmt::Display for Fault {
 }
 
 impl Fault {
-    pub fn applies_to(self, mode: Mode) -> bool {
+    pub fn applies_to(self, args: &Args) -> bool {
+        let mode = args.coordination;
         match self {
             Self::CutMemberFromZookeeper | Self::CutZookeeperFollower | Self::KillZookeeperLeader => {
                 mode.uses_zookeeper()
             }
-            Self::KillController => mode == Mode::Consumer,
+            Self::KillController => args.kafka().is_kraft(),
+            Self::KillTransactionCoordinator | Self::PauseTransactionCoordinator | Self::DelayEndTxn => {
+                args.exactly_once
+            }
+            // it waits for commits while a broker that must store their transaction markers is unreachable
+            Self::TruncateLog if args.exactly_once => false,
             // a move requires that nobody lowers an offset in only one store
             Self::RecreateTopic | Self::TruncateLog => mode != Mode::Moving,
             _ => true,
@@ -115,6 +124,15 @@ impl Fault {
             }),
             Self::KillCoordinator => kill_broker(world, COORDINATOR),
             Self::KillLeader => kill_broker(world, LEADER),
+            Self::KillTransactionCoordinator => {
+                transactions::at_coordinator(world, random, |id| kill_broker(world, id))
+            }
+            Self::PauseTransactionCoordinator => transactions::at_coordinator(world, random, |id| {
+                cluster.broker(id).pause()?;
+                world.sleep(PAST_SESSION)?;
+                Ok(cluster.broker(id).resume()?)
+            }),
+            Self::DelayEndTxn => transactions::delay_ends(world, random),
             // a member is replaced while the cluster can elect no leaders
             Self::KillController => {
                 let mut process = lock(&world.members[restarted]);

@@ -8,6 +8,7 @@ mod moving;
 mod process;
 mod reports;
 mod servers;
+mod transactions;
 mod verdict;
 mod world;
 
@@ -20,6 +21,7 @@ use std::time::{Duration, Instant};
 use changes::OfOwner;
 use clap::{Parser, ValueEnum};
 use faults::Fault;
+use troupe_cluster::KafkaVersion;
 use world::World;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -32,6 +34,8 @@ const FULL_RUN: u32 = 15;
 const MEMBERS: usize = 5;
 /// The members' session timeout, in ZooKeeper and at the brokers.
 const SESSION: Duration = Duration::from_secs(8);
+/// The members' `transaction.timeout.ms`.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How soon after a fault every partition must have caught up, and every member must read again.
 const RECOVERY: Duration = Duration::from_secs(90);
 
@@ -49,6 +53,12 @@ struct Args {
     /// What coordinates the groups
     #[arg(long, value_enum, default_value_t = Mode::Zookeeper)]
     coordination: Mode,
+    /// The brokers' release [default: 3.9.1, and 4.1.1 for `consumer`]
+    #[arg(long)]
+    kafka: Option<KafkaVersion>,
+    /// Commit output and offsets in transactions, and require each output once and in key order
+    #[arg(long)]
+    exactly_once: bool,
     /// Inject only these faults
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<Fault>,
@@ -61,6 +71,16 @@ struct Args {
     /// Send the output without making commits wait for it, to show that the checks fail
     #[arg(long)]
     detached_output: bool,
+    /// Send plain offset commits beside the transactions, to show that the checks fail
+    #[arg(long, requires = "exactly_once")]
+    plain_commits: bool,
+}
+
+impl Args {
+    fn kafka(&self) -> KafkaVersion {
+        let is_kip848 = self.coordination == Mode::Consumer;
+        self.kafka.unwrap_or(if is_kip848 { KafkaVersion::V4_1_1 } else { KafkaVersion::V3_9_1 })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -91,8 +111,10 @@ fn main() -> ExitCode {
 
 /// Runs, and keeps the logs unless the run passes.
 fn report(args: &Args) -> Result {
-    if let Some(fault) = args.faults.iter().find(|fault| !fault.applies_to(args.coordination)) {
-        return Err(format!("{fault} does not apply to this --coordination").into());
+    if let Some(fault) = args.faults.iter().find(|fault| !fault.applies_to(args)) {
+        return Err(format!("{fault} does not apply to these options").into());
+    } else if args.exactly_once && args.coordination.uses_zookeeper() {
+        return Err("--exactly-once needs --coordination classic or consumer".into());
     }
     let folder = tempfile::Builder::new().prefix("troupe-chaos-").tempdir()?.keep();
     let about =
@@ -120,7 +142,7 @@ fn inject_rounds(world: &World<'_>) -> Result {
     let args = world.args;
     let mut random = fastrand::Rng::with_seed(args.seed);
     let mut faults = if args.faults.is_empty() { Fault::value_variants() } else { &args.faults }.to_vec();
-    faults.retain(|fault| fault.applies_to(args.coordination));
+    faults.retain(|fault| fault.applies_to(args));
     let owners = if args.owners.is_empty() { OfOwner::value_variants() } else { &args.owners };
     let mut round = Vec::new();
     for fault in faults {

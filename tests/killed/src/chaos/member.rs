@@ -29,6 +29,8 @@ pub struct Args {
     without_lease: bool,
     #[arg(long)]
     detached_output: bool,
+    #[arg(long)]
+    plain_commits: bool,
 }
 
 /// How a member's handlers behave. They read it from a file before each record.
@@ -74,7 +76,7 @@ struct Worker {
 
 impl Worker {
     fn emit(&self, record: &Record, value: &str) -> HandlerResult {
-        let key = outputs::key(record.partition(), &record.text());
+        let key = outputs::key(record.partition(), record.offset());
         let outgoing = Outgoing::to(self.target.as_str()).key(key).value(value);
         if self.is_detached {
             actix::spawn(self.output.send(outgoing));
@@ -107,7 +109,7 @@ impl Handler<Record> for Worker {
             _ if record.offset() % 10 == 0 => 20,
             _ => 0,
         }));
-        self.emit(&record, "handled")?;
+        self.emit(&record, &outputs::value(record.partition(), &record.text()))?;
         Ok(self.journal.handled(record.partition(), record.offset(), &record.text())?)
     }
 }
@@ -143,6 +145,9 @@ pub fn run(args: Args) -> Result {
     tracing_subscriber::registry().with(log).with(reports.layer()).init();
     if args.without_lease {
         kafka_troupe_actors::chaos::disable_leases();
+    }
+    if args.plain_commits {
+        kafka_troupe_actors::chaos::send_plain_commits();
     }
     let groups = args.groups.iter().map(|properties| consume(&args, properties, reports.clone()));
     System::new().block_on(futures_util::future::try_join_all(groups)).map(drop)

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use troupe_cluster::secure::Resource;
-use troupe_cluster::{Client, Cluster, KafkaVersion, Operation, Proxy};
+use troupe_cluster::{Client, Cluster, Operation, Proxy};
 use troupe_killed::storage::{Storage, Store};
 
-use crate::{MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC, output_topic};
+use crate::{Args, MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, output_topic};
 
 pub const PARTITIONS: usize = 8;
 /// Answers this process's lookups, and is the only controller in KRaft mode. Only its own fault disturbs it.
@@ -34,11 +34,12 @@ pub struct Servers {
     /// The links to all ZooKeeper servers, by member.
     pub zookeeper_links: Vec<Vec<Proxy>>,
     mode: Mode,
+    exactly_once: bool,
 }
 
 impl Servers {
-    pub fn start(mode: Mode) -> Result<Self> {
-        let cluster = start_cluster(mode)?;
+    pub fn start(args: &Args) -> Result<Self> {
+        let (mode, cluster) = (args.coordination, start_cluster(args)?);
         let client = cluster.client();
         create_topic(&cluster, PARTITIONS)?;
         cluster.create_topic(OTHER_TOPIC, 1, 3)?;
@@ -68,7 +69,7 @@ impl Servers {
         let links =
             |_| cluster.ensemble().servers().iter().map(|it| Ok(Proxy::start(it.connect())?)).collect();
         let zookeeper_links = (0..MEMBERS).map(links).collect::<Result<_>>()?;
-        let servers = Self { cluster, groups, zookeeper_links, mode };
+        let servers = Self { cluster, groups, zookeeper_links, mode, exactly_once: args.exactly_once };
         (0..MEMBERS)
             .flat_map(|member| servers.broker_links(member))
             .for_each(|link| link.set_latency(LATENCY));
@@ -93,11 +94,11 @@ impl Servers {
         Ok(())
     }
 
-    /// Checks that each group with offsets in Kafka has committed these offsets.
+    /// Checks that each group with offsets in Kafka has committed at least these offsets.
     pub fn check_committed(&self, ends: &[i64]) -> Result {
         for group in self.groups.iter().filter(|it| it.storage.stores().contains(&Store::Kafka)) {
             let stored = self.cluster.client().committed_offsets(&group.name, TOPIC)?;
-            if !stored.values().eq(ends) {
+            if (0..).zip(ends).any(|(partition, end)| stored.get(&partition) < Some(end)) {
                 return Err(format!("group {} has {stored:?} of {ends:?}", group.name).into());
             }
         }
@@ -129,6 +130,10 @@ impl Servers {
         if coordination != "zookeeper" && self.mode != Mode::Consumer {
             common += &format!(" session.timeout.ms={session} heartbeat.interval.ms=1000");
         }
+        if self.exactly_once {
+            let timeout = TRANSACTION_TIMEOUT.as_millis();
+            common += &format!(" troupe.exactly.once=true transaction.timeout.ms={timeout}");
+        }
         self.groups.iter().map(move |Group { name, storage, settings }| {
             let storage =
                 if coordination == "zookeeper" { storage.properties().join(" ") } else { String::new() };
@@ -141,7 +146,7 @@ impl Servers {
     /// the broker that it names, and lose no acknowledged write.
     pub fn check_replicas(&self) -> Result {
         let outputs = self.groups.iter().map(|it| output_topic(&it.name));
-        for topic in outputs.chain([TOPIC, "__consumer_offsets"].map(String::from)) {
+        for topic in outputs.chain([TOPIC, "__consumer_offsets", "__transaction_state"].map(String::from)) {
             let partitions = self.cluster.client().partitions(&topic)?;
             if let Some(it) =
                 partitions.iter().find(|it| it.isr.len() < 3 || it.replicas.first() != Some(&it.leader))
@@ -196,10 +201,10 @@ fn groups_of(mode: Mode) -> &'static [(&'static str, Storage, &'static str)] {
     }
 }
 
-fn start_cluster(mode: Mode) -> Result<Cluster> {
-    let (version, authorizer) = match mode {
-        Mode::Consumer => (KafkaVersion::V4_1_1, "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-        _ => (KafkaVersion::V3_9_1, "kafka.security.authorizer.AclAuthorizer"),
+fn start_cluster(args: &Args) -> Result<Cluster> {
+    let authorizer = match args.kafka().is_kraft() {
+        true => "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        false => "kafka.security.authorizer.AclAuthorizer",
     };
     let session = SESSION.as_millis().to_string();
     let properties = [
@@ -207,6 +212,10 @@ fn start_cluster(mode: Mode) -> Result<Cluster> {
         ("allow.everyone.if.no.acl.found", "true"),
         ("offsets.topic.num.partitions", "3"),
         ("offsets.topic.replication.factor", "3"),
+        ("transaction.state.log.num.partitions", "3"),
+        ("transaction.state.log.replication.factor", "3"),
+        ("transaction.state.log.min.isr", "2"),
+        ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000"),
         ("leader.imbalance.check.interval.seconds", "3"),
         ("replica.lag.time.max.ms", "10000"),
         ("num.network.threads", "1"),
@@ -218,8 +227,8 @@ fn start_cluster(mode: Mode) -> Result<Cluster> {
         ("group.consumer.min.session.timeout.ms", &session),
         ("group.consumer.session.timeout.ms", &session),
     ];
-    let builder = Cluster::like_shared(version)
-        .zookeepers(if mode.uses_zookeeper() { 3 } else { 1 })
+    let builder = Cluster::like_shared(args.kafka())
+        .zookeepers(if args.coordination.uses_zookeeper() { 3 } else { 1 })
         .brokers(3)
         .listeners(["PLAINTEXT".to_owned()].into_iter().chain((0..MEMBERS).map(listener)))
         .proxied_brokers()

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use troupe_killed::audit::{Fenced, check_commits};
 use troupe_killed::outputs::{Inputs, Outputs};
-use troupe_killed::storage::{Commits, Store};
+use troupe_killed::storage::{Commits, READ_COMMITTED, Store};
 
 use crate::reports::grown_fetches;
 use crate::servers::{Group, RESPONSE_BYTES};
 use crate::world::World;
-use crate::{Mode, RECOVERY, Result, TOPIC, lock, output_topic};
+use crate::{Mode, RECOVERY, Result, TOPIC, TRANSACTION_TIMEOUT, lock, output_topic};
 
 /// What a run has done, apart from the journals.
 #[derive(Default)]
@@ -48,13 +48,20 @@ pub fn finish(world: &World<'_>) -> Result {
     let (cluster, groups) = (&world.servers.cluster, &world.servers.groups);
     let ends = lock(&world.ends).clone();
     world.wait("the last records", || world.check(|_, audit| audit.check_reached(&ends)))?;
-    world.wait("the last commits", || world.servers.check_committed(&ends))?;
+    // a lost commit is reported after the repeated output that it may have caused
+    let committed = world.wait("the last commits", || world.servers.check_committed(&ends));
     world.members.iter().try_for_each(|member| lock(member).stop(world))?;
+    if world.args.exactly_once {
+        // a killed member's open transaction hides all later records until the coordinator aborts it
+        world.sleep(TRANSACTION_TIMEOUT + Duration::from_secs(2))?;
+    }
     end_era(world, i64::MAX)?;
     world.check(|_, audit| audit.check_exercised())?;
     let (zookeeper, kafka) = (Store::ZooKeeper.commits(cluster)?, Store::Kafka.commits(cluster)?);
     for (group, (_, audit)) in groups.iter().zip(&*lock(&world.audits)) {
-        let outputs = Outputs::new(cluster.java_consume(&output_topic(&group.name), &[])?)?;
+        let records = cluster.java_consume(&output_topic(&group.name), READ_COMMITTED)?;
+        let outputs = Outputs::new(records, world.args.exactly_once)
+            .map_err(|why| format!("group {}: {why}", group.name))?;
         let (commits, lower) = check_stores(world, group, &outputs, &zookeeper, &kafka)?;
         println!(
             "{}: {} records, {} repeated, {} reported as skipped; {} hand-overs, {} with a delivery in flight; {} panics; \
@@ -70,6 +77,7 @@ pub fn finish(world: &World<'_>) -> Result {
             outputs.repeated
         );
     }
+    committed?;
     let Tally { faults, recoveries, memory_growth, switches, .. } = &*lock(&world.tally);
     let slowest = recoveries.iter().max().copied().unwrap_or_default();
     println!("{} faults: {faults:?}", faults.values().sum::<usize>());
@@ -78,7 +86,9 @@ pub fn finish(world: &World<'_>) -> Result {
     );
     let (grown, largest) = grown_fetches(world.folder)?;
     println!("{grown} fetches grew beyond {RESPONSE_BYTES} bytes, up to {largest}");
-    println!("PASSED: no silent skip, no two readers, no fenced commit went backwards, no missing output");
+    let output =
+        if world.args.exactly_once { "each output once and in key order" } else { "no missing output" };
+    println!("PASSED: no silent skip, no two readers, no fenced commit went backwards, {output}");
     Ok(())
 }
 

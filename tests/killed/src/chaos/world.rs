@@ -39,7 +39,7 @@ pub struct World<'a> {
 
 impl<'a> World<'a> {
     pub fn start(args: &'a Args, folder: &'a Path) -> Result<Self> {
-        let servers = Servers::start(args.coordination)?;
+        let servers = Servers::start(args)?;
         let journals = servers.groups.iter().map(|group| folder.join(format!("{}.journal", group.name)));
         let audits = journals.map(|path| Ok((Reader::create(&path)?, Audit::default())));
         let world = Self {
@@ -143,6 +143,11 @@ impl<'a> World<'a> {
     /// Waits until the groups and the cluster have recovered, and checks the members' processes.
     pub fn recover(&self) -> Result {
         self.wait_for_flow("recovery", 0..MEMBERS)?;
+        // a member whose transactions all abort also handles records
+        if self.args.exactly_once {
+            let ends = lock(&self.ends).clone();
+            self.wait("committed transactions", || self.servers.check_committed(&ends))?;
+        }
         self.wait("the brokers to recover", || self.servers.check_replicas())?;
         for member in &self.members {
             let growth = lock(member).check()?;

@@ -101,24 +101,37 @@ fn check_refuses_a_lower_commit_only_where_it_is_fenced() {
     }
 }
 
+/// Takes the value and the append time of each output. They share a key.
+fn outputs(records: &[(&str, i64)], exactly_once: bool) -> Result<Outputs, String> {
+    let record = |&(value, at): &(&str, i64)| JavaRecord {
+        value: Some(value.into()),
+        timestamp: Some(at),
+        ..JavaRecord::default()
+    };
+    Outputs::new(records.iter().map(record).collect(), exactly_once)
+}
+
 #[test]
 fn check_requires_the_output_of_each_input_before_its_commit() {
     let inputs =
-        audit("a handled 0 0 0; a handled 0 1 1/1; a handled 0 2 2/1; a handled 1 0 0").unwrap().inputs;
+        audit("a handled 0 0 0/0; a handled 0 1 1/1; a handled 0 2 2/1; a handled 1 0 0").unwrap().inputs;
     let commits = [(1, 10), (2, 20), (2, 30)].map(|(offset, at)| Commit { offset, at });
-    let check = |second| {
-        let records = [("0@0", "", 10), second, ("0@0", "", 40)].map(|(key, value, at)| JavaRecord {
-            key: Some(key.into()),
-            value: Some(value.into()),
-            timestamp: Some(at),
-            ..JavaRecord::default()
-        });
-        Outputs::new(records.into())?.check(&inputs, 0, &commits)
-    };
-    assert_eq!(check(("0@1/1", "", 15)), Ok(()));
-    fails_with(check(("0@1/1", "", 25)), "the output of 1 was stored 5 ms later");
-    fails_with(check(("0@1/0", "", 15)), "the output of 1 was never stored");
-    fails_with(check(("0@1/1", OF_FAILED_ATTEMPT, 15)), "a failed attempt");
+    let check = |second| outputs(&[("0@0/0", 10), second, ("0@0/0", 40)], false)?.check(&inputs, 0, &commits);
+    assert_eq!(check(("0@1/1", 15)), Ok(()));
+    fails_with(check(("0@1/1", 25)), "the output of 1 was stored 5 ms later");
+    fails_with(check(("0@1/0", 15)), "the output of 1 was never stored");
+    fails_with(check((OF_FAILED_ATTEMPT, 15)), "a failed attempt");
+}
+
+#[test]
+fn check_requires_transactional_output_once_and_in_key_order() {
+    let inputs = audit("a handled 0 0 0/0; a handled 0 1 1/0").unwrap().inputs;
+    let commit = [Commit { offset: 2, at: 10 }];
+    let check = |values: [&str; 3]| outputs(&values.map(|it| (it, 20)), true)?.check(&inputs, 0, &commit);
+    assert_eq!(check(["0@0/0", "0@1/0", "0@0/1"]), Ok(()));
+    fails_with(check(["0@0/0", "0@1/0", "0@1/0"]), "repeated output: 0@1/0");
+    fails_with(check(["0@1/0", "0@0/0", "0@2/0"]), "out of key order: 0@0/0");
+    fails_with(check(["0@0/0", "0@2/0", "0@10/0"]), "the output of 1 was never stored");
 }
 
 #[test]
@@ -127,7 +140,7 @@ fn check_refuses_growing_memory() {
     fails_with(check_memory(&[5000, 6000, 5001 + MEMORY_GROWTH_KIB]), "memory grew");
 }
 
-/// Runs for a minute, and returns the error output of a failed run.
+/// Runs for a minute by default, and returns the error output of a failed run.
 fn run(arguments: &str) -> Result<(), String> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _turn = ONE_AT_A_TIME.lock();
@@ -153,6 +166,33 @@ fn the_other_modes_keep_the_guarantees_under_faults() {
     run(&format!("--coordination zookeeper {BRIEF}")).unwrap();
     run(&format!("--coordination consumer {BRIEF}")).unwrap();
     run("--coordination moving").unwrap();
+}
+
+/// `TROUPE_CHAOS_MINUTES` sets the duration, and selects all faults.
+fn run_exactly_once(arguments: &str) {
+    let brief = "--faults kill-member,pause-member,kill-transaction-coordinator,delay-end-txn".to_owned();
+    let extent = super::number("TROUPE_CHAOS_MINUTES").map_or(brief, |it| format!("--minutes {it}"));
+    run(&format!("--exactly-once {arguments} {extent}")).unwrap();
+}
+
+#[test]
+#[ignore = "long run"]
+fn output_appears_exactly_once_in_classic_groups() {
+    run_exactly_once("--coordination classic --kafka 3.9.1");
+}
+
+#[test]
+#[ignore = "long run"]
+fn output_appears_exactly_once_in_kip_848_groups() {
+    run_exactly_once("--coordination consumer --kafka 4.4.0");
+}
+
+#[test]
+#[ignore = "long run"]
+fn plain_commits_beside_transactions_are_caught() {
+    let arguments =
+        "--coordination classic --exactly-once --faults kill-member,delay-end-txn --plain-commits";
+    fails_with(run(arguments), "repeated output");
 }
 
 #[test]
