@@ -16,7 +16,7 @@ use clap::Parser;
 use kafka_troupe::proto::kafka::records::{NewRecord, RecordBatchWriter};
 use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, InFlight, Record, Subscription};
 use link::Link;
-use produce_request::{Produce, Produced, VERSION};
+use produce_request::{VERSION, confirm, send};
 use tokio::time::sleep;
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
 
@@ -152,9 +152,8 @@ async fn waits(cluster: &Cluster, is_hot: bool, time: Duration) -> Result<Vec<Du
             }
             batches.push((partition, writer.finish()?));
         }
-        link.send(&Produce { topic: &topic, batches }, VERSION)?;
-        let (Produced(errors), _) = link.receive(VERSION, Vec::new())?;
-        assert!(errors.iter().all(|error| *error == 0), "the broker refuses a batch: {errors:?}");
+        send(&mut link, &topic, batches, VERSION)?;
+        confirm(&mut link, VERSION)?;
     }
     let took = began.elapsed();
     if took > time.mul_f64(1.05) {

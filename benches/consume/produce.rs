@@ -9,7 +9,7 @@ use troupe_cluster::Cluster;
 
 use crate::cases::Topic;
 use crate::link::Link;
-use crate::produce_request::{Produce, Produced, VERSION};
+use crate::produce_request::{VERSION, confirm, send};
 use crate::{Result, batches};
 
 /// The first version that accepts zstd. Its request is that of [`VERSION`], and its response has one more field.
@@ -35,10 +35,7 @@ pub fn fill(cluster: &Cluster, topic: &Topic) -> Result {
         for round in 0..topic.end() as usize / topic.in_batch() {
             for partitions in led.chunks(PARTITIONS) {
                 let batch = |at: &i32| (*at, batches[(round + *at as usize * 7) % batches.len()].clone());
-                link.send(
-                    &Produce { topic: &name, batches: partitions.iter().map(batch).collect() },
-                    version,
-                )?;
+                send(&mut link, &name, partitions.iter().map(batch).collect(), version)?;
                 if in_flight == WINDOW {
                     confirm(&mut link, version)?;
                 } else {
@@ -49,14 +46,6 @@ pub fn fill(cluster: &Cluster, topic: &Topic) -> Result {
         (0..in_flight).try_for_each(|_| confirm(&mut link, version))?;
     }
     Ok(())
-}
-
-fn confirm(link: &mut Link, version: i16) -> Result {
-    let (Produced(errors), _) = link.receive(version, Vec::new())?;
-    match errors.iter().find(|error| **error != 0) {
-        Some(error) => Err(format!("the broker refuses a batch with error {error}").into()),
-        None => Ok(()),
-    }
 }
 
 /// A thread that produces 1,000 records a second to the partitions in turn, until this is dropped. Each value starts
@@ -104,9 +93,6 @@ fn send_stamped(link: &mut Link, topic: &Topic, partition: i32) -> Result {
     value[..8].copy_from_slice(&u64::try_from(now.as_nanos())?.to_be_bytes());
     let record =
         NewRecord { timestamp: now.as_millis().try_into()?, value: Some(&value), ..NewRecord::default() };
-    link.send(
-        &Produce { topic: &name, batches: vec![(partition, write_record(2, &record, false)?)] },
-        VERSION,
-    )?;
+    send(link, &name, vec![(partition, write_record(2, &record, false)?)], VERSION)?;
     confirm(link, VERSION)
 }

@@ -9,7 +9,7 @@ use kafka_troupe::proto::kafka::records::{NewRecord, RecordBatchWriter};
 
 use crate::link::Link;
 use crate::member::now;
-use crate::produce_request::{Produce, Produced, VERSION};
+use crate::produce_request::{VERSION, confirm, send};
 use crate::{Result, TOPIC};
 
 /// Between requests. Each is for some of the partitions: bursts to all would make the members' work come in bursts.
@@ -56,22 +56,17 @@ impl Load {
 
 fn produce(port: u16, partitions: usize, each: usize, ended: &AtomicBool, longest: &AtomicU64) -> Result {
     let mut link = Link::connect(port)?;
-    let (mut due, mut buffer) = (Instant::now(), Vec::new());
+    let mut due = Instant::now();
     let mut turns = (0..).flat_map(|number: u64| (0..partitions).map(move |partition| (partition, number)));
     while !ended.load(Ordering::Relaxed) {
         let batches = turns
             .by_ref()
             .take(each)
             .map(|(partition, number)| Ok((i32::try_from(partition)?, batch(partition, number)?)));
-        let request = Produce { topic: TOPIC, batches: batches.collect::<Result<_>>()? };
-        let sent = Instant::now();
-        link.send(&request, VERSION)?;
-        let (Produced(errors), frame) = link.receive(VERSION, buffer)?;
-        if let Some(error) = errors.iter().find(|error| **error != 0) {
-            return Err(format!("the broker refuses a batch with error {error}").into());
-        }
+        let (batches, sent) = (batches.collect::<Result<_>>()?, Instant::now());
+        send(&mut link, TOPIC, batches, VERSION)?;
+        confirm(&mut link, VERSION)?;
         longest.fetch_max(u64::try_from(sent.elapsed().as_micros())?, Ordering::Relaxed);
-        buffer = Vec::from(frame);
         // one that is late does not hurry after
         due = (due + PACE).max(Instant::now());
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
