@@ -32,6 +32,7 @@ pub enum Fault {
     KillTransactionCoordinator,
     PauseTransactionCoordinator,
     DelayEndTxn,
+    KillMemberInCommit,
     KillController,
     KillZookeeperLeader,
     FailLogDirectory,
@@ -58,9 +59,10 @@ impl Fault {
                 mode.uses_zookeeper()
             }
             Self::KillController => args.kafka().is_kraft(),
-            Self::KillTransactionCoordinator | Self::PauseTransactionCoordinator | Self::DelayEndTxn => {
-                args.exactly_once
-            }
+            Self::KillTransactionCoordinator
+            | Self::PauseTransactionCoordinator
+            | Self::DelayEndTxn
+            | Self::KillMemberInCommit => args.exactly_once,
             // it waits for commits while a broker that must store their transaction markers is unreachable
             Self::TruncateLog if args.exactly_once => false,
             // a move requires that nobody lowers an offset in only one store
@@ -133,6 +135,7 @@ impl Fault {
                 Ok(cluster.broker(id).resume()?)
             }),
             Self::DelayEndTxn => transactions::delay_ends(world, random),
+            Self::KillMemberInCommit => transactions::kill_in_commit(world, restarted, random),
             // a member is replaced while the cluster can elect no leaders
             Self::KillController => {
                 let mut process = lock(&world.members[restarted]);

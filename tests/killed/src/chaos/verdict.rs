@@ -58,10 +58,12 @@ pub fn finish(world: &World<'_>) -> Result {
     end_era(world, i64::MAX)?;
     world.check(|_, audit| audit.check_exercised())?;
     let (zookeeper, kafka) = (Store::ZooKeeper.commits(cluster)?, Store::Kafka.commits(cluster)?);
-    for (group, (_, audit)) in groups.iter().zip(&*lock(&world.audits)) {
-        let records = cluster.java_consume(&output_topic(&group.name), READ_COMMITTED)?;
-        let outputs = Outputs::new(records, world.args.exactly_once)
-            .map_err(|why| format!("group {}: {why}", group.name))?;
+    let read = |Group { name, .. }: &Group| {
+        let records = cluster.java_consume(&output_topic(name), READ_COMMITTED)?;
+        Ok(Outputs::new(records, world.args.exactly_once).map_err(|why| format!("group {name}: {why}"))?)
+    };
+    let outputs: Vec<_> = groups.iter().map(read).collect::<Result<_>>()?;
+    for ((group, outputs), (_, audit)) in groups.iter().zip(outputs).zip(&*lock(&world.audits)) {
         let (commits, lower) = check_stores(world, group, &outputs, &zookeeper, &kafka)?;
         println!(
             "{}: {} records, {} repeated, {} reported as skipped; {} hand-overs, {} with a delivery in flight; {} panics; \

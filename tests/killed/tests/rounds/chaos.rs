@@ -170,7 +170,8 @@ fn the_other_modes_keep_the_guarantees_under_faults() {
 
 /// `TROUPE_CHAOS_MINUTES` sets the duration, and selects all faults.
 fn run_exactly_once(arguments: &str) {
-    let brief = "--faults kill-member,pause-member,kill-transaction-coordinator,delay-end-txn".to_owned();
+    let brief =
+        "--faults kill-member-in-commit,pause-member,kill-transaction-coordinator,delay-end-txn".to_owned();
     let extent = super::number("TROUPE_CHAOS_MINUTES").map_or(brief, |it| format!("--minutes {it}"));
     run(&format!("--exactly-once {arguments} {extent}")).unwrap();
 }
@@ -190,8 +191,7 @@ fn output_appears_exactly_once_in_kip_848_groups() {
 #[test]
 #[ignore = "long run"]
 fn plain_commits_beside_transactions_are_caught() {
-    let arguments =
-        "--coordination classic --exactly-once --faults kill-member,delay-end-txn --plain-commits";
+    let arguments = "--coordination classic --exactly-once --faults kill-member-in-commit --plain-commits";
     fails_with(run(arguments), "repeated output");
 }
 
