@@ -47,6 +47,9 @@ struct Args {
     /// its first round trip
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     minutes: u32,
+    /// Complete the first round of faults in a shorter run too
+    #[arg(long)]
+    whole_round: bool,
     /// Decides the order and the victims of the faults
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -153,7 +156,7 @@ fn inject_rounds(world: &World<'_>) -> Result {
     }
     world.recover()?;
     let end = Instant::now() + Duration::from_secs(60) * args.minutes;
-    let mut may_end = args.minutes < FULL_RUN;
+    let mut may_end = args.minutes < FULL_RUN && !args.whole_round;
     loop {
         random.shuffle(&mut round);
         for &(fault, owner) in &round {

@@ -168,12 +168,12 @@ fn the_other_modes_keep_the_guarantees_under_faults() {
     run("--coordination moving").unwrap();
 }
 
-/// `TROUPE_CHAOS_MINUTES` sets the duration, and selects all faults.
+/// `TROUPE_CHAOS_MINUTES` sets the least duration, and selects all faults.
 fn run_exactly_once(arguments: &str) {
     let brief =
         "--faults kill-member-in-commit,pause-member,kill-transaction-coordinator,delay-end-txn".to_owned();
     let extent = super::number("TROUPE_CHAOS_MINUTES").map_or(brief, |it| format!("--minutes {it}"));
-    run(&format!("--exactly-once {arguments} {extent}")).unwrap();
+    run(&format!("--exactly-once --whole-round {arguments} {extent}")).unwrap();
 }
 
 #[test]
