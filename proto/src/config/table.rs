@@ -176,9 +176,9 @@ declare! {
             "With `troupe.exactly.once`, the text before the member's transactional id, for ACLs. The rest of the id is `group.id`, a hyphen, and `group.instance.id` or a random number."
         }
         isolation_level: IsolationLevel {
-            "isolation.level", "read_uncommitted or read_committed", default "read_uncommitted, or read_committed with troupe.exactly.once"
+            "isolation.level", "read_uncommitted or read_committed", default "read_uncommitted"
                 => if exactly_once { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted };
-            "Which transactional records are delivered. `read_uncommitted` delivers all, like the old consumer. `read_committed` omits aborted records and waits at the first open transaction. Transaction markers are never delivered. Brokers before 0.11 have no transactions."
+            "Which transactional records are delivered. `read_uncommitted` delivers all, like the old consumer. `read_committed` omits aborted records and waits at the first open transaction. Transaction markers are never delivered. Brokers before 0.11 have no transactions. With `troupe.exactly.once` the default is `read_committed`."
         }
         check_crcs: bool {
             "check.crcs", "true or false", default "true";

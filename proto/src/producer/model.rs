@@ -227,7 +227,7 @@ impl Model for Scenario {
             }
             (Abort, _) => member.abort(),
             (Expire, _) => {
-                (world.epochs[name], world.pending[name]) = (world.epochs[name] + 1, Pending::default())
+                (world.epochs[name], world.pending[name]) = (world.epochs[name] + 1, Pending::default());
             }
             (Move, _) if is_owner => world.generation += 1,
             _ => return None,
