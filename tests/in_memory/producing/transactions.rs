@@ -308,9 +308,9 @@ fn what_cannot_work_is_refused_with_the_reason() {
         group(cluster).until_owned("orders").await;
         let apis = [ApiKey::AddPartitionsToTxn.code(), ApiKey::InitProducerId.code()];
         let refuse = |code| {
-            cluster
-                .brokers()
-                .set_script(move |it| if apis.contains(&it.api) { Fate::Refuse(code) } else { Fate::Respond })
+            cluster.brokers().set_script(move |it| {
+                if apis.contains(&it.api) { Fate::Refuse(code) } else { Fate::Respond }
+            });
         };
         refuse(15);
         produce(cluster, &["0"]);

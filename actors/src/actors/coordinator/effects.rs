@@ -139,8 +139,7 @@ impl CoordinatorParts {
         // if the committer is restarting, nothing is committed and the records are redelivered
         let partitions = self.registry.settle(owned);
         let _ = self.committer.send(FlushGeneration { partitions: partitions.clone(), until }).await;
-        // a transaction that still holds one of these claims must not send its offset after the release
-        partitions.iter().filter(|it| it.outbox().is_transactional()).for_each(|it| it.commits.supersede());
+        partitions.iter().for_each(|it| it.leave_transactions());
     }
 }
 

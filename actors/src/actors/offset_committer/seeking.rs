@@ -65,7 +65,7 @@ impl OffsetCommitter {
                 let why = "the topic was recreated after the actor had loaded".to_owned();
                 return Err(CommitError::Store { partition: claim.topic_partition.clone(), why });
             }
-            if is_start && claim.outbox().is_transactional() && claim.commits.anchor() >= 0 {
+            if is_start && claim.anchor().is_some() {
                 let replaying = Arc::new(claim.replaying(offset));
                 return Ok(registry.renew(&claim, Arc::clone(&replaying)).then_some(replaying));
             }

@@ -48,7 +48,7 @@ impl Ledger {
         let open = &mut self.transaction;
         let continues =
             open.claims.get(&claim.topic_partition).map_or(!claim.is_void(), |it| Arc::ptr_eq(it, claim));
-        if !open.machine.is_open() || !continues || claim.commits.is_superseded() {
+        if !open.machine.is_open() || !continues || claim.has_left_transactions() {
             return false;
         }
         let taken = claim.outbox().cut(claim.positions.finished());

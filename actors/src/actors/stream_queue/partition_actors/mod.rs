@@ -175,13 +175,13 @@ impl Handler<Loaded> for StreamQueue {
             self.places.get_mut(&partition).filter(|it| it.life == life && !it.claim.gate.is_closed());
         let Some(place) = place else { return Box::pin(fut::ready(None)) };
         let claim = Arc::clone(&place.claim);
-        let committed = claim.commits.anchor();
-        if let Some(offset) =
-            start.filter(|it| claim.outbox().is_transactional() && (0..*it).contains(&committed))
-        {
-            tracing::warn!(%partition, offset, committed, why = "troupe.exactly.once", "the output before the actor's start offset is not committed; starting at the committed offset");
-        }
-        let start = start.map(|it| if committed >= 0 { it.min(committed) } else { it });
+        let start = match start.zip(claim.anchor()) {
+            Some((offset, committed)) if committed < offset => {
+                tracing::warn!(%partition, offset, committed, why = "troupe.exactly.once", "the output before the actor's start offset is not committed; starting at the committed offset");
+                Some(committed)
+            }
+            _ => start,
+        };
         let start = start.filter(|offset| *offset != claim.positions.acked());
         place.is_seeking = start.is_some();
         place.loading = None;

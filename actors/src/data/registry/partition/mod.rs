@@ -11,7 +11,7 @@
 //! | [`Problems`] | failed fetches, retried records, unwritten dead letters | whoever meets one |
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
 //!
-//! No part refers to another. The methods in this file are the operations that span several parts.
+//! No part refers to another. The methods in this file and in `transacting.rs` are the operations that span several parts.
 
 mod actor;
 mod commits;
@@ -22,6 +22,7 @@ mod log_state;
 mod outbox;
 mod positions;
 mod problems;
+mod transacting;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -186,33 +187,6 @@ impl OwnedPartition {
         sought.gate.lift(&[HaltReason::Failed, HaltReason::Unreadable]);
         sought.reset(offset);
         sought
-    }
-
-    /// Copies a transactional claim to deliver from `offset`. What the committed records emit again is dropped.
-    pub(crate) fn replaying(&self, offset: i64) -> Self {
-        let replaying = self.renewed();
-        let offset = offset.min(replaying.positions.acked());
-        replaying.positions.set(offset);
-        replaying.log.set_last_epoch(replaying.evidence.reset(offset).unwrap_or(NO_EPOCH));
-        replaying
-    }
-
-    /// Makes a new claim's output and offsets part of the transactions of this writer.
-    pub(super) fn transact(&self, writer: usize) {
-        self.commits.set_anchor(self.positions.acked());
-        self.outbox().transact(writer, self.positions.acked());
-    }
-
-    /// Whether the claim's last cut is not the committed position. Unless the open transaction holds that cut, the claim
-    /// can never commit again.
-    pub(crate) fn is_void(&self) -> bool {
-        self.outbox().last_cut() != self.commits.anchor()
-    }
-
-    /// Whether finished records of a transactional claim wait for a commit.
-    #[doc(hidden)]
-    pub fn is_uncommitted(&self) -> bool {
-        self.outbox().is_transactional() && self.positions.finished() > self.commits.anchor()
     }
 
     /// Takes over what happened to `original` since this copy was [renewed](Self::renewed) from it.
