@@ -165,6 +165,16 @@ fn a_rejected_record_stops_only_its_partition_and_a_large_letter_is_compressed()
         );
         assert_mentions(&problems(&handle).await, &["orders-0", "offset 3", "max.message.bytes"]);
         assert_eq!((transactions(&handle).await.aborted, cluster.records("dead").len()), (5, 1));
+        let (metrics, commits) =
+            (kafka_troupe::metrics::scrape([&handle]).await, transactions(&handle).await.committed);
+        for (name, count) in
+            [("troupe_transactions_aborted_total", 5), ("troupe_transactions_committed_total", commits)]
+        {
+            assert!(
+                metrics.lines().any(|it| it.starts_with(name) && it.ends_with(&format!(" {count}"))),
+                "{name}"
+            );
+        }
         handle.seek("orders", 0, 4).await.unwrap();
         group(cluster).until_committed("orders").await;
         assert_eq!((output(cluster).pop().unwrap(), handle.health().await), ("4".into(), Health::Healthy));
