@@ -159,7 +159,7 @@ impl Transactor {
             | ErrorCode::UnsupportedVersion => Trouble::Fatal(why),
             ErrorCode::CoordinatorNotAvailable => retriable(format!(
                 "{place} failed: no transaction coordinator is available; if this lasts, check that the cluster has \
-                 transaction.state.log.replication.factor brokers"
+                 enough brokers for the replicas of __transaction_state"
             )),
             _ if error.ends_transaction() || error.disposition() == Disposition::Fatal => {
                 Trouble::Setback(Setback::Abortable, why)
