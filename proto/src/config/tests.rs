@@ -298,13 +298,14 @@ const OLD: [(&str, &str); 34] = [
 ];
 
 /// The keys adopted from the Java consumer.
-const NEWER: [&str; 6] = [
+const NEWER: [&str; 7] = [
     "bootstrap.servers",
     "check.crcs",
     "client.rack",
     "compression.type",
     "partitioner",
     "metadata.max.age.ms",
+    "transaction.timeout.ms",
 ];
 
 #[test]
