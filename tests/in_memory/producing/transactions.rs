@@ -6,6 +6,8 @@ use super::*;
 use crate::broker_groups::{Protocol, each_protocol, settled};
 
 pub(super) const ON: Property = ("troupe.exactly.once", "true");
+const HOURLY: [Property; 3] =
+    [ON, ("troupe.transaction.interval.ms", "3600000"), ("transaction.timeout.ms", "7200000")];
 
 fn run_exactly_once(test: impl AsyncFnOnce(&TestCluster)) {
     Protocol::Cooperative.run(async |cluster| {
@@ -29,9 +31,7 @@ fn once(cluster: &TestCluster, api: ApiKey, fate: Fate) {
 fn a_transaction_covers_an_interval_and_a_revocation_ends_it() {
     each_protocol(async |cluster, _| {
         [("orders", 2), (OUT, 1)].into_iter().for_each(|(topic, count)| cluster.create_topic(topic, count));
-        let hourly =
-            [ON, ("troupe.transaction.interval.ms", "3600000"), ("transaction.timeout.ms", "7200000")];
-        let (first, out) = start_with(cluster, &hourly, copying).await;
+        let (first, out) = start_with(cluster, &HOURLY, copying).await;
         group(cluster).until_owned("orders").await;
         let before = transactions(&first).await.committed;
         (0..2).for_each(|partition| produce_to(cluster, partition, &["x"; 50]));
@@ -41,7 +41,7 @@ fn a_transaction_covers_an_interval_and_a_revocation_ends_it() {
         out.send(Outgoing::to("audit")).await.unwrap();
         assert_eq!((cluster.records("audit").len(), transactions(&first).await.committed), (1, before));
         let (calls, handler) = recording();
-        let _second = builder(cluster, "b", &hourly).handle("orders", 1, handler).start().await.unwrap();
+        let _second = builder(cluster, "b", &HOURLY).handle("orders", 1, handler).start().await.unwrap();
         settled(cluster, 2).await;
         assert_eq!((output(cluster).len(), calls.settled().await.len()), (100, 0));
         produce_to(cluster, (owner(cluster, 1) < owner(cluster, 0)).into(), &["last"]);
@@ -80,6 +80,20 @@ fn each_failure_is_retried_resolved_or_aborted_with_its_cause() {
             assert_mentions(&last_abort.unwrap_or_default(), cause.as_slice());
         });
     }
+}
+
+#[test]
+fn an_abort_rewinds_without_waiting_for_the_interval() {
+    run_exactly_once(async |cluster| {
+        let (handle, _) = start_with(cluster, &HOURLY, copying).await;
+        group(cluster).until_owned("orders").await;
+        produce(cluster, &["0"]);
+        sleep(secs(1)).await;
+        once(cluster, ApiKey::EndTxn, Fate::Refuse(90));
+        assert!(handle.commit().await.unwrap().all().is_err());
+        sleep(secs(1)).await;
+        assert_eq!(handle.status().await.unwrap().output.unwrap().records, 2);
+    });
 }
 
 #[test]

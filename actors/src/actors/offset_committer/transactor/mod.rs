@@ -92,6 +92,7 @@ pub(super) struct Transactor {
     cause: Option<String>,
     /// The aborts since the last commit.
     aborts: u32,
+    /// One interval after the last transaction has ended, so that distant brokers do not shorten the time for output.
     seal_at: Instant,
 }
 
@@ -133,6 +134,9 @@ impl Transactor {
                 Ok(()) => {
                     failures = 0;
                     self.advance(step);
+                    if matches!(step, Step::Fence | Step::Resolve) {
+                        self.rewind_void_claims();
+                    }
                     continue;
                 }
                 Err(Trouble::Fatal(why)) => {

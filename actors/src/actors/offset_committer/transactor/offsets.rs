@@ -124,7 +124,7 @@ impl Transactor {
     pub(super) fn conclude(&mut self, ledger: &mut Ledger, has_committed: bool) {
         let (open, cause) = (&mut ledger.transaction, self.cause.take());
         let claims = std::mem::take(&mut open.claims);
-        open.began = None;
+        (open.began, self.seal_at) = (None, Instant::now() + self.setup.interval);
         ledger.producer.next_transaction();
         if has_committed {
             claims.values().for_each(|claim| claim.commits.set_anchor(claim.outbox().last_cut()));
