@@ -5,13 +5,13 @@ use std::hint::black_box;
 use actix::prelude::*;
 use futures_util::StreamExt as _;
 use kafka_troupe::actors::stream_queue::{KafkaStream, ReadOptions};
-use kafka_troupe::decoder::{Json, Protobuf, Utf8};
+use kafka_troupe::decoder::Json;
 use kafka_troupe::proto::kafka::compression::Decompressor;
 use kafka_troupe::proto::kafka::records::{DecodeOptions, RecordBatches};
 use kafka_troupe::{Gather, InFlight, Record, RecordBatch, Subscribed, Subscription};
 
 use crate::chunks::{Chunk, Order};
-use crate::handlers::{Batches, Collected, Lent, Pending, Ready, Sync};
+use crate::handlers::{Batches, Lent, Pending, Ready, Sync};
 use crate::stream::Stream;
 
 pub const FLOOR: &str = "walking the records";
@@ -68,7 +68,7 @@ impl Contender {
 }
 
 pub fn all() -> Vec<Contender> {
-    let (json, protobuf) = (&Chunk::json(), &Chunk::protobuf());
+    let json = &Chunk::json();
     let bytes = || Subscription::topic("bench");
     vec![
         floor(FLOOR, json, <[u8]>::len),
@@ -76,12 +76,6 @@ pub fn all() -> Vec<Contender> {
             bytes().handle_batches(MOST, Lent::default)
         }),
         Contender::handled("batches", json, move || bytes().handle_batches(MOST, Batches::default)),
-        Contender::handled("batches, into a Vec", json, move || {
-            bytes().handle_batches(MOST, Collected::default)
-        }),
-        Contender::handled("batches of at most 50", json, move || {
-            bytes().handle_batches(50, Batches::default)
-        }),
         Contender::handled("one by one", json, move || bytes().handle(Sync::default)),
         Contender::handled("one by one, a future that is ready", json, move || bytes().handle(|| Ready)),
         Contender::handled("one by one, a future that waits once", json, move || bytes().handle(|| Pending)),
@@ -99,7 +93,6 @@ pub fn all() -> Vec<Contender> {
         }),
         pulled(json),
         pulled_in_batches(json),
-        pulled_by_a_thread(json),
         Contender::handled("sent to an actor of the same thread", json, move || {
             bytes().send_to(Sync::default().start().recipient::<Record>())
         })
@@ -116,10 +109,6 @@ pub fn all() -> Vec<Contender> {
         Contender::handled("batches sent to an actor of another thread", json, move || {
             bytes().send_batches_to(MOST, elsewhere::<Batches>().recipient::<RecordBatch>())
         }),
-        floor("walking, and decoding UTF-8", json, |value| {
-            std::str::from_utf8(value).map_or(0, |text| text.to_owned().len())
-        }),
-        Contender::handled("UTF-8, one by one", json, move || bytes().decoder(Utf8).handle(Sync::default)),
         floor("walking, and decoding JSON", json, |value| {
             serde_json::from_slice::<Order>(value).map_or(0, |order| order.note.len())
         })
@@ -130,18 +119,6 @@ pub fn all() -> Vec<Contender> {
         .slow(4),
         Contender::handled("JSON, batches", json, move || {
             bytes().decoder(Json::<Order>::new()).handle_batches(MOST, Batches::default)
-        })
-        .slow(4),
-        floor("walking, and decoding Protobuf", protobuf, |value| {
-            <Order as prost::Message>::decode(value).map_or(0, |order| order.note.len())
-        })
-        .slow(4),
-        Contender::handled("Protobuf, one by one", protobuf, move || {
-            bytes().decoder(Protobuf::<Order>::new()).handle(Sync::default)
-        })
-        .slow(4),
-        Contender::handled("Protobuf, batches", protobuf, move || {
-            bytes().decoder(Protobuf::<Order>::new()).handle_batches(MOST, Batches::default)
         })
         .slow(4),
     ]
@@ -189,22 +166,6 @@ fn pulled_in_batches(chunk: &Chunk) -> Contender {
             left -= batch.len();
         }
         pulled.ack();
-    })
-}
-
-fn pulled_by_a_thread(chunk: &Chunk) -> Contender {
-    Contender::pulling("pulled by a thread that blocks", chunk, |pulled, records| {
-        let pull = move || {
-            let (mut pulled, mut sum) = (pulled.blocking(), 0);
-            for record in pulled.by_ref().take(records as usize) {
-                let record = record.expect("a good record");
-                sum = black_box(sum + record.value().map_or(0, <[u8]>::len));
-            }
-            pulled.ack();
-        };
-        let thread = std::thread::spawn(pull);
-        // what it has not acknowledged yet is waited for
-        async move { drop(thread) }
     })
 }
 

@@ -20,12 +20,6 @@ impl Sized for () {
     }
 }
 
-impl Sized for String {
-    fn size(record: &Record<Self>) -> usize {
-        record.decoded().len()
-    }
-}
-
 impl Sized for Order {
     fn size(record: &Record<Self>) -> usize {
         record.decoded().note.len()
@@ -121,23 +115,5 @@ impl<T: Sized> Handler<RecordBatch<T>> for Lent {
             self.0 = black_box(self.0 + T::size(record));
             Ok(())
         })
-    }
-}
-
-/// In batches, all records of one at once.
-#[derive(Default)]
-pub struct Collected(usize);
-
-impl Actor for Collected {
-    type Context = Context<Self>;
-}
-
-impl Handler<RecordBatch> for Collected {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
-        let records: Vec<_> = batch.records().collect();
-        self.0 = black_box(self.0 + records.iter().map(Sized::size).sum::<usize>());
-        Ok(())
     }
 }
