@@ -55,7 +55,7 @@ fn a_silent_listener_delays_a_start_by_its_timeout_and_a_release_by_the_drain_ti
         let (begun, script) = (Instant::now(), Script::default());
         let member = builder(cluster, "b", &[DRAIN]).subscription(topic().handle(script.factory()));
         let member = member.rebalance_listener(Silent.start()).rebalance_listener_timeout(secs(7));
-        let _member = member.start().await.unwrap();
+        let member = member.start().await.unwrap();
         script.done.reaches(1).await;
         assert_between(begun.elapsed(), secs(7), secs(8));
         let producing = async {
@@ -63,6 +63,9 @@ fn a_silent_listener_delays_a_start_by_its_timeout_and_a_release_by_the_drain_ti
             produce(cluster, &["second"]);
         };
         assert_between(tokio::join!(take_over(cluster), producing).0, secs(2), secs(4));
+        let calls = status(&member).await.listener.unwrap();
+        assert_eq!((calls.late, calls.failed), (2, 0));
+        assert_mentions(&calls.last_error, &["before the release of orders-0: no answer within 2"]);
     });
 }
 

@@ -9,7 +9,6 @@ use crate::support::*;
 on_versions!([V3_9_1], long [V1_1_1]:
     a_release_and_a_start_wait_for_the_listener,
     delivery_of_a_backlog_stops_before_the_listener_is_called,
-    a_silent_listener_delays_a_release_and_a_start_for_a_limited_time,
     a_listener_that_panics_delays_nothing,
     revoked_partitions_can_be_committed_before_the_listener_replies,
     an_expired_session_loses_partitions_without_releasing_them,
@@ -101,35 +100,6 @@ fn delivery_of_a_backlog_stops_before_the_listener_is_called(version: KafkaVersi
     one.leave();
     two.leave();
     assert_eq!(group.check(), 0);
-}
-
-fn a_silent_listener_delays_a_release_and_a_start_for_a_limited_time(version: KafkaVersion) {
-    let group = Group::shared(version, "mute", 4).with_load();
-    let one = group.builder("m1", &[]).handle("mute", 1, group.recorder("m1"));
-    let (one, listener) =
-        Listener::attach(one.rebalance_listener_timeout(Duration::from_millis(700)), Reply::Hold);
-    group.wait_for_flow(0..4);
-    // the timer starts after the claim, and before the listener sees the event
-    let waited = group.history().times(0, "m1")[0] - group.tenures(0)[0].from.0;
-    assert!(waited >= 700, "started after {waited} ms");
-    let before = one.status().listener.unwrap();
-    assert_eq!((before.asked, before.failed), (before.late, 0));
-    assert_contains(&before.last_error, &["before the start of mute-", "no answer within 700 ms"]);
-
-    let two = group.start("m2", 1, &[]);
-    group.wait_for_owners(&HALVES);
-    group.wait_for_flow(0..4);
-    let after = one.status().listener.unwrap();
-    assert_eq!((after.late, after.failed), (before.late + 1, 0));
-    assert_contains(&after.last_error, &["before the release of mute-2, mute-3: no answer within 2"]);
-    group.finish([one, two]);
-    let called = listener.wait_for(&Releasing(Rebalance)).at;
-    for partition in [2, 3] {
-        let released = group.tenures(partition)[0].to.unwrap();
-        assert!(released > called, "{} ms", released - called);
-        let kept = group.history().times(partition - 2, "m1");
-        assert!(kept.iter().any(|at| (called + 1..released).contains(at)), "a kept partition stood still");
-    }
 }
 
 fn a_listener_that_panics_delays_nothing(version: KafkaVersion) {

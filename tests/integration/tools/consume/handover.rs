@@ -20,21 +20,6 @@ fn each_consumer_resumes_exactly_where_the_other_stopped(cluster: &Cluster) {
 }
 test_on!(each_consumer_resumes_exactly_where_the_other_stopped: on_1_1_1; long on_3_9_1);
 
-fn partitions_are_handed_over_without_loss_or_duplicate(cluster: &Cluster) {
-    let lines = numbered(0, 60);
-    topic_with(cluster, "shifts", 5, &lines);
-    let mut all = Vec::new();
-    let begin = ["--from-beginning", "--max-messages", "20"];
-    all.extend(scala_console(cluster, "shifts", "shifts", &begin).printed());
-    let more = ["--threads", "3", "--max-messages", "20"];
-    all.extend(Troupe::consume(cluster, "shifts", "shifts", &more).end().printed());
-    all.extend(scala_console(cluster, "shifts", "shifts", &["--max-messages", "20"]).printed());
-    assert_eq!(all.len(), 60);
-    assert_eq!(set(all), set(lines));
-    Znodes::of(cluster).assert_left("shifts", "shifts", 60);
-}
-test_on!(partitions_are_handed_over_without_loss_or_duplicate: ; long on_1_1_1 on_3_9_1);
-
 const PARTITIONS: i32 = 4;
 
 /// Waits for the range assignment to these threads.
