@@ -1,8 +1,6 @@
 //! What it costs to hand a record over, by each kind of send, beside walking the records and nothing else.
 //!
-//! ```text
-//! cargo bench --bench hops [-- --records N --runs N --only NAME,..]
-//! ```
+//! `cargo bench --bench hops [-- --records N --runs N --only NAME,..]`
 //!
 //! In memory, without a broker: chunks of records of 100 B are put into the mailbox of a `StreamQueue`, and each contender
 //! consumes them all, in turn, some times over. Counted is the processor time of the process, so that kinds which cross

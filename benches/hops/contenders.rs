@@ -117,10 +117,6 @@ pub fn all() -> Vec<Contender> {
             bytes().decoder(Json::<Order>::new()).handle(Sync::default)
         })
         .slow(4),
-        Contender::handled("JSON, batches", json, move || {
-            bytes().decoder(Json::<Order>::new()).handle_batches(MOST, Batches::default)
-        })
-        .slow(4),
     ]
 }
 
