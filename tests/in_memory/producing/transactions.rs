@@ -83,6 +83,20 @@ fn each_failure_is_retried_resolved_or_aborted_with_its_cause() {
 }
 
 #[test]
+fn an_interval_begins_when_the_last_transaction_has_ended() {
+    run_exactly_once(async |cluster| {
+        let _member = start_with(cluster, &[ON, ("troupe.transaction.interval.ms", "2000")], copying).await;
+        group(cluster).until_owned("orders").await;
+        once(cluster, ApiKey::EndTxn, Fate::RespondLate(secs(3)));
+        produce(cluster, &["0"]);
+        until("the first commit", || output(cluster).len() == 1).await;
+        produce(cluster, &["1"]);
+        sleep(secs(4)).await;
+        assert_eq!(output(cluster), ["0"]);
+    });
+}
+
+#[test]
 fn an_abort_rewinds_without_waiting_for_the_interval() {
     run_exactly_once(async |cluster| {
         let (handle, _) = start_with(cluster, &HOURLY, copying).await;
