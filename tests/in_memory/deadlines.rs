@@ -65,7 +65,7 @@ fn a_silent_listener_delays_a_start_by_its_timeout_and_a_release_by_the_drain_ti
         assert_between(tokio::join!(take_over(cluster), producing).0, secs(2), secs(4));
         let calls = status(&member).await.listener.unwrap();
         assert_eq!((calls.late, calls.failed), (2, 0));
-        assert_mentions(&calls.last_error, &["before the release of orders-0: no answer within 2"]);
+        assert_mentions(&calls.last_error, &["before the release of orders-0: no answer within 3000"]);
     });
 }
 
