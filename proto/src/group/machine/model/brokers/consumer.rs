@@ -42,6 +42,10 @@ impl ConsumerGroup {
         self.members.len() == members && self.members.values().all(|it| it.epoch == self.epoch)
     }
 
+    pub fn has(&self, id: &Arc<str>) -> bool {
+        self.members.contains_key(id)
+    }
+
     pub fn is_due(&self, now: u64) -> bool {
         self.members.values().any(|it| it.is_due(now))
     }

@@ -2,6 +2,7 @@
 
 use super::member::{Member, Progress};
 use super::{Move, REBALANCE, SESSION, Scenario, TICK, World};
+use crate::config::GroupProtocol;
 use crate::group::membership::Track;
 use crate::group::{Input, Phase};
 
@@ -135,7 +136,11 @@ impl World {
             Fault::Isolate(name, commits, time) => {
                 let end = self.lasting(time);
                 self.coordinator.broker += 1;
-                self.members[name].misled_until = [end, if commits { end } else { 0 }];
+                // a former coordinator refuses a member that it evicted itself, as the new one does
+                let is_evicted = |(id, _): &(_, _)| !self.coordinator.consumer.has(id);
+                let is_refused = scenario.protocol == GroupProtocol::Consumer
+                    && self.members[name].identity.as_ref().is_some_and(is_evicted);
+                self.members[name].misled_until = [!is_refused, commits].map(|it| if it { end } else { 0 });
                 self.load(0);
             }
         }

@@ -62,7 +62,7 @@ pub struct Member {
     pub membership: Shared<MembershipMachine>,
     pub machine: Shared<Machine>,
     session: i64,
-    identity: Option<(Arc<str>, i32)>,
+    pub identity: Option<(Arc<str>, i32)>,
     pub lease: u64,
     pub readers: BTreeMap<i32, Reader>,
     pub calls: [Option<Call>; 2],

@@ -1,7 +1,5 @@
 //! The searches, the random walks, and the mutations that a search must notice.
 
-use std::ops::Range;
-
 use stateright::{Checker, HasDiscoveries, Model};
 
 use super::super::shared::Mixer;
@@ -83,14 +81,15 @@ fn walk(seed: u64) -> Result<(), String> {
     Ok(())
 }
 
-fn walks(seeds: Range<u64>) {
+fn walks(seeds: impl Iterator<Item = u64>) {
     let failures: Vec<_> = seeds.filter_map(|seed| walk(seed).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
 fn random_groups_settle_after_faults() {
-    walks(0..500);
+    // the last seed replaces the coordinator again just after it has evicted a misled member
+    walks((0..500).chain([257_287]));
 }
 
 #[test]
