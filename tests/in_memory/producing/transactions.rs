@@ -147,6 +147,22 @@ fn a_delayed_end_cannot_commit_half_of_a_later_transaction() {
 }
 
 #[test]
+fn a_transaction_that_outlasts_a_release_is_aborted() {
+    each_protocol(async |cluster, _| {
+        [("orders", 2), (OUT, 1)].into_iter().for_each(|(topic, count)| cluster.create_topic(topic, count));
+        let patient = [ON, ("transaction.timeout.ms", "300000"), ("socket.timeout.ms", "300000")];
+        let _first = start_with(cluster, &patient, copying).await;
+        group(cluster).until_owned("orders").await;
+        once(cluster, ApiKey::AddOffsetsToTxn, Fate::RespondLate(secs(80)));
+        (0..2).for_each(|partition| produce_to(cluster, partition, &["x"]));
+        sleep(secs(1)).await;
+        let _second = start_with(cluster, &[ON], copying).await;
+        sleep(secs(100)).await;
+        assert_eq!((output(cluster).len(), group(cluster).lag("orders")), (2, 0));
+    });
+}
+
+#[test]
 fn a_static_member_aborts_its_predecessors_transaction_at_once() {
     run_exactly_once(async |cluster| {
         let properties = [
@@ -241,7 +257,7 @@ fn seeks_and_changed_topics_commit_in_transactions() {
     });
 }
 
-/// Emits the sum of all its partition's records so far, at every third record. It keeps no state between claims.
+/// Emits the sum of all its partition's records so far, at every third record, which takes a second to finish.
 struct Sum(Output, PartitionClaim, i64);
 
 impl Actor for Sum {
@@ -249,16 +265,16 @@ impl Actor for Sum {
 }
 
 impl Handler<Record> for Sum {
-    type Result = HandlerResult;
+    type Result = ResponseFuture<HandlerResult>;
 
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-        let receipt = self.1.defer(&record);
-        self.2 += record.text().parse::<i64>()?;
-        if record.offset() % 3 == 2 {
-            self.0.emit(&record, Outgoing::to(OUT).value(self.2.to_string()))?;
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
+        let (receipt, is_third) = (self.1.defer(&record), record.offset() % 3 == 2);
+        self.2 += record.text().parse::<i64>().unwrap();
+        if is_third {
+            self.0.emit(&record, Outgoing::to(OUT).value(self.2.to_string())).unwrap();
             receipt.acknowledge();
         }
-        Ok(())
+        Box::pin(futures_util::FutureExt::map(sleep(secs(is_third.into())), Ok))
     }
 }
 
@@ -283,7 +299,10 @@ fn an_abort_recreates_a_partitions_actor_whose_start_offset_neither_repeats_nor_
                 })
             };
             let _member = start_with(cluster, &[ON], subscribe).await;
+            group(cluster).until_owned("orders").await;
             produce(cluster, &["1"; 4]);
+            sleep(millis(800)).await;
+            assert!(committed(cluster, 0) <= Some(0), "the inputs of an unreleased sum are committed");
             sleep(secs(1)).await;
             assert_eq!(committed(cluster, 0), Some(3));
             once(cluster, ApiKey::EndTxn, Fate::Refuse(90));
