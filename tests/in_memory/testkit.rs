@@ -304,6 +304,7 @@ impl Handler<OwnershipLost> for Listener {
     type Result = ();
 
     fn handle(&mut self, lost: OwnershipLost, _: &mut Context<Self>) {
+        assert_eq!(lost.why, "session expired");
         self.note("lost", lost.partitions.iter().map(|it| it.partition));
     }
 }

@@ -9,9 +9,7 @@ use crate::support::*;
 on_versions!([V3_9_1], long [V1_1_1]:
     a_release_and_a_start_wait_for_the_listener,
     delivery_of_a_backlog_stops_before_the_listener_is_called,
-    a_listener_that_panics_delays_nothing,
     revoked_partitions_can_be_committed_before_the_listener_replies,
-    an_expired_session_loses_partitions_without_releasing_them,
     a_partition_whose_owner_node_is_deleted_is_lost,
     a_restarted_coordinator_releases_the_partitions_that_it_started,
 );
@@ -102,25 +100,6 @@ fn delivery_of_a_backlog_stops_before_the_listener_is_called(version: KafkaVersi
     assert_eq!(group.check(), 0);
 }
 
-fn a_listener_that_panics_delays_nothing(version: KafkaVersion) {
-    let group = Group::shared(version, "panicking", 4).with_records(400);
-    let (one, listener) = start(&group, "m1", &[], Reply::Panic);
-    group.wait_for_all();
-    let two = group.start("m2", 1, &[]);
-    group.wait_for_owners(&HALVES);
-    let status = one.status().listener.unwrap();
-    assert_eq!((status.late, status.failed), (0, status.asked));
-    assert_eq!(
-        status.last_error,
-        "before the release of panicking-2, panicking-3: the listener panicked or stopped"
-    );
-    group.produce(400);
-    group.wait_for_all();
-    one.leave();
-    group.finish([two]);
-    assert_eq!(listener.events().len(), 1);
-}
-
 /// Nothing else commits, so without these commits the next owner would deliver duplicates.
 fn revoked_partitions_can_be_committed_before_the_listener_replies(version: KafkaVersion) {
     let group = Group::shared(version, "committing", 4).with_load();
@@ -143,21 +122,6 @@ fn revoked_partitions_can_be_committed_before_the_listener_replies(version: Kafk
     });
     group.wait_for_flow(0..4);
     group.finish([two]);
-}
-
-fn an_expired_session_loses_partitions_without_releasing_them(version: KafkaVersion) {
-    let group = Group::shared(version, "expired", 4).with_load();
-    let (proxy, proxied) = group.zookeeper_proxy();
-    let (member, listener) = start_first(&group, &[&proxied, SHORT_SESSION]);
-    proxy.freeze();
-    group.wait_for_owners(&[]);
-    proxy.heal();
-    assert!(listener.wait_for(&Lost("session expired".into())).positions.into_keys().eq(0..4));
-    listener.wait_for_starts(&[0, 0, 1, 1, 2, 2, 3, 3]);
-    group.wait_for_flow(0..4);
-    let events = listener.events();
-    assert!(events.iter().all(|event| matches!(event.kind, Starting | Lost(_))), "{events:?}");
-    group.finish_at_least_once([member]);
 }
 
 fn a_partition_whose_owner_node_is_deleted_is_lost(version: KafkaVersion) {

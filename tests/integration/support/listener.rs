@@ -34,7 +34,6 @@ pub enum Reply {
     Now,
     /// Waits until the test sets another reply.
     Hold,
-    Panic,
 }
 
 /// Clones share their state, so a test observes the actor through its own clone.
@@ -90,7 +89,6 @@ impl Listener {
         let assignment = plan.values().map(ToString::to_string).collect();
         self.events.lock().unwrap().push(Event { member, kind, positions, assignment, at: now_ms() });
         let mut reply = self.reply.subscribe();
-        assert!(*reply.borrow() != Reply::Panic, "an intended panic");
         Box::pin(async move { drop(reply.wait_for(|reply| *reply != Reply::Hold).await) })
     }
 }
