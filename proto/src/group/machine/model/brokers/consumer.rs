@@ -14,7 +14,7 @@ pub const TOPIC_ID: TopicId = TopicId([1; 16]);
 type Bits = u8;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Entry {
+pub struct Entry {
     instance: Option<usize>,
     epoch: i32,
     previous_epoch: i32,
@@ -34,16 +34,12 @@ impl Entry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ConsumerGroup {
     epoch: i32,
-    members: BTreeMap<Arc<str>, Entry>,
+    pub members: BTreeMap<Arc<str>, Entry>,
 }
 
 impl ConsumerGroup {
     pub fn is_stable(&self, members: usize) -> bool {
         self.members.len() == members && self.members.values().all(|it| it.epoch == self.epoch)
-    }
-
-    pub fn has(&self, id: &Arc<str>) -> bool {
-        self.members.contains_key(id)
     }
 
     pub fn is_due(&self, now: u64) -> bool {

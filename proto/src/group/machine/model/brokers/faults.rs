@@ -137,7 +137,7 @@ impl World {
                 let end = self.lasting(time);
                 self.coordinator.broker += 1;
                 // a former coordinator refuses a member that it evicted itself, as the new one does
-                let is_evicted = |(id, _): &(_, _)| !self.coordinator.consumer.has(id);
+                let is_evicted = |(id, _): &(_, _)| !self.coordinator.consumer.members.contains_key(id);
                 let is_refused = scenario.protocol == GroupProtocol::Consumer
                     && self.members[name].identity.as_ref().is_some_and(is_evicted);
                 self.members[name].misled_until = [!is_refused, commits].map(|it| if it { end } else { 0 });
