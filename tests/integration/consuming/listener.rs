@@ -2,7 +2,7 @@
 
 use kafka_troupe::ReleaseReason::{Rebalance, Restarted, Shutdown};
 
-use crate::support::listener::Kind::{Lost, Releasing, Starting};
+use crate::support::listener::Kind::{Lost, Releasing};
 use crate::support::listener::{Event, Listener, Reply};
 use crate::support::*;
 
