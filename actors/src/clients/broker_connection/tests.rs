@@ -77,6 +77,11 @@ async fn connect(address: SocketAddr, timeout_ms: u64) -> Result<BrokerConnectio
     BrokerConnection::connect("127.0.0.1", address.port(), options).await
 }
 
+/// A connection to a [`server`].
+async fn broker(answers: Vec<Vec<u8>>, timeout_ms: u64) -> BrokerConnection {
+    connect(server(answers).await, timeout_ms).await.expect("a broker")
+}
+
 async fn refusal(answer: &[u8]) -> String {
     let address = server(vec![answer.to_vec()]).await;
     let error = connect(address, 5_000).await.expect_err("that is no Kafka");
@@ -97,16 +102,14 @@ async fn a_tls_or_http_port_is_identified_in_the_error() {
 async fn a_lying_size_costs_no_memory() {
     let mut lie = 100_000_000_u32.to_be_bytes().to_vec();
     lie.extend([0, 0, 0, 1, 0, 0, 0]);
-    let address = server(vec![versions(), lie]).await;
-    let mut connection = connect(address, 200).await.expect("a broker");
+    let mut connection = broker(vec![versions(), lie], 200).await;
     let error = connection.call(&MetadataRequest::default()).await.expect_err("the rest never comes");
     assert!(matches!(error.problem, ConnectionProblem::TimedOut { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn record_sets_are_read_into_buffers_of_their_own() {
-    let mut connection =
-        connect(server(vec![versions(), fetched(100_000, 100_000)]).await, 5_000).await.expect("one");
+    let mut connection = broker(vec![versions(), fetched(100_000, 100_000)], 5_000).await;
     let answer = connection.fetch(&fetch_request()).await.expect("an answer");
     let [(first, large), (second, small)] = &answer.partitions[..] else { panic!("two partitions") };
     assert_eq!((first.to_string(), second.to_string()), ("t-0".to_owned(), "t-1".to_owned()));
@@ -137,8 +140,7 @@ async fn a_large_record_set_is_split_between_batches_and_each_piece_lists_only_i
     let pairs = [(Some(2), vec![0]), (Some(4), vec![]), (Some(6), vec![4]), (None, vec![])];
     let singles = [&[0][..], &[0], &[], &[], &[4], &[4], &[]];
     for chunk_bytes in [1, 13, size - 1, size, size * 5 / 2, usize::MAX] {
-        let mut connection =
-            connect(server(vec![versions(), framed(&body)]).await, 5_000).await.expect("one");
+        let mut connection = broker(vec![versions(), framed(&body)], 5_000).await;
         let mut reader = connection.begin_fetch(&fetch_request(), chunk_bytes).await.expect("a head");
         let mut pieces = Vec::new();
         while !reader.is_complete() {
@@ -175,7 +177,7 @@ async fn a_piece_occupies_little_more_than_its_size() {
     let mut answer = fetched(size, records.len());
     let start = answer.windows(4).rposition(|it| it == size.to_be_bytes()).expect("the set's size") + 4;
     answer[start..][..records.len()].copy_from_slice(&records);
-    let mut connection = connect(server(vec![versions(), answer]).await, 5_000).await.expect("one");
+    let mut connection = broker(vec![versions(), answer], 5_000).await;
     let mut reader = connection.begin_fetch(&fetch_request(), 200_000).await.expect("a head");
     let mut pieces = Vec::new();
     while !reader.is_complete() {
@@ -193,8 +195,7 @@ async fn a_piece_occupies_little_more_than_its_size() {
 
 #[tokio::test]
 async fn a_lying_record_set_costs_no_memory() {
-    let mut connection =
-        connect(server(vec![versions(), fetched(100_000_000, 5_000)]).await, 200).await.expect("one");
+    let mut connection = broker(vec![versions(), fetched(100_000_000, 5_000)], 200).await;
     let error = connection.fetch(&fetch_request()).await.expect_err("the rest never comes");
     assert!(matches!(error.problem, ConnectionProblem::TimedOut { .. }), "{error}");
 }
@@ -203,7 +204,7 @@ async fn a_lying_record_set_costs_no_memory() {
 #[tokio::test]
 async fn a_broker_that_throttles_us_for_weeks_is_asked_again_after_a_minute() {
     let speaks_fetch_8 = framed(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 4, 0, 8]);
-    let mut connection = connect(server(vec![speaks_fetch_8]).await, 5_000).await.expect("a broker");
+    let mut connection = broker(vec![speaks_fetch_8], 5_000).await;
     for (told, least, most) in [(i32::MAX, 50, 60), (5_000, 1, 5), (-1, 0, 0)] {
         connection.throttled(told);
         let deaf = connection.deaf_for();
@@ -213,8 +214,7 @@ async fn a_broker_that_throttles_us_for_weeks_is_asked_again_after_a_minute() {
 
 #[tokio::test]
 async fn a_foreign_correlation_id_is_refused() {
-    let address = server(vec![versions(), framed(&[0, 0, 0, 9, 0, 0])]).await;
-    let mut connection = connect(address, 5_000).await.expect("a broker");
+    let mut connection = broker(vec![versions(), framed(&[0, 0, 0, 9, 0, 0])], 5_000).await;
     let error = connection.call(&MetadataRequest::default()).await.expect_err("not our answer");
     assert!(error.to_string().contains("correlation id 9, expected 1"), "{error}");
 }
@@ -233,7 +233,7 @@ async fn connecting_to_a_silent_or_absent_broker_names_the_cause() {
 #[tokio::test]
 async fn a_request_the_broker_does_not_know_is_not_sent() {
     let only_fetch = framed(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 0, 0, 5]);
-    let mut connection = connect(server(vec![only_fetch]).await, 5_000).await.expect("a broker");
+    let mut connection = broker(vec![only_fetch], 5_000).await;
     let error = connection.call(&MetadataRequest::default()).await.expect_err("unknown");
     let told =
         format!("no common version of MetadataRequest: this client supports {}", MetadataRequest::VERSIONS);
@@ -247,7 +247,7 @@ async fn a_close_before_the_response_differs_from_a_close_during_it() {
         let error = connection.fetch(&fetch_request()).await.expect_err("it hangs up");
         assert!(error.problem.is_hang_up() && error.unanswered == unanswered, "{error:?}");
     }
-    let mut silent = connect(server(vec![versions()]).await, 200).await.expect("a broker");
+    let mut silent = broker(vec![versions()], 200).await;
     let error = silent.fetch(&fetch_request()).await.expect_err("it is silent");
     assert!(!error.unanswered, "{error:?}");
 }
@@ -259,16 +259,15 @@ async fn a_fetch_response_may_be_as_large_as_was_requested() {
     for request in
         [FetchRequest { max_bytes: 200 << 20, ..fetch_request() }, FetchRequest { topics, ..fetch_request() }]
     {
-        let address = server(vec![versions(), fetched(130 << 20, 130 << 20)]).await;
-        let answer = connect(address, 60_000).await.expect("a broker").fetch(&request).await;
+        let answer =
+            broker(vec![versions(), fetched(130 << 20, 130 << 20)], 60_000).await.fetch(&request).await;
         assert_eq!(answer.expect("an answer").partitions[0].1.records.len(), 130 << 20);
     }
 }
 
 #[tokio::test]
 async fn a_fetch_response_far_above_the_request_names_the_property_to_raise() {
-    let address = server(vec![versions(), fetched(130 << 20, 0)]).await;
-    let answer = connect(address, 60_000).await.expect("a broker").fetch(&fetch_request()).await;
+    let answer = broker(vec![versions(), fetched(130 << 20, 0)], 60_000).await.fetch(&fetch_request()).await;
     let error = answer.expect_err("it is too large").to_string();
     assert!(error.contains("raise fetch.message.max.bytes"), "{error}");
 }

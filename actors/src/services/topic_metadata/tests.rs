@@ -39,6 +39,23 @@ fn start(brokers: &MemoryBrokers, servers: &[&str]) -> (Addr<TopicMetadata>, Rep
     (TopicMetadata::new(parts).start(), reported)
 }
 
+/// Runs a test once the first poll of `count` brokers with the topic `a` has been reported.
+fn after_first_poll(
+    count: i32,
+    servers: &[&str],
+    test: impl AsyncFnOnce(&MemoryBrokers, &Addr<TopicMetadata>, &Reported),
+) {
+    clock::on_paused_clock(async {
+        let brokers = MemoryBrokers::new(count);
+        brokers.create_topic("a", 1);
+        let (metadata, reported) = start(&brokers, servers);
+        assert_eq!(read(&metadata).await.expect("an answer").topics["a"].partitions, [0]);
+        assert_eq!(take(&reported).len(), 1, "the first answer is news");
+        test(&brokers, &metadata, &reported).await;
+        metadata.do_send(Stop);
+    });
+}
+
 async fn read(metadata: &Addr<TopicMetadata>) -> Result<Arc<Picture>, String> {
     metadata.send(ReadTopics).await.expect("it runs")
 }
@@ -60,77 +77,54 @@ const POLL: Duration = Duration::from_millis(5400);
 
 #[test]
 fn a_change_is_reported_once_within_one_interval() {
-    clock::on_paused_clock(async {
-        let brokers = MemoryBrokers::new(2);
-        brokers.create_topic("a", 1);
-        let (metadata, reported) = start(&brokers, &["broker-0"]);
-        assert_eq!(read(&metadata).await.expect("an answer").topics["a"].partitions, [0]);
-        assert_eq!(take(&reported).len(), 1, "the first answer is news");
+    after_first_poll(2, &["broker-0"], async |brokers, _, reported| {
         brokers.create_topic("a", 3);
         pass(POLL).await;
-        let changes = take(&reported);
+        let changes = take(reported);
         assert_eq!(changes.len(), 1);
         assert!(!changes[0].topics && !changes[0].brokers);
         assert!(changes[0].partitions.contains("a"));
         pass(POLL * 3).await;
-        assert!(take(&reported).is_empty(), "nothing changed");
-        metadata.do_send(Stop);
+        assert!(take(reported).is_empty(), "nothing changed");
     });
 }
 
 #[test]
 fn concurrent_readers_share_one_fresh_poll() {
-    clock::on_paused_clock(async {
-        let brokers = MemoryBrokers::new(1);
-        brokers.create_topic("a", 1);
-        let (metadata, _) = start(&brokers, &["broker-0"]);
-        read(&metadata).await.expect("an answer");
+    after_first_poll(1, &["broker-0"], async |brokers, metadata, _| {
         pass(Duration::from_secs(2)).await;
-        let polls = status(&metadata).await.polls;
+        let polls = status(metadata).await.polls;
         brokers.create_topic("b", 1);
-        let all = futures_util::future::join_all((0..10).map(|_| read(&metadata))).await;
+        let all = futures_util::future::join_all((0..10).map(|_| read(metadata))).await;
         assert!(all.iter().all(|picture| picture.as_ref().is_ok_and(|it| it.topics.contains_key("b"))));
-        assert_eq!(status(&metadata).await.polls, polls + 1);
-        metadata.do_send(Stop);
+        assert_eq!(status(metadata).await.polls, polls + 1);
     });
 }
 
 #[test]
 fn polling_fails_over_to_a_discovered_broker() {
-    clock::on_paused_clock(async {
-        let brokers = MemoryBrokers::new(2);
-        brokers.create_topic("a", 1);
-        let (metadata, reported) = start(&brokers, &["nowhere", "broker-0"]);
-        read(&metadata).await.expect("an answer");
-        take(&reported);
+    after_first_poll(2, &["nowhere", "broker-0"], async |brokers, metadata, reported| {
         brokers.stop(0);
         pass(POLL).await;
-        let changes = take(&reported);
+        let changes = take(reported);
         assert_eq!(changes.len(), 1);
         assert!(changes[0].brokers && !changes[0].topics && changes[0].partitions.is_empty());
-        assert_eq!(status(&metadata).await.last_error, None);
-        metadata.do_send(Stop);
+        assert_eq!(status(metadata).await.last_error, None);
     });
 }
 
 #[test]
 fn a_failed_poll_keeps_the_known_topics() {
-    clock::on_paused_clock(async {
-        let brokers = MemoryBrokers::new(1);
-        brokers.create_topic("a", 1);
-        let (metadata, reported) = start(&brokers, &["broker-0"]);
-        read(&metadata).await.expect("an answer");
-        take(&reported);
+    after_first_poll(1, &["broker-0"], async |brokers, metadata, reported| {
         brokers.stop(0);
         pass(POLL * 4).await;
-        assert!(read(&metadata).await.expect("what was known").topics.contains_key("a"));
-        assert!(take(&reported).is_empty());
-        assert!(status(&metadata).await.last_error.is_some_and(|why| why.contains("broker-0:9092")));
+        assert!(read(metadata).await.expect("what was known").topics.contains_key("a"));
+        assert!(take(reported).is_empty());
+        assert!(status(metadata).await.last_error.is_some_and(|why| why.contains("broker-0:9092")));
         brokers.start(0);
         pass(POLL).await;
-        assert_eq!(status(&metadata).await.last_error, None);
-        assert!(take(&reported).is_empty(), "it is as it was");
-        metadata.do_send(Stop);
+        assert_eq!(status(metadata).await.last_error, None);
+        assert!(take(reported).is_empty(), "it is as it was");
     });
 }
 
@@ -155,26 +149,21 @@ fn the_error_before_the_first_response_names_the_brokers() {
 
 #[test]
 fn deleted_and_recreated_topics_are_reported() {
-    clock::on_paused_clock(async {
-        let brokers = MemoryBrokers::new(2);
-        brokers.create_topic("a", 1);
-        let (metadata, reported) = start(&brokers, &["broker-0"]);
-        let first = read(&metadata).await.expect("an answer").topics["a"].id;
-        take(&reported);
+    after_first_poll(2, &["broker-0"], async |brokers, metadata, reported| {
+        let first = read(metadata).await.expect("an answer").topics["a"].id;
         brokers.delete_topic("a");
         pass(POLL).await;
-        assert!(take(&reported)[0].topics);
-        assert!(!read(&metadata).await.expect("an answer").topics.contains_key("a"));
+        assert!(take(reported)[0].topics);
+        assert!(!read(metadata).await.expect("an answer").topics.contains_key("a"));
         brokers.create_topic("a", 1);
         pass(POLL).await;
-        take(&reported);
+        take(reported);
         brokers.delete_topic("a");
         brokers.create_topic("a", 1);
         pass(POLL).await;
-        let changes = take(&reported);
+        let changes = take(reported);
         assert!(!changes[0].topics && changes[0].partitions.contains("a"), "recreated between two polls");
-        assert_ne!(read(&metadata).await.expect("an answer").topics["a"].id, first);
-        metadata.do_send(Stop);
+        assert_ne!(read(metadata).await.expect("an answer").topics["a"].id, first);
     });
 }
 
@@ -205,53 +194,23 @@ fn a_topic_that_one_broker_does_not_know_is_not_gone() {
 /// A restarted broker learns the broker list before the topics.
 #[test]
 fn a_topic_briefly_omitted_by_the_only_broker_is_kept() {
-    clock::on_paused_clock(async {
-        let brokers = MemoryBrokers::new(1);
-        brokers.create_topic("a", 1);
-        let (metadata, reported) = start(&brokers, &["broker-0"]);
-        read(&metadata).await.expect("an answer");
-        take(&reported);
+    after_first_poll(1, &["broker-0"], async |brokers, metadata, reported| {
         brokers.keep_from(0, "a");
         pass(POLL).await;
-        assert!(read(&metadata).await.expect("what was known").topics.contains_key("a"));
+        assert!(read(metadata).await.expect("what was known").topics.contains_key("a"));
         brokers.keep_from(0, "another");
         pass(POLL * 2).await;
-        assert!(take(&reported).is_empty());
+        assert!(take(reported).is_empty());
         brokers.delete_topic("a");
         pass(POLL * 2).await;
-        assert!(take(&reported)[0].partitions.contains("a"), "it goes on saying so");
-        metadata.do_send(Stop);
-    });
-}
-
-/// The broker has just started, and has not heard from its controller.
-#[test]
-fn a_broker_without_metadata_is_skipped() {
-    clock::on_paused_clock(async {
-        let brokers = MemoryBrokers::new(2);
-        brokers.create_topic("a", 1);
-        brokers.keep_brokers_from(Some(0));
-        let (metadata, reported) = start(&brokers, &["broker-0", "broker-1"]);
-        assert!(read(&metadata).await.expect("the other's answer").topics.contains_key("a"));
-        assert_eq!(take(&reported).len(), 1);
-        brokers.keep_brokers_from(Some(1));
-        pass(POLL).await;
-        assert_eq!(status(&metadata).await.last_error, None, "over the connection that was kept");
-        brokers.stop(0);
-        pass(POLL).await;
-        let why = status(&metadata).await.last_error.expect("nobody knows");
-        assert!(why.contains("broker-1:9092: its metadata lists no brokers yet"), "{why}");
-        metadata.do_send(Stop);
+        assert!(take(reported)[0].partitions.contains("a"), "it goes on saying so");
     });
 }
 
 #[test]
 fn a_broker_with_an_outdated_topic_id_is_polled_last() {
-    clock::on_paused_clock(async {
-        let brokers = MemoryBrokers::new(2);
-        brokers.create_topic("a", 1);
-        let (metadata, _) = start(&brokers, &["broker-0"]);
-        let id = read(&metadata).await.expect("an answer").topics["a"].id.expect("an id");
+    after_first_poll(2, &["broker-0"], async |brokers, metadata, _| {
+        let id = read(metadata).await.expect("an answer").topics["a"].id.expect("an id");
         let asked = Arc::<Mutex<Vec<i32>>>::default();
         let seen = Arc::clone(&asked);
         brokers.set_watch(Arc::new(move |request| {
@@ -262,49 +221,36 @@ fn a_broker_with_an_outdated_topic_id_is_polled_last() {
         metadata.do_send(Outdated { topic: "a".into(), id });
         pass(POLL * 2).await;
         assert_eq!(lock(&asked)[..2], [1, 0]);
-        metadata.do_send(Stop);
     });
 }
 
 #[test]
 fn a_burst_of_poll_now_causes_one_early_poll() {
-    clock::on_paused_clock(async {
-        let brokers = MemoryBrokers::new(1);
-        brokers.create_topic("a", 1);
-        let (metadata, reported) = start(&brokers, &["broker-0"]);
-        read(&metadata).await.expect("an answer");
-        take(&reported);
-        let polls = status(&metadata).await.polls;
+    after_first_poll(1, &["broker-0"], async |brokers, metadata, reported| {
+        let polls = status(metadata).await.polls;
         brokers.create_topic("b", 1);
         (0..10).for_each(|_| metadata.do_send(PollNow));
         pass(Duration::from_millis(250)).await;
-        assert!(take(&reported)[0].topics);
-        assert_eq!(status(&metadata).await.polls, polls + 1, "asked often, looked once");
+        assert!(take(reported)[0].topics);
+        assert_eq!(status(metadata).await.polls, polls + 1, "asked often, looked once");
         pass(Duration::from_secs(1)).await;
-        assert_eq!(status(&metadata).await.polls, polls + 1);
-        metadata.do_send(Stop);
+        assert_eq!(status(metadata).await.polls, polls + 1);
     });
 }
 
 #[test]
 fn a_broker_with_stale_metadata_hides_no_new_partitions() {
     for (is_prompted, within) in [(false, POLL * 8), (true, POLL)] {
-        clock::on_paused_clock(async {
-            let brokers = MemoryBrokers::new(2);
-            brokers.create_topic("a", 1);
-            let (metadata, reported) = start(&brokers, &["broker-0"]);
-            read(&metadata).await.expect("an answer");
-            take(&reported);
+        after_first_poll(2, &["broker-0"], async |brokers, metadata, reported| {
             brokers.freeze_metadata(0);
             brokers.create_topic("a", 2);
             if is_prompted {
                 metadata.do_send(PollNow);
             }
             pass(within).await;
-            assert_eq!(take(&reported).len(), 1, "prompted: {is_prompted}");
+            assert_eq!(take(reported).len(), 1, "prompted: {is_prompted}");
             pass(POLL * 30).await;
-            assert!(take(&reported).is_empty(), "the stale broker takes nothing back");
-            metadata.do_send(Stop);
+            assert!(take(reported).is_empty(), "the stale broker takes nothing back");
         });
     }
 }

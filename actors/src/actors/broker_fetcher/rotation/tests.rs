@@ -64,6 +64,16 @@ struct Bench {
     credits: Vec<Arc<Credit>>,
 }
 
+impl Bench {
+    fn ask(&mut self) -> (Wanted, Vec<(i32, i64)>) {
+        asked(self.rotation.plan(&settings(), Support::TotalLimit)).expect("a request")
+    }
+
+    fn answer(&mut self, partitions: &[(i32, i16, Bytes)]) -> response::FetchOutcome {
+        self.rotation.apply(response(partitions), &settings())
+    }
+}
+
 /// Partitions 0, 1, 2 at offsets 0, 10, 20, each with a stream of its own.
 fn bench() -> Bench {
     let stream = Sink.start();
@@ -80,20 +90,17 @@ fn bench() -> Bench {
 #[actix::test]
 async fn a_partition_with_records_advances_and_moves_to_the_back() {
     let mut bench = bench();
-    let (wanted, pairs) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
+    let (wanted, pairs) = bench.ask();
     assert_eq!(pairs, [(0, 0), (1, 10), (2, 20)]);
     assert_eq!((wanted.wait.as_millis(), wanted.asked.max_bytes()), (100, 3_000));
     let records = batch(0, 5);
     let size = records.len();
-    let outcome = bench
-        .rotation
-        .apply(response(&[(0, 0, records), (1, 0, Bytes::new()), (2, 0, Bytes::new())]), &settings());
+    let outcome = bench.answer(&[(0, 0, records), (1, 0, Bytes::new()), (2, 0, Bytes::new())]);
     let chunk = &outcome.chunks[0].1;
     assert_eq!((chunk.fetch_offset, chunk.next_offset, chunk.records.len()), (0, 5, size));
     assert_eq!(bench.claims[0].log.high_watermark(), 1_000);
     assert_eq!(bench.credits[0].used(), (1, size));
-    let (_, pairs) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
-    assert_eq!(pairs, [(1, 10), (2, 20), (0, 5)]);
+    assert_eq!(bench.ask().1, [(1, 10), (2, 20), (0, 5)]);
     drop(outcome);
     assert_eq!(bench.credits[0].used(), (0, 0));
 }
@@ -102,7 +109,7 @@ async fn a_partition_with_records_advances_and_moves_to_the_back() {
 async fn a_full_stream_is_left_out_and_the_wait_is_short() {
     let mut bench = bench();
     bench.credits[1].take(1_000);
-    let (wanted, pairs) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
+    let (wanted, pairs) = bench.ask();
     assert_eq!(pairs, [(0, 0), (2, 20)]);
     assert_eq!((wanted.wait.as_millis(), wanted.asked.max_bytes()), (10, 2_000));
     bench.credits[0].take(1_000);
@@ -118,10 +125,7 @@ async fn a_full_stream_is_left_out_and_the_wait_is_short() {
 #[actix::test]
 async fn the_wait_grows_while_a_stream_stays_full() {
     let mut bench = bench();
-    let wait = |bench: &mut Bench| {
-        let (wanted, _) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
-        wanted.wait.as_millis()
-    };
+    let wait = |bench: &mut Bench| bench.ask().0.wait.as_millis();
     bench.credits[1].take(1_000);
     let waits: Vec<_> = (0..6).map(|_| wait(&mut bench)).collect();
     assert_eq!(waits, [10, 20, 40, 80, 100, 100]);
@@ -139,14 +143,13 @@ async fn nothing_is_fetched_for_a_stream_that_has_ended() {
     let stream = Sink.start();
     bench.rotation.add(assigned(&bench.claims[1], &stream), false);
     stream.send(End).await.expect("it answers before it ends");
-    let (_, pairs) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
-    assert_eq!(pairs, [(0, 0), (2, 20)]);
+    assert_eq!(bench.ask().1, [(0, 0), (2, 20)]);
 }
 
 #[actix::test]
 async fn an_answer_to_an_earlier_claim_is_dropped() {
     let mut bench = bench();
-    bench.rotation.plan(&settings(), Support::TotalLimit);
+    bench.ask();
     let stream = Sink.start();
     let again = claim(0, Some(0), &bench.credits[0]);
     bench.rotation.add(assigned(&again, &stream), false);
@@ -154,20 +157,16 @@ async fn an_answer_to_an_earlier_claim_is_dropped() {
     bench.claims[1].reset(3);
     bench.rotation.add(assigned(&bench.claims[1], &stream), false);
     let full = |base| batch(base, 5);
-    let outcome =
-        bench.rotation.apply(response(&[(0, 0, full(0)), (1, 0, full(10)), (2, 0, full(20))]), &settings());
+    let outcome = bench.answer(&[(0, 0, full(0)), (1, 0, full(10)), (2, 0, full(20))]);
     assert!(outcome.chunks.is_empty() && outcome.failed.is_empty());
-    let (_, pairs) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
-    assert_eq!(pairs, [(0, 0), (1, 3)]);
+    assert_eq!(bench.ask().1, [(0, 0), (1, 3)]);
 }
 
 #[actix::test]
 async fn a_failed_partition_is_given_back_and_the_others_stay() {
     let mut bench = bench();
-    bench.rotation.plan(&settings(), Support::TotalLimit);
-    let outcome = bench
-        .rotation
-        .apply(response(&[(0, 6, Bytes::new()), (1, 1, Bytes::new()), (2, 0, batch(20, 1))]), &settings());
+    bench.ask();
+    let outcome = bench.answer(&[(0, 6, Bytes::new()), (1, 1, Bytes::new()), (2, 0, batch(20, 1))]);
     let dispositions: Vec<_> = outcome.failed.iter().map(|(_, disposition, _)| *disposition).collect();
     assert_eq!(dispositions, [Disposition::FindLeader, Disposition::ResetOffset]);
     assert_eq!((outcome.chunks.len(), bench.rotation.len()), (1, 1));
@@ -207,7 +206,7 @@ fn a_follower_decides_nothing_about_positions() {
 #[actix::test]
 async fn a_partition_with_a_nearer_replica_is_given_to_it() {
     let mut bench = bench();
-    bench.rotation.plan(&settings(), Support::TotalLimit);
+    bench.ask();
     let mut answer = response(&[(0, 0, Bytes::new()), (1, 0, batch(10, 1))]);
     answer.iter_mut().for_each(|(_, partition)| partition.preferred_read_replica = Some(4));
     let outcome = bench.rotation.apply(answer, &settings());
@@ -233,12 +232,12 @@ async fn read_committed_ends_at_the_last_stable_offset() {
 async fn leader_epochs_are_sent_and_those_of_batches_noted() {
     let mut bench = bench();
     bench.claims[0].log.set_leader_epoch(5);
-    let (wanted, _) = asked(bench.rotation.plan(&settings(), Support::TotalLimit)).expect("a request");
+    let (wanted, _) = bench.ask();
     let epochs: Vec<_> = wanted.partitions.iter().map(|(_, it)| it.leader_epoch).collect();
     assert_eq!(epochs, [5, -1, -1]);
     let mut records = batch(0, 1).to_vec();
     records[12..16].copy_from_slice(&4_i32.to_be_bytes());
-    bench.rotation.apply(response(&[(0, 0, records.into()), (1, 0, batch(10, 1))]), &settings());
+    bench.answer(&[(0, 0, records.into()), (1, 0, batch(10, 1))]);
     assert_eq!((bench.claims[0].log.last_epoch(), bench.claims[1].log.last_epoch()), (4, -1));
 }
 
@@ -365,9 +364,9 @@ async fn quiet_partitions_leave_the_session_as_soon_as_their_stream_is_full() {
 #[actix::test]
 async fn a_chunk_is_charged_for_the_partial_batch_that_shares_its_memory() {
     let mut bench = bench();
-    bench.rotation.plan(&settings(), Support::TotalLimit);
+    bench.ask();
     let records = Bytes::from([batch(0, 1), batch(1, 100).slice(..800)].concat());
-    let outcome = bench.rotation.apply(response(&[(0, 0, records.clone())]), &settings());
+    let outcome = bench.answer(&[(0, 0, records.clone())]);
     assert_eq!(outcome.chunks[0].1.records, batch(0, 1));
     assert_eq!(bench.credits[0].used(), (1, records.len()));
 }

@@ -28,12 +28,25 @@ fn bench() -> Bench {
     Bench { placements, now, later: now + Duration::from_millis(200), topics, claims }
 }
 
+/// [`bench`] after the first lookup of the leaders.
+fn placed() -> Bench {
+    let mut bench = bench();
+    bench.find();
+    bench
+}
+
 impl Bench {
     /// All partitions are led by broker 7, but partition 1 has no leader.
     fn find(&mut self) -> Found {
         let leader =
             |key: &TopicPartition| if key.partition == 1 { Err("no leader".to_owned()) } else { Ok(led(7)) };
         self.placements.leaders_found(&self.topics, leader, self.now, self.later)
+    }
+
+    /// Like [`Self::find`], after the backoff.
+    fn find_later(&mut self) -> Found {
+        self.now = self.later;
+        self.find()
     }
 
     fn fail(&mut self, index: usize, at: Place, disposition: Disposition) -> Reported {
@@ -64,8 +77,7 @@ async fn a_leaderless_partition_waits_and_the_others_go_on() {
     assert_eq!(bench.placements.due_topics(bench.later).len(), 1);
     let waiting: Vec<_> = bench.placements.not_fetching().map(|(key, _, why)| (key.partition, why)).collect();
     assert_eq!(waiting, [(1, Some("no leader")), (2, None)]);
-    bench.now = bench.later;
-    assert!(bench.find().leaderless.is_empty(), "that is known");
+    assert!(bench.find_later().leaderless.is_empty(), "that is known");
 }
 
 #[actix::test]
@@ -81,11 +93,9 @@ async fn cached_leaders_serve_starting_partitions_but_not_failed_ones() {
 
 #[actix::test]
 async fn an_out_of_range_offset_is_resolved_before_fetching() {
-    let mut bench = bench();
-    bench.find();
+    let mut bench = placed();
     assert_eq!(bench.fail(0, FETCHING, Disposition::ResetOffset), Reported::New);
-    bench.now = bench.later;
-    let found = bench.find();
+    let found = bench.find_later();
     assert_eq!(found.resolve[&7][0].doubt, Doubt::OutOfRange);
     assert!(found.fetch.is_empty());
     let assigned = bench.placements.resolved(7, &bench.claims[0], bench.now).expect("it is being resolved");
@@ -99,18 +109,15 @@ async fn an_out_of_range_offset_is_resolved_before_fetching() {
 
 #[actix::test]
 async fn a_failed_reset_is_retried() {
-    let mut bench = bench();
-    bench.find();
+    let mut bench = placed();
     assert_eq!(bench.fail(2, RESOLVING, Disposition::Retry), Reported::New);
-    bench.now = bench.later;
-    assert_eq!(bench.find().resolve[&7][0].doubt, Doubt::Missing);
+    assert_eq!(bench.find_later().resolve[&7][0].doubt, Doubt::Missing);
     assert_eq!(bench.fail(2, RESOLVING, Disposition::Retry), Reported::Repeated);
 }
 
 #[actix::test]
 async fn stale_failure_reports_are_ignored() {
-    let mut bench = bench();
-    bench.find();
+    let mut bench = placed();
     assert_eq!(bench.fail(0, RESOLVING, Disposition::Retry), Reported::Stale);
     assert_eq!(bench.fail(0, Place::Fetching { broker: 8 }, Disposition::Retry), Reported::Stale);
     let credit = Arc::new(Credit::new(2, 1_000));
@@ -121,20 +128,17 @@ async fn stale_failure_reports_are_ignored() {
 
 #[actix::test]
 async fn a_forbidden_reset_is_not_due_until_it_is_started_again() {
-    let mut bench = bench();
-    bench.find();
+    let mut bench = placed();
     assert!(bench.placements.forbidden(7, &bench.claims[2], "none", bench.now));
     assert!(bench.placements.not_fetching().any(|(key, failed, _)| key.partition == 2 && failed));
-    bench.now = bench.later;
-    assert!(bench.find().resolve.is_empty());
+    assert!(bench.find_later().resolve.is_empty());
     bench.placements.start(assigned(&bench.claims[2], &Sink.start()), bench.now);
     assert_eq!(bench.find().resolve[&7].len(), 1);
 }
 
 #[actix::test]
 async fn a_restart_does_not_resolve_a_position_twice() {
-    let mut bench = bench();
-    bench.find();
+    let mut bench = placed();
     assert_eq!(bench.placements.start(assigned(&bench.claims[2], &Sink.start()), bench.now), None);
     assert!(bench.find().resolve.is_empty());
     assert!(bench.placements.resolved(7, &bench.claims[2], bench.now).is_some());
@@ -142,20 +146,17 @@ async fn a_restart_does_not_resolve_a_position_twice() {
 
 #[actix::test]
 async fn a_fetcher_that_is_gone_leaves_its_partitions_leaderless() {
-    let mut bench = bench();
-    bench.find();
+    let mut bench = placed();
     bench.placements.fetcher_gone(7, |_| true, "it exited", bench.later);
     assert!(!bench.placements.is_fetching_at(7, |_| true));
-    bench.now = bench.later;
-    assert_eq!(keys(&bench.find().fetch[&7]), [0]);
+    assert_eq!(keys(&bench.find_later().fetch[&7]), [0]);
     assert_eq!(bench.placements.stop(&bench.claims[0].topic_partition), Some(7));
     assert_eq!(bench.placements.stop(&bench.claims[0].topic_partition), None);
 }
 
 #[actix::test]
 async fn a_fetcher_exit_does_not_affect_the_brokers_other_fetchers() {
-    let mut bench = bench();
-    bench.find();
+    let mut bench = placed();
     bench.placements.resolved(7, &bench.claims[2], bench.now).expect("it is being resolved");
     let others = |key: &TopicPartition| key.partition != 0;
     assert!(bench.placements.is_fetching_at(7, others));
@@ -169,8 +170,7 @@ async fn a_fetcher_exit_does_not_affect_the_brokers_other_fetchers() {
 
 #[actix::test]
 async fn recreating_a_topic_removes_its_partitions_from_their_fetchers() {
-    let mut bench = bench();
-    bench.find();
+    let mut bench = placed();
     let partition = bench.claims[0].clone();
     let key = partition.topic_partition.clone();
     assert_eq!(bench.placements.topic_recreated(&key, bench.now), Some(7), "the fetcher must stop");
@@ -191,8 +191,7 @@ async fn recreating_a_topic_removes_its_partitions_from_their_fetchers() {
 #[actix::test]
 async fn a_reset_is_repeated_if_the_topic_was_recreated_meanwhile() {
     for made in [true, false] {
-        let mut bench = bench();
-        bench.find();
+        let mut bench = placed();
         let partition = bench.claims[2].clone();
         assert_eq!(bench.placements.topic_recreated(&partition.topic_partition, bench.now), None);
         assert!(bench.find().resolve.is_empty(), "one is being made");
@@ -201,9 +200,8 @@ async fn a_reset_is_repeated_if_the_topic_was_recreated_meanwhile() {
             assert!(bench.placements.resolved(7, &partition, bench.now).is_none());
         } else {
             assert_eq!(bench.fail(2, RESOLVING, Disposition::FindLeader), Reported::New);
-            bench.now = bench.later;
         }
-        assert_eq!(bench.find().resolve[&7][0].doubt, Doubt::TopicRecreated, "made {made}");
+        assert_eq!(bench.find_later().resolve[&7][0].doubt, Doubt::TopicRecreated, "made {made}");
         partition.reset(0);
         assert!(bench.placements.resolved(7, &partition, bench.now).is_some());
     }
@@ -211,8 +209,7 @@ async fn a_reset_is_repeated_if_the_topic_was_recreated_meanwhile() {
 
 #[actix::test]
 async fn a_forbidden_reset_is_retried_when_the_topic_is_recreated() {
-    let mut bench = bench();
-    bench.find();
+    let mut bench = placed();
     assert!(bench.placements.forbidden(7, &bench.claims[2], "none", bench.now));
     bench.placements.topic_recreated(&bench.claims[2].topic_partition, bench.now);
     assert_eq!(bench.find().resolve[&7].len(), 1);
@@ -302,8 +299,7 @@ struct Following {
 
 /// Broker 7 leads partition 0, which is read from broker 9 for the first time.
 fn following() -> Following {
-    let mut bench = bench();
-    bench.find();
+    let bench = placed();
     let (partition, key) = (Arc::clone(&bench.claims[0]), bench.claims[0].topic_partition.clone());
     let mut it = Following { bench, partition, key };
     assert!(it.moved(8, it.bench.now).is_none(), "8 does not lead it");
@@ -353,8 +349,7 @@ async fn a_failed_replica_is_avoided_for_a_while_and_not_logged_again() {
     assert_eq!(bench.fail(0, Place::Fetching { broker: 9 }, Disposition::FindLeader), Reported::New);
     let until = bench.later + REPLICA_BACKOFF;
     assert_eq!(bench.placements.led_until(&it.key), Some(until));
-    bench.now = bench.later;
-    let found = bench.find();
+    let found = bench.find_later();
     assert!(found.resolve.is_empty(), "no reset");
     assert_eq!(keys(&found.fetch[&7]), [0]);
     // the response to a request that still carried the rack
