@@ -35,26 +35,6 @@ fn range_gives_the_remainder_to_the_first_threads() {
 }
 
 #[test]
-fn range_sorts_threads_as_text() {
-    let plan = Strategy::Range.assign(&group(&[("A", &[("t14", 12)])]));
-    let expected = [
-        "A-0: t14-0 t14-1",
-        "A-1: t14-2 t14-3",
-        "A-10: t14-4",
-        "A-11: t14-5",
-        "A-2: t14-6",
-        "A-3: t14-7",
-        "A-4: t14-8",
-        "A-5: t14-9",
-        "A-6: t14-10",
-        "A-7: t14-11",
-        "A-8: t14-12",
-        "A-9: t14-13",
-    ];
-    assert_eq!(lines(&plan), expected);
-}
-
-#[test]
 fn range_leaves_surplus_threads_idle() {
     let plan = Strategy::Range.assign(&group(&[("A", &[("t3", 2)]), ("B", &[("t3", 2)])]));
     assert_eq!(lines(&plan), ["A-0: t3-0", "A-1: t3-1", "B-0: t3-2"]);
@@ -77,7 +57,7 @@ fn range_assigns_each_topic_separately() {
 }
 
 #[test]
-fn range_interleaves_members_whose_ids_share_a_prefix() {
+fn range_sorts_threads_as_text_even_across_members_whose_ids_share_a_prefix() {
     let plan = Strategy::Range.assign(&group(&[("x", &[("t14", 11)]), ("x-1", &[("t14", 2)])]));
     let expected = [
         "x-0: t14-0 t14-1",

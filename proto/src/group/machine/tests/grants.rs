@@ -82,9 +82,7 @@ fn a_granted_partition_waits_until_the_metadata_has_it() {
 
 #[test]
 fn a_claim_in_flight_delays_the_revocation_and_starts_nothing() {
-    let mut b = Story::new();
-    b.step(Input::SessionStarted);
-    b.registered(SESSION);
+    let mut b = Story::just_registered();
     b.group(&[("g_b", 1)], 1);
     assert_eq!(b.step(grant(1, "")), ["read group"]);
     assert_eq!(b.created("a-0"), NOTHING);

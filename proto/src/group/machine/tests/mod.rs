@@ -25,7 +25,7 @@ fn a_member_joins_alone() {
 }
 
 #[test]
-fn another_member_joins_and_only_what_moves_is_stopped() {
+fn only_what_moves_is_stopped_when_a_member_joins_and_claimed_when_it_leaves() {
     let mut b = Story::owner_of_two();
     assert_eq!(b.triggered(Reason::ConsumersChanged), ["read group"]);
     assert_eq!(b.group(&[("g_b", 1), ("g_c", 1)], 2), ["stop a-1"]);
@@ -33,15 +33,7 @@ fn another_member_joins_and_only_what_moves_is_stopped() {
     assert_eq!(b.released("a-1"), NOTHING);
     assert_eq!(b.machine.phase(), Phase::Stable);
     assert_eq!(names(b.machine.running().map(|(tp, _)| tp)), "a-0");
-}
 
-#[test]
-fn another_member_leaves_and_what_it_had_is_claimed() {
-    let mut b = Story::owner_of_two();
-    b.triggered(Reason::ConsumersChanged);
-    b.group(&[("g_b", 1), ("g_c", 1)], 2);
-    b.stopped("a-1");
-    b.released("a-1");
     b.triggered(Reason::ConsumersChanged);
     assert_eq!(b.group(&[("g_b", 1)], 2), ["claim a-1 for g_b-0"]);
     assert_eq!(b.created("a-1"), ["read owner a-1", "start a-1 for g_b-0"]);
@@ -57,9 +49,7 @@ fn a_partition_that_appears_later_is_marked() {
 
 #[test]
 fn a_claim_waits_for_the_previous_owner() {
-    let mut b = Story::new();
-    b.step(Input::SessionStarted);
-    b.registered(SESSION);
+    let mut b = Story::just_registered();
     b.group(&[("g_b", 1)], 2);
     assert_eq!(b.occupied("a-1", OTHER, "g_c-0"), ["read owner a-1"]);
     // the conflict does not delay a-0
@@ -86,9 +76,7 @@ fn a_trigger_aborts_the_wait_for_another_owner() {
 
 #[test]
 fn a_long_wait_is_reported_and_retried() {
-    let mut b = Story::new();
-    b.step(Input::SessionStarted);
-    b.registered(SESSION);
+    let mut b = Story::just_registered();
     for _ in 0..4 {
         b.group(&[("g_b", 1)], 1);
         b.occupied("a-0", OTHER, "g_c-0");
@@ -104,9 +92,7 @@ fn a_long_wait_is_reported_and_retried() {
 /// A node from the member's own expired session blocks a claim like any other.
 #[test]
 fn a_node_with_our_thread_but_of_another_session_is_not_ours() {
-    let mut b = Story::new();
-    b.step(Input::SessionStarted);
-    b.registered(SESSION);
+    let mut b = Story::just_registered();
     b.group(&[("g_b", 1)], 1);
     assert_eq!(b.occupied("a-0", OTHER, "g_b-0"), ["read owner a-0", "wake at 2000"]);
 }
@@ -124,9 +110,7 @@ fn a_partition_moves_between_threads_of_one_member() {
 
 #[test]
 fn a_create_answered_late_is_settled_before_the_next_plan() {
-    let mut b = Story::new();
-    b.step(Input::SessionStarted);
-    b.registered(SESSION);
+    let mut b = Story::just_registered();
     b.group(&[("g_b", 1)], 2);
     b.created("a-0");
     assert_eq!(b.triggered(Reason::ConsumersChanged), ["read group"]);
@@ -140,9 +124,7 @@ fn a_create_answered_late_is_settled_before_the_next_plan() {
 #[test]
 fn a_lost_reply_is_settled_by_reading() {
     let claiming = || {
-        let mut b = Story::new();
-        b.step(Input::SessionStarted);
-        b.registered(SESSION);
+        let mut b = Story::just_registered();
         b.group(&[("g_b", 1)], 1);
         assert_eq!(b.unknown("a-0"), ["read owner a-0"]);
         b
@@ -203,9 +185,7 @@ fn the_result_of_an_older_stop_is_ignored() {
 
 #[test]
 fn a_shutdown_releases_pending_claims() {
-    let mut b = Story::new();
-    b.step(Input::SessionStarted);
-    b.registered(SESSION);
+    let mut b = Story::just_registered();
     b.group(&[("g_b", 1)], 3);
     b.created("a-0");
     assert_eq!(b.step(Input::Shutdown), ["stop a-0"]);

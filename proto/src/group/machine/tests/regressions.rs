@@ -126,9 +126,7 @@ fn a_node_of_our_session_is_ours_whatever_it_says() {
 /// A permanent rejection, such as an ACL, must lead to a backoff and `Failing` instead of a busy loop.
 #[test]
 fn a_rejected_claim_is_retried_after_the_backoff() {
-    let mut b = Story::new();
-    b.step(Input::SessionStarted);
-    b.registered(SESSION);
+    let mut b = Story::just_registered();
     for _ in 0..4 {
         assert_eq!(b.group(&[("g_b", 1)], 1), ["claim a-0 for g_b-0"]);
         assert_eq!(b.unknown("a-0"), ["read owner a-0"]);

@@ -66,11 +66,17 @@ impl Story {
         Self { machine: machine(settings), now: 0 }
     }
 
-    /// Registered, alone with one thread, and the owner of `a-0` and `a-1`.
-    pub fn owner_of_two() -> Self {
+    /// Registered, and about to read the group.
+    pub fn just_registered() -> Self {
         let mut b = Self::new();
         b.step(Input::SessionStarted);
         b.registered(SESSION);
+        b
+    }
+
+    /// Registered, alone with one thread, and the owner of `a-0` and `a-1`.
+    pub fn owner_of_two() -> Self {
+        let mut b = Self::just_registered();
         b.group(&[("g_b", 1)], 2);
         b.created("a-0");
         b.created("a-1");
