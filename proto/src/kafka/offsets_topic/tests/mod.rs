@@ -7,7 +7,7 @@ mod text;
 mod writer;
 
 use super::*;
-use writer::{Order, encode_assignment, encode_group, encode_offset, group_key, offset_key};
+use writer::{encode_assignment, encode_group, encode_offset, group_key, offset_key};
 
 /// The value of a record with a good key of offsets.
 fn offset_value(value: &[u8]) -> RecordValue<CommittedOffset> {

@@ -98,7 +98,7 @@ proptest! {
 
     #[test]
     fn offsets_of_every_version_survive_the_round_trip(committed in committed_offset(), extra in blob()) {
-        let mut bytes = encode_offset(&committed, Order::Right);
+        let mut bytes = encode_offset(&committed);
         prop_assert_eq!(offset_value(&bytes), RecordValue::Read(committed.clone()));
         for end in 0..bytes.len() {
             prop_assert!(matches!(offset_value(&bytes[..end]), RecordValue::Damaged { .. }), "cut at {}", end);

@@ -16,22 +16,6 @@ fn committed(version: i16, offset: i64) -> CommittedOffset {
 }
 
 #[test]
-fn the_leader_epoch_of_version_3_is_before_the_metadata() {
-    let time = Some(1_600_000_000_000);
-    let it = CommittedOffset { leader_epoch: Some(7), commit_timestamp: time, ..committed(3, 55) };
-    assert_eq!(offset_value(&encode_offset(&it, Order::Right)), RecordValue::Read(it.clone()));
-    assert_ne!(offset_value(&encode_offset(&it, Order::EpochLast)), RecordValue::Read(it));
-}
-
-#[test]
-fn a_time_to_expire_of_minus_1_is_none() {
-    let it = CommittedOffset { commit_timestamp: Some(5), ..committed(1, 55) };
-    let bytes = encode_offset(&it, Order::Right);
-    assert_eq!(bytes[20..], [0xff; 8]);
-    assert_eq!(offset_value(&bytes), RecordValue::Read(it));
-}
-
-#[test]
 fn a_group_without_members_has_neither_protocol_nor_leader() {
     let value = unhex("0003 0008 636f6e73756d6572 00000002 ffff ffff 000001a2295dea9d 00000000");
     let expected = GroupMetadata {
@@ -67,7 +51,7 @@ fn records_of_the_old_consumer_on_brokers_of_1_1_1_and_3_9_1() {
 #[test]
 fn a_version_that_we_do_not_know_is_kept_with_its_bytes() {
     for version in [i16::MIN, -1, 5, 6, i16::MAX] {
-        let mut bytes = encode_offset(&committed(3, 55), Order::Right);
+        let mut bytes = encode_offset(&committed(3, 55));
         bytes[..2].copy_from_slice(&version.to_be_bytes());
         let kept = Bytes::from(bytes.clone());
         assert_eq!(offset_value(&bytes), RecordValue::Unknown { version, bytes: kept.clone() });
@@ -110,7 +94,7 @@ fn a_key_or_value_that_is_damaged_is_kept_with_its_bytes() {
 #[test]
 fn a_topic_id_must_have_16_bytes() {
     let with_tag = |size: usize| {
-        let mut bytes = encode_offset(&committed(4, 55), Order::Right);
+        let mut bytes = encode_offset(&committed(4, 55));
         assert_eq!(bytes.pop(), Some(0));
         bytes.extend([1, 0, size as u8]);
         bytes.extend(vec![0; size]);

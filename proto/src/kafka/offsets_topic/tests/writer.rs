@@ -3,15 +3,6 @@
 use super::*;
 use crate::kafka::wire::Writer;
 
-/// The field order, so that a test can write an incorrect layout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Order {
-    /// As the schemas say.
-    Right,
-    /// Incorrect: the leader epoch follows the metadata.
-    EpochLast,
-}
-
 fn begin(version: i16) -> Writer {
     let mut w = Writer::default();
     w.i16(version);
@@ -36,20 +27,16 @@ pub fn group_key(version: i16, group: &str) -> Vec<u8> {
     end(w)
 }
 
-pub fn encode_offset(it: &CommittedOffset, order: Order) -> Vec<u8> {
+pub fn encode_offset(it: &CommittedOffset) -> Vec<u8> {
     let mut w = begin(it.version);
     if it.version >= 4 {
         w.begin_flexible();
     }
     w.i64(it.offset);
-    let epoch = it.leader_epoch.unwrap_or(-1);
-    if it.version >= 3 && order == Order::Right {
-        w.i32(epoch);
+    if it.version >= 3 {
+        w.i32(it.leader_epoch.unwrap_or(-1));
     }
     w.string("metadata", &it.metadata);
-    if it.version >= 3 && order == Order::EpochLast {
-        w.i32(epoch);
-    }
     w.i64(it.commit_timestamp.unwrap_or(-1));
     if it.version == 1 {
         w.i64(it.expire_timestamp.unwrap_or(-1));

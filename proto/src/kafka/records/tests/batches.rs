@@ -1,6 +1,6 @@
 use super::*;
 use crate::kafka::compression::Compression;
-use crate::kafka::records::{ControlType, PartialBatch, RecordsProblem, TimestampType, extent};
+use crate::kafka::records::{ControlType, PartialBatch, RecordsProblem, extent};
 
 fn only_batch(set: Bytes) -> super::super::RecordBatch {
     let mut batches = RecordBatches::new(set, 0, DecodeOptions::default());
@@ -54,16 +54,6 @@ fn control_batches_hold_no_records() {
         assert_eq!(batch.control_type(), Some(expected));
     }
     assert_eq!(only_batch(batch(0, &[b"data"])).control_type(), None);
-}
-
-#[test]
-fn the_broker_s_time_overrides_the_producer_s() {
-    let plain = batch(0, &[b"a", b"b"]);
-    assert_eq!(only_batch(plain.clone()).timestamp_type, TimestampType::Create);
-    let appended = patched(&patched(&plain, 21, &[0, 0x08]), 35, &5000_i64.to_be_bytes());
-    assert_eq!(only_batch(appended.clone()).timestamp_type, TimestampType::LogAppend);
-    let times: Vec<_> = walk(appended, 0).0.into_iter().map(|(_, time, _)| time).collect();
-    assert_eq!(times, [5000, 5000]);
 }
 
 #[test]

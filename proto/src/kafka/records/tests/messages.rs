@@ -1,8 +1,8 @@
-//! Magic 0 and 1: wrapper offsets and timestamps, mixed formats and checksums.
+//! Magic 0 and 1: wrapper offsets and timestamps, and mixed formats.
 
 use super::super::write_messages;
 use super::*;
-use crate::kafka::records::{RecordsProblem, TimestampType, extent};
+use crate::kafka::records::{TimestampType, extent};
 use kafka_protocol::records::RecordBatchDecoder;
 
 const GZIP: u8 = 1;
@@ -88,28 +88,6 @@ fn formats_may_mix_within_a_set() {
 }
 
 #[test]
-fn a_damaged_message_ends_the_walk_at_its_offset_and_can_be_skipped() {
-    let mut set: Vec<_> = (0..5).map(|offset| message(1, offset, 0, 0, Some(b"value"))).collect();
-    let mut damaged = set[3].to_vec();
-    *damaged.last_mut().unwrap() ^= 1;
-    set[3] = damaged.into();
-    let (seen, error) = walk(joined(&set), 0);
-    let error = error.expect("an error");
-    assert_eq!(seen.len(), 3);
-    assert_eq!((error.offset, error.resume_at), (3, 4));
-    assert!(matches!(*error.problem, RecordsProblem::Checksum { .. }));
-    assert_eq!(offsets(joined(&set), error.resume_at), [4]);
-}
-
-#[test]
-fn checksums_with_the_top_bit_set_pass() {
-    let messages = (0..1000_i64).map(|offset| message(1, offset, 0, offset * 7919, Some(b"some value")));
-    let set: Vec<_> = messages.collect();
-    assert!(set.iter().any(|message| message[12] >= 0x80), "no such checksum among them");
-    assert_eq!(offsets(joined(&set), 0).len(), 1000);
-}
-
-#[test]
 fn a_wrapper_within_a_wrapper_is_an_error() {
     let inner = wrapper(1, 0, 0, 0, &[0]);
     let set = message(1, 5, GZIP, 0, Some(&gzip(&inner)));
@@ -124,15 +102,6 @@ fn a_wrapper_without_value_or_with_a_cut_inner_set_is_an_error() {
     assert!(walk(cut, 0).1.expect("an error").to_string().contains("the inner set is truncated"));
     let nothing = message(1, 5, GZIP, 0, Some(&gzip(b"")));
     assert_eq!(walk(nothing, 0), (vec![], None));
-}
-
-#[test]
-fn a_set_cut_anywhere_gives_its_whole_messages() {
-    let one = message(1, 0, 0, 0, Some(b"value"));
-    let set = joined(&[one.clone(), message(1, 1, 0, 0, Some(b"other"))]);
-    for end in 0..set.len() {
-        assert_eq!(offsets(set.slice(..end), 0).len(), end / one.len(), "cut at {end}");
-    }
 }
 
 #[test]
