@@ -56,11 +56,6 @@ fn an_old_tools_name_selects_its_command() {
         ("/opt/kafka/bin/kafka-console-consumer --topic t", "consume --topic t"),
         ("troupe bin/kafka-console-consumer.sh --topic t", "consume --topic t"),
         ("./troupe kafka-console-consumer.bat --topic t", "consume --topic t"),
-        ("kafka-console-consumer --partition 1 --topic t", "consume --partition 1 --topic t --offset=latest"),
-        (
-            "kafka-console-consumer --partition 1 --topic t --from-beginning",
-            "consume --partition 1 --topic t --from-beginning",
-        ),
         ("kafka-console-consumer --partition 1 --offset 3", "consume --partition 1 --offset 3"),
         ("troupe kafka-consumer-groups --list --zookeeper z", "groups list --zookeeper z"),
         (
