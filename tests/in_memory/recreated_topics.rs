@@ -83,49 +83,26 @@ fn a_restarted_group_reads_a_recreated_topic_from_its_beginning() {
     }
 }
 
+/// The member must notice the recreation before `auto.offset.reset` applies. If the new log is longer by then, the
+/// records past the old offset may be delivered twice.
 #[test]
 fn a_running_member_reads_a_recreated_topic_from_its_beginning() {
     for mode in [Mode::ZooKeeper, Mode::Metadata] {
-        for records in [5, 20] {
+        for (records, is_noticed_first) in [(5, true), (20, true), (5, false), (20, false)] {
             in_mode(mode, async |cluster| {
                 let (handle, mut stream) = having_read_the_old(cluster).await;
                 recreate(cluster, 0);
-                // written after it is noticed
-                assert_eq!(all(&mut stream).await, named("", 0));
-                create(cluster, "new", records);
-                assert_eq!(all(&mut stream).await, named("new", records), "{mode:?}");
+                if is_noticed_first {
+                    assert_eq!(all(&mut stream).await, named("", 0));
+                }
+                append(cluster, "new", 0..records);
+                let (read, new) = (all(&mut stream).await, named("new", records));
+                let may_repeat = records > 10 && !is_noticed_first;
+                assert!(read == new || may_repeat && read.ends_with(&new), "{mode:?}: {read:?}");
                 assert_eq!(committed(cluster, 0), Some(records));
                 handle.shutdown().await;
             });
         }
-    }
-}
-
-/// The member must notice the recreation before `auto.offset.reset` applies.
-#[test]
-fn a_shorter_recreated_topic_is_read_exactly_once() {
-    for mode in [Mode::ZooKeeper, Mode::Metadata] {
-        in_mode(mode, async |cluster| {
-            let (handle, mut stream) = having_read_the_old(cluster).await;
-            recreate(cluster, 5);
-            assert_eq!(all(&mut stream).await, named("new", 5), "{mode:?}");
-            assert_eq!(committed(cluster, 0), Some(5));
-            handle.shutdown().await;
-        });
-    }
-}
-
-/// Records past the old offset may be delivered twice.
-#[test]
-fn a_longer_recreated_topic_is_read_completely() {
-    for mode in [Mode::ZooKeeper, Mode::Metadata] {
-        in_mode(mode, async |cluster| {
-            let (handle, mut stream) = having_read_the_old(cluster).await;
-            recreate(cluster, 20);
-            assert!(all(&mut stream).await.ends_with(&named("new", 20)), "{mode:?}");
-            assert_eq!(committed(cluster, 0), Some(20));
-            handle.shutdown().await;
-        });
     }
 }
 
@@ -219,18 +196,28 @@ fn a_suspended_handler_skips_nothing_of_a_recreated_topic() {
 }
 
 #[test]
-fn an_invalid_topic_node_does_not_affect_other_topics() {
-    for node in [&b""[..], b"{}", br#"{"version":1,"partitions":{}}"#, b"garbage"] {
+fn a_missing_or_invalid_topic_node_does_not_affect_other_topics() {
+    let nodes = [None, Some(""), Some("{}"), Some(r#"{"version":1,"partitions":{}}"#), Some("garbage")];
+    for (node, is_filter) in nodes.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         in_mode(Mode::ZooKeeper, async |cluster| {
-            cluster.zookeeper().put("/brokers/topics/broken", node);
-            let builder = builder(cluster, "a", &[]).pull("broken", 1).pull("orders", 1);
+            let (log, _logged) = Log::begin();
+            node.inspect(|node| cluster.zookeeper().put("/brokers/topics/broken", node.as_bytes()));
+            let (builder, script) = (builder(cluster, "a", &[]), Script::default());
+            let builder = match is_filter {
+                true => builder.handle_matching(TopicFilter::white_list(".*").unwrap(), 1, script.factory()),
+                false => builder.handle("broken", 1, script.factory()).handle("orders", 1, script.factory()),
+            };
             let handle = builder.start().await.unwrap();
-            let mut stream = handle.streams("orders").remove(0);
-            assert_eq!(all(&mut stream).await, named("old", 10));
+            assert_eq!(script.seen.settled().await, named("old", 10));
             assert!(cluster.zookeeper().children("/consumers/g/owners/broken").is_empty());
+            assert_eq!(status(&handle).await.failing, "");
+            if node.is_none() && !is_filter {
+                let warning = log.lines().find(|line| line.contains("topic does not exist")).unwrap();
+                assert_mentions(&warning, &["WARN", "/brokers/topics/broken"]);
+            }
             cluster.create_topic("broken", 1);
-            cluster.brokers().append(&TopicPartition::new("broken", 0), &["whole"]);
-            assert_eq!(all(&mut handle.streams("broken").remove(0)).await, ["whole"]);
+            cluster.produce("broken", "whole");
+            assert_eq!(script.seen.settled().await, ["whole"]);
             handle.shutdown().await;
         });
     }
@@ -248,8 +235,14 @@ fn unusable_broker_nodes_are_ignored_with_a_warning() {
             cluster.zookeeper().put(&format!("/brokers/ids/{id}"), node.as_bytes());
         }
         cluster.zookeeper().put("/brokers/ids/seed", b"not a number");
+        let usable = cluster.zookeeper().node("/brokers/ids/0").unwrap().data;
+        cluster.zookeeper().remove("/brokers/ids/0");
         let (log, _logged) = Log::begin();
         let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+        let is_reported =
+            |line: String| line.contains("ERROR") && line.contains("no broker in /brokers/ids can be used");
+        until("an error", || log.lines().any(is_reported)).await;
+        cluster.zookeeper().put("/brokers/ids/0", &usable);
         assert_eq!(all(&mut stream).await, named("old", 10));
         handle.shutdown().await;
         for why in [

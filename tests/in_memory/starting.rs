@@ -1,4 +1,4 @@
-//! Members and partitions that fail to start.
+//! Members and partitions that fail to start, and members that are added at run time.
 
 use super::*;
 
@@ -100,5 +100,40 @@ fn a_partition_that_cannot_start_is_reported_once_per_outage() {
         assert_eq!(next(&mut handle.streams("orders").remove(0)).await, "0");
         assert_eq!(failing(&handle).await, "");
         handle.shutdown().await;
+    });
+}
+
+/// Peers do not watch a registration's content, so a new subscription needs a new registration.
+#[test]
+fn an_added_subscription_is_a_second_member_that_can_be_shut_down_alone() {
+    run(async |cluster| {
+        cluster.create_topic("orders", 2);
+        let (first, _stream) = pull(cluster, &[]).await;
+        let add = || first.subscribe().pull_matching(TopicFilter::white_list("ord.*").unwrap(), 1).start();
+        let registration = |id| cluster.zookeeper().node(&format!("/consumers/g/ids/{id}")).unwrap().data;
+        for id in ["g_a.1", "g_a.2"] {
+            let added = add().await.unwrap();
+            until("a share", || owner(cluster, 1) == Some(format!("{id}-0"))).await;
+            assert_eq!(group(cluster).members(), ["g_a", id]);
+            let text = String::from_utf8([registration("g_a"), registration(id)].concat()).unwrap();
+            assert_mentions(
+                &text,
+                &[r#"{"orders":1},"pattern":"static""#, r#"{"ord.*":1},"pattern":"white_list""#],
+            );
+            sleep(secs(1)).await;
+            let now = status(&first).await;
+            assert_eq!(
+                (now.partitions.len(), &*now.added[0].consumer_id, now.added[0].partitions.len()),
+                (1, id, 1)
+            );
+            added.shutdown().await;
+            until("the first has both", || owner(cluster, 1).as_deref() == Some("g_a-0")).await;
+            assert_eq!((group(cluster).members().len(), status(&first).await.added.len()), (1, 0));
+        }
+        let added = add().await.unwrap();
+        first.shutdown().await;
+        assert!(added.metrics().await.is_err() && group(cluster).members().is_empty());
+        let late = add().await.err().unwrap();
+        assert!(late.to_string().starts_with("could not join the group: "), "{late}");
     });
 }

@@ -132,3 +132,22 @@ fn committing_an_already_committed_record_succeeds_without_a_write() {
         handle.shutdown().await;
     });
 }
+
+#[test]
+fn without_automatic_commits_only_explicit_offsets_are_written() {
+    run(async |cluster| {
+        let (written, script) = (observe_writes(cluster), Script::default());
+        fill_with(cluster, "orders", 2, &["0", "1", "2"]);
+        let join = |id| builder(cluster, id, &[NO_AUTO_COMMIT]).handle("orders", 1, script.factory()).start();
+        let first = join("a").await.unwrap();
+        assert_eq!(script.seen.settled().await.len(), 6);
+        assert_eq!(first.commit_offsets([(orders(0), 2)]).await.unwrap().all(), Ok(1));
+        assert_eq!(script.seen.settled().await, [""; 0], "a commit moves no position");
+        let second = join("b").await.unwrap();
+        assert_eq!(script.seen.settled().await, ["0", "1", "2"]);
+        first.shutdown().await;
+        assert_eq!(script.seen.settled().await, ["2"]);
+        second.shutdown().await;
+        assert_eq!((written("orders/0"), written("orders/1")), (vec![2], vec![]));
+    });
+}

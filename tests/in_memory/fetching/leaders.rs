@@ -27,8 +27,7 @@ fn a_missing_acl_is_reported_once_per_outage_and_retried_every_few_seconds() {
             sleep(secs(20)).await;
             let waiting = handle.metrics().await.unwrap().waiting;
             assert!(waiting[0].failed && waiting[0].why.contains("an ACL is missing"), "{waiting:?}");
-            produce(cluster, &["allowed"]);
-            assert_eq!(next(&mut stream).await, "allowed");
+            assert_delivered(cluster, &mut stream, "allowed").await;
             let reports = log.lines().filter(|it| it.contains("ERROR") && it.contains("partition failed"));
             assert_eq!(reports.count(), outage);
         }

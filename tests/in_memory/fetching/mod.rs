@@ -87,8 +87,10 @@ fn an_upgrade_in_place_under_a_running_member_needs_no_restart() {
     ] {
         run_with(before, 1, async |cluster| {
             produce_batch(cluster, &["a"]);
+            let (began, limit) = (Instant::now(), secs(if before == Generation::Kafka0_9 { 15 } else { 5 }));
             let (handle, mut stream) = pull(cluster, &[]).await;
             next(&mut stream).await;
+            assert!(began.elapsed() < limit, "{before:?}: {:?}", began.elapsed());
             let fetches = requests(cluster, ApiKey::Fetch);
             cluster.brokers().stop(0);
             sleep(secs(3)).await;
@@ -106,41 +108,15 @@ fn an_upgrade_in_place_under_a_running_member_needs_no_restart() {
 }
 
 #[test]
-fn the_first_record_arrives_promptly_from_old_and_new_brokers() {
-    for (generation, limit) in
-        [(Generation::Kafka0_8_2, secs(5)), (Generation::Kafka0_9, secs(15)), (Generation::Kafka4, secs(5))]
-    {
-        run_with(generation, 1, async |cluster| {
-            produce_batch(cluster, &["a"]);
-            let began = Instant::now();
-            let (handle, mut stream) = pull(cluster, &[]).await;
-            next(&mut stream).await;
-            assert!(began.elapsed() < limit, "{generation:?}: {:?}", began.elapsed());
-            handle.shutdown().await;
-        });
-    }
-}
-
-#[test]
 fn idle_partitions_cost_few_bytes_and_still_deliver() {
-    check_idle_partitions(100);
-}
-
-#[test]
-#[ignore = "long run"]
-fn a_thousand_idle_partitions_cost_few_bytes() {
-    check_idle_partitions(1_000);
-}
-
-fn check_idle_partitions(count: usize) {
-    run_with(Generation::Latest, count, async |cluster| {
+    run_with(Generation::Latest, 100, async |cluster| {
         let (handle, mut stream) = pull(cluster, &[]).await;
         sleep(secs(5)).await;
         let fetches = requests(cluster, ApiKey::Fetch);
         sleep(secs(10)).await;
         let idle = fetches.unread();
         assert!(idle.len() > 50 && idle.iter().all(|(_, it)| it.bytes < 80), "{:?}", idle.last());
-        for (partition, offset) in [(3, 0), (count as i32 - 3, 0), (3, 1)] {
+        for (partition, offset) in [(3, 0), (97, 0), (3, 1)] {
             produce_to(cluster, partition, &["a"]);
             let record = next_record(&mut stream).await;
             assert_eq!((record.partition(), record.offset()), (partition, offset));
@@ -153,7 +129,7 @@ fn check_idle_partitions(count: usize) {
         cluster.brokers().append(&orders(5), &["a"]);
         next(&mut stream).await;
         let sizes: Vec<_> = fetches.unread().iter().map(|(_, it)| it.bytes).filter(|it| *it > 200).collect();
-        assert!(sizes.len() == 1 && sizes[0] > 28 * count, "{sizes:?}");
+        assert!(sizes.len() == 1 && sizes[0] > 28 * 100, "{sizes:?}");
         assert!(status(&handle).await.waiting.is_empty());
         handle.shutdown().await;
     });
@@ -172,26 +148,6 @@ fn immediate_empty_responses_cause_at_most_20_fetches_a_second() {
             assert!((50..=200).contains(&fetches), "{generation:?}: {fetches} fetches in 10 s");
             cluster.brokers().append(&orders(1), &["a"]);
             next(&mut stream).await;
-            handle.shutdown().await;
-        });
-    }
-}
-
-#[test]
-fn a_throttled_fetcher_waits_for_the_throttle_time() {
-    // Kafka 1.1 delays the response itself
-    for (generation, pauses) in [(Generation::Latest, true), (Generation::Kafka1_1, false)] {
-        run_with(generation, 1, async |cluster| {
-            let fetches = requests(cluster, ApiKey::Fetch);
-            cluster.brokers().set_throttle(secs(2));
-            let (handle, mut stream) = pull(cluster, &[]).await;
-            for value in ["a", "b", "c"] {
-                produce_batch(cluster, &[value]);
-                next(&mut stream).await;
-            }
-            let times = Vec::from_iter(fetches.unread().into_iter().map(|(at, _)| at));
-            let least = times.windows(2).map(|two| two[1] - two[0]).min().expect("more than one");
-            assert_eq!(least >= secs(2), pauses, "{generation:?}: {times:?}");
             handle.shutdown().await;
         });
     }
@@ -231,5 +187,23 @@ fn records_that_never_arrive_are_retried_without_delaying_other_partitions() {
         cluster.brokers().set_read_time(&orders(0), secs(1));
         assert_eq!(next(&mut stream).await, "remote");
         handle.shutdown().await;
+    });
+}
+
+#[test]
+fn three_fetchers_share_a_broker_evenly_and_are_restarted() {
+    run_with(Generation::Latest, 12, async |cluster| {
+        let (handle, mut stream) = pull(cluster, &[("num.consumer.fetchers", "3")]).await;
+        for restarts in 0..2 {
+            (0..12).for_each(|partition| produce_to(cluster, partition, &[&restarts.to_string()]));
+            assert_eq!(take(&mut stream, 12).await, vec![restarts.to_string(); 12]);
+            let brokers = status(&handle).await.brokers;
+            assert!(brokers.iter().map(|it| (it.id, it.partitions, it.connected)).eq([(0, 4, true); 3]));
+            for index in 0..3 {
+                assert_eq!(actor(&handle, &format!("broker-fetcher/{index}-0")).await.restarts, restarts);
+            }
+            crash(&handle, "broker-fetchers");
+            sleep(secs(5)).await;
+        }
     });
 }

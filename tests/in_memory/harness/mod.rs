@@ -2,6 +2,7 @@
 //! the topic `orders` from its beginning.
 
 mod handlers;
+mod listener;
 mod log;
 mod recorder;
 
@@ -23,7 +24,9 @@ pub use kafka_troupe::{
 };
 pub use tokio::time::{Instant, sleep, timeout};
 
-pub use self::{handlers::*, log::Log, log::set_subscriber, recorder::Recorder};
+pub use self::{
+    handlers::*, listener::Notice, listener::listener, log::Log, log::set_subscriber, recorder::Recorder,
+};
 
 pub type Property<'a> = (&'a str, &'a str);
 
@@ -146,6 +149,12 @@ pub async fn next_record(stream: &mut KafkaStream) -> Record {
 
 pub async fn next(stream: &mut KafkaStream) -> String {
     next_record(stream).await.text().into_owned()
+}
+
+/// Produces a record, and asserts that it is the next one of the stream.
+pub async fn assert_delivered(cluster: &TestCluster, stream: &mut KafkaStream, value: &str) {
+    produce(cluster, &[value]);
+    assert_eq!(next(stream).await, value);
 }
 
 /// The values of the next `count` records.

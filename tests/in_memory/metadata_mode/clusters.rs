@@ -157,8 +157,7 @@ fn a_running_member_refuses_another_cluster_and_recovers() {
             cluster.zookeeper().put("/cluster/id", br#"{"version":"1","id":"home"}"#);
             let properties = [&[("offsets.storage", "kafka")], discovery(bootstrap)].concat();
             let (handle, mut stream) = pull(cluster, &properties).await;
-            produce(cluster, &["one"]);
-            assert_eq!(next(&mut stream).await, "one");
+            assert_delivered(cluster, &mut stream, "one").await;
             name(cluster.brokers(), "away");
             produce(cluster, &["two"]);
             assert!(timeout(secs(70), stream.next()).await.is_err());

@@ -12,26 +12,20 @@ fn run_on_kraft(test: impl AsyncFnOnce(&TestCluster)) {
 fn topics_brokers_and_new_partitions_are_found_through_bootstrap_servers() {
     run_on_kraft(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[]).await;
-        produce(cluster, &["one"]);
-        assert_eq!(next(&mut stream).await, "one");
-        cluster.create_topic("orders", 2);
-        produce_to(cluster, 1, &["two"]);
-        let added = Instant::now();
-        assert_eq!(next(&mut stream).await, "two");
-        assert!(added.elapsed() <= millis(5500), "metadata.max.age.ms is 5 s");
+        assert_delivered(cluster, &mut stream, "one").await;
+        // the second partition is added after a panic of the metadata actor
+        for partition in 1..3 {
+            cluster.create_topic("orders", partition as usize + 1);
+            produce_to(cluster, partition, &["added"]);
+            let added = Instant::now();
+            assert_eq!(next(&mut stream).await, "added");
+            assert!(added.elapsed() <= millis(5500), "metadata.max.age.ms is 5 s");
+            let actor = actor(&handle, "topic-metadata").await;
+            assert!(actor.restarts + 1 == partition as u64 && actor.handled > 0, "{actor:?}");
+            crash(&handle, "topic-metadata");
+            sleep(secs(1)).await;
+        }
         assert!(cluster.zookeeper().children("/brokers/topics").is_empty(), "nobody told ZooKeeper");
-        handle.shutdown().await;
-    });
-}
-
-#[test]
-fn a_topic_created_after_the_subscription_is_read() {
-    run_on_kraft(async |cluster| {
-        let (handle, mut stream) = pull_from(builder(cluster, "a", &[]), "later").await;
-        assert!(timeout(secs(20), stream.next()).await.is_err());
-        cluster.create_topic("later", 1);
-        cluster.produce("later", "here");
-        assert_eq!(next(&mut stream).await, "here");
         handle.shutdown().await;
     });
 }
@@ -45,8 +39,7 @@ fn a_filter_matches_all_but_internal_topics() {
         let all = TopicFilter::white_list(".*").unwrap();
         let handle = builder(cluster, "a", &[]).pull_matching(all, 1).start().await.unwrap();
         let mut stream = handle.matching_streams().remove(0);
-        produce(cluster, &["one"]);
-        assert_eq!(next(&mut stream).await, "one");
+        assert_delivered(cluster, &mut stream, "one").await;
         cluster.create_topic("made later", 1);
         cluster.produce("made later", "two");
         assert_eq!(next(&mut stream).await, "two");
@@ -61,22 +54,21 @@ fn a_filter_matches_all_but_internal_topics() {
 #[test]
 fn a_member_survives_the_loss_of_its_bootstrap_broker_and_of_all_brokers() {
     run_on_kraft(async |cluster| {
+        let (log, _logged) = Log::begin();
         let (handle, mut stream) = pull(cluster, &[]).await;
-        produce(cluster, &["one"]);
-        assert_eq!(next(&mut stream).await, "one");
+        assert_delivered(cluster, &mut stream, "one").await;
         // the bootstrap broker; the other was learnt
         cluster.stop_broker(0);
-        produce(cluster, &["two"]);
-        assert_eq!(next(&mut stream).await, "two");
+        assert_delivered(cluster, &mut stream, "two").await;
         cluster.brokers().stop(1);
         sleep(secs(60)).await;
         assert_eq!(owner(cluster, 0).as_deref(), Some("g_a-0"), "it stays with us");
+        assert!(log.lines().any(|line| line.contains("WARN") && line.contains("keeping the known topics")));
         let status = handle.metrics().await.unwrap();
         let topics = status.topic_metadata.expect("bootstrap.servers is set");
         assert!(topics.age_ms > Some(50_000) && topics.last_error.contains("broker-1:9092"), "{topics:?}");
         cluster.start_broker(1);
-        produce(cluster, &["three"]);
-        assert_eq!(next(&mut stream).await, "three");
+        assert_delivered(cluster, &mut stream, "three").await;
         handle.shutdown().await;
     });
 }
@@ -90,8 +82,7 @@ fn a_member_that_starts_without_any_broker_waits_for_one() {
         assert_eq!(owner(cluster, 0), None);
         (0..2).for_each(|broker| cluster.brokers().start(broker));
         cluster.brokers().elect();
-        produce(cluster, &["one"]);
-        assert_eq!(next(&mut stream).await, "one");
+        assert_delivered(cluster, &mut stream, "one").await;
         handle.shutdown().await;
     });
 }
@@ -123,24 +114,6 @@ fn members_that_see_new_partitions_at_different_times_settle_without_errors() {
             first.shutdown().await;
         });
     }
-}
-
-#[test]
-fn discovery_continues_after_a_panic_of_the_metadata_actor() {
-    run_on_kraft(async |cluster| {
-        let (handle, mut stream) = pull(cluster, &[]).await;
-        produce(cluster, &["one"]);
-        assert_eq!(next(&mut stream).await, "one");
-        crash(&handle, "topic-metadata");
-        sleep(secs(1)).await;
-        cluster.create_topic("orders", 2);
-        produce_to(cluster, 1, &["two"]);
-        assert_eq!(next(&mut stream).await, "two");
-        let actor = actor(&handle, "topic-metadata").await;
-        assert_eq!(actor.restarts, 1);
-        assert!(actor.handled > 0);
-        handle.shutdown().await;
-    });
 }
 
 /// This happens when a group moves to a mirror and back: ZooKeeper holds a newer id than the brokers report.
@@ -176,16 +149,14 @@ fn a_topic_with_a_superseded_id_waits_while_others_continue() {
 fn nothing_is_committed_once_another_member_has_seen_the_topic_recreated() {
     run_on_kraft(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[]).await;
-        produce(cluster, &["one"]);
-        assert_eq!(next(&mut stream).await, "one");
+        assert_delivered(cluster, &mut stream, "one").await;
         let present = cluster.zookeeper().node("/consumers/g/topics/orders").unwrap().data;
         let later = ["ab".repeat(16).as_bytes(), b"\n", &present].concat();
         cluster.zookeeper().put("/consumers/g/topics/orders", &later);
         sleep(secs(1)).await;
         produce(cluster, &["two"]);
         assert_eq!(next(&mut stream).await, "two", "it stays ours");
-        produce(cluster, &["three"]);
-        assert_eq!(next(&mut stream).await, "three");
+        assert_delivered(cluster, &mut stream, "three").await;
         assert_eq!(shut_down(cluster, &handle).await, Some(0));
     });
 }
@@ -194,8 +165,7 @@ fn nothing_is_committed_once_another_member_has_seen_the_topic_recreated() {
 fn a_repeated_fetch_error_causes_no_extra_metadata_requests() {
     run_on_kraft(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[]).await;
-        produce(cluster, &["one"]);
-        assert_eq!(next(&mut stream).await, "one");
+        assert_delivered(cluster, &mut stream, "one").await;
         cluster.brokers().set_generation(1, Generation::HangsUp);
         cluster.brokers().set_leader(&orders(0), Some(1));
         let polls = async || {

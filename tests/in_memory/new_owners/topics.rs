@@ -359,3 +359,26 @@ fn a_failure_in_a_deleted_topic_does_not_count_against_the_same_offset_of_its_su
         });
     }
 }
+
+#[test]
+fn the_policy_for_new_partitions_applies_to_an_added_partition_and_to_a_recreated_topic() {
+    for (partition, reason) in [(1, "troupe.new.partitions.reset=largest"), (0, "old=10")] {
+        Setup::ZooKeeper.run(async |cluster| {
+            let ((log, _logged), seen) = (Log::begin(), Recorder::default());
+            having_read_ten(cluster, &seen).await.shutdown().await;
+            assert!(log.lines().any(|line| line.contains("no offset: auto.offset.reset=largest")));
+            match partition {
+                0 => recreate(cluster, 1),
+                _ => cluster.create_topic("orders", 2),
+            }
+            write(cluster, partition, "skipped", 20);
+            let second = member(cluster, "b", &[("troupe.new.partitions.reset", "largest")], &seen).await;
+            assert_eq!(seen.settled().await, [""; 0]);
+            let name = format!("partition=orders-{partition} ");
+            assert!(has_warned(&log, &["position reset", &name, "new=20", "skipped=20", reason]));
+            let later = write(cluster, partition, "later", 3);
+            assert_eq!(seen.settled().await, later);
+            second.shutdown().await;
+        });
+    }
+}
