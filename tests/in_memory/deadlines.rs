@@ -1,39 +1,8 @@
 //! How soon a partition moves when its owner is blocked, silent or dead.
 
-use kafka_troupe::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
-
 use super::*;
 
 const DRAIN: Property = ("troupe.drain.timeout.ms", "3000");
-
-/// A rebalance listener that never replies.
-struct Silent;
-
-impl Actor for Silent {
-    type Context = Context<Self>;
-}
-
-impl Handler<BeforeStartingPartitions> for Silent {
-    type Result = ResponseFuture<()>;
-
-    fn handle(&mut self, _: BeforeStartingPartitions, _: &mut Context<Self>) -> Self::Result {
-        Box::pin(std::future::pending())
-    }
-}
-
-impl Handler<BeforeReleasingPartitions> for Silent {
-    type Result = ResponseFuture<()>;
-
-    fn handle(&mut self, _: BeforeReleasingPartitions, _: &mut Context<Self>) -> Self::Result {
-        Box::pin(std::future::pending())
-    }
-}
-
-impl Handler<OwnershipLost> for Silent {
-    type Result = ();
-
-    fn handle(&mut self, _: OwnershipLost, _: &mut Context<Self>) {}
-}
 
 /// Starts member `a`, which takes the partition from `b`, and returns the time until it has a record.
 async fn take_over(cluster: &TestCluster) -> Duration {
@@ -54,7 +23,8 @@ fn a_silent_listener_delays_a_start_by_its_timeout_and_a_release_by_the_drain_ti
         produce(cluster, &["first"]);
         let (begun, script) = (Instant::now(), Script::default());
         let member = builder(cluster, "b", &[DRAIN]).subscription(topic().handle(script.factory()));
-        let member = member.rebalance_listener(Silent.start()).rebalance_listener_timeout(secs(7));
+        let silent = listener(|_| std::future::pending());
+        let member = member.rebalance_listener(silent).rebalance_listener_timeout(secs(7));
         let member = member.start().await.unwrap();
         script.done.reaches(1).await;
         assert_between(begun.elapsed(), secs(7), secs(8));
@@ -92,13 +62,15 @@ fn an_unread_stream_releases_its_partition_at_once() {
 }
 
 #[test]
-fn a_killed_member_is_replaced_when_its_session_expires() {
+fn a_killed_member_neither_commits_nor_leaves_and_is_replaced_when_its_session_expires() {
     run(async |cluster| {
-        produce(cluster, &["unread"]);
-        let member = builder(cluster, "b", &[("zookeeper.session.timeout.ms", "6000")]);
-        let (member, _stream) = pull_from(member, "orders").await;
+        produce(cluster, &["first", "second"]);
+        let member = builder(cluster, "b", &[DAILY_COMMIT, ("zookeeper.session.timeout.ms", "6000")]);
+        let (member, mut stream) = pull_from(member, "orders").await;
+        take(&mut stream, 2).await;
         sleep(secs(5)).await;
         cluster.kill(&member).await;
         assert_between(take_over(cluster).await, secs(4), secs(7));
+        assert_eq!((group(cluster).members(), committed(cluster, 0)), (vec!["g_a".to_owned()], Some(0)));
     });
 }

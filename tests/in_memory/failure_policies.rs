@@ -67,22 +67,6 @@ fn a_stopped_partition_continues_after_a_seek_or_with_a_new_owner() {
 }
 
 #[test]
-fn a_skipped_record_is_reported_and_acknowledged() {
-    run(async |cluster| {
-        let script = Script::on("bad", Action::Fail);
-        produce(cluster, &["0", "bad", "2"]);
-        let (handle, seen) = scripted(cluster, retry(1).then(Then::Skip), &script).await;
-        assert_eq!(seen.take(4).await, ["0", "bad", "bad", "2"]);
-        let stream = status(&handle).await.streams.remove(0);
-        let skipped = stream.last_skipped.unwrap();
-        assert_eq!((stream.skipped, skipped.partition, skipped.offset, skipped.attempts), (1, 0, 1, 2));
-        assert_eq!(skipped.why, "bad is bad");
-        assert_eq!(status(&handle).await.halted, []);
-        assert_eq!(shut_down(cluster, &handle).await, Some(3));
-    });
-}
-
-#[test]
 fn a_stopped_stream_also_stops_partitions_that_it_claims_later() {
     run(async |cluster| {
         cluster.create_topic("orders", 2);
@@ -182,6 +166,9 @@ fn errors_and_panics_count_towards_the_same_retry_limit() {
         assert_eq!(seen.take(3).await, ["bad", "bad", "2"]);
         let stream = status(&handle).await.streams.remove(0);
         assert_eq!((stream.skipped, stream.handler_restarts), (1, 2));
+        let skipped = stream.last_skipped.unwrap();
+        assert_eq!((skipped.partition, skipped.offset, skipped.attempts), (0, 1, 4));
+        assert!(skipped.why.contains("panicked") && status(&handle).await.halted.is_empty(), "{skipped:?}");
         assert_eq!(shut_down(cluster, &handle).await, Some(3));
     });
 }

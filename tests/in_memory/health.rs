@@ -99,8 +99,7 @@ fn a_handler_that_stops_on_start_fails_health_until_it_keeps_running() {
 fn a_member_that_is_shutting_down_is_leaving_and_not_ready() {
     run(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[("troupe.drain.timeout.ms", "300")]).await;
-        produce(cluster, &["one"]);
-        assert_eq!(next(&mut stream).await, "one");
+        assert_delivered(cluster, &mut stream, "one").await;
         let leaving = handle.clone();
         actix::spawn(async move { leaving.shutdown().await });
         sleep(millis(100)).await;

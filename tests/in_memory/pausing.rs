@@ -243,8 +243,7 @@ fn a_topic_pause_covers_added_members() {
         assert_eq!(next(&mut more).await, "0");
         handle.pause([TopicPartition::new("more", 0)]).await.unwrap();
         cluster.produce("more", "1");
-        produce(cluster, &["2"]);
-        assert_eq!(next(&mut stream).await, "2");
+        assert_delivered(cluster, &mut stream, "2").await;
         assert!(timeout(secs(10), more.next()).await.is_err(), "it is paused");
         handle.resume([TopicPartition::new("more", 0)]).await.unwrap();
         assert_eq!(next(&mut more).await, "1");

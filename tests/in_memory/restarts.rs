@@ -6,13 +6,11 @@ use super::*;
 fn a_pending_pull_survives_a_panic_of_its_queue() {
     run(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[]).await;
-        produce(cluster, &["before"]);
-        assert_eq!(next(&mut stream).await, "before");
+        assert_delivered(cluster, &mut stream, "before").await;
         assert!(timeout(secs(1), stream.next()).await.is_err(), "nothing is there to pull");
         crash(&handle, "stream-queue/orders-0");
         assert!(timeout(secs(1), stream.next()).await.is_err(), "nothing is there to pull");
-        produce(cluster, &["after"]);
-        assert_eq!(next(&mut stream).await, "after");
+        assert_delivered(cluster, &mut stream, "after").await;
         handle.shutdown().await;
         assert!(stream.next().await.is_none());
     });
@@ -22,8 +20,7 @@ fn a_pending_pull_survives_a_panic_of_its_queue() {
 fn a_pending_pull_ends_when_the_system_panics() {
     run(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[]).await;
-        produce(cluster, &["before"]);
-        assert_eq!(next(&mut stream).await, "before");
+        assert_delivered(cluster, &mut stream, "before").await;
         stream.ack();
         crash(&handle, "consumer-system");
         assert!(timeout(PATIENCE, stream.next()).await.unwrap().is_none());

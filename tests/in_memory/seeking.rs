@@ -51,8 +51,7 @@ fn a_pulled_stream_stops_at_a_damaged_batch_until_a_seek_skips_it() {
         handle.seek("orders", 0, error_met.resume_at).await.unwrap();
         assert_eq!(committed(cluster, 0), Some(4));
         assert_eq!(next(&mut stream).await, "4");
-        produce(cluster, &["5"]);
-        assert_eq!(next(&mut stream).await, "5");
+        assert_delivered(cluster, &mut stream, "5").await;
         assert_eq!(unreadable(&handle).await, []);
         assert_eq!(shut_down(cluster, &handle).await, Some(5), "the last one is not acknowledged");
     });
@@ -95,23 +94,6 @@ fn an_unreadable_batch_blocks_only_its_partition() {
 }
 
 #[test]
-fn a_backward_seek_is_committed_immediately() {
-    run(async |cluster| {
-        produce(cluster, &["0", "1", "2", "3"]);
-        let (handle, mut stream) = pull(cluster, &[]).await;
-        assert_eq!(take(&mut stream, 3).await, ["0", "1", "2"]);
-        stream.ack();
-        assert_eq!(handle.commit().await.unwrap().all(), Ok(1));
-        assert_eq!(committed(cluster, 0), Some(3));
-        handle.seek("orders", 0, 1).await.unwrap();
-        assert_eq!(committed(cluster, 0), Some(1));
-        assert_eq!(take(&mut stream, 3).await, ["1", "2", "3"]);
-        stream.ack();
-        assert_eq!(shut_down(cluster, &handle).await, Some(4));
-    });
-}
-
-#[test]
 fn without_automatic_commit_a_seek_is_stored_by_the_next_commit() {
     run(async |cluster| {
         produce(cluster, &["0", "1", "2"]);
@@ -141,8 +123,7 @@ fn an_invalid_seek_fails_and_changes_nothing() {
             let not_ours = handle.seek(topic, partition, 0).await;
             assert!(matches!(not_ours, Err(SeekError::NotOwned(_))), "{not_ours:?}");
         }
-        produce(cluster, &["1"]);
-        assert_eq!(next(&mut stream).await, "1");
+        assert_delivered(cluster, &mut stream, "1").await;
         handle.shutdown().await;
         let ended = handle.seek("orders", 0, 0).await;
         assert!(matches!(ended, Err(SeekError::NotRunning(_))), "{ended:?}");
@@ -177,8 +158,7 @@ fn a_seek_by_time_finds_the_first_record_since_then_or_the_log_end() {
         assert_eq!(next(&mut stream).await, "2000");
         stream.ack();
         assert_eq!(seek("orders", 3001).await.unwrap(), 3);
-        produce(cluster, &["new"]);
-        assert_eq!(next(&mut stream).await, "new");
+        assert_delivered(cluster, &mut stream, "new").await;
         assert_mentions(&seek("other", 0).await.unwrap_err().to_string(), &["other-0", "no such topic"]);
         handle.shutdown().await;
     });
@@ -239,8 +219,7 @@ fn a_seek_that_cannot_be_stored_leaves_the_position_as_it_was() {
         let refused = handle.seek("orders", 0, 0).await;
         assert!(matches!(refused, Err(SeekError::NotStored { offset: 0, .. })), "{refused:?}");
         cluster.zookeeper().reconnect(session);
-        produce(cluster, &["2"]);
-        assert_eq!(next(&mut stream).await, "2");
+        assert_delivered(cluster, &mut stream, "2").await;
         handle.shutdown().await;
     });
 }

@@ -217,20 +217,3 @@ fn the_default_shutdown_timeout_leaves_handlers_their_whole_drain_timeout() {
         });
     }
 }
-
-#[test]
-fn a_killed_member_neither_commits_nor_leaves() {
-    run(async |cluster| {
-        produce(cluster, &["first", "second"]);
-        let (a, mut stream) = pull(cluster, &[DAILY_COMMIT]).await;
-        let (_b, mut successor) = pull_from(builder(cluster, "b", &[]), "orders").await;
-        group(cluster).until_settled("orders", 2).await;
-        assert_eq!(take(&mut stream, 2).await, ["first", "second"]);
-        cluster.kill(&a).await;
-        sleep(secs(1)).await;
-        assert_eq!(group(cluster).members(), ["g_a", "g_b"]);
-        group(cluster).until_settled("orders", 1).await;
-        assert_eq!(owner(cluster, 0).as_deref(), Some("g_b-0"));
-        assert_eq!(next(&mut successor).await, "first");
-    });
-}

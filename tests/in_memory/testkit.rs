@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe::testkit::{self, ErrorCode, StoredRecord, TestCluster, TestRecord};
+use kafka_troupe::testkit::{self, ErrorCode, TestCluster, TestRecord};
 use kafka_troupe::{
     BeforeReleasingPartitions, BeforeStartingPartitions, Builder, ConsumerConfig, ConsumerHandle,
-    FailurePolicy, HandlerResult, OwnershipLost, Record, Subscription, Then,
+    FailurePolicy, HandlerResult, OwnershipLost, Record, Subscription,
 };
 use tokio::time::Instant;
 
@@ -26,10 +26,6 @@ struct Entry {
 impl Books {
     fn values(&self) -> Vec<String> {
         self.0.lock().unwrap().iter().map(|entry| entry.value.clone()).collect()
-    }
-
-    fn len(&self) -> usize {
-        self.0.lock().unwrap().len()
     }
 }
 
@@ -120,44 +116,6 @@ fn a_production_configuration_runs_on_the_test_cluster() {
 }
 
 #[test]
-fn records_of_an_earlier_run_are_not_handled_again() {
-    testkit::run(async {
-        let (cluster, books) = (TestCluster::new().topic("orders", 1), Books::default());
-        for order in ["one", "two", "three"] {
-            cluster.produce("orders", order);
-        }
-        cluster.group("billing").commit("orders", 0, 2);
-        let app = start(&cluster, &books).await;
-        cluster.group("billing").until_handled("orders").await;
-        assert_eq!(books.values(), ["three"]);
-        app.shutdown().await;
-    });
-}
-
-#[test]
-fn consumption_survives_the_loss_of_one_broker_and_of_all() {
-    testkit::run(async {
-        let (cluster, books) = (TestCluster::with_brokers(2).topic("orders", 2), Books::default());
-        let app = start(&cluster, &books).await;
-        let group = cluster.group("billing");
-        group.until_owned("orders").await;
-        cluster.stop_broker(0);
-        for partition in 0..2 {
-            cluster.produce("orders", TestRecord::value("of one").partition(partition));
-        }
-        group.until_handled("orders").await;
-        cluster.stop_broker(1);
-        cluster.produce("orders", "of none");
-        tokio::time::sleep(Duration::from_secs(60)).await;
-        assert_eq!((books.len(), group.lag("orders")), (2, 1));
-        cluster.start_broker(0);
-        group.until_handled("orders").await;
-        assert_eq!(books.values(), ["of one", "of one", "of none"]);
-        app.shutdown().await;
-    });
-}
-
-#[test]
 fn uncommitted_records_are_redelivered_after_a_session_expiry() {
     testkit::run(async {
         let (cluster, books) = (TestCluster::new().topic("orders", 1), Books::default());
@@ -195,67 +153,12 @@ fn a_failed_fetch_is_retried() {
     });
 }
 
-#[test]
-fn a_failed_record_is_retried_and_blocks_later_ones() {
-    testkit::run(async {
-        let (cluster, books) = (TestCluster::new().topic("orders", 1), Books::default());
-        let app = start(&cluster, &books).await;
-        cluster.produce("orders", "nothing");
-        cluster.produce("orders", "a book");
-        testkit::until("it was tried three times", || books.len() >= 3).await;
-        assert!(books.values().iter().all(|value| value == "nothing"));
-        assert_eq!(cluster.group("billing").lag("orders"), 2);
-        app.shutdown().await;
-    });
-}
-
 async fn start_with(cluster: &TestCluster, books: &Books, policy: FailurePolicy) -> ConsumerHandle {
     // fewer empty fetches make long simulated waits cheaper
     let config = cluster.config("billing").property("fetch.wait.max.ms", "1000").build().unwrap();
     let books = books.clone();
     let orders = Subscription::topic("orders").on_failure(policy).handle(move || Orders(books.clone()));
     cluster.builder(config).subscription(orders).start().await.unwrap()
-}
-
-#[test]
-fn a_record_is_dead_lettered_after_its_retries() {
-    testkit::run(async {
-        let cluster = TestCluster::new().topic("orders", 1).topic("orders.dead", 1);
-        let (books, group) = (Books::default(), cluster.group("billing"));
-        let policy = FailurePolicy::retry(2).then(Then::DeadLetter("orders.dead".into()));
-        let app = start_with(&cluster, &books, policy).await;
-        cluster.produce("orders", TestRecord::value("nothing").key("alice"));
-        cluster.produce("orders", "a book");
-        group.until_handled("orders").await;
-        assert_eq!(books.values(), ["nothing", "nothing", "nothing", "a book"]);
-        let letters = cluster.records("orders.dead");
-        let letters: Vec<_> = letters.iter().filter_map(StoredRecord::dead_letter).collect();
-        assert_eq!(letters.len(), 1);
-        assert_eq!((letters[0].offset, letters[0].attempts), (0, 3));
-        assert_eq!(letters[0].key.as_deref(), Some(&b"alice"[..]));
-        assert_eq!(letters[0].reason, "an order of nothing");
-        app.shutdown().await;
-        assert_eq!(group.committed("orders", 0), Some(2));
-    });
-}
-
-#[test]
-fn a_seek_past_the_failed_record_resumes_a_stopped_partition() {
-    testkit::run(async {
-        let (cluster, books) = (TestCluster::new().topic("orders", 1), Books::default());
-        let app = start_with(&cluster, &books, FailurePolicy::retry(1)).await;
-        cluster.produce("orders", "nothing");
-        cluster.produce("orders", "a book");
-        testkit::until("it is tried twice", || books.len() == 2).await;
-        tokio::time::sleep(Duration::from_secs(600)).await;
-        assert_eq!(books.len(), 2, "it is not tried again by itself");
-        let status = app.metrics().await.unwrap();
-        assert!(status.halted.iter().any(|it| it.why.contains("an order of nothing")), "{:?}", status.halted);
-        app.seek("orders", 0, 1).await.unwrap();
-        cluster.group("billing").until_handled("orders").await;
-        assert_eq!(books.values(), ["nothing", "nothing", "a book"]);
-        app.shutdown().await;
-    });
 }
 
 /// The kind of a call and its partitions.

@@ -18,29 +18,6 @@ pub struct Call {
     pub at: Instant,
 }
 
-struct Slow(&'static str, Recorder<Call>);
-
-impl Actor for Slow {
-    type Context = Context<Self>;
-}
-
-impl Handler<Record> for Slow {
-    type Result = ResponseFuture<HandlerResult>;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
-        self.1.push(Call {
-            member: self.0,
-            partition: record.partition(),
-            offset: record.offset(),
-            at: Instant::now(),
-        });
-        Box::pin(async {
-            sleep(HANDLER).await;
-            Ok(())
-        })
-    }
-}
-
 pub struct Moving {
     pub cluster: TestCluster,
     pub calls: Recorder<Call>,
@@ -75,8 +52,17 @@ impl Moving {
             properties.push(("zookeeper.connect", "zookeeper:2181"));
         }
         let calls = self.calls.clone();
-        builder(&self.cluster, id, &[&properties, more].concat())
-            .subscription(topic().streams(2).handle(move || Slow(id, calls.clone())))
+        let slow = topic().streams(2).handle_async(async move |it| {
+            calls.push(Call {
+                member: id,
+                partition: it.partition(),
+                offset: it.offset(),
+                at: Instant::now(),
+            });
+            sleep(HANDLER).await;
+            anyhow::Ok(())
+        });
+        builder(&self.cluster, id, &[&properties, more].concat()).subscription(slow)
     }
 
     pub async fn start(&self, id: &'static str, coordination: &str) -> ConsumerHandle {

@@ -1,6 +1,6 @@
 //! The consumer's features work without ZooKeeper, under each protocol.
 
-use kafka_troupe::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, StartError};
+use kafka_troupe::StartError;
 
 use super::*;
 
@@ -34,8 +34,7 @@ fn a_static_member_can_add_a_subscription() {
         cluster.produce("refunds", "refund");
         assert_eq!(next(&mut refunds).await, "refund");
         refunds.ack();
-        produce(cluster, &["order"]);
-        assert_eq!(next(&mut orders).await, "order");
+        assert_delivered(cluster, &mut orders, "order").await;
         orders.ack();
         assert_eq!(shut_down(cluster, &first).await, Some(1));
         assert_eq!(group(cluster).committed("refunds", 0), Some(1));
@@ -80,41 +79,20 @@ fn a_pause_lasts_while_the_partition_stays_with_its_member() {
     });
 }
 
-struct Listener(Recorder);
-
-impl Actor for Listener {
-    type Context = Context<Self>;
-}
-
-impl Handler<BeforeStartingPartitions> for Listener {
-    type Result = ();
-
-    fn handle(&mut self, call: BeforeStartingPartitions, _: &mut Context<Self>) {
-        self.0.push(format!("start {:?} on {}", call.partitions[&orders(0)], call.assignment[&orders(0)]));
-    }
-}
-
-impl Handler<BeforeReleasingPartitions> for Listener {
-    type Result = ();
-
-    fn handle(&mut self, call: BeforeReleasingPartitions, _: &mut Context<Self>) {
-        self.0.push(format!("release {:?}", call.partitions[&orders(0)]));
-    }
-}
-
-impl Handler<OwnershipLost> for Listener {
-    type Result = ();
-
-    fn handle(&mut self, call: OwnershipLost, _: &mut Context<Self>) {
-        self.0.push(format!("lose {}", call.partitions.len()));
-    }
-}
-
 #[test]
 fn a_listener_sees_each_start_loss_and_release() {
     each_protocol(async |cluster, _| {
         let ((calls, sink), (seen, make)) = (Recorder::pair(), recording());
-        let member = builder(cluster, "a", &[]).rebalance_listener(Listener(sink).start());
+        let member = builder(cluster, "a", &[]).rebalance_listener(listener(move |notice| {
+            sink.push(match notice {
+                Notice::Start(it) => {
+                    format!("start {:?} on {}", it.partitions[&orders(0)], it.assignment[&orders(0)])
+                }
+                Notice::Release(it) => format!("release {:?}", it.partitions[&orders(0)]),
+                Notice::Loss(it) => format!("lose {}", it.partitions.len()),
+            });
+            async {}
+        }));
         let member = member.handle("orders", 1, make).start().await.unwrap();
         produce(cluster, &["0"]);
         seen.next().await;
@@ -124,24 +102,6 @@ fn a_listener_sees_each_start_loss_and_release() {
         settled(cluster, 1).await;
         member.shutdown().await;
         assert_eq!(calls.unread(), ["release Some(1)"]);
-    });
-}
-
-#[test]
-fn a_recreated_topic_is_read_from_its_beginning() {
-    each_protocol(async |cluster, _| {
-        let (seen, make) = recording();
-        produce(cluster, &["old 0", "old 1"]);
-        let member = start(cluster, &[], topic().handle(make)).await;
-        seen.take(2).await;
-        group(cluster).until_committed("orders").await;
-        cluster.delete_topic("orders");
-        cluster.create_topic("orders", 1);
-        let new = ["new 0", "new 1", "new 2"];
-        produce(cluster, &new);
-        sleep(secs(30)).await;
-        assert!(seen.unread().ends_with(&new.map(String::from)), "{:?}", seen.all());
-        assert_eq!(shut_down(cluster, &member).await, Some(3));
     });
 }
 

@@ -37,8 +37,7 @@ fn a_spawned_member_is_live_and_becomes_ready_when_it_has_joined() {
             assert_eq!(member.health().await, Health::Suspended);
         }
         assert_eq!(processes(cluster), ["g_a"]);
-        produce(cluster, &["first"]);
-        assert_eq!(next(&mut stream).await, "first");
+        assert_delivered(cluster, &mut stream, "first").await;
         assert!(member.health().await.is_ready());
     });
 }

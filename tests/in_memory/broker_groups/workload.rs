@@ -72,9 +72,20 @@ impl Workload {
         for topic in topics {
             let workload = self.clone();
             let subscription = Subscription::topic(*topic).streams(PARTITIONS as u32);
-            builder = builder.subscription(subscription.handle(move || Worker(member, workload.clone())));
+            builder = builder
+                .subscription(subscription.handle_async(async move |it| workload.work(member, it).await));
         }
         builder.start().await.unwrap()
+    }
+
+    async fn work(&self, member: &'static str, record: Record) -> HandlerResult {
+        let partition = TopicPartition::new(record.topic(), record.partition());
+        self.journal.push(Delivery { member, partition, offset: record.offset(), at: Instant::now() });
+        if !self.is_finishing.load(SeqCst) {
+            let time = self.pace.lock().unwrap().get(member).copied().unwrap_or(PER_RECORD);
+            sleep(time).await;
+        }
+        Ok(())
     }
 
     /// Waits until the group has settled and its members have worked for two seconds.
@@ -132,28 +143,5 @@ impl Workload {
             }
         }
         audit.repeated() as usize
-    }
-}
-
-struct Worker(&'static str, Workload);
-
-impl Actor for Worker {
-    type Context = Context<Self>;
-}
-
-impl Handler<Record> for Worker {
-    type Result = ResponseFuture<HandlerResult>;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
-        let (member, partition) = (self.0, TopicPartition::new(record.topic(), record.partition()));
-        self.1.journal.push(Delivery { member, partition, offset: record.offset(), at: Instant::now() });
-        if self.1.is_finishing.load(SeqCst) {
-            return Box::pin(async { Ok(()) });
-        }
-        let time = self.1.pace.lock().unwrap().get(member).copied().unwrap_or(PER_RECORD);
-        Box::pin(async move {
-            sleep(time).await;
-            Ok(())
-        })
     }
 }

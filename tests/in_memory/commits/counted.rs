@@ -29,19 +29,6 @@ async fn check_commit(cluster: &TestCluster, after: u32, subscribed: Subscribed,
     handle.shutdown().await;
 }
 
-#[test]
-fn handled_records_are_committed_at_each_multiple_of_the_count() {
-    run(async |cluster| {
-        let written = observe_writes(cluster);
-        fill(cluster, "orders", 1, 40);
-        let (handle, handled) = counting(cluster, DAILY_COMMIT, 10, 1).await;
-        handled.reaches(40).await;
-        until("every record is committed", || committed(cluster, 0) == Some(40)).await;
-        handle.shutdown().await;
-        assert_eq!(written("orders/0"), [0, 10, 20, 30, 40]);
-    });
-}
-
 /// The slow first record holds back the acknowledgement of the others.
 #[test]
 fn records_in_flight_count_once_they_are_acknowledged() {
@@ -153,7 +140,7 @@ fn slow_commits_do_not_pile_up() {
 }
 
 #[test]
-fn an_added_member_inherits_the_count() {
+fn an_added_member_inherits_the_count_and_commits_at_each_multiple() {
     run(async |cluster| {
         let written = observe_writes(cluster);
         fill(cluster, "more", 1, 30);

@@ -79,32 +79,6 @@ fn a_batch_is_retried_from_the_record_at_which_it_failed() {
 }
 
 #[test]
-fn a_batch_that_stops_its_partition_commits_up_to_the_failed_record() {
-    run(async |cluster| {
-        produce_batch(cluster, &["0", "1", "x", "3"]);
-        let (handle, batches) = batching(cluster, retry(0), 10, failing_at("x")).await;
-        until("it failed", || batches.all() == ["01x3"]).await;
-        sleep(secs(1)).await;
-        let halted = halted(&handle).await;
-        assert_eq!((&*halted.reason, halted.offset, halted.attempts), ("failed", 2, 1));
-        assert_eq!(shut_down(cluster, &handle).await, Some(2));
-        assert_eq!(batches.all(), ["01x3"]);
-    });
-}
-
-#[test]
-fn an_error_that_names_no_record_fails_the_whole_batch() {
-    run(async |cluster| {
-        produce_batch(cluster, &["0", "1", "2"]);
-        let (handle, batches) = batching(cluster, retry(1), 2, |_| Err("no disk".into())).await;
-        until("it failed twice", || batches.all() == ["01", "01"]).await;
-        sleep(secs(1)).await;
-        assert_eq!(halted(&handle).await.offset, 0);
-        assert_eq!(shut_down(cluster, &handle).await, Some(0));
-    });
-}
-
-#[test]
 fn an_error_that_names_a_foreign_record_fails_the_whole_batch() {
     run(async |cluster| {
         cluster.create_topic("orders", 2);

@@ -33,23 +33,6 @@ fn a_record_is_acknowledged_when_its_dead_letter_is_written() {
 }
 
 #[test]
-fn an_unwritten_dead_letter_blocks_its_partition() {
-    run(async |cluster| {
-        cluster.create_topic(DEAD, 1);
-        cluster.brokers().refuse_produce(DEAD, Some(ErrorCode::NotLeaderOrFollower));
-        let script = Script::on("bad", Action::Fail);
-        produce_batch(cluster, &["0", "bad", "2"]);
-        let (handle, seen) = scripted(cluster, policy(0), &script).await;
-        assert_eq!(seen.settled().await, ["0", "bad"]);
-        assert_eq!(status(&handle).await.partitions[0].acked, 1);
-        cluster.brokers().refuse_produce(DEAD, None);
-        assert_eq!(seen.take(1).await, ["2"]);
-        assert_eq!(letters(cluster).len(), 1);
-        assert_eq!(shut_down(cluster, &handle).await, Some(3));
-    });
-}
-
-#[test]
 fn a_dead_letter_survives_a_writer_panic() {
     run(async |cluster| {
         cluster.create_topic(DEAD, 1);

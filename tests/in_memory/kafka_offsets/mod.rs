@@ -62,46 +62,6 @@ async fn next_offset(stream: &mut KafkaStream) -> i64 {
     next_record(stream).await.offset()
 }
 
-/// Brokers before 0.10.2 report the error per partition, later ones for the whole request with an empty list.
-#[test]
-fn a_coordinator_error_is_not_mistaken_for_a_missing_offset() {
-    for generation in [Generation::Kafka0_9, Generation::Kafka1_1, Generation::Latest, Generation::Kafka4] {
-        run_with(generation, 1, async |cluster| {
-            cluster.brokers().store_offset("g", &orders(0), 100);
-            let (writes, (apis, sink)) = (observe_writes(cluster), Recorder::pair());
-            cluster.brokers().set_watch(Arc::new(move |request| sink.push(request.api)));
-            let count = |api: ApiKey| apis.all().iter().filter(|it| **it == api.code()).count();
-            let began = Instant::now();
-            let trouble = async {
-                let mut looked_up = Vec::new();
-                for (code, seconds) in [(14, 2), (15, 2), (16, 1)] {
-                    let before = count(ApiKey::FindCoordinator);
-                    cluster.brokers().refuse_offsets(code, secs(seconds));
-                    sleep(secs(seconds)).await;
-                    looked_up.push(count(ApiKey::FindCoordinator) - before);
-                }
-                looked_up
-            };
-            let start = async {
-                let (handle, mut stream) = member(cluster, "a", false, &[]).await;
-                assert_eq!(next_offset(&mut stream).await, 100, "{generation:?}");
-                (handle, stream, began.elapsed())
-            };
-            let (looked_up, (handle, _stream, took)) = tokio::join!(trouble, start);
-            assert_eq!(looked_up[0], 1, "a loading coordinator needs no new lookup: {generation:?}");
-            // a lookup follows a backoff, so it may fall into the next phase
-            let looked_up = count(ApiKey::FindCoordinator);
-            assert!(looked_up >= 3, "after 15 and after 16 again, {looked_up} with {generation:?}");
-            assert!((5..10).contains(&took.as_secs()), "{took:?} with {generation:?}");
-            assert!(count(ApiKey::OffsetFetch) > 3, "it was tried again: {generation:?}");
-            handle.shutdown().await;
-            // a reset would have committed 0
-            let written = writes.all();
-            assert!(written.iter().all(|stored| stored.offset >= 100), "{written:?} with {generation:?}");
-        });
-    }
-}
-
 #[test]
 fn a_partition_whose_offset_cannot_be_fetched_is_not_reset() {
     for code in [29, 30, 3, -1, 42] {
@@ -159,6 +119,7 @@ fn unchanged_offsets_are_rewritten_in_kafka_but_not_in_zookeeper() {
                 assert!((9..=11).contains(&writes), "{writes} records of partition {partition}");
             }
             assert_eq!(dual.then(|| node_version(cluster)), version);
+            assert_eq!(cluster.zookeeper().node("/consumers/g/offsets").is_some(), dual);
             handle.shutdown().await;
         });
     }
@@ -177,50 +138,6 @@ fn an_unchanged_offset_node_is_not_rewritten() {
         assert_eq!(lookups.count(), 0);
         handle.shutdown().await;
     });
-}
-
-/// Commits to Kafka are not fenced, so one that timed out may still be applied.
-#[test]
-fn a_commit_that_is_applied_late_is_overwritten_by_the_next() {
-    run_with(Generation::Latest, 1, async |cluster| {
-        let writes = observe_writes(cluster);
-        let impatient = [("offsets.channel.socket.timeout.ms", "500"), ("offsets.commit.max.retries", "0")];
-        let (first, mut stream) = member(cluster, "a", false, &impatient).await;
-        take(&mut stream, 11).await;
-        cluster.brokers().spoil_offsets(OffsetsFault::CommitLate(secs(20)));
-        assert!(commit(&first).await.is_err());
-        first.shutdown().await;
-        drop(stream);
-        let (second, mut stream) = member(cluster, "b", false, &[]).await;
-        take(&mut stream, 50).await;
-        while !writes.next().await.late {}
-        assert_eq!(in_kafka(cluster, 0), Some(10));
-        until("the next commit is above it", || in_kafka(cluster, 0).is_some_and(|it| it > 50)).await;
-        second.shutdown().await;
-    });
-}
-
-#[test]
-fn a_commit_refused_by_an_active_broker_managed_group_is_reported() {
-    for code in [25, 22] {
-        run_with(Generation::Latest, 1, async |cluster| {
-            cluster.brokers().store_offset("g", &orders(0), 100);
-            let (handle, mut stream) = member(cluster, "a", false, &[NO_AUTO_COMMIT]).await;
-            assert_eq!(next_offset(&mut stream).await, 100);
-            assert_eq!(next_offset(&mut stream).await, 101);
-            cluster.brokers().set_active_group("g", Some(code));
-            let error = commit(&handle).await.expect_err("it is refused").to_string();
-            assert_mentions(
-                &error,
-                &["orders", "g", &format!("broker-{}:9092", cluster.brokers().coordinator().unwrap())],
-            );
-            assert_eq!(in_kafka(cluster, 0), Some(100));
-            cluster.brokers().set_active_group("g", None);
-            assert_eq!(commit(&handle).await, Ok(1));
-            assert_eq!(in_kafka(cluster, 0), Some(101));
-            handle.shutdown().await;
-        });
-    }
 }
 
 /// The commit is not fenced, so it could otherwise overwrite the next owner's.

@@ -10,8 +10,11 @@ const SOON: &str = "retry.soon";
 const LATE: &str = "retry.late";
 const DEAD: &str = "dead";
 
-fn with_topics(cluster: TestCluster) -> TestCluster {
-    cluster.topic(SOON, 1).topic(LATE, 1).topic(DEAD, 1).property("fetch.wait.max.ms", "5000")
+fn run_with_topics(cluster: fn() -> TestCluster, test: impl AsyncFnOnce(&TestCluster)) {
+    run_on(
+        || cluster().topic(SOON, 1).topic(LATE, 1).topic(DEAD, 1).property("fetch.wait.max.ms", "5000"),
+        test,
+    );
 }
 
 fn policy(late: Duration) -> FailurePolicy {
@@ -42,144 +45,124 @@ fn a_record_waits_in_each_topic_and_its_letter_names_its_origin() {
     for (kind, format) in
         (0..KINDS.len()).zip([LetterFormat::Envelope, LetterFormat::Spring].into_iter().cycle())
     {
-        run_on(
-            || with_topics(TestCluster::new()),
-            async |cluster| {
-                let calls = Recorder::default();
-                let handle =
-                    start(cluster, &[], failing(kind, policy(secs(40)).letters(format), &calls)).await;
-                for value in ["invalid", "bad", "good"] {
-                    cluster
-                        .produce("orders", TestRecord::value(value).key("k").header("h", "1").timestamp(7));
-                    sleep(secs(1)).await;
-                }
-                let seen = calls.take(5).await;
-                let names = Vec::from_iter(seen.iter().map(|it| &it.1));
-                assert_eq!(
-                    names,
-                    ["orders invalid", "orders bad", "orders good", "retry.soon bad", "retry.late bad"]
-                );
-                assert_eq!([seen[3].0 - seen[1].0, seen[4].0 - seen[3].0].map(|it| it.as_secs()), [5, 40]);
-                let origins =
-                    [1, 3, 4].map(|at| (&*seen[at].2.topic, seen[at].2.offset, seen[at].2.attempts));
-                assert_eq!(origins, [("orders", 1, 0), ("orders", 1, 1), ("orders", 1, 2)]);
-                group(cluster).until_handled(LATE).await;
-                let [soon, late, dead] =
-                    [SOON, LATE, DEAD].map(|topic| cluster.records(topic).pop().unwrap());
-                assert_eq!(soon.headers.len(), late.headers.len(), "headers are replaced");
-                assert_eq!(dead.text() == "bad", format == LetterFormat::Spring);
-                assert_eq!(dead.header("troupe_retry-topic"), Some(SOON.as_bytes()));
-                let it = dead.dead_letter().unwrap();
-                assert_eq!(
-                    (&*it.topic, it.offset, it.timestamp, it.attempts, &*it.group),
-                    ("orders", 1, Some(7), 3, "g")
-                );
-                assert_eq!((it.key(), it.value(), it.headers.len()), (&b"k"[..], &b"bad"[..], 1));
-                let status = handle.status().await.unwrap();
-                let letters: u64 = status.streams.iter().map(|it| it.dead_letters).sum();
-                assert_eq!((letters, status.output.unwrap().retry_records), (2, 2));
-            },
-        );
+        run_with_topics(TestCluster::new, async |cluster| {
+            let calls = Recorder::default();
+            let handle = start(cluster, &[], failing(kind, policy(secs(40)).letters(format), &calls)).await;
+            for value in ["invalid", "bad", "good"] {
+                cluster.produce("orders", TestRecord::value(value).key("k").header("h", "1").timestamp(7));
+                sleep(secs(1)).await;
+            }
+            let seen = calls.take(5).await;
+            let names = Vec::from_iter(seen.iter().map(|it| &it.1));
+            assert_eq!(
+                names,
+                ["orders invalid", "orders bad", "orders good", "retry.soon bad", "retry.late bad"]
+            );
+            assert_eq!([seen[3].0 - seen[1].0, seen[4].0 - seen[3].0].map(|it| it.as_secs()), [5, 40]);
+            let origins = [1, 3, 4].map(|at| (&*seen[at].2.topic, seen[at].2.offset, seen[at].2.attempts));
+            assert_eq!(origins, [("orders", 1, 0), ("orders", 1, 1), ("orders", 1, 2)]);
+            group(cluster).until_handled(LATE).await;
+            let [soon, late, dead] = [SOON, LATE, DEAD].map(|topic| cluster.records(topic).pop().unwrap());
+            assert_eq!(soon.headers.len(), late.headers.len(), "headers are replaced");
+            assert_eq!(dead.text() == "bad", format == LetterFormat::Spring);
+            assert_eq!(dead.header("troupe_retry-topic"), Some(SOON.as_bytes()));
+            let it = dead.dead_letter().unwrap();
+            assert_eq!(
+                (&*it.topic, it.offset, it.timestamp, it.attempts, &*it.group),
+                ("orders", 1, Some(7), 3, "g")
+            );
+            assert_eq!((it.key(), it.value(), it.headers.len()), (&b"k"[..], &b"bad"[..], 1));
+            let status = handle.status().await.unwrap();
+            let letters: u64 = status.streams.iter().map(|it| it.dead_letters).sum();
+            assert_eq!((letters, status.output.unwrap().retry_records), (2, 2));
+        });
     }
 }
 
 #[test]
 fn a_wait_of_an_hour_is_healthy_and_delays_neither_rebalance_nor_shutdown() {
-    run_on(
-        || with_topics(TestCluster::without_zookeeper(1)),
-        async |cluster| {
-            let calls = Recorder::default();
-            let member = async |id| {
-                start(cluster, &[("consumer.id", id)], failing(0, policy(secs(3_600)), &calls)).await
-            };
-            produce(cluster, &["bad"]);
-            let a = member("a").await;
-            let failed = calls.take(2).await[1].0;
-            sleep(secs(100)).await;
-            let (status, key) = (a.status().await.unwrap(), TopicPartition::new(LATE, 0));
-            assert_eq!((status.delayed[&key], status.time_lags[&key]), (secs(3_500), secs(0)));
-            assert!(status.retried.is_empty() && Health::of(&status) == Health::Healthy);
-            let b = member("b").await;
-            settled(cluster, 2).await;
-            for member in [a, b] {
-                assert!(timeout(secs(1), member.shutdown()).await.unwrap().cut_off.is_empty());
-            }
-            tokio::time::sleep_until(failed + secs(3_570)).await;
-            let _fresh = member("c").await;
-            assert_eq!(calls.next().await.0 - failed, secs(3_600));
-        },
-    );
+    let cluster = || TestCluster::without_zookeeper(1);
+    run_with_topics(cluster, async |cluster| {
+        let calls = Recorder::default();
+        let member =
+            async |id| start(cluster, &[("consumer.id", id)], failing(0, policy(secs(3_600)), &calls)).await;
+        produce(cluster, &["bad"]);
+        let a = member("a").await;
+        let failed = calls.take(2).await[1].0;
+        sleep(secs(100)).await;
+        let (status, key) = (a.status().await.unwrap(), TopicPartition::new(LATE, 0));
+        assert_eq!((status.delayed[&key], status.time_lags[&key]), (secs(3_500), secs(0)));
+        assert!(status.retried.is_empty() && Health::of(&status) == Health::Healthy);
+        let b = member("b").await;
+        settled(cluster, 2).await;
+        for member in [a, b] {
+            assert!(timeout(secs(1), member.shutdown()).await.unwrap().cut_off.is_empty());
+        }
+        tokio::time::sleep_until(failed + secs(3_570)).await;
+        let _fresh = member("c").await;
+        assert_eq!(calls.next().await.0 - failed, secs(3_600));
+    });
 }
 
 #[test]
 fn a_backlog_from_before_the_start_is_delivered_as_each_record_is_due() {
     for kind in 0..KINDS.len() {
-        run_on(
-            || with_topics(TestCluster::new()),
-            async |cluster| {
-                // the test clock starts at one second, and the last writer's clock is far ahead
-                let (calls, began) = (Recorder::default(), Instant::now());
-                for timestamp in [1_000, 31_000, 36_000, i64::MAX] {
-                    cluster.produce(LATE, TestRecord::value("x").timestamp(timestamp));
-                }
-                sleep(secs(50)).await;
-                let _member = start(cluster, &[LARGEST], failing(kind, policy(secs(40)), &calls)).await;
-                assert_eq!(
-                    Vec::from_iter(calls.take(4).await.iter().map(|it| (it.0 - began).as_secs())),
-                    [50, 70, 75, 90]
-                );
-            },
-        );
+        run_with_topics(TestCluster::new, async |cluster| {
+            // the test clock starts at one second, and the last writer's clock is far ahead
+            let (calls, began) = (Recorder::default(), Instant::now());
+            for timestamp in [1_000, 31_000, 36_000, i64::MAX] {
+                cluster.produce(LATE, TestRecord::value("x").timestamp(timestamp));
+            }
+            sleep(secs(50)).await;
+            let _member = start(cluster, &[LARGEST], failing(kind, policy(secs(40)), &calls)).await;
+            assert_eq!(
+                Vec::from_iter(calls.take(4).await.iter().map(|it| (it.0 - began).as_secs())),
+                [50, 70, 75, 90]
+            );
+        });
     }
 }
 
 #[test]
 fn waiting_records_that_fill_the_stream_do_not_hide_one_that_is_due() {
-    run_on(
-        || with_topics(TestCluster::new()).topic(LATE, 2),
-        async |cluster| {
-            sleep(secs(1_000)).await;
-            let (calls, properties) = (
-                Recorder::default(),
-                [("troupe.queued.max.bytes", "4000"), ("fetch.message.max.bytes", "4000")],
-            );
-            cluster.produce(LATE, TestRecord::value([0; 5_000]).partition(0).timestamp(1_000_000));
-            let _member = start(cluster, &properties, failing(0, policy(secs(900)), &calls)).await;
-            sleep(secs(20)).await;
-            cluster.produce(LATE, TestRecord::value("due").partition(1).timestamp(1));
-            assert_eq!(calls.next().await.1, "retry.late due");
-        },
-    );
+    run_with_topics(TestCluster::new, async |cluster| {
+        cluster.create_topic(LATE, 2);
+        sleep(secs(1_000)).await;
+        let (calls, properties) =
+            (Recorder::default(), [("troupe.queued.max.bytes", "4000"), ("fetch.message.max.bytes", "4000")]);
+        cluster.produce(LATE, TestRecord::value([0; 5_000]).partition(0).timestamp(1_000_000));
+        let _member = start(cluster, &properties, failing(0, policy(secs(900)), &calls)).await;
+        sleep(secs(20)).await;
+        cluster.produce(LATE, TestRecord::value("due").partition(1).timestamp(1));
+        assert_eq!(calls.next().await.1, "retry.late due");
+    });
 }
 
 #[test]
 fn unsuitable_retry_topics_are_refused_or_reported_at_the_start() {
-    run_on(
-        || with_topics(TestCluster::new()),
-        async |cluster| {
-            for (subscription, name, delay, why) in [
-                (topic().in_flight(InFlight::by_key(2)), SOON, secs(1), "allow_reordering"),
-                (Subscription::matching(TopicFilter::white_list("o.*").unwrap()), SOON, secs(1), "by name"),
-                (topic(), "orders", secs(1), "already uses"),
-                (topic(), DEAD, secs(1), "already uses"),
-                (topic(), "a b", secs(1), "topic's name"),
-                (topic(), SOON, Duration::MAX, "365 days"),
-            ] {
-                let policy = retry(0).retry_topics([(name, delay)]).then(Then::DeadLetter(DEAD.into()));
-                let builder = builder(cluster, "a", &[])
-                    .subscription(subscription.on_failure(policy).handle(recording().1));
-                assert_mentions(&builder.start().await.unwrap_err().to_string(), &[name, why]);
-            }
-            let (log, _guard) = Log::begin();
-            [SOON, LATE]
-                .iter()
-                .for_each(|topic| cluster.brokers().set_topic_config(topic, "retention.ms", "40000"));
-            cluster.brokers().set_cleanup_policy(SOON, "compact");
-            let _member = start(cluster, &[], failing(0, policy(secs(40)), &Recorder::default())).await;
-            sleep(secs(5)).await;
-            let errors = Vec::from_iter(log.lines().filter(|it| it.contains("ERROR")));
-            let has = |topic, text| errors.iter().any(|it| it.contains(topic) && it.contains(text));
-            assert!(errors.len() == 2 && has(LATE, "retention.ms") && has(SOON, "compacted"), "{errors:?}");
-        },
-    );
+    run_with_topics(TestCluster::new, async |cluster| {
+        for (subscription, name, delay, why) in [
+            (topic().in_flight(InFlight::by_key(2)), SOON, secs(1), "allow_reordering"),
+            (Subscription::matching(TopicFilter::white_list("o.*").unwrap()), SOON, secs(1), "by name"),
+            (topic(), "orders", secs(1), "already uses"),
+            (topic(), DEAD, secs(1), "already uses"),
+            (topic(), "a b", secs(1), "topic's name"),
+            (topic(), SOON, Duration::MAX, "365 days"),
+        ] {
+            let policy = retry(0).retry_topics([(name, delay)]).then(Then::DeadLetter(DEAD.into()));
+            let builder = builder(cluster, "a", &[])
+                .subscription(subscription.on_failure(policy).handle(recording().1));
+            assert_mentions(&builder.start().await.unwrap_err().to_string(), &[name, why]);
+        }
+        let (log, _guard) = Log::begin();
+        [SOON, LATE]
+            .iter()
+            .for_each(|topic| cluster.brokers().set_topic_config(topic, "retention.ms", "40000"));
+        cluster.brokers().set_cleanup_policy(SOON, "compact");
+        let _member = start(cluster, &[], failing(0, policy(secs(40)), &Recorder::default())).await;
+        sleep(secs(5)).await;
+        let errors = Vec::from_iter(log.lines().filter(|it| it.contains("ERROR")));
+        let has = |topic, text| errors.iter().any(|it| it.contains(topic) && it.contains(text));
+        assert!(errors.len() == 2 && has(LATE, "retention.ms") && has(SOON, "compacted"), "{errors:?}");
+    });
 }

@@ -16,6 +16,13 @@ fn run_exactly_once(test: impl AsyncFnOnce(&TestCluster)) {
     });
 }
 
+/// Starts a member that copies records, and waits until it owns its partitions.
+async fn owning(cluster: &TestCluster, properties: &[Property<'_>]) -> (ConsumerHandle, Output) {
+    let started = start_with(cluster, properties, copying).await;
+    group(cluster).until_owned("orders").await;
+    started
+}
+
 async fn transactions(handle: &ConsumerHandle) -> TransactionStatus {
     handle.status().await.unwrap().output.unwrap().transactions.unwrap()
 }
@@ -31,8 +38,7 @@ fn once(cluster: &TestCluster, api: ApiKey, fate: Fate) {
 fn a_transaction_covers_an_interval_and_a_revocation_ends_it() {
     each_protocol(async |cluster, _| {
         [("orders", 2), (OUT, 1)].into_iter().for_each(|(topic, count)| cluster.create_topic(topic, count));
-        let (first, out) = start_with(cluster, &HOURLY, copying).await;
-        group(cluster).until_owned("orders").await;
+        let (first, out) = owning(cluster, &HOURLY).await;
         let before = transactions(&first).await.committed;
         (0..2).for_each(|partition| produce_to(cluster, partition, &["x"; 50]));
         sleep(secs(2)).await;
@@ -66,8 +72,7 @@ fn each_failure_is_retried_resolved_or_aborted_with_its_cause() {
         (Produce, Fate::Ignore, Some("transaction.timeout.ms")),
     ] {
         run_exactly_once(async |cluster| {
-            let (handle, _) = start_with(cluster, &[ON, ("socket.timeout.ms", "12000")], copying).await;
-            group(cluster).until_owned("orders").await;
+            let (handle, _) = owning(cluster, &[ON, ("socket.timeout.ms", "12000")]).await;
             once(cluster, api, fate);
             produce(cluster, &["0", "1"]);
             group(cluster).until_committed("orders").await;
@@ -85,8 +90,7 @@ fn each_failure_is_retried_resolved_or_aborted_with_its_cause() {
 #[test]
 fn an_interval_begins_when_the_last_transaction_has_ended() {
     run_exactly_once(async |cluster| {
-        let _member = start_with(cluster, &[ON, ("troupe.transaction.interval.ms", "2000")], copying).await;
-        group(cluster).until_owned("orders").await;
+        let _member = owning(cluster, &[ON, ("troupe.transaction.interval.ms", "2000")]).await;
         once(cluster, ApiKey::EndTxn, Fate::RespondLate(secs(3)));
         produce(cluster, &["0"]);
         until("the first commit", || output(cluster).len() == 1).await;
@@ -99,8 +103,7 @@ fn an_interval_begins_when_the_last_transaction_has_ended() {
 #[test]
 fn an_abort_rewinds_without_waiting_for_the_interval() {
     run_exactly_once(async |cluster| {
-        let (handle, _) = start_with(cluster, &HOURLY, copying).await;
-        group(cluster).until_owned("orders").await;
+        let (handle, _) = owning(cluster, &HOURLY).await;
         produce(cluster, &["0"]);
         sleep(secs(1)).await;
         once(cluster, ApiKey::EndTxn, Fate::Refuse(90));
@@ -113,8 +116,7 @@ fn an_abort_rewinds_without_waiting_for_the_interval() {
 #[test]
 fn a_commit_that_was_never_confirmed_is_looked_up() {
     run_exactly_once(async |cluster| {
-        let (handle, _) = start_with(cluster, &[ON], copying).await;
-        group(cluster).until_owned("orders").await;
+        let (handle, _) = owning(cluster, &[ON]).await;
         cluster.brokers().set_script(|it| match it.api == ApiKey::EndTxn.code() {
             true => Fate::LoseResponse,
             false => Fate::Respond,
@@ -132,9 +134,7 @@ fn a_commit_that_was_never_confirmed_is_looked_up() {
 #[test]
 fn a_delayed_end_cannot_commit_half_of_a_later_transaction() {
     run_exactly_once(async |cluster| {
-        let (handle, _) =
-            start_with(cluster, &[ON, ("troupe.transaction.interval.ms", "4000")], copying).await;
-        group(cluster).until_owned("orders").await;
+        let (handle, _) = owning(cluster, &[ON, ("troupe.transaction.interval.ms", "4000")]).await;
         once(cluster, ApiKey::EndTxn, Fate::ApplyLate(secs(6)));
         produce(cluster, &["0"]);
         group(cluster).until_committed("orders").await;
@@ -151,8 +151,7 @@ fn a_transaction_that_outlasts_a_release_is_aborted() {
     each_protocol(async |cluster, _| {
         [("orders", 2), (OUT, 1)].into_iter().for_each(|(topic, count)| cluster.create_topic(topic, count));
         let patient = [ON, ("transaction.timeout.ms", "300000"), ("socket.timeout.ms", "300000")];
-        let _first = start_with(cluster, &patient, copying).await;
-        group(cluster).until_owned("orders").await;
+        let _first = owning(cluster, &patient).await;
         once(cluster, ApiKey::AddOffsetsToTxn, Fate::RespondLate(secs(80)));
         (0..2).for_each(|partition| produce_to(cluster, partition, &["x"]));
         sleep(secs(1)).await;
@@ -171,8 +170,7 @@ fn a_static_member_aborts_its_predecessors_transaction_at_once() {
             ("troupe.transactional.id.prefix", "p."),
             ("transaction.timeout.ms", "60000"),
         ];
-        let (first, _) = start_with(cluster, &properties, copying).await;
-        group(cluster).until_owned("orders").await;
+        let (first, _) = owning(cluster, &properties).await;
         once(cluster, ApiKey::EndTxn, Fate::Ignore);
         produce(cluster, &["0"]);
         sleep(secs(1)).await;
@@ -361,8 +359,7 @@ fn what_cannot_work_is_refused_with_the_reason() {
         once(cluster, ApiKey::InitProducerId, Fate::Refuse(53));
         assert_mentions(&refusal().await, &["grant Write on the transactional id g-"]);
 
-        let (handle, _) = start_with(cluster, &[ON], copying).await;
-        group(cluster).until_owned("orders").await;
+        let (handle, _) = owning(cluster, &[ON]).await;
         let apis = [ApiKey::AddPartitionsToTxn.code(), ApiKey::InitProducerId.code()];
         let refuse = |code| {
             cluster.brokers().set_script(move |it| {
