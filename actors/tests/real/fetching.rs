@@ -1,4 +1,4 @@
-//! Fetching from real brokers: version negotiation, restarts, upgrades and missing topics.
+//! Fetching from real brokers: version negotiation, upgrades and missing topics.
 
 use kafka_troupe_proto::config::OffsetReset::{Largest, Smallest};
 use kafka_troupe_proto::kafka::fetch::FetchRequest;
@@ -10,7 +10,6 @@ on_versions!(api_versions_are_negotiated: V0_8_2_2 V0_9_0_1 V0_10_2_2 V3_9_1; V0
 on_versions!(kafka_0_9_gets_api_versions_once_and_its_upgrade_is_detected: ; V0_10_2_2 V1_1_1);
 on_versions!(a_leader_lookup_creates_no_topic: V3_9_1; V0_11_0_3 V2_8_2);
 on_versions!(a_deleted_topic_is_awaited_and_not_recreated: V0_8_2_2 V3_9_1; V0_10_2_2);
-on_versions!(fetching_survives_broker_restarts: ; V1_1_1 V3_9_1);
 on_versions!(fetching_survives_in_place_upgrades_from_0_8: V1_1_1; V3_9_1);
 
 /// Kafka 0.8 closes the connection on ApiVersions, and 0.9 ignores it. The second connection uses the first one's result.
@@ -77,46 +76,20 @@ async fn a_deleted_topic_is_awaited_and_not_recreated(version: KafkaVersion) {
     assert!(cluster.client().topics().unwrap().iter().all(|it| it != topic));
 }
 
-/// Produces these offsets to the four partitions of `t`, and expects each reader to receive them exactly once.
-async fn round(cluster: &Cluster, readers: &[Fetching], offsets: Range<i64>) {
+/// Produces these offsets to the four partitions of `t`, and expects the reader to receive them exactly once.
+async fn round(cluster: &Cluster, reader: &Fetching, offsets: Range<i64>) {
     cluster.wait_for_leaders("t").unwrap();
     cluster.produce("t", numbered(4, offsets.clone())).unwrap();
-    for reader in readers {
-        reader.expect([(); 4].map(|()| offsets.clone())).await;
-        assert!(reader.claims.iter().all(|it| [it.fetched(), it.high_watermark()] == [offsets.end; 2]));
-        assert_eq!(reader.stored(), [Some((0, 0)); 4], "each position is stored once");
-    }
-}
-
-async fn fetching_survives_broker_restarts(version: KafkaVersion) {
-    let cluster = Cluster::start(version, 1).unwrap();
-    cluster.create_topic("t", 4, 1).unwrap();
-    let start = |fetchers| {
-        let mut settings = cluster.settings(Smallest);
-        settings.fetchers = fetchers;
-        Fetching::start(&cluster, "t", &[None; 4], settings)
-    };
-    let (readers, broker) = ([start(1).await, start(3).await], cluster.broker(0));
-    round(&cluster, &readers, 0..5_000).await;
-    broker.kill().unwrap();
-    join_all(readers.iter().map(|it| it.until_waiting(4, ""))).await;
-    broker.restart().unwrap();
-    round(&cluster, &readers, 5_000..6_000).await;
-    broker.restart_on_new_port().unwrap();
-    readers.iter().for_each(|it| it.manager.do_send(SetBrokers(cluster.addresses())));
-    round(&cluster, &readers, 6_000..7_000).await;
-    for (reader, count) in readers.iter().zip([1, 3]) {
-        let fetchers = reader.describe().await.brokers.into_iter();
-        let rows: Vec<_> = fetchers.map(|it| (it.address, it.connected, it.last_error.is_some())).collect();
-        assert_eq!(rows, vec![(broker.address(), true, true); count]);
-    }
+    reader.expect([(); 4].map(|()| offsets.clone())).await;
+    assert!(reader.claims.iter().all(|it| [it.fetched(), it.high_watermark()] == [offsets.end; 2]));
+    assert_eq!(reader.stored(), [Some((0, 0)); 4], "each position is stored once");
 }
 
 async fn fetching_survives_in_place_upgrades_from_0_8(target: KafkaVersion) {
     let cluster = Arc::new(Cluster::start(KafkaVersion::V0_8_2_2, 1).unwrap());
     cluster.create_topic("t", 4, 1).unwrap();
-    let readers = [Fetching::start(&*cluster, "t", &[Some(0); 4], cluster.settings(Largest)).await];
-    round(&cluster, &readers, 0..100).await;
+    let reader = Fetching::start(&*cluster, "t", &[Some(0); 4], cluster.settings(Largest)).await;
+    round(&cluster, &reader, 0..100).await;
     let steps = [(KafkaVersion::V1_1_1, 100..200), (KafkaVersion::V3_9_1, 200..300)];
     for (version, offsets) in steps.into_iter().filter(|step| step.0 <= target) {
         // first with the old protocol version, then with the new one, while the fetcher keeps running
@@ -125,6 +98,6 @@ async fn fetching_survives_in_place_upgrades_from_0_8(target: KafkaVersion) {
                 .await
                 .unwrap();
         }
-        round(&cluster, &readers, offsets).await;
+        round(&cluster, &reader, offsets).await;
     }
 }

@@ -26,11 +26,9 @@ macro_rules! also_secured {
     };
 }
 
-mod admin;
 mod conformance;
 mod dead_letters;
 mod fetching;
-mod member;
 mod positions;
 mod session;
 

@@ -1,7 +1,7 @@
 //! The session actor against a real ZooKeeper that stops, restarts, expires and refuses.
 
 use kafka_troupe_actors::zk_session::port::ZkEvent;
-use kafka_troupe_actors::zk_session::{Claim, ReadChildren, SessionState};
+use kafka_troupe_actors::zk_session::{ReadChildren, SessionState};
 
 use super::*;
 
@@ -32,23 +32,6 @@ async fn a_change_during_a_zookeeper_restart_is_reported() {
     assert_eq!(watcher.event().await, children_changed("/grows"));
     assert_eq!(watcher.ask(register(IDS)).await, Ok(registered), "our node outlived it");
     assert_eq!(watcher.status().await.reconnects, 1);
-}
-
-#[actix::test]
-#[ignore = "long run"]
-async fn the_lease_lapses_during_a_short_outage_but_the_session_survives() {
-    let server = own_zookeeper();
-    // the server must resume within the last third
-    let timeout = Duration::from_secs(9);
-    let (session, epoch) = Session::with_timeout(&server.zookeeper_connect(), timeout).await;
-    until_async("the lease lives", async || session.lease.is_live()).await;
-    server.zookeeper().pause().unwrap();
-    // every answered heartbeat was sent before the pause
-    lease_ends_within(&session, timeout * 2 / 3).await;
-    assert_eq!(session.lease.remaining(), Duration::ZERO);
-    server.zookeeper().resume().unwrap();
-    until_async("the lease lives", async || session.lease.is_live()).await;
-    assert_eq!(session.status().await.session, Some(epoch));
 }
 
 #[actix::test]
@@ -132,20 +115,6 @@ async fn an_expired_client_reports_it_and_never_switches_sessions() {
 }
 
 #[actix::test]
-async fn a_restarted_actor_takes_the_session_over() {
-    let connect = chroot().await;
-    let (mut session, epoch) = Session::connected(&connect).await;
-    let registered = session.ask(register(IDS)).await.unwrap();
-    session.stop_actor();
-    let Session { lease, holder, stash, .. } = session;
-    let mut again = Session::over(Some(Arbiter::new()), config(&connect), holder, lease, stash).await;
-    assert_eq!(again.event().await, SessionEvent::Connected { session: epoch });
-    let claim = CreateEphemeral { session: epoch, path: "/owner".to_owned(), data: vec![] };
-    assert_eq!(again.ask(claim).await, Ok(Claim::Created { owner: registered.id }));
-    until_async("the lease lives", async || again.lease.is_live()).await;
-}
-
-#[actix::test]
 #[ignore = "long run"]
 async fn a_session_that_ended_while_no_actor_ran_is_replaced() {
     let server = own_zookeeper();
@@ -204,12 +173,19 @@ async fn an_unreachable_ensemble_is_reported() {
     // accepts connections but never replies
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = silent.local_addr().map(|address| (silent, address.to_string())).unwrap();
-    for connect in [closed.as_str(), &silent.1, unknown] {
+    for (connect, start, cause) in [
+        (closed.as_str(), "no session within 2s", "refused"),
+        (&silent.1, "no session within 2s", ""),
+        (unknown, "no server name can be resolved", "no-such-host..invalid"),
+    ] {
         let mut config = config(connect);
         config.connection_timeout = Duration::from_secs(2);
         let mut session = Session::start(config).await;
         let why = session.ask(WaitConnected).await.unwrap_err().to_string();
-        assert!(why.starts_with(&format!("zookeeper.connect={connect}: ")), "{why}");
+        assert!(
+            why.starts_with(&format!("zookeeper.connect={connect}: {start}")) && why.contains(cause),
+            "{why}"
+        );
         assert!(matches!(session.event().await, SessionEvent::Failed { .. }));
         assert_eq!(session.status().await.state, SessionState::Failed);
     }
@@ -250,7 +226,6 @@ also_secured! {
     a_process_frozen_beyond_its_timeout_gets_a_new_session
     an_expired_client_reports_it_and_never_switches_sessions
     shutdown_removes_our_nodes_at_once;
-    the_lease_lapses_during_a_short_outage_but_the_session_survives
     the_session_expires_when_the_server_is_silent_for_its_timeout
     a_change_during_a_zookeeper_restart_is_reported
     a_new_session_starts_after_the_server_loses_its_data

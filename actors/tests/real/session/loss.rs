@@ -71,7 +71,7 @@ async fn register_claim_and_delete_survive_a_lost_reply() {
 }
 
 #[actix::test]
-async fn the_session_survives_a_connection_reset() {
+async fn the_session_survives_reset_and_silent_connections_to_its_only_address() {
     let connect = chroot().await;
     let (proxy, proxied) = proxy_to(&connect);
     let (mut session, epoch) = Session::connected(&proxied).await;
@@ -82,16 +82,8 @@ async fn the_session_survives_a_connection_reset() {
         assert_eq!(session.event().await, SessionEvent::Connected { session: epoch });
         until_async("the lease lives", async || session.lease.is_live()).await;
     }
-    assert_eq!(session.ask(register(IDS)).await, Ok(registered));
-}
 
-/// A load balancer may route a new connection to another server.
-#[actix::test]
-async fn a_silent_connection_to_the_only_address_is_replaced() {
-    let connect = chroot().await;
-    let (proxy, proxied) = proxy_to(&connect);
-    let (mut session, epoch) = Session::connected(&proxied).await;
-    let registered = session.ask(register(IDS)).await.unwrap();
+    // a load balancer may route a new connection to another server
     proxy.freeze();
     assert_eq!(session.event().await, SessionEvent::Suspended);
     proxy.heal();
@@ -186,8 +178,7 @@ async fn a_connection_closed_during_the_handshake_is_retried() {
 
 also_secured! {
     register_claim_and_delete_survive_a_lost_reply;
-    the_session_survives_a_connection_reset
-    a_silent_connection_to_the_only_address_is_replaced
+    the_session_survives_reset_and_silent_connections_to_its_only_address
     many_operations_at_once_delay_no_heartbeat
     one_server_that_works_is_enough
     a_connection_closed_during_the_handshake_is_retried

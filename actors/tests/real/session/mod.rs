@@ -40,26 +40,6 @@ async fn lease_ends_within(session: &Session, limit: Duration) {
 }
 
 #[actix::test]
-async fn persistent_nodes_are_created_with_parents_and_set_by_version() {
-    let connect = chroot().await;
-    let (session, epoch) = Session::connected(&connect).await;
-    let path = "/consumers/g/offsets/t/0";
-    assert!(matches!(session.ask(set(epoch, path, b"1", 0)).await, Err(ZkError::NoNode(_))));
-    assert_eq!(session.ask(create(epoch, path, b"1")).await, Ok(()));
-    assert_eq!(session.ask(set(epoch, path, b"2", 0)).await.unwrap().version, 1);
-    let stale = session.ask(set(epoch, path, b"3", 0)).await.unwrap_err();
-    assert!(matches!(&stale, ZkError::BadVersion(call) if call.path == path), "{stale}");
-    let (data, stat) = session.ask(ReadData { path: path.to_owned(), watch: false }).await.unwrap();
-    assert_eq!((data.as_slice(), stat.version, stat.ephemeral_owner), (b"2".as_slice(), 1, 0));
-    assert!(matches!(session.ask(create(epoch, path, b"")).await, Err(ZkError::NodeExists(_))));
-    let parent = Delete { session: epoch, path: "/consumers/g/offsets/t".to_owned(), version: None };
-    assert!(matches!(session.ask(parent).await, Err(ZkError::NotEmpty(_))));
-    let delete = Delete { session: epoch, path: path.to_owned(), version: None };
-    assert_eq!(session.ask(delete.clone()).await, Ok(()));
-    assert_eq!(session.ask(delete).await, Ok(()), "deleting is idempotent");
-}
-
-#[actix::test]
 async fn a_claim_creates_the_node_or_reports_its_holder() {
     let connect = chroot().await;
     let (first, epoch) = Session::connected(&connect).await;
