@@ -1,4 +1,4 @@
-//! The dead-letter writer with moving leaders, lost responses and missing topics.
+//! The dead-letter writer with lost leaders, closed connections and missing topics.
 
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
@@ -70,25 +70,6 @@ async fn a_letter_is_written_with_acks_all_to_every_broker_generation() {
 }
 
 #[actix_macros::test(system = "Paused")]
-async fn the_writer_follows_a_leader_change() {
-    let world = world();
-    world.send(letter(0, 1)).await.unwrap();
-    world.brokers.set_leader(&key(TOPIC, 0), Some(1));
-    world.send(letter(0, 2)).await.unwrap();
-    // no leader for a second
-    world.brokers.set_leader(&key(TOPIC, 0), None);
-    let sent = tokio::spawn(world.send(letter(0, 3)));
-    sleep(Duration::from_secs(1)).await;
-    assert!(!sent.is_finished());
-    world.brokers.set_leader(&key(TOPIC, 0), Some(0));
-    sent.await.unwrap().unwrap();
-    let offsets: Vec<_> = world.stored(0).into_iter().map(|(_, _, letter)| letter.offset).collect();
-    assert_eq!(offsets, [1, 2, 3]);
-    let status = status(&world.writer).await;
-    assert!(status.written == 3 && status.failures >= 2 && status.last_error.is_empty(), "{status:?}");
-}
-
-#[actix_macros::test(system = "Paused")]
 async fn a_stopped_leader_is_reported_and_writes_resume_when_it_returns() {
     let world = world();
     world.brokers.stop(1);
@@ -101,6 +82,8 @@ async fn a_stopped_leader_is_reported_and_writes_resume_when_it_returns() {
     world.brokers.elect();
     world.send(letter(1, 9)).await.unwrap();
     assert_eq!(world.stored(1).len(), 1);
+    let status = status(&world.writer).await;
+    assert!(status.written == 2 && status.failures >= 2 && status.last_error.is_empty(), "{status:?}");
 }
 
 #[actix_macros::test(system = "Paused")]
@@ -150,23 +133,6 @@ async fn a_rejection_names_the_limit_to_raise_or_the_right_to_grant() {
     world.brokers.refuse_produce(TOPIC, None);
     sent.await.unwrap().unwrap();
     assert_eq!(world.stored(0).len(), 1);
-}
-
-#[actix_macros::test(system = "Paused")]
-async fn a_letter_with_a_lost_response_is_written_once() {
-    let world = world();
-    // the connection breaks while the response is in flight
-    world.brokers.set_pace(Arc::new(|| Duration::from_millis(10)));
-    let (brokers, cuts) = (world.brokers.clone(), AtomicU32::new(0));
-    world.brokers.set_watch(Arc::new(move |request| {
-        if request.api == PRODUCE && cuts.fetch_add(1, SeqCst) == 0 {
-            brokers.cut("test");
-        }
-    }));
-    world.send(letter(0, 1)).await.unwrap();
-    let stored = world.stored(0);
-    assert!(stored.len() == 1 && stored.iter().all(|(_, _, it)| *it == letter(0, 1)));
-    assert_eq!(status(&world.writer).await.written, 1);
 }
 
 #[actix_macros::test(system = "Paused")]

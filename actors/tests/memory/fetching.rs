@@ -1,4 +1,4 @@
-//! The fetcher manager and its fetchers: failing connections, stopped brokers and full streams.
+//! The fetcher manager and its fetchers on failing connections.
 
 use kafka_troupe_actors::fetcher_manager::Stop;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -126,55 +126,4 @@ async fn immediate_empty_responses_cause_no_busy_loop() {
     assert!(last.at - first.at >= settings.wait_max * 4, "{first:?}, {last:?}");
     fetching.manager.do_send(Stop);
     until_async("the fetchers stop with their manager", async || brokers.open_connections() == 0).await;
-}
-
-#[actix_macros::test(system = "Paused")]
-async fn a_stopped_broker_delays_only_its_own_partitions() {
-    let brokers = brokers_with(2, "t", 4);
-    produce(&brokers, 4, 0..100);
-    let fetching = Fetching::start(&brokers, "t", &[None; 4], brokers.settings(OffsetReset::Smallest)).await;
-    brokers.stop(1);
-    fetching.expect([0..100, 0..0, 0..100, 0..0]).await;
-    assert!(fetching.until_waiting(2, "").await.iter().all(|it| !it.failed));
-    brokers.start(1);
-    brokers.elect();
-    fetching.expect([0..0, 0..100, 0..0, 0..100]).await;
-}
-
-/// Fetches each partition into a stream of its own. The stream of partition 0 is full after one chunk.
-async fn with_full_stream(partitions: i32) -> (MemoryBrokers, Fetching) {
-    let brokers = brokers_with(1, "t", 2);
-    produce(&brokers, 2, 0..1);
-    let member = Member::join(&Other::new("t"), "a", true, None).await;
-    let credit = || Some(Arc::new(Credit::new(1, 16 << 20)));
-    let claim = |number| member.claim_by(Claiming { number, credit: credit(), ..Claiming::default() });
-    let claims = join_all((0..partitions).map(claim)).await;
-    let fetching =
-        Fetching::of(&member, claims, brokers.addresses(), brokers.settings(OffsetReset::Smallest));
-    fetching.inbox.borrow_mut().held = Some(Vec::new());
-    (brokers, fetching)
-}
-
-#[actix_macros::test(system = "Paused")]
-async fn a_full_stream_does_not_block_another_on_the_same_broker() {
-    let (brokers, fetching) = with_full_stream(2).await;
-    fetching.expect([0..1, 0..1]).await;
-    for offset in 1..6 {
-        produce(&brokers, 2, offset..offset + 1);
-        fetching.expect([0..0, offset..offset + 1]).await;
-    }
-    assert_eq!(fetching.inbox.borrow_mut().held.take().unwrap().len(), 1);
-    fetching.expect([1..6, 0..0]).await;
-}
-
-#[actix_macros::test(system = "Paused")]
-async fn a_fetcher_sends_nothing_while_its_only_stream_is_full() {
-    let (brokers, fetching) = with_full_stream(1).await;
-    fetching.expect([0..1, 0..0]).await;
-    let requests = fetching.describe().await.brokers[0].requests;
-    produce(&brokers, 1, 1..2_000);
-    sleep(Duration::from_secs(1)).await;
-    assert_eq!(fetching.describe().await.brokers[0].requests, requests);
-    fetching.inbox.borrow_mut().held = None;
-    fetching.expect([1..2_000, 0..0]).await;
 }

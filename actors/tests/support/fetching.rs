@@ -23,14 +23,7 @@ pub struct Arrived {
     pub stored: Option<i64>,
 }
 
-#[derive(Default)]
-pub struct Inbox {
-    pub arrived: Vec<Arrived>,
-    /// While this is `Some`, it keeps the chunks of partition 0, and so their credit.
-    pub held: Option<Vec<FetchedChunk>>,
-}
-
-struct Stream(Rc<RefCell<Inbox>>, Other);
+struct Stream(Rc<RefCell<Vec<Arrived>>>, Other);
 
 impl Actor for Stream {
     type Context = Context<Self>;
@@ -46,12 +39,9 @@ impl Handler<FetchedChunk> for Stream {
         }
         let (mut inbox, stored) = (self.0.borrow_mut(), self.1.stored_for(partition).map(|it| it.0));
         for (offset, value) in decode_records(&chunk.records, from) {
-            inbox.arrived.push(Arrived { partition, offset, value, stored });
+            inbox.push(Arrived { partition, offset, value, stored });
         }
         acknowledge(&chunk.partition, chunk.next_offset);
-        if let (0, Some(held)) = (partition, &mut inbox.held) {
-            held.push(chunk);
-        }
     }
 }
 
@@ -77,7 +67,7 @@ pub struct Fetching {
     pub member: Member,
     pub claims: Vec<Arc<OwnedPartition>>,
     pub manager: Addr<FetcherManager>,
-    pub inbox: Rc<RefCell<Inbox>>,
+    pub inbox: Rc<RefCell<Vec<Arrived>>>,
     stream: Addr<Stream>,
 }
 
@@ -127,8 +117,8 @@ impl Fetching {
 
     /// Waits for at least `count` records, and takes all that have arrived.
     pub async fn take(&self, count: usize) -> Vec<Arrived> {
-        self.until(&format!("{count} records"), |_| self.inbox.borrow().arrived.len() >= count).await;
-        std::mem::take(&mut self.inbox.borrow_mut().arrived)
+        self.until(&format!("{count} records"), |_| self.inbox.borrow().len() >= count).await;
+        std::mem::take(&mut self.inbox.borrow_mut())
     }
 
     /// Expects exactly these offsets of each partition next, in order, with the values `<partition>:<offset>`.

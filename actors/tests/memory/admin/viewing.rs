@@ -69,6 +69,8 @@ async fn idle_members_are_shown_and_lag_is_never_guessed_or_negative() {
     world.zookeeper.put("/consumers/g/owners/orders", b"");
     world.zookeeper.put_ephemeral("/consumers/g/owners/orders/0", b"g_a-0", 7);
     world.zookeeper.put("/consumers/g/offsets/orders/0", b"9");
+    // the Scala consumer's "no offset"
+    world.zookeeper.put("/consumers/g/offsets/orders/1", b"-1");
     let view = world.view().await;
     let members: Vec<_> = view.members.iter().map(|it| (it.id.as_str(), it.owned)).collect();
     assert_eq!(members, [("g_a", 1), ("g_spare", 0)]);

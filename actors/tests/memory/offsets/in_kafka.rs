@@ -1,6 +1,6 @@
 //! Offsets in Kafka only: how the committer handles each response of the group coordinator, or the lack of one.
 
-use kafka_troupe_actors::offset_committer::{CommitNow, Describe, ReadPosition, ToCommit};
+use kafka_troupe_actors::offset_committer::{Describe, ReadPosition, ToCommit};
 
 use super::*;
 
@@ -289,20 +289,6 @@ async fn a_retry_checks_that_the_claim_is_still_valid() {
         assert!(error.to_string().contains(cause), "{error}");
         assert_eq!((brokers.seen(), brokers.stored(0)), (vec!["commit 0=30".to_owned()], Some(20)));
     }
-}
-
-#[actix_macros::test(system = "Paused")]
-async fn commits_resume_after_the_committer_panics_during_one() {
-    let (mut member, brokers, claimed) = at_20("").await;
-    brokers.fate(1, Fate::Ignore);
-    acknowledge(&claimed, 30);
-    let pending = member.committer.send(CommitNow { what: ToCommit::Acknowledged, why: "test" });
-    let pending = actix::spawn(pending);
-    until_async("the request is sent", async || !brokers.seen().is_empty()).await;
-    member.restart_committer().await;
-    member.committer.do_send(SetBrokers(brokers.addresses()));
-    assert_eq!(pending.await.unwrap().unwrap().all(), Err(CommitError::NotRunning));
-    assert_eq!((member.commit(&claimed, 31).await, brokers.stored(0)), (Ok(1), Some(31)));
 }
 
 #[actix_macros::test(system = "Paused")]

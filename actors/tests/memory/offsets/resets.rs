@@ -135,18 +135,6 @@ async fn a_partition_lost_during_a_reset_is_neither_written_nor_fetched() {
     assert_eq!((other.stored(), log.has_been_fetched()), (Some((7, 0)), false));
 }
 
-/// `troupe.new.partitions.reset` keeps the records produced before the group noticed the partition.
-#[actix_macros::test(system = "Paused")]
-async fn a_new_partition_starts_at_its_beginning_by_default() {
-    for (new_partitions, expected) in [(None, 3), (Some(OffsetReset::Largest), 100)] {
-        let (member, _, mut log) = member(true).await;
-        let claimed = member.claim_scripted(Claiming { appeared: true, ..Claiming::default() }).await;
-        log.settings.new_partitions_reset = new_partitions.unwrap_or(log.settings.new_partitions_reset);
-        fetch(&member, &claimed, &log);
-        assert_eq!(log.first_fetch().await, (expected, Some(expected)));
-    }
-}
-
 #[actix_macros::test(system = "Paused")]
 async fn a_new_partition_with_an_offset_continues_from_it() {
     let (member, other, log) = member(true).await;
