@@ -2,10 +2,6 @@
 
 use super::*;
 
-fn committed(cluster: &Cluster, name: &str) -> i64 {
-    cluster.client().committed_offsets(name, name).unwrap().values().sum()
-}
-
 fn consume(cluster: &Cluster, name: &str, flags: &str) -> Ended {
     troupe_line(&format!("consume --bootstrap-server {} --topic {name} {flags}", cluster.bootstrap()))
 }
@@ -16,11 +12,11 @@ fn a_group_resumes_after_the_printed_records(cluster: &Cluster) {
     let read = |flags| consume(cluster, name, &format!("--group {name} --from-beginning {flags}"));
     let first = read("--max-messages 12 --threads 2");
     assert_eq!(first.said(), "Processed a total of 12 messages\n");
-    assert_eq!(committed(cluster, name), 12);
+    assert_eq!(committed_in_kafka(cluster, name), 12);
     // as in Kafka's tool, committed offsets take precedence over --from-beginning
     assert_eq!(set([first.printed(), read("--max-messages 18").printed()].concat()), set(lines));
     assert_eq!(read("--delete-consumer-offsets --max-messages 5").printed().len(), 5);
-    assert_eq!(committed(cluster, name), 5);
+    assert_eq!(committed_in_kafka(cluster, name), 5);
 }
 test_on!(a_group_resumes_after_the_printed_records: on_4_1_1; long on_1_1_1 on_3_9_1);
 
@@ -33,10 +29,10 @@ fn a_java_consumers_file_applies_but_joins_its_group_only_on_request() {
     let file = write_file(cluster, "java-file.properties", text);
     let read = |flags| consume(cluster, name, &format!("--consumer.config {file} --max-messages 4 {flags}"));
     read("").assert(0, "add --group");
-    assert_eq!(committed(cluster, name), 0);
+    assert_eq!(committed_in_kafka(cluster, name), 0);
     read("--group java-file").assert(0, "Processed a total of 4");
     read("--consumer-property troupe.coordination=kafka").assert(0, "Processed a total of 4");
-    assert_eq!(committed(cluster, name), 8);
+    assert_eq!(committed_in_kafka(cluster, name), 8);
     read("--group java-file --consumer-property group.remote.assignor=none")
         .assert(3, "group.remote.assignor");
 }
@@ -66,6 +62,6 @@ fn a_bridge_commits_to_both_stores() {
     );
     consume(cluster, name, &flags).assert(2, "zookeeper.connect");
     consume(cluster, name, &format!("{flags} --zookeeper {}", cluster.zookeeper_connect())).printed();
-    assert_eq!(committed(cluster, name), 7);
+    assert_eq!(committed_in_kafka(cluster, name), 7);
     Znodes::of(cluster).assert_left(name, name, 7);
 }

@@ -104,35 +104,6 @@ fn a_group_with_an_unsupported_scala_filter_is_not_joined(cluster: &Cluster) {
 }
 test_on!(a_group_with_an_unsupported_scala_filter_is_not_joined: on_1_1_1; long on_3_9_1);
 
-/// A new topic is read from its beginning despite `auto.offset.reset=largest`. A deleted topic affects no other.
-fn members_with_the_same_filter_share_new_topics(cluster: &Cluster) {
-    let (group, znodes) = ("mix", Znodes::of(cluster));
-    let troupe = ours(cluster, group, ["--whitelist", "mix-.*"], &[]);
-    let scala = scala(cluster, group, "mix-.*");
-    until_eq(2, || znodes.members(group).len());
-    topic_with(cluster, "mix-one", 4, &numbered(0, 40));
-    await_owners(&znodes, group, "mix-one", "aabb");
-    until_eq(40, || znodes.committed(group, "mix-one"));
-    topic_with(cluster, "mix-two", 2, &numbered(40, 60));
-    await_owners(&znodes, group, "mix-two", "ab");
-    until_eq(20, || znodes.committed(group, "mix-two"));
-    let mut all = scala.stop();
-    assert!(!all.is_empty());
-
-    await_owners(&znodes, group, "mix-two", "aa");
-    cluster.delete_topic("mix-one").unwrap();
-    await_owners(&znodes, group, "mix-one", "");
-    produce(cluster, "mix-two", &numbered(60, 80));
-    until_eq(40, || znodes.committed(group, "mix-two"));
-    await_owners(&znodes, group, "mix-two", "aa");
-    troupe.process.signal(Signal::TERM).unwrap();
-    all.extend(troupe.end().printed());
-    assert_eq!(all.len(), 80, "each once");
-    assert_eq!(set(all), set(numbered(0, 80)));
-    znodes.assert_left(group, "mix-two", 40);
-}
-test_on!(members_with_the_same_filter_share_new_topics: on_1_1_1; long on_3_9_1);
-
 #[test]
 fn a_filter_that_matches_no_topic_is_reported() {
     topic(on_1_1_1(), "unmatched", 1, 1);

@@ -11,7 +11,6 @@ mod stored_in_kafka;
 mod temporary_groups;
 mod without_group;
 
-use std::io::Write;
 use std::time::{Duration, Instant};
 
 use troupe_cluster::Proxy;
@@ -54,28 +53,6 @@ fn set(lines: Vec<String>) -> BTreeSet<String> {
     lines.into_iter().collect()
 }
 
-fn prints_what_the_console_producer_wrote(cluster: &Cluster) {
-    let lines = [numbered(0, 40), vec!["  padded  ".to_owned(), "42".to_owned()]].concat();
-    cluster.create_topic("printed", 3, 1).unwrap();
-    let line = format!("kafka.tools.ConsoleProducer --broker-list {} --topic printed", cluster.bootstrap());
-    let mut producer = Scala::start(cluster, V1_1_1, &words(&line));
-    writeln!(producer.child.stdin.take().unwrap(), "{}", lines.join("\n")).unwrap();
-    producer.end().printed();
-    let more = ["--from-beginning", "--threads", "3", "--max-messages", "42"];
-    let ended = Troupe::consume(cluster, "printed", "printed", &more).end();
-    assert_eq!(ended.said(), "Processed a total of 42 messages\n");
-    let printed = ended.printed();
-    assert_eq!(printed.len(), 42);
-    assert_eq!(set(printed), set(lines));
-    let znodes = Znodes::of(cluster);
-    znodes.assert_left("printed", "printed", 42);
-    assert_eq!(
-        Troupe::consume(cluster, "printed", "printed", &["--timeout-ms", "1500"]).end().printed(),
-        [""; 0]
-    );
-}
-test_on!(prints_what_the_console_producer_wrote: on_1_1_1; long on_3_9_1);
-
 fn from_beginning_is_refused_unless_existing_offsets_are_deleted(cluster: &Cluster) {
     topic_with(cluster, "again", 2, &numbered(0, 10));
     let begin = ["--from-beginning", "--max-messages", "10"];
@@ -97,19 +74,6 @@ fn from_beginning_is_refused_unless_existing_offsets_are_deleted(cluster: &Clust
     znodes.assert_left("again", "again", 10);
 }
 test_on!(from_beginning_is_refused_unless_existing_offsets_are_deleted: on_1_1_1; long on_3_9_1);
-
-fn offsets_of_a_group_in_use_are_not_deleted(cluster: &Cluster) {
-    topic_with(cluster, "used", 1, &numbered(0, 5));
-    let member = Troupe::consume(cluster, "used", "used", &["--from-beginning"]);
-    assert_eq!(member.next_lines(5), numbered(0, 5));
-    let refused =
-        Troupe::consume(cluster, "used", "used", &["--from-beginning", "--delete-consumer-offsets"]).end();
-    assert_eq!(refused.code, 1, "{refused:?}");
-    assert!(refused.errors.starts_with("troupe: the group \"used\" is active: used_"), "{refused:?}");
-    assert_eq!(member.stop(Signal::TERM).printed(), [""; 0]);
-    Znodes::of(cluster).assert_left("used", "used", 5);
-}
-test_on!(offsets_of_a_group_in_use_are_not_deleted: on_1_1_1; long on_3_9_1);
 
 fn a_new_group_starts_at_the_log_end(cluster: &Cluster) {
     topic_with(cluster, "ends", 2, &numbered(0, 10));

@@ -30,20 +30,24 @@ fn from_beginning_is_refused_unless_offsets_in_kafka_are_deleted(cluster: &Clust
 }
 test_on!(from_beginning_is_refused_unless_offsets_in_kafka_are_deleted: on_1_1_1; long on_3_9_1);
 
-fn offsets_in_kafka_of_a_group_in_use_are_not_deleted(cluster: &Cluster) {
-    let name = "used-kafka";
-    topic_with(cluster, name, 1, &numbered(0, 5));
-    let often = ["--from-beginning", "--property", "auto.commit.interval.ms=50"];
-    let member = Troupe::consume(cluster, name, name, &[&often[..], &KAFKA].concat());
-    assert_eq!(member.next_lines(5), numbered(0, 5));
-    until("a commit", || committed_in_kafka(cluster, name) >= 4);
-    let more = [&KAFKA[..], &["--from-beginning", "--delete-consumer-offsets"]].concat();
-    let refused = Troupe::consume(cluster, name, name, &more).end();
-    refused.assert(1, "the group \"used-kafka\" is active: used-kafka_");
-    assert!(committed_in_kafka(cluster, name) >= 4);
-    assert_eq!(member.stop(Signal::TERM).printed(), [""; 0]);
+fn offsets_of_a_group_in_use_are_not_deleted_from_either_store(cluster: &Cluster) {
+    for (name, stored) in [("used", &[][..]), ("used-kafka", &KAFKA)] {
+        topic_with(cluster, name, 1, &numbered(0, 5));
+        let committed =
+            || committed_in_kafka(cluster, name) as usize + Znodes::of(cluster).committed(name, name);
+        let often = ["--from-beginning", "--property", "auto.commit.interval.ms=50"];
+        let member = Troupe::consume(cluster, name, name, &[&often, stored].concat());
+        assert_eq!(member.next_lines(5), numbered(0, 5));
+        until("a commit", || committed() >= 4);
+
+        let more = [stored, &["--from-beginning", "--delete-consumer-offsets"]].concat();
+        let refused = Troupe::consume(cluster, name, name, &more).end();
+        refused.assert(1, &format!("troupe: the group {name:?} is active: {name}_"));
+        assert!(committed() >= 4);
+        assert_eq!((member.stop(Signal::TERM).printed(), committed()), (vec![], 5));
+    }
 }
-test_on!(offsets_in_kafka_of_a_group_in_use_are_not_deleted: on_1_1_1; long on_3_9_1);
+test_on!(offsets_of_a_group_in_use_are_not_deleted_from_either_store: on_1_1_1; long on_3_9_1);
 
 fn a_temporary_group_leaves_nothing_in_kafka(cluster: &Cluster) {
     let name = "tidy-kafka";

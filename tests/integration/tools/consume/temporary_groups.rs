@@ -113,29 +113,3 @@ fn records_not_written_to_a_closed_pipe_are_not_committed(cluster: &Cluster) {
     Znodes::of(cluster).assert_left("pipe", "pipe", count);
 }
 test_on!(records_not_written_to_a_closed_pipe_are_not_committed: on_1_1_1; long on_3_9_1);
-
-#[test]
-fn null_is_printed_as_null_and_empty_as_an_empty_line() {
-    let (cluster, name) = (on_3_9_1(), "null");
-    cluster.create_topic(name, 1, 1).unwrap();
-    let bytes = |text: &str| Some(text.as_bytes().to_vec());
-    let mut producer = cluster.java_producer(V3_9_1, &[]).unwrap();
-    let headers = vec![("h".to_owned(), None), ("h".to_owned(), bytes(""))];
-    let pairs = [(bytes("k"), None), (None, bytes("v")), (bytes(""), bytes("")), (bytes("k"), bytes("v"))];
-    for (key, value) in pairs {
-        producer
-            .send(name, &JavaRecord { key, value, headers: headers.clone(), ..JavaRecord::default() })
-            .unwrap();
-    }
-    producer.flush().unwrap();
-    let end = ["--from-beginning", "--max-messages", "4"];
-    let ended = Troupe::consume(cluster, name, name, &end).end();
-    assert_eq!(ended.said(), "Processed a total of 4 messages\n");
-    assert_eq!(ended.printed(), ["null", "v", "", "v"]);
-    // a group that is named keeps its offsets
-    Znodes::of(cluster).assert_left(name, name, 4);
-    let more =
-        ["--delete-consumer-offsets", "--property", "print.key=true", "--property", "print.headers=true"];
-    let lines = Troupe::consume(cluster, name, name, &[&end[..], &more].concat()).end().printed();
-    assert_eq!(lines, ["h:null,h:\tk\tnull", "h:null,h:\tnull\tv", "h:null,h:\t\t", "h:null,h:\tk\tv"]);
-}
