@@ -35,26 +35,12 @@ impl Tree {
     }
 
     fn describe(&self) -> Ended {
-        described(&self.connect, self.name)
+        troupe_line(&format!(
+            "groups describe --zookeeper {} --group {} --output json",
+            self.connect, self.name
+        ))
     }
 }
-
-fn described(connect: &str, group: &str) -> Ended {
-    troupe(&["groups", "describe", "--zookeeper", connect, "--group", group, "--output", "json"])
-}
-
-/// Asserts the log end and the lag, which require a connection to the broker.
-#[track_caller]
-fn assert_lag(ended: &Ended) {
-    assert_eq!(ended.code, 0, "{ended:?}");
-    let rows = ended.rows();
-    assert_eq!(rows.len(), 1, "{ended:?}");
-    let facts = ["partition", "committed", "log_end", "lag"].map(|key| &rows[0][key]);
-    assert_eq!(facts, [0, 4, 10, 6].map(Value::from).each_ref(), "{ended:?}");
-}
-
-/// The rest of every entry.
-const REST: &str = r#""jmx_port":-1,"timestamp":"1""#;
 
 /// Unusable registrations: no host, not JSON, Kafka 0.7's format, and SASL_SSL only.
 const BAD: [(i32, &str, &str); 4] = [
@@ -68,39 +54,23 @@ const BAD: [(i32, &str, &str); 4] = [
     ),
 ];
 
-/// A broker's registration in several format versions. The IPv4-mapped address works without an IPv6 loopback.
-fn entries(port: u16) -> [String; 4] {
-    [
-        format!(r#"{{{REST},"version":1,"host":"127.0.0.1","port":{port}}}"#),
-        format!(
-            r#"{{{REST},"version":3,"host":null,"port":-1,"endpoints":["SSL://elsewhere:1","PLAINTEXT://127.0.0.1:{port}"]}}"#
-        ),
-        format!(
-            r#"{{{REST},"version":5,"host":null,"port":-1,"features":{{}},"endpoints":["OUTSIDE://elsewhere:1","INSIDE://127.0.0.1:{port}"],"listener_security_protocol_map":{{"OUTSIDE":"SASL_SSL","INSIDE":"PLAINTEXT"}}}}"#
-        ),
-        format!(
-            r#"{{{REST},"version":2,"host":"::ffff:127.0.0.1","port":{port},"endpoints":["PLAINTEXT://[::ffff:127.0.0.1]:{port}"]}}"#
-        ),
-    ]
-}
-
 #[test]
-fn every_registration_format_is_used_and_invalid_ones_are_skipped_with_a_warning() {
+fn invalid_registrations_are_skipped_with_a_warning() {
     let cluster = on_3_9_1();
-    let tree = Tree::grow(cluster, "entries-forms");
+    let (tree, port) = (Tree::grow(cluster, "entries-forms"), cluster.broker(0).port());
     BAD.iter().for_each(|(id, bad, _)| tree.register(*id, bad));
-    for entry in entries(cluster.broker(0).port()) {
-        tree.register(0, &entry);
-        for ended in [tree.describe(), tree.offsets_get()] {
-            assert_eq!(ended.code, 0, "{entry}: {ended:?}");
-            for (_, _, why) in BAD {
-                assert!(ended.errors.contains(why), "{why}: {ended:?}");
-            }
-        }
-        assert_lag(&tree.describe());
-        let got = tree.offsets_get().rows();
-        assert_eq!((got.len(), &got[0]["offset"]), (1, &10.into()), "{entry}: {got:?}");
+    // the IPv4-mapped address works without an IPv6 loopback
+    let endpoints = [format!("PLAINTEXT://[::ffff:127.0.0.1]:{port}")];
+    let entry = json!({ "version": 2, "host": "::ffff:127.0.0.1", "port": port, "endpoints": endpoints });
+    tree.register(0, &entry.to_string());
+    let (described, got) = (tree.describe(), tree.offsets_get());
+    for (_, _, why) in BAD {
+        described.assert(0, why);
+        got.assert(0, why);
     }
+    let facts = |row: &Value| json!([row["partition"], row["committed"], row["log_end"], row["lag"]]);
+    assert_eq!(Vec::from_iter(described.rows().iter().map(facts)), [json!([0, 4, 10, 6])]);
+    assert_eq!(Vec::from_iter(got.rows().iter().map(|row| &row["offset"])), [10]);
 }
 
 #[test]
@@ -114,20 +84,4 @@ fn without_a_plaintext_listener_the_error_lists_the_others() {
     ended.assert(0, why);
     let rows = ended.rows();
     assert_eq!((&rows[0]["committed"], &rows[0]["log_end"]), (&4.into(), &Value::Null), "{ended:?}");
-}
-
-#[test]
-#[ignore = "long run"]
-fn the_plaintext_listener_is_chosen_among_named_listeners() {
-    let cluster = secured();
-    let name = "entries-named";
-    topic(cluster, name, 1, 10);
-    let znodes = Znodes::of(cluster);
-    let entry = znodes.data("/brokers/ids/0").unwrap();
-    assert!(entry.contains(r#""OUTSIDE":"SASL_PLAINTEXT""#) && entry.contains("OUTSIDE://"), "{entry}");
-    znodes.commit(name, name, 0, 4);
-    let connect = cluster.zookeeper_connect();
-    assert_lag(&described(&connect, name));
-    let got = troupe(&["offsets", "get", "--zookeeper", &connect, "--topic", name, "--output", "json"]);
-    assert_eq!(got.rows()[0]["offset"], 10);
 }

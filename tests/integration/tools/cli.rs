@@ -51,18 +51,31 @@ fn completions_know_the_commands() {
 }
 
 #[test]
-fn invalid_arguments_exit_with_2_and_print_nothing_to_stdout() {
-    for arguments in [
-        &["groups", "list", "--no-such-flag"][..],
-        &["groups", "list"],
-        &["groups", "list", "--zookeeper", "zk:no-port"],
-        &["groups", "list", "--bootstrap-server", "broker-without-port"],
-        &["groups", "list", "--zookeeper", "zk", "--command-config", "/no/such/file"],
-        &["no-such-command"],
+fn invalid_arguments_exit_with_2_and_are_explained_on_stderr() {
+    let check = |line: &str, parts: &[&str]| {
+        let ended = troupe_line(line);
+        parts.iter().for_each(|part| ended.assert(2, part).and_no_output());
+    };
+    for (line, parts) in [
+        ("no-such-command", &["no-such-command"][..]),
+        ("groups list --no-such-flag", &["--no-such-flag"]),
+        ("groups list", &["--zookeeper", "--bootstrap-server"]),
+        ("groups describe --group g", &["--zookeeper", "--bootstrap-server"]),
+        ("groups delete --group g", &["--zookeeper", "--bootstrap-server"]),
+        ("groups delete --bootstrap-server 127.0.0.1:1 --topic t", &["--group", "--zookeeper"]),
+        ("groups list --zookeeper zk:no-port", &["no-port"]),
+        ("groups list --zookeeper z1:2181/kafka,z2:2181", &["write z1:2181,z2:2181/kafka"]),
+        ("groups list --bootstrap-server broker-without-port", &["broker-without-port"]),
+        ("groups list --zookeeper zk --command-config /no/such/file", &["/no/such/file"]),
+        ("config check /no/such/file", &["/no/such/file"]),
     ] {
-        let ended = troupe(arguments);
-        assert_eq!((ended.code, ended.lines.len()), (2, 0), "{arguments:?}: {ended:#?}");
-        assert!(!ended.errors.is_empty(), "{arguments:?}");
+        check(line, parts);
+    }
+    for time in ["max-timestamp", "-3", "earliest-local", "latest-tiered"] {
+        check(
+            &format!("offsets get --bootstrap-server localhost:1 --time {time}"),
+            &[&format!("{time} is not supported")],
+        );
     }
 }
 

@@ -58,11 +58,6 @@ fn an_invalid_file_exits_with_1_and_lists_its_problems() {
 }
 
 #[test]
-fn a_missing_file_exits_with_2() {
-    troupe(&["config", "check", "/no/such/file"]).assert(2, "/no/such/file").and_no_output();
-}
-
-#[test]
 fn on_a_terminal_each_note_has_its_own_line() {
     let file = write_file(on_1_1_1(), "wide.properties", FILE);
     let screen = crate::tools::cli::on_a_terminal(&["config", "check", &file], "1");

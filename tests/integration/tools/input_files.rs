@@ -83,15 +83,10 @@ fn every_file_is_read(name: &str, encode: fn(String) -> Vec<u8>) {
 }
 
 #[test]
-fn files_with_a_byte_order_mark_are_read() {
+fn files_with_a_byte_order_mark_are_read_in_utf_8_and_utf_16() {
+    let wide = |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     every_file_is_read("files-mark", |text| format!("\u{feff}{text}").into_bytes());
-}
-
-#[test]
-fn files_in_utf_16_are_read() {
-    every_file_is_read("files-wide", |text| {
-        format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
-    });
+    every_file_is_read("files-wide", wide);
 }
 
 #[test]

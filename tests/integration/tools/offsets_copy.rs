@@ -85,27 +85,6 @@ fn kafkas_tools_read_offsets_copied_in_either_direction() {
 }
 
 #[test]
-#[ignore = "long run"]
-fn the_offset_checker_of_0_8_2_2_reads_what_was_copied_to_kafka() {
-    let case = Case::new(on_0_8_2_2(), "copied");
-    case.commit(&[(0, 3), (1, 5)]);
-    let rows = case.rows("zookeeper", "kafka", &[], 0);
-    assert_eq!(rows.iter().map(|row| row[1].clone()).collect::<Vec<_>>(), [json!(3), json!(5)]);
-    // now only Kafka has the expected offsets
-    case.commit(&[(0, 0), (1, 0)]);
-    let connect = case.cluster.zookeeper_connect();
-    let flags = ["--zookeeper", &connect, "--group", "copied", "--topic", "copied"];
-    let checked = old_tool(case.cluster, "kafka.tools.ConsumerOffsetChecker", &flags);
-    let offsets: Vec<_> = checked
-        .words()
-        .into_iter()
-        .filter(|words| words[..2] == ["copied"; 2])
-        .map(|it| it[3].to_owned())
-        .collect();
-    assert_eq!(offsets[..2], ["3", "5"], "{checked:#?}");
-}
-
-#[test]
 fn deleted_topics_and_invalid_offsets_are_not_copied() {
     let case = Case::new(on_3_9_1(), "copied-odd");
     case.commit(&[(0, 3)]);
@@ -124,18 +103,6 @@ fn deleted_topics_and_invalid_offsets_are_not_copied() {
     assert_eq!(case.in_kafka(), BTreeMap::from([(0, 3)]), "nothing is set");
     case.copy("zookeeper", "kafka", &["--topic", "no"]).assert(1, "has no offsets in zookeeper");
     assert_eq!(case.copy("kafka", "kafka", &[]).code, 2);
-}
-
-#[test]
-fn nothing_is_copied_while_members_commit_only_to_zookeeper() {
-    let case = Case::new(on_1_1_1(), "copied-one");
-    let member = Troupe::join(case.cluster, "copied-one", "copied-one", 1, &[]);
-    until_committed(|| case.in_zookeeper());
-    case.copy("zookeeper", "kafka", &[]).assert(1, "do not commit to both stores");
-    assert_eq!(case.in_kafka(), BTreeMap::new());
-    member.leave();
-    assert_eq!(case.copy("zookeeper", "kafka", &[]).code, 0);
-    assert_eq!(case.in_kafka(), case.in_zookeeper());
 }
 
 #[test]

@@ -74,6 +74,8 @@ fn text_matches_kafkas_formatters(cluster: &Cluster) {
     let servers = cluster.bootstrap();
     let all = troupe(&["offsets", "dump", "--bootstrap-server", &servers, "--formatter", "offsets"]);
     assert_eq!(of_group(all.printed(), group), offsets);
+    let unknown = troupe(&["offsets", "dump", "--bootstrap-server", &servers, "--group", "unheard-of"]);
+    unknown.assert(1, "has no records for group unheard-of").and_no_output();
 }
 test_on!(text_matches_kafkas_formatters: on_1_1_1; long on_3_9_1);
 
@@ -192,15 +194,6 @@ fn an_offsets_formatter_says_once_that_an_ordinary_topic_has_no_offsets() {
         ended.assert(0, "not-offsets-0 at offset 0 is not a record of __consumer_offsets").and_no_output();
         assert_eq!(ended.errors.matches("is not a record").count(), 1, "{ended:#?}");
     }
-}
-
-#[test]
-fn a_group_without_records_exits_with_1() {
-    let cluster = on_1_1_1();
-    write(cluster, "stored");
-    let ended =
-        troupe(&["offsets", "dump", "--bootstrap-server", &cluster.bootstrap(), "--group", "unheard-of"]);
-    ended.assert(1, "has no records for group unheard-of").and_no_output();
 }
 
 #[test]

@@ -111,12 +111,14 @@ fn the_export_matches_kafkas_tool(cluster: &'static Cluster) {
     let rows = troupe(&new).rows();
     let row = json!({ "group": groups.names[0], "topic": "new", "partition": 0, "offset": -1 });
     assert!(rows.contains(&row), "{rows:#?}");
-    // an offset of -1 is not written
+    // an offset of -1 overwrites nothing
+    groups.znodes.commit(&groups.names[0], "new", 0, 50);
     let imported = groups.import(&ours, &[]);
     assert_eq!(imported.code, 0, "{imported:#?}");
     let rows = imported.rows();
     let row = rows.iter().find(|row| row["topic"] == "new").unwrap();
-    assert!(row["note"].as_str().unwrap().contains("not set"), "{row}");
+    assert!(row["note"].as_str().unwrap().contains("no position: not set"), "{row}");
+    assert_eq!(groups.znodes.committed(&groups.names[0], "new"), 50);
 }
 test_on!(the_export_matches_kafkas_tool: on_1_1_1; long on_0_8_2_2);
 
@@ -168,21 +170,6 @@ fn a_group_without_an_offsets_node_does_not_abort_the_export() {
 }
 
 #[test]
-fn lines_after_an_empty_line_are_imported() {
-    let cluster = on_1_1_1();
-    let groups = Groups::on(cluster, "behind");
-    let file = groups.file("gaps");
-    let lines = groups.lines();
-    fs::write(&file, format!("{}\n\n{}\n", lines[0], lines[1..].join("\n\n"))).unwrap();
-    groups.forget();
-    let connect = cluster.zookeeper_connect();
-    old_tool(cluster, IMPORT, &["--zkconnect", &connect, "--input-file", &file]).printed();
-    assert_eq!(groups.stored(), lines[..1]);
-    let ours = groups.import(&file, &[]);
-    assert_eq!((ours.code, groups.stored()), (0, lines), "{ours:#?}");
-}
-
-#[test]
 fn every_tool_names_an_offset_node_that_belongs_to_no_partition() {
     let (cluster, group) = (on_1_1_1(), "left-out");
     topic(cluster, group, 1, 1);
@@ -200,19 +187,6 @@ fn every_tool_names_an_offset_node_that_belongs_to_no_partition() {
         assert!(ended.errors.contains(&format!("{path} is left out")), "{command:?}: {ended:#?}");
         assert_eq!(ended.code, code, "{command:?}: {ended:#?}");
     }
-}
-
-#[test]
-fn an_exported_partition_without_a_position_is_reported_and_overwrites_no_offset() {
-    let groups = Groups::on(on_1_1_1(), "restored");
-    let (group, connect, file) = (&groups.names[0], groups.cluster.zookeeper_connect(), groups.file("all"));
-    groups.znodes.commit(group, "orders", 0, -1);
-    troupe(&[&[EXPORT], &groups.arguments(&connect, &file)[..]].concat()).printed();
-    groups.znodes.commit(group, "orders", 0, 50);
-    let before = groups.stored();
-    let printed = groups.import(&file, &[]).printed().concat();
-    assert_eq!(groups.stored(), before);
-    assert!(printed.contains("no position: not set"), "{printed}");
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! `troupe offsets get` beside `GetOffsetShell`.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
+use crate::support::now_ms;
 use crate::tools::support::*;
 
 const CLASS: &str = "kafka.tools.GetOffsetShell";
@@ -101,20 +100,6 @@ fn partition_patterns_match_3_9_1() {
     for (wrong, why) in [(&["t:x"][..], "TOPIC:2-5"), (&["t:1", "--topic", "t"], "cannot be used with")] {
         troupe(&[&get[..], wrong].concat()).assert(2, why);
     }
-}
-
-#[test]
-fn unsupported_times_are_refused() {
-    for time in ["max-timestamp", "-3", "earliest-local", "latest-tiered"] {
-        let ended = troupe(&["offsets", "get", "--bootstrap-server", "localhost:1", "--time", time]);
-        assert_eq!(ended.code, 2, "{ended:#?}");
-        let why = format!("{time} is not supported");
-        assert!(ended.errors.contains(&why), "{ended:#?}");
-    }
-}
-
-fn now_ms() -> u128 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()
 }
 
 #[test]

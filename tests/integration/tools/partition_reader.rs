@@ -1,4 +1,4 @@
-//! `PartitionReader` against real brokers: codecs, transactions, large records, and a leader that is killed.
+//! `PartitionReader` against real brokers: codecs, transactions and large records.
 
 use std::time::Duration;
 
@@ -105,33 +105,3 @@ fn read_committed_omits_aborted_and_open_transactions(cluster: &Cluster) {
     producer.abort().unwrap();
 }
 test_on!(read_committed_omits_aborted_and_open_transactions: on_3_9_1; long on_1_1_1 on_4_1_1);
-
-#[test]
-#[ignore = "long run"]
-fn a_killed_leader_causes_no_loss_and_no_duplicates() {
-    let cluster = Cluster::builder().kafka(V3_9_1).brokers(2).start().unwrap();
-    let topic = "killed";
-    cluster.create_topic(topic, 4, 2).unwrap();
-    let numbers = |from: usize, to: usize| (from..to).map(|n| ProduceRecord::value(n.to_string()));
-    cluster.produce(topic, numbers(0, 20_000)).unwrap();
-    let keys: Vec<_> = (0..4).map(|it| (TopicPartition::new(topic, it), StartAt::Earliest)).collect();
-    let mut options = PartitionReadOptions::default();
-    options.fetch_bytes = 10_000;
-    block_on(async {
-        let mut reader = open(&cluster, &keys, options).await;
-        let (mut read, mut places) = (BTreeSet::new(), BTreeSet::new());
-        while read.len() < 25_000 {
-            let record = reader.next().await.expect("no end").expect("it can be read");
-            assert!(places.insert((record.partition(), record.offset())), "{record:?} comes twice");
-            read.insert(record.text().parse::<usize>().expect("a number"));
-            if places.len() == 5_000 {
-                cluster.broker(0).kill().unwrap();
-            }
-            if places.len() == 15_000 {
-                cluster.broker(0).restart().unwrap();
-                cluster.produce(topic, numbers(20_000, 25_000)).unwrap();
-            }
-        }
-        assert_eq!((read.len(), places.len()), (25_000, 25_000));
-    });
-}

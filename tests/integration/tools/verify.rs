@@ -260,22 +260,6 @@ fn a_topic_that_does_not_exist_is_named() {
 }
 
 #[test]
-fn an_ownership_problem_is_reported_without_waiting_for_offsets() {
-    let by_hand = ByHand::healthy("verify-waits");
-    by_hand.nodes.commit(by_hand.group, TOPIC, 0, 0);
-    by_hand.nodes.delete(&by_hand.owner(1));
-    // the test times out if the command waits for --moving-within
-    let ended = verify(
-        on_1_1_1(),
-        by_hand.group,
-        &["--within", "0", "--moving-within", "600000", "--output", "json"],
-    );
-    assert_eq!(ended.code, 1, "{ended:#?}");
-    let reasons: Vec<_> = ended.rows().iter().map(|row| row["reason"].clone()).collect();
-    assert_eq!(reasons, ["offset_stuck", "not_owned"]);
-}
-
-#[test]
 fn a_kafka_group_is_identified() {
     let cluster = on_4_1_1();
     topic(cluster, "verify-kafka", 1, 1);

@@ -243,16 +243,3 @@ fn brokers_too_old_to_delete_offsets_are_reported() {
     assert!(reason.contains("the brokers are too old"), "{reason}");
     assert_eq!(cluster.client().committed_offsets(group, group).unwrap().get(&0), Some(&2));
 }
-
-#[test]
-fn a_topic_without_a_group_requires_zookeeper() {
-    let ended = troupe(&["groups", "delete", "--bootstrap-server", &closed_port(), "--topic", "t"]);
-    assert_eq!(ended.code, 2, "{ended:#?}");
-    assert!(ended.errors.contains("--group") && ended.errors.contains("--zookeeper"), "{ended:#?}");
-}
-
-#[test]
-fn partitions_of_a_topic_are_refused() {
-    let line = ["groups", "delete", "--zookeeper", "localhost:1", "--group", "g", "--topic", "orders:0"];
-    troupe(&line).assert(2, "--topic orders ").and_no_output();
-}

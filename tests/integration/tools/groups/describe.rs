@@ -138,57 +138,25 @@ fn without_members_the_offsets_stay(cluster: &Cluster, group: &str) {
 
 #[test]
 #[ignore = "long run"]
-fn offsets_in_kafka_match_kafkas_tool() {
-    let (cluster, group) = (on_1_1_1(), "described-stored");
-    topic(cluster, group, 2, 20);
-    let stored = ["offsets.storage=kafka", "dual.commit.enabled=false"];
-    let ours = Troupe::join(cluster, group, group, 1, &stored);
-    let theirs = scala(cluster, group, (group, 1), &stored);
-    let old = || in_zookeeper(cluster, group);
-    let (rows, old) = beside(cluster, Of::ZooKeeper, group, (2, 2), old);
-    assert!(rows.iter().all(|row| row["offset_store"] == "kafka"), "{rows:#?}");
-    assert_eq!(facts(&rows), old_facts(&old, 0, 5).0, "{old:#?}");
-    ours.leave();
-    theirs.leave().unwrap();
-}
-
-#[test]
-#[ignore = "long run"]
-fn offsets_in_zookeeper_match_the_offset_checker() {
-    let (cluster, group) = (on_0_8_2_2(), "described-checked");
-    topic(cluster, group, 3, 30);
-    let ours = Troupe::join(cluster, group, group, 2, &[]);
-    let theirs = scala(cluster, group, (group, 2), &[]);
-    let connect = cluster.zookeeper_connect();
-    let class = "kafka.tools.ConsumerOffsetChecker";
-    let old = || old_tool(cluster, class, &["--zookeeper", &connect, "--group", group, "--broker-info"]);
-    let (rows, mut old) = beside(cluster, Of::ZooKeeper, group, (3, 2), old);
-    old.assert_reproduced();
-    old.lines.retain(|line| line != "BROKER INFO" && !line.contains(" -> "));
-    let columns = ["topic", "partition", "committed", "log_end", "lag", "owner"];
-    assert_eq!(fields(&rows, columns), cells(&old, "Group", [1, 2, 3, 4, 5, 6]), "{old:#?}");
-    assert_eq!(rows.len(), 3);
-    ours.leave();
-    theirs.leave().unwrap();
-}
-
-#[test]
-#[ignore = "long run"]
-fn offsets_in_kafka_match_the_offset_checker() {
-    let (cluster, group) = (on_0_8_2_2(), "described-checked-stored");
-    topic(cluster, group, 2, 20);
-    let stored = ["offsets.storage=kafka", "dual.commit.enabled=false"];
-    let ours = Troupe::join(cluster, group, group, 1, &stored);
-    let theirs = scala(cluster, group, (group, 1), &stored);
-    let connect = cluster.zookeeper_connect();
-    let class = "kafka.tools.ConsumerOffsetChecker";
-    let old = || old_tool(cluster, class, &["--zookeeper", &connect, "--group", group]);
-    let (rows, old) = beside(cluster, Of::ZooKeeper, group, (2, 2), old);
-    let columns = ["topic", "partition", "committed", "log_end", "lag", "owner"];
-    assert_eq!(fields(&rows, columns), cells(&old, "Group", [1, 2, 3, 4, 5, 6]), "{old:#?}");
-    assert!(rows.iter().all(|row| row["offset_store"] == "kafka"), "{rows:#?}");
-    ours.leave();
-    theirs.leave().unwrap();
+fn offsets_in_either_store_match_the_offset_checker() {
+    let (cluster, connect) = (on_0_8_2_2(), on_0_8_2_2().zookeeper_connect());
+    for store in ["zookeeper", "kafka"] {
+        let group = &format!("described-checked-{store}");
+        topic(cluster, group, 3, 30);
+        let stored = [&format!("offsets.storage={store}"), "dual.commit.enabled=false"];
+        let ours = Troupe::join(cluster, group, group, 2, &stored);
+        let theirs = scala(cluster, group, (group, 2), &stored);
+        let class = "kafka.tools.ConsumerOffsetChecker";
+        let old = || old_tool(cluster, class, &["--zookeeper", &connect, "--group", group, "--broker-info"]);
+        let (rows, mut old) = beside(cluster, Of::ZooKeeper, group, (3, 2), old);
+        old.assert_reproduced();
+        old.lines.retain(|line| line != "BROKER INFO" && !line.contains(" -> "));
+        let columns = ["topic", "partition", "committed", "log_end", "lag", "owner"];
+        assert_eq!(fields(&rows, columns), cells(&old, "Group", [1, 2, 3, 4, 5, 6]), "{old:#?}");
+        assert!(rows.len() == 3 && rows.iter().all(|row| row["offset_store"] == store), "{rows:#?}");
+        ours.leave();
+        theirs.leave().unwrap();
+    }
 }
 
 fn a_kafka_group_matches_kafkas_tool(cluster: &Cluster) {
@@ -266,11 +234,17 @@ fn log_ends_on_a_kraft_cluster_require_bootstrap_servers() {
 }
 
 #[test]
-fn a_name_in_both_places_is_described_twice() {
+fn a_name_in_both_places_is_listed_and_described_twice() {
     let (cluster, group) = (on_3_9_1(), "described-twice");
     topic(cluster, group, 1, 9);
     Znodes::of(cluster).commit(group, group, 0, 7);
     cluster.client().commit_offset(group, group, 0, 4).unwrap();
+
+    let listed = our_table(cluster, Of::Both, "list", &[]);
+    let words = listed.words();
+    assert_eq!(words[0], ["GROUP", "COORDINATION", "TYPE", "STATE", "#MEMBERS"]);
+    assert!(words.contains(&vec![group, "zookeeper", "-", "Empty", "0"]), "{listed:#?}");
+    assert!(words.contains(&vec![group, "kafka", "classic", "Empty", "0"]), "{listed:#?}");
     let ended = ours(cluster, Of::Both, "describe", &["--group", group]);
     let rows = fields(&ended.rows(), ["coordination", "committed", "offset_store", "committed_kafka"]);
     let expected = [["kafka", "4", "kafka", "4"], ["zookeeper", "7", "zookeeper", "4"]];

@@ -61,22 +61,6 @@ fn kafka_groups_match_kafkas_tool(cluster: &Cluster) {
 test_on!(kafka_groups_match_kafkas_tool: on_1_1_1; long on_3_9_1);
 
 #[test]
-fn a_name_in_both_places_is_listed_twice() {
-    let cluster = on_3_9_1();
-    Znodes::of(cluster).commit("twice-listed", "of-listed", 0, 7);
-    topic(cluster, "twice-listed", 1, 1);
-    cluster.client().commit_offset("twice-listed", "twice-listed", 0, 1).unwrap();
-    let ended = ours(cluster, Of::Both, "list", &[]);
-    row(&ended, "twice-listed", "zookeeper");
-    row(&ended, "twice-listed", "kafka");
-    let table = our_table(cluster, Of::Both, "list", &[]);
-    let words = table.words();
-    assert_eq!(words[0], ["GROUP", "COORDINATION", "TYPE", "STATE", "#MEMBERS"]);
-    assert!(words.contains(&vec!["twice-listed", "zookeeper", "-", "Empty", "0"]), "{table:#?}");
-    assert!(words.contains(&vec!["twice-listed", "kafka", "classic", "Empty", "0"]), "{table:#?}");
-}
-
-#[test]
 #[ignore = "long run"]
 fn groups_of_the_new_protocol_are_listed_with_their_type() {
     let cluster = on_4_1_1();
@@ -117,14 +101,5 @@ fn an_old_or_unreachable_server_is_an_error_rather_than_an_empty_list() {
     let address = closed_port();
     for flags in [closed_zookeeper(&address), format!("--bootstrap-server {address}")] {
         troupe_line(&format!("groups list {flags}")).assert(3, &address).and_no_output();
-    }
-}
-
-#[test]
-fn without_servers_the_missing_flag_is_named() {
-    for command in [&["list"][..], &["describe", "--group", "g"], &["delete", "--group", "g"]] {
-        let ended = troupe(&[&["groups"], command].concat());
-        ended.assert(2, "--zookeeper");
-        assert!(ended.errors.contains("--bootstrap-server"), "{ended:?}");
     }
 }

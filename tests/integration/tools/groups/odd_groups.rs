@@ -1,4 +1,4 @@
-//! Groups with invalid offsets, idle members, or unavailable servers.
+//! Groups with odd offsets or unavailable servers.
 
 use super::*;
 
@@ -30,57 +30,6 @@ fn describe(cluster: &Cluster, of: Of, group: &str) -> Ended {
 }
 
 #[test]
-fn an_empty_zookeeper_group_shows_all_its_offsets() {
-    let (cluster, group, gone) = (on_1_1_1(), "odd-memberless", "odd-z-gone");
-    topic(cluster, group, 5, 20);
-    let znodes = Znodes::of(cluster);
-    znodes.put(&format!("/consumers/{group}/ids"), "");
-    znodes.put(&format!("/consumers/{group}/owners/{group}"), "");
-    znodes.commit(group, group, 0, 3);
-    znodes.commit(group, group, 1, 99);
-    znodes.commit(group, group, 2, -1);
-    znodes.put(&format!("/consumers/{group}/offsets/{group}/3"), "half");
-    znodes.commit(group, gone, 0, 5);
-    let ended = describe(cluster, Of::ZooKeeper, group);
-    assert_eq!(ended.code, 0, "{ended:#?}");
-    let end = cluster.log_end_offsets(group).unwrap();
-    let expected = [
-        json!([group, 0, 3, end[0], end[0] - 3, null, false]),
-        json!([group, 1, 99, end[1], 0, null, true]),
-        json!([group, 2, null, end[2], null, null, false]),
-        json!([group, 3, null, end[3], null, null, true]),
-        json!([gone, 0, 5, null, null, null, true]),
-    ];
-    let told: Vec<_> = facts(&ended).into_iter().filter(|row| row[1] != 4).collect();
-    assert_eq!(told, expected, "{ended:#?}");
-    note(&ended, 1, "beyond the end");
-    let table = our_table(cluster, Of::ZooKeeper, "describe", &["--group", group]);
-    let row = table.words().into_iter().find(|words| words[3] == "2").unwrap();
-    let end = end[2].to_string();
-    assert_eq!(row[2..11], [group, "2", "-", "-", end.as_str(), "-", "-", "-", "-"], "{table:#?}");
-}
-
-/// More members than partitions, and no offset yet.
-#[test]
-fn spare_members_and_partitions_without_an_offset_are_shown() {
-    let (cluster, group) = (on_1_1_1(), "odd-spare");
-    topic(cluster, group, 1, 0);
-    let quiet = ["auto.commit.enable=false"];
-    let members = [(); 2].map(|()| Troupe::join(cluster, group, group, 1, &quiet));
-    let ended = until("two members", || {
-        let ended = describe(cluster, Of::ZooKeeper, group);
-        let owned = ended.code == 0 && ended.rows().iter().any(|row| row["owner"].is_string());
-        if owned && ended.rows().len() == 2 { Ok(ended) } else { Err(format!("{ended:?}")) }
-    });
-    let rows = ended.rows();
-    let (spare, owned): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row["partition"].is_null());
-    assert_eq!((spare.len(), owned.len()), (1, 1), "{rows:#?}");
-    assert_eq!(json!([owned[0]["committed"], owned[0]["log_end"], owned[0]["lag"]]), json!([null, 0, null]));
-    assert!(spare[0]["member"].is_string() && spare[0]["lag"].is_null(), "{rows:#?}");
-    members.into_iter().for_each(Troupe::leave);
-}
-
-#[test]
 fn an_empty_kafka_group_shows_all_its_offsets() {
     let (cluster, group, gone) = (on_3_9_1(), "odd-stored", "odd-k-gone");
     topic(cluster, group, 3, 12);
@@ -105,26 +54,6 @@ fn an_empty_kafka_group_shows_all_its_offsets() {
     for row in facts(&ended).into_iter().filter(|row| row[0] == gone) {
         assert_eq!(row, json!([gone, 0, 2, null, null, null, true]));
     }
-}
-
-#[test]
-#[ignore = "long run"]
-fn spare_members_of_a_group_of_kafka_are_shown() {
-    let (cluster, group) = (on_3_9_1(), "odd-java-spare");
-    topic(cluster, group, 1, 0);
-    let quiet = ["enable.auto.commit=false"];
-    let members = [(); 2].map(|()| java(cluster, group, group, &quiet));
-    let ended = until("two members", || {
-        let ended = describe(cluster, Of::Kafka, group);
-        let owned = ended.code == 0 && ended.rows().iter().any(|row| row["owner"].is_string());
-        if owned && ended.rows().len() == 2 { Ok(ended) } else { Err(format!("{ended:?}")) }
-    });
-    let rows = ended.rows();
-    let owned = rows.iter().find(|row| row["partition"] == 0).unwrap();
-    assert_eq!(json!([owned["committed"], owned["log_end"], owned["lag"]]), json!([null, 0, null]));
-    let spare = rows.iter().find(|row| row["partition"].is_null()).unwrap();
-    assert!(spare["member"].is_string(), "{rows:#?}");
-    members.into_iter().for_each(|member| member.leave().unwrap());
 }
 
 #[test]

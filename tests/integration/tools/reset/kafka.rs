@@ -1,6 +1,6 @@
 //! Groups that Kafka coordinates.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use super::*;
 
@@ -25,9 +25,9 @@ impl Group {
     fn with_timestamps(cluster: &'static Cluster, topic: &str) -> Self {
         cluster.create_topic(topic, 2, 1).unwrap();
         let mut producer = cluster.java_producer(version_of(cluster), &[]).unwrap();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        let now = crate::support::now_ms();
         for (age, partition) in (0..3).rev().flat_map(|age| [(age, 0), (age, 0), (age, 1), (age, 1)]) {
-            let timestamp = Some(i64::try_from((now - age * HOUR).as_millis()).unwrap());
+            let timestamp = Some(now - age * HOUR.as_millis() as i64);
             let value = Some(b"value".to_vec());
             producer
                 .send(topic, &JavaRecord { partition, timestamp, value, ..JavaRecord::default() })

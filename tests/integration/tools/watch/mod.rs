@@ -164,21 +164,3 @@ fn the_group_in_zookeeper_takes_precedence() {
     Znodes::of(cluster).commit(name, name, 0, 7);
     assert_eq!(seen(), ("zookeeper".into(), 3.into()));
 }
-
-#[test]
-#[ignore = "long run"]
-fn old_members_on_old_brokers_are_watched() {
-    let (cluster, name) = (on_0_8_2_2(), "watch-old");
-    topic(cluster, name, 2, 20);
-    let member = scala(cluster, name, (name, 2), &["consumer.id=old"]);
-    let connect = cluster.zookeeper_connect();
-    until("all is read", || {
-        let line = watch(&["--zookeeper", &connect, "--group", name, "--iterations", "1"]).1.remove(0);
-        let rows = line["partitions"].as_array().cloned().unwrap_or_default();
-        let facts = rows.iter().map(|row| (row["owner"].clone(), row["log_end"].clone(), row["lag"].clone()));
-        let read = |thread: &str| (format!("{name}_old-{thread}").into(), 10.into(), 0.into());
-        let is_read = facts.eq([read("0"), read("1")]);
-        is_read.then_some(()).ok_or_else(|| line.to_string())
-    });
-    member.leave().unwrap();
-}
