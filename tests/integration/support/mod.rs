@@ -10,6 +10,7 @@ mod process;
 mod scala;
 mod zk_client;
 mod zk_log;
+mod znodes;
 
 pub use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -30,6 +31,7 @@ pub use local::{Local, Start, blocks_at, next, white_list};
 pub use process::{Logged, consume};
 pub use zk_client::ZkClient;
 pub use zk_log::{GroupHistory, Tenure, was_created};
+pub use znodes::Znodes;
 
 /// A session that does not expire on a loaded machine.
 pub const LONG_SESSION: &str = "zookeeper.session.timeout.ms=20000";

@@ -2,7 +2,6 @@
 
 mod kafka;
 mod program;
-mod znodes;
 
 pub use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -12,9 +11,9 @@ pub use serde_json::{Value, json};
 pub use troupe_cluster::KafkaVersion::{self, *};
 pub use troupe_cluster::{Cluster, JavaRecord, PATIENCE, Process, ProduceRecord, Signal, until};
 
+pub use crate::support::Znodes;
 pub use kafka::*;
 pub use program::*;
-pub use znodes::Znodes;
 
 /// The chroot of [`on_1_1_1`].
 pub const CHROOT: &str = "/kafka/a";

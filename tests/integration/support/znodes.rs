@@ -2,6 +2,7 @@
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
+use troupe_cluster::PATIENCE;
 use zookeeper_async::{Acl, CreateMode, Permission, ZkError, ZkResult, ZooKeeper};
 
 use super::*;
@@ -42,17 +43,6 @@ impl Znodes {
         names
     }
 
-    /// The sorted relative paths of all descendants.
-    pub fn tree(&self, path: &str) -> Vec<String> {
-        let mut below = Vec::new();
-        for name in self.children(path) {
-            below.push(format!("/{name}"));
-            below
-                .extend(self.tree(&format!("{path}/{name}")).iter().map(|deeper| format!("/{name}{deeper}")));
-        }
-        below
-    }
-
     pub fn exists(&self, path: &str) -> bool {
         self.ask(self.client.exists(path, false)).flatten().is_some()
     }
@@ -69,6 +59,13 @@ impl Znodes {
 
     pub fn ephemeral(&self, path: &str, data: &str) {
         self.make(path, data, CreateMode::Ephemeral);
+    }
+
+    /// Sets the configuration of an entity such as `topics/orders` to one entry, and notifies the brokers.
+    pub fn configure(&self, entity: &str, key: &str, value: &str) {
+        self.put(&format!("/config/{entity}"), &format!(r#"{{"version":1,"config":{{"{key}":"{value}"}}}}"#));
+        let notice = format!(r#"{{"version":2,"entity_path":"{entity}"}}"#);
+        self.make("/config/changes/config_change_", &notice, CreateMode::PersistentSequential);
     }
 
     fn make(&self, path: &str, data: &str, mode: CreateMode) {
