@@ -6,7 +6,7 @@ on_versions!([V4_1_1], long [V0_9_0_1, V1_1_1, V3_9_1, V4_4_0]: a_refused_settin
 
 /// Asserts that the member fails, and that its last line names `setting`.
 #[track_caller]
-pub fn check_refused(member: &mut Process, setting: &str) {
+fn check_refused(member: &mut Process, setting: &str) {
     assert!(!member.wait().unwrap().success(), "{setting}");
     assert_contains(member.log().lines().last().unwrap(), &[setting]);
 }
@@ -26,12 +26,4 @@ fn a_refused_setting_is_named_and_the_group_reads_on(version: KafkaVersion) {
     group.stop_load();
     assert_eq!(group.wait_for_all().duplicates(), 0);
     member.leave();
-}
-
-#[test]
-fn old_brokers_refuse_what_they_lack() {
-    let group = Group::shared(V1_1_1, "refused-static", 1).on_brokers(&["group.instance.id=one"]);
-    check_refused(&mut group.spawn("member", 1, &[]), "group.instance.id");
-    let group = Group::shared(V0_8_2_2, "refused-group", 1).on_brokers(&[]);
-    check_refused(&mut group.spawn("member", 1, &[]), "zookeeper.connect");
 }

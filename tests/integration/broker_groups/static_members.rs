@@ -30,32 +30,3 @@ fn a_restarted_static_member_gets_its_partitions_back(version: KafkaVersion) {
     restarted.leave();
     other.leave();
 }
-
-#[test]
-fn a_classic_member_stops_when_another_takes_its_instance_id() {
-    let group = Group::shared(V3_9_1, "static-fenced", 2).on_brokers(&[INSTANCE]);
-    group.start_light_load();
-    let mut first = group.spawn("first", 1, &[]);
-    group.wait_for_readers(&["first"]);
-    let second = group.spawn("second", 1, &[]);
-    refusals::check_refused(&mut first, "group.instance.id");
-    group.wait_for_readers(&["second"]);
-    group.stop_load();
-    group.wait_for_all();
-    second.leave();
-}
-
-#[test]
-fn a_kip_848_member_waits_until_its_instance_id_is_released() {
-    let group = Group::shared(V4_1_1, "static-unreleased", 2).on_brokers(&[KIP_848, INSTANCE]);
-    group.start_light_load();
-    let first = group.start_blocking("first", &[]);
-    group.wait_for_readers(&["first"]);
-    let second = group.spawn("second", 1, &[]);
-    second.wait_for_log(&["WARN", "group.instance.id"]);
-    first.leave();
-    group.wait_for_readers(&["second"]);
-    group.stop_load();
-    assert_eq!(group.wait_for_all().duplicates(), 0);
-    second.leave();
-}

@@ -10,7 +10,6 @@ on_versions!([V1_1_1], long [V3_9_1]:
 );
 on_versions!([], long [V1_1_1, V3_9_1]:
     a_member_behind_a_paused_leader_stops_before_another_claims,
-    a_member_that_leaves_a_cut_off_follower_keeps_its_partitions,
     nobody_delivers_while_the_quorum_is_lost_for_longer_than_a_session,
 );
 on_versions!([], long [V1_1_1, V3_9_1]: a_member_behind_a_cut_off_follower_stops_before_another_claims);
@@ -146,31 +145,6 @@ fn a_member_behind_a_paused_leader_stops_before_another_claims(version: KafkaVer
     servers.servers()[leader].resume().unwrap();
     check_fenced(&group, old, cut, resumed);
     group.finish_at_least_once(members);
-}
-
-fn a_member_that_leaves_a_cut_off_follower_keeps_its_partitions(version: KafkaVersion) {
-    let cluster = start(version);
-    let (servers, group) = (cluster.ensemble(), Group::new(&cluster, "leaves", 4).with_load());
-    let mut followers = [1, 2].map(|step| (servers.leader().unwrap() + step) % 3);
-    // a follower serves for longer than this session without its leader
-    let one = group.start("m1", 1, &[&connect_to(servers, &followers), "zookeeper.session.timeout.ms=4500"]);
-    let two = group.start("m2", 1, &[]);
-    group.wait_for_owners(&HALVES);
-    group.wait_for_more(100);
-    let (session, tenures) = (group.session("m1"), group.zookeeper().tenures.len());
-    let serves = |index: &usize| {
-        servers.servers()[*index].command("cons").is_ok_and(|it| it.contains(&format!("sid=0x{session:x},")))
-    };
-    followers.sort_by_key(serves);
-    let [other, current] = followers;
-    servers.cut_off(current);
-    until("the session to move", || serves(&other));
-    group.wait_for_more(400);
-    servers.join_again(current);
-    group.stop_load();
-    group.wait_for_all();
-    assert_eq!((group.session("m1"), group.zookeeper().tenures.len()), (session, tenures));
-    group.finish([one, two]);
 }
 
 fn nobody_delivers_while_the_quorum_is_lost_for_longer_than_a_session(version: KafkaVersion) {

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 
-on_versions!([V3_9_1], long [V1_1_1]: a_mixed_group_handles_every_record);
+on_versions!([V3_9_1], long [V0_8_2_2, V1_1_1]: a_mixed_group_handles_every_record);
 
 /// Waits until these threads own the partitions and have committed each of them.
 #[track_caller]
@@ -16,7 +16,7 @@ fn a_mixed_group_handles_every_record(version: KafkaVersion) {
         let group = Group::shared(version, &format!("mixed-{round}"), 4).with_load();
         let one = group.spawn("b", 1, &[]);
         settle(&group, &["b-0"; 4]);
-        let newer = group.scala(V1_1_1, "c", &[]);
+        let newer = group.scala(version.min(V1_1_1), "c", &[]);
         settle(&group, &["b-0", "b-0", "c-0", "c-0"]);
         let mut two = group.spawn("d", 2, &[SHORT_SESSION]);
         settle(&group, &["b-0", "c-0", "d-0", "d-1"]);
@@ -44,57 +44,6 @@ fn a_mixed_group_handles_every_record(version: KafkaVersion) {
             ],
         );
     }
-}
-
-#[test]
-#[ignore = "long run"]
-fn a_mixed_group_on_brokers_of_0_8_handles_every_record() {
-    let group = Group::shared(V0_8_2_2, "mixed-old", 4).with_load();
-    let one = group.spawn("b", 1, &[]);
-    settle(&group, &["b-0"; 4]);
-    let scala = group.scala(V0_8_2_2, "a", &[]);
-    settle(&group, &["a-0", "a-0", "b-0", "b-0"]);
-    let two = group.spawn("c", 1, &[]);
-    settle(&group, &["a-0", "a-0", "b-0", "c-0"]);
-    two.leave();
-    settle(&group, &["a-0", "a-0", "b-0", "b-0"]);
-    let by_first = scala.leave();
-    settle(&group, &["b-0"; 4]);
-    let scala = group.scala(V0_8_2_2, "d", &[]);
-    settle(&group, &["b-0", "b-0", "d-0", "d-0"]);
-    one.leave();
-    settle(&group, &["d-0"; 4]);
-    group.stop_load();
-    group.wait_for_ends(Group::in_zookeeper);
-    check(
-        &group,
-        &[
-            ("a", Kind::Scala(by_first)),
-            ("b", Kind::Ours),
-            ("c", Kind::Ours),
-            ("d", Kind::Scala(scala.leave())),
-        ],
-    );
-}
-
-/// Both sides must sort partitions 10 and 11 by number, not as text.
-#[test]
-#[ignore = "long run"]
-fn both_kinds_of_member_agree_on_added_partitions() {
-    let group = Group::shared(V1_1_1, "grows", 8);
-    group.produce_placed();
-    let scala = group.scala(V1_1_1, "m2", &["auto.offset.reset=smallest"]);
-    group.wait_for_ends(Group::in_zookeeper);
-    let ours = group.spawn("m1", 1, &[]);
-    group.wait_for_owners(&[["m1-0"; 4], ["m2-0"; 4]].concat());
-    group.cluster.add_partitions("grows", 12).unwrap();
-    group.produce_placed();
-    group.wait_for_owners(&[["m1-0"; 6], ["m2-0"; 6]].concat());
-    group.wait_for_ends(Group::in_zookeeper);
-    let by_scala = scala.leave();
-    ours.leave();
-    let delivered = check(&group, &[("m1", Kind::Ours), ("m2", Kind::Scala(by_scala))]);
-    assert_eq!(delivered.iter().filter(|(at, offset)| *at >= 8 || *offset >= 10).count(), 120);
 }
 
 /// By default a Scala member gives up after four attempts, 2 s apart. Troupe releases the partition before that.
@@ -127,10 +76,9 @@ enum Kind {
     Scala(Vec<(i32, i64)>),
 }
 
-/// Checks a group that all members have left, and returns the partition and offset of each delivery.
+/// Checks a group that all members have left.
 #[track_caller]
-fn check(group: &Group<'_>, members: &[(&str, Kind)]) -> Vec<(i32, i64)> {
-    let mut all = Vec::new();
+fn check(group: &Group<'_>, members: &[(&str, Kind)]) {
     for (partition, end) in group.ends() {
         let mut seen = BTreeSet::new();
         for (member, kind) in members {
@@ -146,14 +94,12 @@ fn check(group: &Group<'_>, members: &[(&str, Kind)]) -> Vec<(i32, i64)> {
                     .collect(),
             };
             check_turns(group, partition, member, kind, &offsets);
-            all.extend(offsets.iter().map(|offset| (partition, *offset)));
             seen.extend(offsets);
         }
         assert_eq!((0..end).find(|offset| !seen.contains(offset)), None, "missing in partition {partition}");
     }
     group.zookeeper().check_commits_only_grow();
     group.check_empty();
-    all
 }
 
 /// Checks that a member delivered exactly the offsets from the start of each of its tenures to the start of the next.

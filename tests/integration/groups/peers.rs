@@ -42,7 +42,7 @@ fn a_scala_member_that_gave_up_is_reported_until_it_leaves(version: KafkaVersion
     let group = Group::shared(version, "gave-up", 2);
     let scala = group.scala(if version == V1_1_1 { V1_1_1 } else { V0_8_2_2 }, "m2", &[FOUR_ATTEMPTS]);
     group.wait_for_owners(&["m2-0"; 2]);
-    ZkClient::of(&group).put("owners/gave-up/2", "gave-up_x-0");
+    Znodes::of(group.home).put("/consumers/gave-up/owners/gave-up/2", "gave-up_x-0");
     let one = group.start("m1", 1, &[]);
     group.wait_for_owners(&["m1-0", "m2-0", "x-0"]);
 
@@ -59,7 +59,7 @@ fn a_scala_member_that_gave_up_is_reported_until_it_leaves(version: KafkaVersion
     group.wait_for_owners(&["m1-0", "m1-0", "x-0"]);
     let peers = wait_for_peers(&one, |peers| peers.len() == 2).peers;
     assert!(peers.iter().any(|peer| peer.why.contains("no readable registration")), "{peers:?}");
-    ZkClient::of(&group).delete("owners/gave-up/2");
+    Znodes::of(group.home).delete("/consumers/gave-up/owners/gave-up/2");
 
     let status = wait_for_peers(&one, |peers| is_about(peers, "gave-up_m2", "gave_up", &[2, 3]));
     assert_contains(&status.peers[0].why, &["gave-up_m2", "stopped rebalancing", "restart it"]);
@@ -144,7 +144,7 @@ fn an_unreadable_registration_is_left_out_of_the_assignment(version: KafkaVersio
     let (group, path) = (Group::shared(version, "odd", 2).with_records(100), "/consumers/odd/ids/odd_a");
     let one = group.spawn("m1", 1, &[]);
     group.wait_for_owners(&["m1-0"; 2]);
-    ZkClient::of(&group).put(path, "not-json");
+    Znodes::of(group.home).put(path, "not-json");
     one.wait_for_log(&["WARN", path, "planning without this member"]);
     let two = group.spawn("m2", 1, &[]);
     group.wait_for_owners(&["m1-0", "m2-0"]);
@@ -158,12 +158,12 @@ fn a_peer_with_an_unsupported_filter_freezes_the_assignment(version: KafkaVersio
     let member = group.start("m", 1, &[]);
     group.wait_for_all();
     let record = r#"{"version":1,"subscription":{"be(?!fore).*":1},"pattern":"white_list","timestamp":"1"}"#;
-    ZkClient::of(&group).put(peer, record);
+    Znodes::of(group.home).put(peer, record);
     assert_contains(&member.wait_for("a report", |it| !it.failing.is_empty()).failing, &[peer, "(?!fore)"]);
     group.produce(20);
     group.wait_for_all();
     assert_eq!(group.owners(), ["m-0"; 2]);
-    ZkClient::of(&group).delete(peer);
+    Znodes::of(group.home).delete(peer);
     member.wait_for("recovery", |status| status.phase == "stable" && status.failing.is_empty());
     group.finish([member]);
 }
