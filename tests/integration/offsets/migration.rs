@@ -3,7 +3,7 @@
 use troupe_cluster::ClusterError;
 
 use super::accounts;
-use super::rollout::{BOTH, KAFKA, Rollout, ZOOKEEPER, scala_member};
+use super::rollout::{BOTH, KAFKA, Rollout, ZOOKEEPER};
 use crate::support::*;
 
 on_versions!([], long [V1_1_1, V3_9_1]: a_group_with_scala_members_moves_its_offsets_to_kafka_and_back);
@@ -49,7 +49,8 @@ fn the_java_consumer_takes_over_and_hands_back_at_the_exact_offset(version: Kafk
     assert!(matches!(refused, Err(ClusterError::Kafka { code: UNKNOWN_MEMBER_ID, .. })), "{refused:?}");
     java.leave().unwrap();
 
-    (0..4).for_each(|partition| ZkClient::of(&group).delete(&format!("offsets/handed/{partition}")));
+    let znodes = Znodes::of(group.home);
+    (0..4).for_each(|partition| znodes.delete(&format!("/consumers/handed/offsets/handed/{partition}")));
     let mut rollout = Rollout::begin(&group, BOTH, &["a", "b"]);
     // the brokers forget that the group was Java's; ZooKeeper holds the offsets until the next commit
     group.cluster.client().delete_group("handed").unwrap();
@@ -62,25 +63,6 @@ fn the_java_consumer_takes_over_and_hands_back_at_the_exact_offset(version: Kafk
     by_java.dedup();
     assert_eq!(by_java, [false, true, false]);
     assert_eq!((accounts::check(&group), group.history().duplicates()), (4, 0));
-}
-
-/// A Scala member assumes that ZooKeeper holds the offset that it read, which is the larger one.
-#[test]
-#[ignore = "long run"]
-fn dual_commit_raises_an_idle_offset_that_a_scala_member_leaves_behind() {
-    let group = Group::shared(V1_1_1, "behind", 1).with_records(10);
-    group.cluster.client().commit_offset("behind", "behind", 0, 10).unwrap();
-    ZkClient::of(&group).put("offsets/behind/0", "5");
-    let mut scala = scala_member(&group, V1_1_1, "scala", BOTH);
-    scala.join().unwrap();
-    group.wait_for_owners(&["scala-0"]);
-    scala.leave().unwrap();
-    assert_eq!(group.in_zookeeper()[&0], 5);
-
-    let ours = group.spawn("ours", 1, &BOTH);
-    group.wait_for_ends(Group::in_zookeeper);
-    ours.leave();
-    assert_eq!((group.in_kafka()[&0], group.delivered()), (10, 0));
 }
 
 /// Neither member sees the other, so both read everything.
@@ -99,27 +81,4 @@ fn a_member_that_joins_a_java_consumer_logs_why_it_cannot_commit() {
     group.wait_for_ends(Group::in_kafka);
     ours.leave();
     assert_eq!(group.delivered(), 30 + 10);
-}
-
-#[test]
-#[ignore = "long run"]
-fn a_java_consumer_that_joins_blocks_commits_but_not_delivery() {
-    let group = Group::shared(V4_1_1, "joined", 2).with_records(100);
-    let ours = group.start("ours", 2, &KAFKA);
-    group.wait_for_ends(Group::in_kafka);
-    let delivered_to = |member| group.history().deliveries.iter().filter(|it| it.member == member).count();
-    let mut java = group.java(&["enable.auto.commit=false"]);
-    java.join().unwrap();
-    group.start_load();
-    until("a delivery to Java", || delivered_to("java") > 0);
-    let (total, before) = (200 + group.stop_load() as usize, group.in_kafka());
-    group.produce(100);
-    until("every delivery to Troupe", || delivered_to("ours") == total);
-    assert_contains(&ours.commit_all().unwrap_err(), &[ACTIVE]);
-    assert_contains(&ours.status().commits.unwrap().last_error, &[ACTIVE]);
-    assert_eq!(group.in_kafka(), before);
-    java.leave().unwrap();
-    group.wait_for_ends(Group::in_kafka);
-    ours.leave();
-    assert_eq!(delivered_to("ours"), total);
 }

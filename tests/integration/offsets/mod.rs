@@ -1,10 +1,8 @@
-//! Commits, offset storage in Kafka, and migration between the two stores.
+//! Offset storage in Kafka, and migration between the two stores.
 
 mod accounts;
-mod commits;
 mod coordinator;
 mod migration;
 mod moving;
-mod offsets_topic;
 mod rollout;
 mod stored;

@@ -65,11 +65,11 @@ fn bridges_share_a_group_with_kip_848_members() {
 
 /// Gives the group a ZooKeeper that the broker does not need. Scala members find the broker and the topic only there.
 fn with_own_zookeeper<'a>(group: Group<'a>, home: &'a Cluster) -> Group<'a> {
-    let kafka = ZkClient::of(&group);
+    let kafka = Znodes::of(group.home);
     let group = group.at_home_in(home);
-    let own = ZkClient::of(&group);
+    let own = Znodes::of(group.home);
     for path in ["/brokers/ids/0", &format!("/brokers/topics/{}", group.topic)] {
-        own.put(path, &kafka.get(path));
+        own.put(path, &kafka.data(path).unwrap());
     }
     group
 }

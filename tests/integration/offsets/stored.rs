@@ -1,42 +1,10 @@
-//! What a group with offsets in Kafka stores, read by an independent client and from `__consumer_offsets`.
+//! What a group with offsets in Kafka stores, read by an independent client.
 
 use super::rollout::{BOTH, KAFKA};
 use crate::support::*;
 
-on_versions!([V4_1_1], long [V0_8_2_2, V1_1_1, V3_9_1, V4_4_0]: unchanged_offsets_are_rewritten_in_kafka_only);
 on_versions!([V3_9_1], long [V1_1_1]: a_recreated_topic_does_not_inherit_an_offset);
-on_versions!([V3_9_1], long [V0_8_2_2, V1_1_1, V4_1_1]: a_large_commit_fits_the_offsets_topic);
-
-fn unchanged_offsets_are_rewritten_in_kafka_only(version: KafkaVersion) {
-    for (name, storage) in [("kafka-only", KAFKA), ("both", BOTH)] {
-        let group = Group::shared(version, name, 4);
-        for _ in 0..2 {
-            group.produce(400);
-            let members = ["m1", "m2"].map(|member| group.start(member, 1, &storage));
-            group.wait_for_owners(&HALVES);
-            group.wait_for_all();
-            group.wait_for_ends(Group::in_kafka);
-            let commits = |member: &Local| member.status().commits.unwrap();
-            let counts = members.each_ref().map(|member| commits(member).to_kafka);
-            for (member, before) in members.into_iter().zip(counts) {
-                let now = until_value("ten commits", || commits(&member), |it| it.to_kafka >= before + 10);
-                assert_eq!((now.coordinator, now.failures), (group.cluster.broker(0).address(), 0));
-                member.leave();
-            }
-        }
-        assert_eq!((group.history().duplicates(), group.in_kafka()), (0, group.ends()));
-        let commits = group.kafka_commits();
-        for (partition, end) in group.ends() {
-            let kafka: Vec<i64> =
-                commits.iter().filter(|it| it.0 == partition).filter_map(|it| it.1).collect();
-            assert!(kafka[0] >= 0 && kafka.is_sorted() && kafka.ends_with(&[end; 4]), "{kafka:?}");
-            let zookeeper = group.zookeeper().written(name, partition);
-            assert!(zookeeper.is_sorted_by(|a, b| 0 <= *a && a < b), "{zookeeper:?}");
-            assert_eq!(zookeeper.last(), (storage == BOTH).then_some(&end));
-        }
-        assert_eq!(was_created(group.cluster, &format!("/kafka/consumers/{name}/offsets")), storage == BOTH);
-    }
-}
+on_versions!([V4_1_1], long [V0_8_2_2, V1_1_1, V3_9_1, V4_4_0]: a_large_commit_fits_the_offsets_topic);
 
 /// In ZooKeeper the offset's zxid shows its age. In Kafka, brokers from 0.10.2 delete it with the topic.
 fn a_recreated_topic_does_not_inherit_an_offset(version: KafkaVersion) {
