@@ -35,7 +35,7 @@ fn one_response_holds_all_three_formats() {
                 .0
         };
         for (magic, format) in [(0, "0.9.0"), (1, "0.10.2"), (2, "1.1")] {
-            ZkClient::of(&group).configure(
+            Znodes::of(group.home).configure(
                 &format!("topics/{}", group.topic),
                 "message.format.version",
                 format,

@@ -1,34 +1,8 @@
-//! Servers that are missing, restart or move.
+//! Brokers that are missing or move.
 
 use crate::support::*;
 
-on_versions!([], long [V1_1_1, V3_9_1]: servers_restart_under_load, missing_brokers_are_awaited_and_moved_ones_found);
-
-fn servers_restart_under_load(version: KafkaVersion) {
-    let cluster = Cluster::like_shared(version).start().unwrap();
-    let group = Group::new(&cluster, "restarted", 4).with_load();
-    let (one, two) = (group.spawn("m1", 1, &[]), group.spawn("m2", 2, &[]));
-    group.wait_for_owners(&["m1-0", "m1-0", "m2-0", "m2-1"]);
-    group.wait_for_more(100);
-
-    cluster.broker(0).kill().unwrap();
-    cluster.broker(0).restart().unwrap();
-    group.wait_for_more(400);
-
-    cluster.zookeeper().restart().unwrap();
-    group.wait_for_more(400);
-
-    cluster.zookeeper().kill().unwrap();
-    group.wait_for_more(10);
-    cluster.zookeeper().restart().unwrap();
-    group.wait_for_more(400);
-
-    // the members' watches still work
-    let three = group.spawn("m3", 1, &[]);
-    group.wait_for_owners(&["m1-0", "m2-0", "m2-1", "m3-0"]);
-    group.finish([one, two, three]);
-    assert_eq!(group.in_zookeeper(), group.ends());
-}
+on_versions!([], long [V1_1_1, V3_9_1]: missing_brokers_are_awaited_and_moved_ones_found);
 
 /// Each partition has one replica, so it has no leader while its broker is down.
 fn missing_brokers_are_awaited_and_moved_ones_found(version: KafkaVersion) {

@@ -34,7 +34,7 @@ fn stops_until_changed(
     until_value("another attempt", || output_of(&member).failures, |now| *now > failures);
     assert_eq!((&group.in_zookeeper(), &target.ends()), (&expected, &expected));
 
-    ZkClient::of(group).configure(&format!("topics/{}", target.topic), setting.0, setting.1);
+    Znodes::of(group.home).configure(&format!("topics/{}", target.topic), setting.0, setting.1);
     until_value("health", || member.health().wait(), |it| *it == Health::Healthy);
     finish(group, member);
     assert_same(group.cluster, &[&group.topic, &target.topic]);
