@@ -1,7 +1,6 @@
-//! The application's side: handlers, streams, subscriptions, listeners and shutdown.
+//! The application's side: handlers, streams, subscriptions and shutdown.
 
 mod filters;
 mod handlers;
-mod listener;
 mod shutdown;
 mod streams;

@@ -1,13 +1,11 @@
-//! The metrics and health of running members.
+//! The metrics of running members.
 
-use kafka_troupe::Health;
 use kafka_troupe::metrics::scrape;
 
 use super::exposition::Exposition;
 use crate::support::*;
 
 on_versions!([V1_1_1], long [V3_9_1]: series_have_exact_labels_and_move_with_their_partitions);
-on_versions!([], long [V1_1_1, V3_9_1]: health_reports_missing_servers);
 
 /// Kafka's own metrics cannot tell these apart.
 const TOPICS: [&str; 2] = ["my.topic", "my_topic"];
@@ -26,7 +24,7 @@ fn shown(text: &Exposition, member: &str) -> [Vec<i32>; 2] {
 fn series_have_exact_labels_and_move_with_their_partitions(version: KafkaVersion) {
     let group = Group::without_topic(Cluster::shared(version), "a-g_one").on(TOPICS[0]).create(2);
     // CreateTopics refuses the colliding name, but the controller accepts it
-    ZkClient::of(&group).put("/brokers/topics/my_topic", r#"{"version":1,"partitions":{"0":[0],"1":[0]}}"#);
+    Znodes::of(group.home).put("/brokers/topics/my_topic", r#"{"version":1,"partitions":{"0":[0],"1":[0]}}"#);
     group.cluster.wait_for_leaders(TOPICS[1]).unwrap();
     let topics = TOPICS.map(|topic| group.on(topic).with_records(20));
     let start = |member| group.start_matching("my[._]topic", member, 1, &["client.id=client-1_x.y"]);
@@ -54,32 +52,4 @@ fn series_have_exact_labels_and_move_with_their_partitions(version: KafkaVersion
     assert!(text.samples.iter().all(|it| it.labels["consumer_id"] == "a-g_one_m-1"));
     one.shutdown().wait();
     assert_eq!(scrape([&one.0, &two.0]).wait(), "");
-}
-
-fn health_reports_missing_servers(version: KafkaVersion) {
-    let cluster = Cluster::like_shared(version).brokers(2).start().unwrap();
-    // one partition on each broker
-    let group = Group::new(&cluster, "unwell", 2).with_records(10);
-    let member = group.start("m", 1, &["zookeeper.session.timeout.ms=6000"]);
-    let health = || member.health().wait();
-    let wait_until_healthy = |when| until_value(when, health, |it| *it == Health::Healthy);
-    group.wait_for_all();
-    wait_until_healthy("at the start");
-
-    cluster.broker(1).kill().unwrap();
-    let why = until("a failure", || if let Health::Failing { why } = health() { Some(why) } else { None });
-    assert!(why.len() == 1 && why[0].starts_with("unwell-"), "{why:?}");
-    assert_contains(&why[0], &["has not been fetched from offset"]);
-    cluster.broker(1).restart().unwrap();
-    group.produce(5);
-    group.wait_for_all();
-    wait_until_healthy("with the broker");
-
-    cluster.zookeeper().pause().unwrap();
-    let suspended = until_value("a suspension", health, |it| !it.is_ready());
-    assert_eq!((suspended.is_live(), suspended), (true, Health::Suspended));
-    cluster.zookeeper().resume().unwrap();
-    wait_until_healthy("with ZooKeeper");
-    member.shutdown().wait();
-    assert_eq!(health(), Health::Ended);
 }

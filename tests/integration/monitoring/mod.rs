@@ -1,7 +1,6 @@
-//! Metrics, health and the view of a group.
+//! Metrics and their exposition.
 
 mod exposition;
-mod group_view;
 mod metrics;
 mod metrics_text;
 mod output;

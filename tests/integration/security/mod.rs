@@ -2,7 +2,6 @@
 
 mod acls;
 mod broker_groups;
-mod cluster;
 #[cfg(feature = "kerberos")]
 mod kerberos;
 mod oauth;

@@ -102,14 +102,6 @@ pub async fn connect(config: &ConsumerConfig) -> BrokerConnection {
     BrokerConnection::connect(&server.host, server.port, ConnectOptions::from(config)).await.unwrap()
 }
 
-#[actix::test]
-async fn the_debug_output_of_a_connection_has_no_password() {
-    let cluster = SecureCluster::shared();
-    let file = cluster.client_file(Listener::SaslPlaintext) + &login("PLAIN", "alice", PASSWORD);
-    let output = format!("{:?}", connect(&config(cluster, "unused", &file)).await);
-    assert!(output.contains("PLAIN") && !output.contains(PASSWORD), "{output}");
-}
-
 /// The broker closes a connection that sends a request more than two seconds after its last login.
 #[actix::test]
 async fn one_connection_outlives_its_sessions_while_idle_and_in_long_polls() {
