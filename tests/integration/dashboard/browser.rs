@@ -13,6 +13,8 @@ use fantoccini::{Client, ClientBuilder};
 use serde_json::{Map, Value, json};
 use troupe_cluster::{Process, debian_program, free_port, until_async};
 
+use crate::dashboard::server::Server;
+
 /// Disables the window, background activity and name resolution.
 const FLAGS: [&str; 12] = [
     "--headless",
@@ -61,6 +63,14 @@ impl Browser {
         }
         let client = connect(driver_port, port).await;
         Self { client, profile, _driver: driver, _chromium: chromium }
+    }
+
+    /// Starts the browser with a desktop's screen, and opens the server's page.
+    pub async fn visit(server: &Server) -> Self {
+        let browser = Self::start().await;
+        browser.screen(1280, 900, false).await;
+        browser.open(&server.page()).await;
+        browser
     }
 
     pub async fn open(&self, url: &str) {
@@ -168,9 +178,12 @@ impl Browser {
         }
     }
 
-    pub async fn end(self) {
+    /// Closes the browser, and then stops its server.
+    pub async fn end(self, server: Server) {
         // closing fails if the browser has already exited
         let _ = self.client.clone().close().await;
+        drop(self);
+        server.stop().await;
     }
 }
 

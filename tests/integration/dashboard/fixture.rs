@@ -1,7 +1,8 @@
 //! A synthetic group that reports status and views like a real one.
 
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
 
 use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView};
 use kafka_troupe::proto::schemas::rebalance::v1::{Outcome, RebalanceTrace};
@@ -10,6 +11,8 @@ use kafka_troupe::proto::schemas::status::v1::{
 };
 use kafka_troupe::web::{Observation, Source};
 use kafka_troupe::{HandlerStatus, StatusDetails, StatusSnapshot, TopicPartition};
+
+use crate::support::now_ms;
 
 #[derive(Clone)]
 pub struct Fixture {
@@ -22,6 +25,8 @@ pub struct Fixture {
     pub change: fn(&mut StatusSnapshot, &mut GroupView),
     /// Changes the figures that are not in the snapshot.
     pub change_details: fn(&mut StatusDetails),
+    /// Whether the systems have shut down. Clones share it.
+    pub has_ended: Arc<AtomicBool>,
 }
 
 impl Fixture {
@@ -33,6 +38,7 @@ impl Fixture {
             rebalances: Vec::new(),
             change_details: |_| {},
             change: |_, _| {},
+            has_ended: Arc::default(),
         }
     }
 
@@ -60,13 +66,10 @@ impl Fixture {
         self
     }
 
-    /// A source that ends when `running` becomes false.
-    pub fn source(self, running: &Arc<Mutex<bool>>) -> Source {
-        let running = Arc::clone(running);
+    pub fn source(self) -> Source {
         let began = now_ms();
         Source::from_fn("zk1:2181,zk2:2181/kafka", move |_| {
-            let is_running = *running.lock().unwrap_or_else(PoisonError::into_inner);
-            let told = is_running.then(|| self.observe(began));
+            let told = (!self.has_ended.load(SeqCst)).then(|| self.observe(began));
             async move { told }
         })
     }
@@ -203,9 +206,4 @@ fn position(partition: i32, ms: i64) -> (i64, i64) {
     // the small lags change together, so that the list of laggards keeps its order
     let lag = if partition % 7 == 3 { 900 + ms / 9 } else { i64::from(partition) * 37 % 90 + ms / 500 % 10 };
     (end, lag)
-}
-
-pub fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

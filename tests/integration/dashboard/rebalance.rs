@@ -1,27 +1,12 @@
 //! The page while members join and leave.
 
-use actix::prelude::*;
 use kafka_troupe::testkit::TestCluster;
 use kafka_troupe::web::Dashboard;
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record};
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, Subscription};
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
 
 use crate::dashboard::browser::Browser;
 use crate::dashboard::server::Server;
-
-struct Reads;
-
-impl Actor for Reads {
-    type Context = Context<Self>;
-}
-
-impl Handler<Record> for Reads {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, _: Record, _: &mut Context<Self>) -> HandlerResult {
-        Ok(())
-    }
-}
 
 async fn join(cluster: &Cluster, name: &str) -> ConsumerHandle {
     let config = ConsumerConfig::builder()
@@ -31,7 +16,8 @@ async fn join(cluster: &Cluster, name: &str) -> ConsumerHandle {
         .property("auto.offset.reset", "smallest")
         .build()
         .unwrap();
-    ConsumerSystem::builder(config).handle("orders", 2, || Reads).start().await.unwrap()
+    let orders = Subscription::topic("orders").streams(2).handle_async(async |_| anyhow::Ok(()));
+    ConsumerSystem::builder(config).subscription(orders).start().await.unwrap()
 }
 
 #[actix::test]
@@ -42,9 +28,7 @@ async fn a_rebalance_is_seen_as_it_happens_with_its_reason_and_its_new_owners() 
     cluster.produce("orders", (0..6000).map(|n| ProduceRecord::value(format!("order {n}")))).unwrap();
     let one = join(&cluster, "one").await;
     let server = Server::start(Dashboard::new([one.clone()]), None);
-    let browser = Browser::start().await;
-    browser.screen(1280, 900, false).await;
-    browser.open(&server.page()).await;
+    let browser = Browser::visit(&server).await;
     browser.until_text("#tiles", &["healthy", "12 of 12"]).await;
     browser.until_text("#legend", &["billing_one", "12"]).await;
 
@@ -68,8 +52,7 @@ async fn a_rebalance_is_seen_as_it_happens_with_its_reason_and_its_new_owners() 
     one.shutdown().await;
     browser.until_text("#banner", &["have shut down at"]).await;
     browser.check_requests().await;
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
 
 #[actix::test]
@@ -86,9 +69,7 @@ async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() 
         cluster.group("billing").until_settled("orders", members.len()).await;
     }
     let server = Server::start(Dashboard::new([members[0].clone(), members[2].clone()]), None);
-    let browser = Browser::start().await;
-    browser.screen(1280, 900, false).await;
-    browser.open(&server.page()).await;
+    let browser = Browser::visit(&server).await;
     browser.until_text("#tiles", &["healthy", "2 of 2", "2 in this process"]).await;
     let local = "classic protocol, cooperative-sticky, coordinator broker-0:9092";
     browser
@@ -107,6 +88,5 @@ async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() 
         member.shutdown().await;
     }
     browser.check_requests().await;
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }

@@ -1,8 +1,10 @@
 //! Path prefixes, proxies, and servers and systems that stop.
 
+use std::sync::atomic::Ordering::SeqCst;
+
 use crate::dashboard::browser::Browser;
 use crate::dashboard::fixture::Fixture;
-use crate::dashboard::server::{Running, STRIPPED, Server, serve};
+use crate::dashboard::server::{STRIPPED, Server, serve};
 use kafka_troupe::web::Dashboard;
 
 const MEMBERS: [&str; 2] = ["billing_a", "billing_b"];
@@ -14,8 +16,7 @@ fn fixture() -> Fixture {
 #[actix::test]
 #[ignore = "long run"]
 async fn it_works_under_a_prefix_and_behind_a_proxy_that_strips_one() {
-    let running = Running::new();
-    let server = serve([fixture().source(&running.0)]);
+    let server = serve([fixture()]);
     let browser = Browser::start().await;
     for path in [
         "/ops/troupe/",
@@ -39,40 +40,35 @@ async fn it_works_under_a_prefix_and_behind_a_proxy_that_strips_one() {
     }
     browser.shoot("behind-a-proxy").await;
     browser.check_requests().await;
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
 
 #[actix::test]
 #[ignore = "long run"]
 async fn a_page_says_when_its_server_is_away_and_goes_on_when_it_is_back() {
-    let running = Running::new();
-    let server = serve([fixture().source(&running.0)]);
+    let server = serve([fixture()]);
     let port = server.port;
-    let browser = Browser::start().await;
-    browser.open(&server.page()).await;
+    let browser = Browser::visit(&server).await;
     browser.until_text("#tiles", &["8 of 8"]).await;
     server.stop().await;
     browser.until_text("#link", &["reconnecting"]).await;
     browser.until_text("#banner", &["connection to the server was lost", "reconnecting"]).await;
     browser.until_text("#map", &["orders"]).await;
     browser.shoot("disconnected").await;
-    let server = Server::start(Dashboard::new([fixture().source(&running.0)]), Some(port));
+    let server = Server::start(Dashboard::new([fixture().source()]), Some(port));
     browser.until_text("#link", &["live"]).await;
     assert_eq!(browser.eval("return document.querySelector('#banner').hidden").await, true);
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
 
 #[actix::test]
 #[ignore = "long run"]
 async fn when_the_systems_have_shut_down_the_page_says_so_and_shows_how_they_stood() {
-    let running = Running::new();
-    let server = serve([fixture().source(&running.0)]);
-    let browser = Browser::start().await;
-    browser.open(&server.page()).await;
+    let systems = fixture();
+    let server = serve([systems.clone()]);
+    let browser = Browser::visit(&server).await;
     browser.until_text("#tiles", &["8 of 8"]).await;
-    running.end();
+    systems.has_ended.store(true, SeqCst);
     browser.until_text("#link", &["ended"]).await;
     browser.until_text("#banner", &["have shut down at"]).await;
     browser.until_text("#map", &["orders"]).await;
@@ -86,17 +82,14 @@ async fn when_the_systems_have_shut_down_the_page_says_so_and_shows_how_they_sto
     // a new process takes over the port
     let port = server.port;
     server.stop().await;
-    let running = Running::new();
-    let server = Server::start(Dashboard::new([fixture().source(&running.0)]), Some(port));
+    let server = Server::start(Dashboard::new([fixture().source()]), Some(port));
     browser.until_text("#link", &["live"]).await;
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
 
 #[actix::test]
 async fn a_browser_that_logs_in_with_the_token_gets_events_and_history() {
-    let running = Running::new();
-    let dashboard = Dashboard::new([fixture().source(&running.0)]).with_token("hunter2").unwrap();
+    let dashboard = Dashboard::new([fixture().source()]).with_token("hunter2").unwrap();
     let server = Server::start(dashboard.with_allowed_hosts(["127.0.0.1"]).unwrap(), None);
     let browser = Browser::start().await;
     // credentials in the URL answer the login dialog, and the browser remembers them
@@ -107,6 +100,5 @@ async fn a_browser_that_logs_in_with_the_token_gets_events_and_history() {
             browser.eval("return import('./live.js').then(live => live.history({ group: 0 }))").await;
         assert!(history["totals"].is_array(), "{history}");
     }
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }

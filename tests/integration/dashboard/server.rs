@@ -1,12 +1,13 @@
 //! Serves a dashboard as an application would.
 
 use std::net::TcpListener;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use actix_web::dev::{ServerHandle, Service};
 use actix_web::http::Uri;
 use actix_web::{App, HttpServer};
-use kafka_troupe::web::{Dashboard, Source, scope};
+use kafka_troupe::web::{Dashboard, scope};
+
+use crate::dashboard::fixture::Fixture;
 
 /// What a reverse proxy strips from paths before this server sees them.
 pub const STRIPPED: &str = "/behind/a/proxy";
@@ -55,20 +56,6 @@ impl Server {
     }
 }
 
-/// Whether systems run.
-#[derive(Clone)]
-pub struct Running(pub Arc<Mutex<bool>>);
-
-impl Running {
-    pub fn new() -> Self {
-        Self(Arc::new(Mutex::new(true)))
-    }
-
-    pub fn end(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = false;
-    }
-}
-
-pub fn serve(systems: impl IntoIterator<Item = Source>) -> Server {
-    Server::start(Dashboard::new(systems), None)
+pub fn serve(systems: impl IntoIterator<Item = Fixture>) -> Server {
+    Server::start(Dashboard::new(systems.into_iter().map(Fixture::source)), None)
 }

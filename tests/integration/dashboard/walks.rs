@@ -7,8 +7,9 @@ use kafka_troupe::proto::schemas::status::v1::{
 };
 
 use crate::dashboard::browser::Browser;
-use crate::dashboard::fixture::{Fixture, now_ms};
-use crate::dashboard::server::{Running, Server, serve};
+use crate::dashboard::fixture::Fixture;
+use crate::dashboard::server::{Server, serve};
+use crate::support::now_ms;
 
 const MEMBERS: [&str; 3] = [
     "billing_app1-1700000000000-1a2b3c4d",
@@ -58,20 +59,19 @@ fn ill(status: &mut StatusSnapshot, view: &mut GroupView) {
     status.brokers[0].last_error = "kafka1:9092: connection refused".into();
 }
 
-async fn open(browser: &Browser, server: &Server) {
-    browser.screen(1280, 900, false).await;
-    browser.open(&server.page()).await;
+async fn open(server: &Server) -> Browser {
+    let browser = Browser::visit(server).await;
     browser.until_text("#link", &["live"]).await;
     browser.until_text("#map", &["orders"]).await;
+    browser
 }
 
 #[actix::test]
 async fn the_five_tasks_are_done_by_keys() {
-    let (begun, running, fixture) = (std::time::Instant::now(), Running::new(), billing());
+    let (begun, fixture) = (std::time::Instant::now(), billing());
     let rebalanced = fixture.rebalances[1].started_ms;
-    let server = serve([fixture.source(&running.0)]);
-    let browser = Browser::start().await;
-    open(&browser, &server).await;
+    let server = serve([fixture]);
+    let browser = open(&server).await;
 
     // who owns partition 7, and since when?
     let presses = browser.tab_to("#find").await;
@@ -116,17 +116,14 @@ async fn the_five_tasks_are_done_by_keys() {
     browser.type_keys("\u{e012}").await;
     browser.until_text("#plot-lag .read", &["lag"]).await;
     browser.check_requests().await;
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
 
 #[actix::test]
 #[ignore = "long run"]
 async fn figures_show_their_scope_and_age_and_nothing_is_cut_off_or_empty() {
-    let running = Running::new();
-    let server = serve([billing().source(&running.0)]);
-    let browser = Browser::start().await;
-    open(&browser, &server).await;
+    let server = serve([billing()]);
+    let browser = open(&server).await;
     let cut = "return [...document.querySelectorAll('#legend .name')].filter(it => it.scrollWidth > it.clientWidth).length";
     assert_eq!(browser.eval(cut).await, 0, "names are cut off");
     assert_eq!(browser.eval("return document.querySelectorAll('#actors td:empty').length").await, 0);
@@ -142,17 +139,14 @@ async fn figures_show_their_scope_and_age_and_nothing_is_cut_off_or_empty() {
     assert_eq!(labels, serde_json::json!(["6K", "12K"]));
     browser.shoot("figures").await;
     browser.check_requests().await;
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
 
 #[actix::test]
 #[ignore = "long run"]
 async fn what_is_stuck_halted_unowned_or_about_to_lose_its_session_comes_first() {
-    let running = Running::new();
-    let server = serve([billing().changed(ill).source(&running.0)]);
-    let browser = Browser::start().await;
-    open(&browser, &server).await;
+    let server = serve([billing().changed(ill)]);
+    let browser = open(&server).await;
     let said = browser
         .until_text(
             "#attention",
@@ -182,18 +176,15 @@ async fn what_is_stuck_halted_unowned_or_about_to_lose_its_session_comes_first()
     browser.prefer(&[("prefers-color-scheme", "dark")]).await;
     browser.shoot("attention-dark").await;
     browser.check_requests().await;
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
 
 #[actix::test]
 #[ignore = "long run"]
 async fn it_fits_a_phone_dark_and_light_and_stands_still_when_asked_to() {
-    let running = Running::new();
     let large = Fixture::new("fleet", &[("events", 600)], &MEMBERS);
-    let server = serve([billing().changed(ill).source(&running.0), large.source(&running.0)]);
-    let browser = Browser::start().await;
-    open(&browser, &server).await;
+    let server = serve([billing().changed(ill), large]);
+    let browser = open(&server).await;
     let colour = "return getComputedStyle(document.body).backgroundColor";
     for (scheme, other) in [("dark", "light"), ("light", "dark")] {
         browser.prefer(&[("prefers-color-scheme", scheme)]).await;
@@ -221,8 +212,7 @@ async fn it_fits_a_phone_dark_and_light_and_stands_still_when_asked_to() {
         browser.eval("return getComputedStyle(document.querySelector('.dot')).animationName").await,
         "none"
     );
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
 
 #[actix::test]
@@ -230,13 +220,10 @@ async fn names_of_others_are_text_and_links_to_them_lead_there() {
     let odd = ["<img src=x onerror=window.ran=1>", "p_#1", "sp ace", "__proto__", "a/b"];
     let topics: Vec<_> = odd.iter().map(|topic| (*topic, 3)).collect();
     let members = ["<script>window.ran=1</script>", "data/x:y_\"quoted\"", "__proto__"];
-    let running = Running::new();
     let fixture = Fixture::new("data/x:y <img src=x onerror=window.ran=1>", &topics, &members)
         .rebalanced(60, &["<b>why</b>"]);
-    let server = serve([fixture.source(&running.0)]);
-    let browser = Browser::start().await;
-    browser.screen(1280, 900, false).await;
-    browser.open(&server.page()).await;
+    let server = serve([fixture]);
+    let browser = Browser::visit(&server).await;
     browser.until_text("#map", &odd).await;
     browser.until_text("#timeline", &["<b>why</b>"]).await;
     browser.until_text("#laggards", &["<img src=x onerror=window.ran=1> 1", "__proto__ 1"]).await;
@@ -258,8 +245,7 @@ async fn names_of_others_are_text_and_links_to_them_lead_there() {
     }
     browser.shoot("foreign-names").await;
     browser.check_requests().await;
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
 
 #[actix::test]
@@ -267,12 +253,8 @@ async fn names_of_others_are_text_and_links_to_them_lead_there() {
 async fn a_thousand_partitions_and_fifty_members_are_light_and_at_hand() {
     let names: Vec<String> = (0..50).map(|n| format!("fleet_host{n:02}-17000000000{n:02}-{n:08x}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let running = Running::new();
-    let server =
-        serve([Fixture::new("fleet", &[("events", 600), ("clicks", 400)], &names).source(&running.0)]);
-    let browser = Browser::start().await;
-    browser.screen(1280, 900, false).await;
-    browser.open(&server.page()).await;
+    let server = serve([Fixture::new("fleet", &[("events", 600), ("clicks", 400)], &names)]);
+    let browser = Browser::visit(&server).await;
     browser.until_text("#tiles", &["1,000 of 1,000", "50"]).await;
     assert_eq!(browser.eval("return document.querySelectorAll('.cell').length").await, 1000);
     // owners are told apart by letter, and neighbours by pattern as well
@@ -295,14 +277,12 @@ async fn a_thousand_partitions_and_fifty_members_are_light_and_at_hand() {
     browser.prefer(&[("prefers-color-scheme", "dark")]).await;
     browser.eval("document.querySelector('input[value=lag]').click()").await;
     browser.shoot("large-lag-dark").await;
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
 
 #[actix::test]
 async fn a_failing_writer_needs_attention_and_a_waiting_retry_does_not() {
-    let (running, mut fixture) =
-        (Running::new(), Fixture::new("billing", &[("orders", 4), ("retries", 4)], &MEMBERS[..1]));
+    let mut fixture = Fixture::new("billing", &[("orders", 4), ("retries", 4)], &MEMBERS[..1]);
     fixture.change = |status, _| {
         status.retried.push(Default::default());
         let it = &mut status.retried[0];
@@ -319,9 +299,8 @@ async fn a_failing_writer_needs_attention_and_a_waiting_retry_does_not() {
         (it.id, it.committed, it.aborted, it.last_abort) =
             ("billing-0".into(), 812, 3, Some("<i>late".into()));
     };
-    let server = serve([fixture.source(&running.0)]);
-    let browser = Browser::start().await;
-    open(&browser, &server).await;
+    let server = serve([fixture]);
+    let browser = open(&server).await;
     browser.until_text(".writer", &["billing-0", "812 committed", "3 aborted", "Last abort: <i>late"]).await;
     browser.until_text(".writer", &["not idempotent", "900 (90 kB)", "12 (1.2 kB)", "31", "47", "<b>"]).await;
     browser.until_text("#error-list", &["<b>invoices</b>", "writer; ongoing"]).await;
@@ -336,6 +315,5 @@ async fn a_failing_writer_needs_attention_and_a_waiting_retry_does_not() {
     assert_eq!(browser.eval("return document.querySelectorAll('#detail [data-is=bad]').length").await, 0);
     browser.shoot("writer").await;
     browser.check_requests().await;
-    browser.end().await;
-    server.stop().await;
+    browser.end(server).await;
 }
