@@ -1,14 +1,13 @@
 //! Examples that write what they handle into SQLite.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use rusqlite::{Connection, TransactionBehavior};
 use tempfile::TempDir;
 use troupe_cluster::{ProduceRecord, until};
-use zookeeper_async::{ZkError, ZooKeeper};
 
 use crate::examples::process::{Example, cluster};
+use crate::support::Znodes;
 
 /// A temporary folder and the path of a new database in it.
 fn folder() -> (TempDir, String) {
@@ -123,23 +122,6 @@ fn committed_sum() -> i64 {
 
 /// The ids of the members that own a partition.
 fn owners() -> BTreeSet<String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        let zookeeper = ZooKeeper::connect(cluster().zookeeper(), Duration::from_secs(10), |_| {}).await;
-        let zookeeper = zookeeper.unwrap();
-        let mut owners = BTreeSet::new();
-        for partition in 0..4 {
-            let path = format!("/consumers/exactly_once/owners/transfers/{partition}");
-            match zookeeper.get_data(&path, false).await {
-                Ok((thread, _)) => {
-                    let thread = String::from_utf8(thread).unwrap();
-                    owners.extend(thread.rsplit_once('-').map(|(member, _)| member.to_owned()));
-                }
-                Err(ZkError::NoNode) => {}
-                Err(error) => panic!("{path}: {error}"),
-            }
-        }
-        zookeeper.close().await.unwrap();
-        owners
-    })
+    let threads = Znodes::at(cluster().zookeeper()).owners("exactly_once", "transfers").into_values();
+    threads.map(|thread| thread.rsplit_once('-').unwrap().0.to_owned()).collect()
 }

@@ -4,8 +4,6 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use troupe_cluster::Proxy;
-
 use super::history::Journal;
 use super::load::Load;
 use super::zk_log::{Follower, Node};
@@ -106,13 +104,6 @@ impl<'a> Group<'a> {
             lines += &format!(" bootstrap.servers={} metadata.max.age.ms=500", self.cluster.bootstrap());
         }
         lines
-    }
-
-    /// A proxy in front of ZooKeeper, and the property that sends a member through it.
-    pub fn zookeeper_proxy(&self) -> (Proxy, String) {
-        let proxy = Proxy::start(self.home.zookeeper().connect()).unwrap();
-        let property = format!("zookeeper.connect={}{}", proxy.address(), Cluster::CHROOT);
-        (proxy, property)
     }
 
     /// The file to which member processes append their deliveries.

@@ -43,11 +43,6 @@ impl Local {
     pub fn crash(&self, actor: &str) {
         self.address().send(CrashChild(actor.to_owned())).wait().unwrap();
     }
-
-    /// The restarts of all actors whose name has this prefix.
-    pub fn restarts(&self, prefix: &str) -> u64 {
-        self.status().actors.iter().filter(|it| it.name.starts_with(prefix)).map(|it| it.restarts).sum()
-    }
 }
 
 impl Leave for Local {

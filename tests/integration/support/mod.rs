@@ -3,12 +3,10 @@
 mod broker_group;
 mod group;
 mod history;
-pub mod listener;
 mod load;
 mod local;
 mod process;
 mod scala;
-mod zk_client;
 mod zk_log;
 mod znodes;
 
@@ -29,15 +27,13 @@ pub use group::{Group, Leave, Offsets};
 pub use history::History;
 pub use local::{Local, Start, blocks_at, next, white_list};
 pub use process::{Logged, consume};
-pub use zk_client::ZkClient;
-pub use zk_log::{GroupHistory, Tenure, was_created};
+pub use zk_log::{GroupHistory, Tenure};
 pub use znodes::Znodes;
 
 /// A session that does not expire on a loaded machine.
 pub const LONG_SESSION: &str = "zookeeper.session.timeout.ms=20000";
 /// A session for a member that is meant to lose it.
 pub const SHORT_SESSION: &str = "zookeeper.session.timeout.ms=3000";
-pub const MANUAL_COMMITS: &str = "auto.commit.enable=false";
 pub const FINAL_COMMIT_ONLY: &str = "auto.commit.interval.ms=3600000";
 /// The owners of four partitions that two members share.
 pub const HALVES: [&str; 4] = ["m1-0", "m1-0", "m2-0", "m2-0"];

@@ -55,14 +55,6 @@ fn of_cluster(cluster: &Cluster) -> Vec<Transaction> {
     committed.map(|(_, transaction)| transaction).collect()
 }
 
-/// Whether a node was ever created at or below a path, which includes the chroot.
-pub fn was_created(cluster: &Cluster, path: &str) -> bool {
-    of_cluster(cluster).iter().any(|transaction| match &transaction.change {
-        Change::Create { path: created, .. } => created.starts_with(path),
-        _ => false,
-    })
-}
-
 /// Keeps a group's history current. A shared server's log is long, so each read continues the previous one.
 pub struct Follower(TransactionLog, Rc<GroupHistory>);
 
