@@ -9,42 +9,15 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::prelude::*;
 use commits::Commits;
 use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
-use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record};
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Subscription};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 use troupe_killed::journal::Journal;
 
 /// What handling a record takes: so that it goes on while commits are made and members come and go.
 const TAKES: Duration = Duration::from_millis(1);
-
-/// Handles records of its stream.
-struct Worker {
-    journal: Arc<Journal>,
-    commits: Arc<Commits>,
-}
-
-impl Actor for Worker {
-    type Context = Context<Self>;
-}
-
-impl Handler<Record> for Worker {
-    type Result = ResponseFuture<HandlerResult>;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
-        let (journal, commits) = (Arc::clone(&self.journal), Arc::clone(&self.commits));
-        Box::pin(async move {
-            commits.may_handle().await;
-            tokio::time::sleep(TAKES).await;
-            let key = String::from_utf8_lossy(record.key().unwrap_or_default());
-            journal.handled(record.partition(), record.offset(), &key)?;
-            commits.handled();
-            Ok(())
-        })
-    }
-}
 
 #[actix::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -62,11 +35,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let journal = Arc::new(Journal::open(&journal, name)?);
     let builder = ConsumerSystem::builder(config.build()?);
     let commits = Arc::new(Commits::new(Arc::clone(&journal), builder.offsets()));
-    let make = {
-        let (journal, commits) = (Arc::clone(&journal), Arc::clone(&commits));
-        move || Worker { journal: Arc::clone(&journal), commits: Arc::clone(&commits) }
-    };
-    let system = builder.handle(topic, streams, make).start().await?;
+    let subscribed =
+        Subscription::topic(topic).streams(streams).handle_async(async move |record| -> HandlerResult {
+            commits.may_handle().await;
+            tokio::time::sleep(TAKES).await;
+            let key = String::from_utf8_lossy(record.key().unwrap_or_default());
+            journal.handled(record.partition(), record.offset(), &key)?;
+            commits.handled();
+            Ok(())
+        });
+    let system = builder.subscription(subscribed).start().await?;
     term.recv().await;
     system.shutdown().await;
     Ok(())

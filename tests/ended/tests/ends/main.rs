@@ -1,16 +1,14 @@
 //! A member leaves its group however its process ends. By the exit, its handled records are committed and its nodes are
 //! gone, although its session would last much longer.
 
-mod group;
 mod page;
 mod process;
 
 use std::time::{Duration, Instant};
 
-use group::Group;
 use page::Page;
 use process::Member;
-use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, Signal};
+use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, Running, Signal};
 
 const RECORDS: u32 = 4_000;
 const PARTITIONS: i32 = 2;
@@ -42,11 +40,14 @@ fn check(name: &str, process: &Member) {
 }
 
 fn check_group(name: &str, process: &Member) {
-    let (mut group, handled) = (Group::of(cluster(), name), process.next_offsets());
+    // lists the ephemeral nodes of all sessions
+    let dump = cluster().zookeeper().command("dump").unwrap();
+    assert!(dump.contains("/brokers/ids/0") && !dump.contains(&format!("/consumers/{name}/")), "{dump}");
+    let running = Running::at(&cluster().zookeeper_connect()).unwrap();
+    let mut committed = running.zookeeper_offsets(name, name).unwrap();
     // initial positions are committed too
-    group.committed.retain(|_, offset| *offset > 0);
-    assert_eq!(group.committed, handled, "{name}");
-    assert_eq!(group.ephemeral.keys().collect::<Vec<_>>(), [""; 0], "{name}");
+    committed.retain(|_, offset| *offset > 0);
+    assert_eq!(committed, process.next_offsets(), "{name}");
 }
 
 fn ends_by_itself(how: &str) -> Member {
@@ -57,24 +58,20 @@ fn ends_by_itself(how: &str) -> Member {
     process
 }
 
-#[test]
-fn sigterm_commits_and_leaves() {
-    let mut process = start("terminated", "sigterm");
+/// Signals a process while it handles records, and checks that its shutdown is complete.
+fn ends_by_signal(how: &str, name: &str, signal: Signal) {
+    let mut process = start(how, name);
     process.wait_for_handled(40);
-    process.signal(Signal::TERM);
+    process.signal(signal);
     process.wait();
-    check("sigterm", &process);
-    assert!(process.has("complete true"));
+    check(name, &process);
+    assert!(process.has("complete true"), "{name}");
 }
 
 #[test]
-fn sigint_commits_and_leaves() {
-    let mut process = start("terminated", "sigint");
-    process.wait_for_handled(40);
-    process.signal(Signal::INT);
-    process.wait();
-    check("sigint", &process);
-    assert!(process.has("complete true"));
+fn sigterm_and_sigint_commit_and_leave() {
+    ends_by_signal("terminated", "sigterm", Signal::TERM);
+    ends_by_signal("terminated", "sigint", Signal::INT);
 }
 
 /// Handlers get half of a deadline this short.
@@ -204,12 +201,7 @@ fn repeated_shutdowns_have_the_same_outcome() {
 fn a_member_leaves_when_its_tokio_runtime_ends() {
     assert!(ends_by_itself("slow-tokio-returned").has("flushed"));
     ends_by_itself("tokio-pulled");
-    let mut process = start("tokio-terminated", "tokio");
-    process.wait_for_handled(40);
-    process.signal(Signal::TERM);
-    process.wait();
-    check("tokio", &process);
-    assert!(process.has("complete true"));
+    ends_by_signal("tokio-terminated", "tokio", Signal::TERM);
 }
 
 #[test]
