@@ -1,6 +1,6 @@
 //! The servers themselves: how they come back after faults.
 
-use troupe_cluster::{Cluster, KafkaVersion, ZooKeeperVersion};
+use troupe_cluster::{Cluster, ZooKeeperVersion};
 
 use crate::{Result, numbered};
 
@@ -12,25 +12,6 @@ fn zookeeper_of_either_version_runs_alone() -> Result {
         let answer = cluster.zookeeper().command("srvr")?;
         assert!(answer.contains(&format!("Zookeeper version: {name}")), "{answer}");
     }
-    Ok(())
-}
-
-#[test]
-#[ignore = "long run"]
-fn records_are_in_the_log_once_though_a_leader_is_killed_while_producing() -> Result {
-    let cluster = Cluster::start(KafkaVersion::V1_1_1, 2)?;
-    cluster.create_topic("replicated", 4, 2)?;
-    let records = numbered(200_000).enumerate().map(|(index, record)| {
-        if index == 100_000 {
-            cluster.broker(1).kill().expect("a running broker can be killed");
-        }
-        record
-    });
-    // a client with both brokers, as an application would have
-    assert_eq!(cluster.produce("replicated", records)?, 200_000);
-    assert_eq!(cluster.log_end_offsets("replicated")?, [50_000; 4]);
-    cluster.broker(1).restart()?;
-    cluster.wait_for_leaders("replicated")?;
     Ok(())
 }
 

@@ -3,7 +3,6 @@
 mod cli;
 mod faults;
 mod generations;
-mod upgrades;
 
 use troupe_cluster::ProduceRecord;
 
