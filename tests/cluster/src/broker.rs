@@ -70,6 +70,14 @@ pub(crate) struct Shared<'a> {
     pub(crate) two_log_directories: bool,
 }
 
+impl std::ops::Deref for Broker {
+    type Target = Server;
+
+    fn deref(&self) -> &Server {
+        &self.server
+    }
+}
+
 impl Broker {
     /// Launches the process; [`Broker::wait_until_up`] is for the caller, so that brokers start side by side.
     pub(crate) fn launch_new(id: i32, shared: &Shared<'_>) -> Result<Self, ClusterError> {
@@ -158,44 +166,6 @@ impl Broker {
     pub fn listener_ports(&self, name: &str) -> Option<(u16, u16)> {
         let found = self.listeners().into_iter().find(|listener| listener.name == name);
         found.map(|listener| (listener.advertised, listener.port))
-    }
-
-    /// The process id, or `None` while it is not running.
-    pub fn pid(&self) -> Option<u32> {
-        self.server.pid()
-    }
-
-    /// Ends it as `kill -9` does and waits until it is gone; fine if it is not running. Its node in ZooKeeper lives
-    /// on until the session expires (`zookeeper.session.timeout.ms`, here 6000).
-    ///
-    /// # Errors
-    /// [`ClusterError::Io`] if its end cannot be waited for.
-    pub fn kill(&self) -> Result<(), ClusterError> {
-        self.server.kill()
-    }
-
-    /// Ends it by SIGTERM and waits until it is gone; fine if it is not running. It gives up its session.
-    ///
-    /// # Errors
-    /// [`ClusterError::TimedOut`] if it does not end within a minute.
-    pub fn stop(&self) -> Result<(), ClusterError> {
-        self.server.stop()
-    }
-
-    /// Stops its world by SIGSTOP: connections stay open and nothing is answered.
-    ///
-    /// # Errors
-    /// [`ClusterError::Server`] if it is not running.
-    pub fn pause(&self) -> Result<(), ClusterError> {
-        self.server.pause()
-    }
-
-    /// Lets it run again after [`Broker::pause`].
-    ///
-    /// # Errors
-    /// [`ClusterError::Server`] if it is not running.
-    pub fn resume(&self) -> Result<(), ClusterError> {
-        self.server.resume()
     }
 
     /// Starts it again on the same port, stopping it first if it runs, and waits until it is up. After a kill this

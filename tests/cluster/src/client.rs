@@ -175,17 +175,8 @@ impl Client {
         if api.version == 0 {
             body.i32(1); // one offset
         }
-        let what = format!("{topic}-{partition}");
-        until(&format!("end offset of {what}"), || {
-            let answer = self
-                .leader(topic, partition)
-                .and_then(|mut leader| leader.call(api, &body.0))
-                .and_then(|response| end_offset(api, &mut Reader(&response)));
-            match answer {
-                Ok((0, offset)) => Ok(Look::Done(offset)),
-                Ok((code, _)) => not_yet(api, &what, code, String::new()),
-                Err(error) => Ok(Look::NotYet(error.to_string())),
-            }
+        until_accepted(api, &format!("{topic}-{partition}"), || {
+            end_offset(api, &mut Reader(&self.leader(topic, partition)?.call(api, &body.0)?))
         })
     }
 
@@ -302,6 +293,19 @@ fn end_offset(api: Api, response: &mut Reader<'_>) -> io::Result<(i16, i64)> {
         })
     })?;
     topics.into_iter().flatten().next().ok_or_else(|| io::Error::other("no result"))
+}
+
+/// Repeats a request about `what` until it is accepted or refused for good. `ask` returns the error code and the result.
+pub(crate) fn until_accepted<T>(
+    api: Api,
+    what: &str,
+    mut ask: impl FnMut() -> io::Result<(i16, T)>,
+) -> Result<T, ClusterError> {
+    until(&format!("{} of {what}", api.name), || match ask() {
+        Ok((0, value)) => Ok(Look::Done(value)),
+        Ok((code, _)) => not_yet(api, what, code, String::new()),
+        Err(error) => Ok(Look::NotYet(error.to_string())),
+    })
 }
 
 /// Retries what may pass; the rest is an error.

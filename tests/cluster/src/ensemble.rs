@@ -114,7 +114,7 @@ impl Ensemble {
     /// # Errors
     /// [`ClusterError::Io`] if the end of one cannot be waited for.
     pub fn kill_all(&self) -> Result<(), ClusterError> {
-        self.servers.iter().try_for_each(ZooKeeper::kill)
+        self.servers.iter().try_for_each(|server| server.kill())
     }
 
     /// Starts every server that does not run, on its port and data, and waits until all serve clients.
@@ -130,7 +130,7 @@ impl Ensemble {
     /// Lets nothing pass any more between a follower and its peers, while its clients still reach it; connections
     /// stay open, as in a network that drops packets. It goes on to answer reads until it gives its leader up, after
     /// six seconds; the others expire its clients' sessions meanwhile. Elections are not affected, so a leader would
-    /// be elected again, whom nobody could follow: [`ZooKeeper::pause`] it instead.
+    /// be elected again, whom nobody could follow: pause it instead.
     pub fn cut_off(&self, index: usize) {
         self.links_of(index).for_each(|link| link.proxy.freeze());
     }

@@ -2,9 +2,8 @@
 
 use crate::{
     Client, ClusterError,
-    client::not_yet,
+    client::until_accepted,
     connection::{Api, Connection},
-    poll::{Look, until},
     wire::{Reader, Writer},
 };
 use std::{collections::BTreeMap, io};
@@ -24,15 +23,8 @@ impl Client {
     /// # Errors
     /// [`ClusterError::TimedOut`] if no broker names one for a minute, [`ClusterError::Kafka`] if it is refused.
     pub fn coordinator(&self, group: &str) -> Result<i32, ClusterError> {
-        until(&format!("coordinator of group {group}"), || {
-            let found = match self.ask_for_coordinator(group) {
-                Ok(found) => found,
-                Err(error) => return Ok(Look::NotYet(error.to_string())),
-            };
-            match found.code {
-                0 => Ok(Look::Done(found.id)),
-                code => not_yet(Api::FIND_COORDINATOR, group, code, String::new()),
-            }
+        until_accepted(Api::FIND_COORDINATOR, group, || {
+            self.ask_for_coordinator(group).map(|it| (it.code, it.id))
         })
     }
 
@@ -61,21 +53,12 @@ impl Client {
         body.string(topic);
         body.len(usize::try_from(count).unwrap_or_default());
         (0..count).for_each(|partition| body.i32(partition));
-        until(&format!("offsets of group {group}"), || {
-            let answer = self.ask_coordinator(group, Api::OFFSET_FETCH, &body.0);
-            let partitions = match answer.and_then(|response| offsets(&mut Reader(&response))) {
-                Ok(partitions) => partitions,
-                Err(error) => return Ok(Look::NotYet(error.to_string())),
-            };
-            match partitions.iter().find(|(.., code)| *code != 0) {
-                Some((partition, _, code)) => {
-                    not_yet(Api::OFFSET_FETCH, &format!("{topic}-{partition}"), *code, String::new())
-                }
-                None => {
-                    let stored = partitions.into_iter().filter(|(_, offset, _)| *offset != -1);
-                    Ok(Look::Done(stored.map(|(partition, offset, _)| (partition, offset)).collect()))
-                }
-            }
+        until_accepted(Api::OFFSET_FETCH, &format!("{topic} in group {group}"), || {
+            let partitions =
+                offsets(&mut Reader(&self.ask_coordinator(group, Api::OFFSET_FETCH, &body.0)?))?;
+            let code = partitions.iter().map(|(.., code)| *code).find(|code| *code != 0);
+            let stored = partitions.into_iter().filter(|(_, offset, _)| *offset != -1);
+            Ok((code.unwrap_or(0), stored.map(|(partition, offset, _)| (partition, offset)).collect()))
         })
     }
 
@@ -117,14 +100,7 @@ impl Client {
 
     /// For a request of one thing, whose response ends with its error code.
     fn order_coordinator(&self, group: &str, api: Api, body: &[u8]) -> Result<(), ClusterError> {
-        until(&format!("{} of group {group}", api.name), || {
-            let answer = self.ask_coordinator(group, api, body);
-            match answer.and_then(|response| last_code(&response)) {
-                Ok(0) => Ok(Look::Done(())),
-                Ok(code) => not_yet(api, group, code, String::new()),
-                Err(error) => Ok(Look::NotYet(error.to_string())),
-            }
-        })
+        until_accepted(api, group, || Ok((last_code(&self.ask_coordinator(group, api, body)?)?, ())))
     }
 
     fn ask_coordinator(&self, group: &str, api: Api, body: &[u8]) -> io::Result<Vec<u8>> {

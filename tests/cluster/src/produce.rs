@@ -3,10 +3,9 @@
 use crate::{
     Client, ClusterError,
     batch::{Batch, ProducerId},
-    client::not_yet,
+    client::until_accepted,
     connection::{Api, Connection},
     generation::Format,
-    poll::{Look, until},
     wire::{Reader, Writer},
 };
 use std::{
@@ -165,17 +164,12 @@ impl Sender<'_> {
         body.len(1);
         body.i32(partition);
         body.bytes(batch);
-        let what = format!("{}-{partition}", self.topic);
-        until(&format!("acknowledgement of a batch to {what}"), || {
+        until_accepted(api, &format!("{}-{partition}", self.topic), || {
             let code = self.call(api, partition, &body.0);
             if !matches!(code, Ok(0)) {
                 self.leaders.remove(&partition);
             }
-            match code {
-                Ok(0 | DUPLICATE_SEQUENCE) => Ok(Look::Done(())),
-                Ok(code) => not_yet(api, &what, code, String::new()),
-                Err(error) => Ok(Look::NotYet(error.to_string())),
-            }
+            code.map(|code| (if code == DUPLICATE_SEQUENCE { 0 } else { code }, ()))
         })
     }
 
@@ -209,19 +203,11 @@ fn producer_id(client: &Client) -> Result<ProducerId, ClusterError> {
     let mut body = Writer::default();
     body.i16(-1); // no transaction
     body.i32(REQUEST_TIMEOUT_MS);
-    until("producer id", || {
-        let any = client.any().map_err(io::Error::other);
-        let response = any.and_then(|mut any| any.call(Api::INIT_PRODUCER_ID, &body.0));
-        let answer = response.and_then(|response| {
-            let mut response = Reader(&response);
-            response.i32()?; // throttle time
-            Ok((response.i16()?, ProducerId { id: response.i64()?, epoch: response.i16()? }))
-        });
-        match answer {
-            Ok((0, producer)) => Ok(Look::Done(producer)),
-            Ok((code, _)) => not_yet(Api::INIT_PRODUCER_ID, "the producer", code, String::new()),
-            Err(error) => Ok(Look::NotYet(error.to_string())),
-        }
+    until_accepted(Api::INIT_PRODUCER_ID, "the producer", || {
+        let response = client.any().map_err(io::Error::other)?.call(Api::INIT_PRODUCER_ID, &body.0)?;
+        let mut response = Reader(&response);
+        response.i32()?; // throttle time
+        Ok((response.i16()?, ProducerId { id: response.i64()?, epoch: response.i16()? }))
     })
 }
 

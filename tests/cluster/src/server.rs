@@ -17,7 +17,7 @@ use std::{
 
 /// One server, running or not.
 #[derive(Debug)]
-pub(crate) struct Server {
+pub struct Server {
     name: String,
     folder: PathBuf,
     scratch: Arc<Scratch>,
@@ -33,7 +33,8 @@ impl Server {
         Ok(Self { name: name.to_owned(), folder, scratch: Arc::clone(scratch), keeper: Mutex::new(None) })
     }
 
-    pub(crate) fn name(&self) -> &str {
+    /// `broker-N`, `zookeeper`, or `zookeeper-N` for one of several.
+    pub fn name(&self) -> &str {
         &self.name
     }
 
@@ -102,13 +103,20 @@ impl Server {
         })
     }
 
-    /// Ends the process as `kill -9` does and waits until it is gone; fine if it is not running.
-    pub(crate) fn kill(&self) -> Result<(), ClusterError> {
+    /// Ends the process as `kill -9` does and waits until it is gone; fine if it is not running. A broker's node in
+    /// ZooKeeper lives on until the session expires (`zookeeper.session.timeout.ms`, here 6000).
+    ///
+    /// # Errors
+    /// [`ClusterError::Io`] if its end cannot be waited for.
+    pub fn kill(&self) -> Result<(), ClusterError> {
         self.keeper().take().map_or(Ok(()), |mut keeper| keeper.kill())
     }
 
-    /// Ends the process by SIGTERM and waits until it is gone; fine if it is not running.
-    pub(crate) fn stop(&self) -> Result<(), ClusterError> {
+    /// Ends the process by SIGTERM and waits until it is gone; fine if it is not running. A broker gives up its session.
+    ///
+    /// # Errors
+    /// [`ClusterError::TimedOut`] if it does not end within a minute.
+    pub fn stop(&self) -> Result<(), ClusterError> {
         let Some(mut keeper) = self.keeper().take() else { return Ok(()) };
         if keeper.ended()?.is_none() {
             // a paused process would sleep on its SIGTERM
@@ -120,18 +128,25 @@ impl Server {
         })
     }
 
-    /// Stops the process's world; an error if it is not running.
-    pub(crate) fn pause(&self) -> Result<(), ClusterError> {
+    /// Stops its world by SIGSTOP: connections stay open and nothing is answered. A ZooKeeper's sessions do not expire
+    /// before [`Server::resume`], for the clock that expires them stands still too; afterwards they may.
+    ///
+    /// # Errors
+    /// [`ClusterError::Server`] if it is not running.
+    pub fn pause(&self) -> Result<(), ClusterError> {
         self.keeper().as_mut().ok_or_else(|| self.error("is not running"))?.pause()
     }
 
-    /// Lets the process run again; an error if it is not running.
-    pub(crate) fn resume(&self) -> Result<(), ClusterError> {
+    /// Lets it run again after [`Server::pause`].
+    ///
+    /// # Errors
+    /// [`ClusterError::Server`] if it is not running.
+    pub fn resume(&self) -> Result<(), ClusterError> {
         self.keeper().as_mut().ok_or_else(|| self.error("is not running"))?.resume()
     }
 
     /// The process id, or `None` while it is not running.
-    pub(crate) fn pid(&self) -> Option<u32> {
+    pub fn pid(&self) -> Option<u32> {
         let mut keeper = self.keeper();
         let running = keeper.as_mut()?;
         matches!(running.ended(), Ok(None)).then(|| running.pid())

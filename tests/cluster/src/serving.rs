@@ -10,7 +10,7 @@ use std::{
     path::Path,
     time::Duration,
 };
-use troupe_cluster::{Broker, Cluster, ClusterError, ZooKeeper};
+use troupe_cluster::{Broker, Cluster};
 
 /// Prints the endpoints and executes commands until `down`. The response is empty, or an error message.
 pub(crate) fn serve(cluster: impl Deref<Target = Cluster>, state: &Path) -> Result {
@@ -67,39 +67,26 @@ fn describe(cluster: &Cluster) -> Result<String> {
     Ok(text)
 }
 
-/// The calls of one kind of server: kill, pause, resume, restart.
-type Calls<S> = [(&'static str, fn(&S) -> std::result::Result<(), ClusterError>); 4];
-
-const OF_ZOOKEEPER: Calls<ZooKeeper> = [
-    ("kill", ZooKeeper::kill),
-    ("pause", ZooKeeper::pause),
-    ("resume", ZooKeeper::resume),
-    ("restart", ZooKeeper::restart),
-];
-const OF_BROKER: Calls<Broker> = [
-    ("kill", Broker::kill),
-    ("pause", Broker::pause),
-    ("resume", Broker::resume),
-    ("restart", Broker::restart),
-];
-
 /// Executes a command of the form `ACTION SERVER`.
 fn follow(cluster: &Cluster, order: &str) -> Result {
-    let (call, server) = order.split_once(' ').ok_or("invalid command: expected ACTION SERVER")?;
-    if let Some(zookeeper) = cluster.ensemble().servers().iter().find(|it| it.name() == server) {
-        return run(&OF_ZOOKEEPER, call, zookeeper);
-    }
-    let index = server.strip_prefix("broker-").and_then(|index| index.parse::<usize>().ok());
-    match index.and_then(|index| cluster.brokers().get(index)) {
-        Some(broker) => run(&OF_BROKER, call, broker),
-        None => {
+    let (action, name) = order.split_once(' ').ok_or("invalid command: expected ACTION SERVER")?;
+    let zookeeper = cluster.ensemble().servers().iter().find(|it| it.name() == name);
+    let server = match (zookeeper, cluster.brokers().iter().find(|it| it.name() == name)) {
+        (Some(zookeeper), _) if action == "restart" => return Ok(zookeeper.restart()?),
+        (_, Some(broker)) if action == "restart" => return Ok(broker.restart()?),
+        (Some(zookeeper), _) => &**zookeeper,
+        (_, Some(broker)) => &**broker,
+        (None, None) => {
             let first = cluster.zookeeper().name();
-            Err(format!("unknown server {server}; servers have names such as {first} and broker-0").into())
+            return Err(
+                format!("unknown server {name}; servers have names such as {first} and broker-0").into()
+            );
         }
+    };
+    match action {
+        "kill" => Ok(server.kill()?),
+        "pause" => Ok(server.pause()?),
+        "resume" => Ok(server.resume()?),
+        _ => Err("unknown action".into()),
     }
-}
-
-fn run<S>(calls: &Calls<S>, call: &str, server: &S) -> Result {
-    let (_, function) = calls.iter().find(|(name, _)| *name == call).ok_or("unknown action")?;
-    Ok(function(server)?)
 }

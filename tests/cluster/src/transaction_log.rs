@@ -1,7 +1,7 @@
 //! ZooKeeper's transaction log, as far as needed: a header of 16 bytes, then per transaction a checksum (8 bytes), its
 //! length, its bytes and an end mark.
 
-use crate::ClusterError;
+use crate::{ClusterError, wire::Reader};
 use std::{
     fs::File,
     io::{self, Read, Seek, SeekFrom},
@@ -95,10 +95,10 @@ impl TransactionLog {
             self.read = (first, HEADER);
         }
         let bytes = read_used(path, self.read.1)?;
-        let mut rest = Bytes(&bytes);
+        let mut rest = Reader(&bytes);
         // one that is being written is read the next time
         let mut whole = bytes.len();
-        while let Some(transaction) = next(&mut rest) {
+        while let Ok(transaction) = next(&mut rest) {
             all.extend(transaction);
             whole = rest.0.len();
         }
@@ -125,62 +125,36 @@ fn read_used(path: &Path, from: u64) -> io::Result<Vec<u8>> {
     }
 }
 
-/// The next transaction, or none inside when it is of no interest; none at the end, or at one that is being written.
-fn next(log: &mut Bytes<'_>) -> Option<Option<Transaction>> {
-    log.long()?;
-    let length = usize::try_from(log.int()?).ok().filter(|length| *length > 0)?;
-    let mut body = Bytes(log.take(length)?);
-    if log.take(1)? != b"B" {
-        return None;
+/// The next transaction, if it is of interest. Fails at the end of the log, and at a transaction that is being written.
+fn next(log: &mut Reader<'_>) -> io::Result<Option<Transaction>> {
+    log.i64()?; // checksum
+    let mut body = Reader(log.bytes()?);
+    if body.0.is_empty() || log.i8()?.cast_unsigned() != b'B' {
+        return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    let (session, _cxid) = (body.long()?, body.int()?);
-    let (zxid, time) = (body.long()?, body.long()?);
-    let change = match body.int()? {
-        1 | 15 => Some(Change::Create {
-            path: body.text()?,
-            data: body.buffer()?,
-            acl: body.acl()?,
-            ephemeral: body.take(1)? == [1],
-        }),
-        2 => Some(Change::Delete { path: body.text()? }),
-        5 => Some(Change::SetData { path: body.text()?, data: body.buffer()?, version: body.int()? }),
-        -11 => Some(Change::CloseSession),
-        _ => None,
+    let (session, _cxid) = (body.i64()?, body.i32()?);
+    let (zxid, time) = (body.i64()?, body.i64()?);
+    let change = match body.i32()? {
+        1 | 15 => Change::Create {
+            path: text(&mut body)?,
+            data: buffer(&mut body)?,
+            acl: body.vec(|entry| Ok((entry.i32()?, text(entry)?, text(entry)?)))?,
+            ephemeral: body.i8()? == 1,
+        },
+        2 => Change::Delete { path: text(&mut body)? },
+        5 => Change::SetData { path: text(&mut body)?, data: buffer(&mut body)?, version: body.i32()? },
+        -11 => Change::CloseSession,
+        _ => return Ok(None),
     };
-    Some(change.map(|change| Transaction { session, zxid, time, change }))
+    Ok(Some(Transaction { session, zxid, time, change }))
 }
 
-struct Bytes<'a>(&'a [u8]);
+/// `None` is null, which is not the same as empty.
+fn buffer(body: &mut Reader<'_>) -> io::Result<Option<Vec<u8>>> {
+    let is_null = Reader(body.0).i32()? < 0;
+    Ok(Some(body.bytes()?.to_vec()).filter(|_| !is_null))
+}
 
-impl<'a> Bytes<'a> {
-    fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn int(&mut self) -> Option<i32> {
-        Some(i32::from_be_bytes(self.take(4)?.try_into().ok()?))
-    }
-
-    fn long(&mut self) -> Option<i64> {
-        Some(i64::from_be_bytes(self.take(8)?.try_into().ok()?))
-    }
-
-    /// `None` inside is null, which is not the same as empty.
-    fn buffer(&mut self) -> Option<Option<Vec<u8>>> {
-        match usize::try_from(self.int()?) {
-            Ok(length) => Some(Some(self.take(length)?.to_vec())),
-            Err(_) => Some(None),
-        }
-    }
-
-    fn text(&mut self) -> Option<String> {
-        String::from_utf8(self.buffer()??).ok()
-    }
-
-    fn acl(&mut self) -> Option<Vec<(i32, String, String)>> {
-        let count = self.int()?;
-        (0..count).map(|_| Some((self.int()?, self.text()?, self.text()?))).collect()
-    }
+fn text(body: &mut Reader<'_>) -> io::Result<String> {
+    String::from_utf8(body.bytes()?.to_vec()).map_err(io::Error::other)
 }

@@ -31,6 +31,14 @@ pub struct ZooKeeper {
     settings: Vec<(String, String)>,
 }
 
+impl std::ops::Deref for ZooKeeper {
+    type Target = Server;
+
+    fn deref(&self) -> &Server {
+        &self.server
+    }
+}
+
 impl ZooKeeper {
     /// A server that is not running yet. Among peers it has a number (`myid`) and knows the numbers of all.
     pub(crate) fn new(
@@ -49,11 +57,6 @@ impl ZooKeeper {
         Ok(zookeeper)
     }
 
-    /// `zookeeper`, or `zookeeper-N` for one of several.
-    pub fn name(&self) -> &str {
-        self.server.name()
-    }
-
     /// The folder with its snapshots and transaction logs (`version-2`); it goes with the cluster.
     pub fn data(&self) -> PathBuf {
         self.server.folder().join("data")
@@ -67,44 +70,6 @@ impl ZooKeeper {
     /// `127.0.0.1:port`, without a chroot.
     pub fn connect(&self) -> String {
         format!("127.0.0.1:{}", self.port)
-    }
-
-    /// The process id, or `None` while it is not running.
-    pub fn pid(&self) -> Option<u32> {
-        self.server.pid()
-    }
-
-    /// Ends it as `kill -9` does and waits until it is gone; fine if it is not running.
-    ///
-    /// # Errors
-    /// [`ClusterError::Io`] if its end cannot be waited for.
-    pub fn kill(&self) -> Result<(), ClusterError> {
-        self.server.kill()
-    }
-
-    /// Ends it by SIGTERM and waits until it is gone; fine if it is not running.
-    ///
-    /// # Errors
-    /// [`ClusterError::TimedOut`] if it does not end within a minute.
-    pub fn stop(&self) -> Result<(), ClusterError> {
-        self.server.stop()
-    }
-
-    /// Stops its world by SIGSTOP: connections stay open and nothing is answered. Sessions do not expire before
-    /// [`ZooKeeper::resume`], for the clock that expires them stands still too; afterwards they may.
-    ///
-    /// # Errors
-    /// [`ClusterError::Server`] if it is not running.
-    pub fn pause(&self) -> Result<(), ClusterError> {
-        self.server.pause()
-    }
-
-    /// Lets it run again after [`ZooKeeper::pause`].
-    ///
-    /// # Errors
-    /// [`ClusterError::Server`] if it is not running.
-    pub fn resume(&self) -> Result<(), ClusterError> {
-        self.server.resume()
     }
 
     /// Starts it again on the same port and data, stopping it first if it runs, and waits until it serves clients,
