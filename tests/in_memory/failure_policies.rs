@@ -3,25 +3,34 @@
 use super::*;
 
 #[test]
-fn a_record_that_always_fails_stops_only_its_partition() {
-    run(async |cluster| {
-        cluster.create_topic("orders", 2);
-        let script = Script::on("bad", Action::Fail);
-        produce(cluster, &["0", "bad", "2"]);
-        let (handle, seen) = scripted(cluster, retry(2), &script).await;
-        assert_eq!(seen.take(4).await, ["0", "bad", "bad", "bad"]);
-        produce_to(cluster, 1, &["other", "another"]);
-        assert_eq!(seen.take(2).await, ["other", "another"]);
-        produce(cluster, &["3"]);
-        assert_eq!(seen.settled().await, [""; 0]);
-        let halted = halted(&handle).await;
-        assert_eq!((&*halted.topic, halted.partition, &*halted.reason), ("orders", 0, "failed"));
-        assert_eq!((halted.offset, halted.attempts, &*halted.why), (1, 3, "bad is bad"));
-        assert_eq!(committed(cluster, 0), Some(1), "what failed is not acknowledged");
-        assert_eq!(status(&handle).await.streams[0].queued_chunks, 0, "it keeps no memory");
-        assert_eq!(shut_down(cluster, &handle).await, Some(1));
-        assert_eq!(committed(cluster, 1), Some(2));
-    });
+fn a_record_that_always_fails_panics_or_stops_its_handler_stops_only_its_partition() {
+    for action in [Action::Fail, Action::Panic, Action::PanicInFuture, Action::Stop] {
+        run(async |cluster| {
+            cluster.create_topic("orders", 2);
+            let script = Script::on("bad", action);
+            produce(cluster, &["0", "bad", "2"]);
+            let (handle, seen) = scripted(cluster, retry(2), &script).await;
+            assert_eq!(seen.take(4).await, ["0", "bad", "bad", "bad"]);
+            produce_to(cluster, 1, &["other", "another"]);
+            assert_eq!(seen.take(2).await, ["other", "another"]);
+            produce(cluster, &["3"]);
+            assert_eq!(seen.settled().await, [""; 0]);
+            let halted = halted(&handle).await;
+            assert_eq!((&*halted.topic, halted.partition, &*halted.reason), ("orders", 0, "failed"));
+            assert_eq!((halted.offset, halted.attempts), (1, 3));
+            let is_explained = match action {
+                Action::Fail => halted.why == "bad is bad",
+                _ => halted.why.contains("panicked"),
+            };
+            assert!(is_explained, "{}", halted.why);
+            assert_eq!(committed(cluster, 0), Some(1), "what failed is not acknowledged");
+            assert_eq!(status(&handle).await.streams[0].queued_chunks, 0, "it keeps no memory");
+            script.set("bad", Action::Succeed);
+            handle.resume([orders(0)]).await.unwrap();
+            assert_eq!(seen.take(3).await, ["bad", "2", "3"]);
+            assert_eq!((shut_down(cluster, &handle).await, committed(cluster, 1)), (Some(4), Some(2)));
+        });
+    }
 }
 
 #[test]
@@ -46,24 +55,26 @@ fn resuming_a_stopped_partition_retries_the_failed_record() {
 }
 
 #[test]
-fn a_stopped_partition_continues_after_a_seek_or_with_a_new_owner() {
-    run(async |cluster| {
-        let script = Script::on("bad", Action::Fail);
-        produce(cluster, &["bad", "1"]);
-        let (handle, seen) = scripted(cluster, retry(0), &script).await;
-        assert_eq!(seen.next().await, "bad");
-        assert_eq!(seen.settled().await, [""; 0]);
-        handle.seek("orders", 0, 1).await.unwrap();
-        assert_eq!(seen.take(1).await, ["1"]);
-        assert_eq!(status(&handle).await.halted, []);
-        produce(cluster, &["bad"]);
-        assert_eq!(seen.next().await, "bad");
-        handle.shutdown().await;
-        let (next, seen) = scripted(cluster, retry(0), &Script::default()).await;
-        assert_eq!(seen.take(1).await, ["bad"]);
-        next.shutdown().await;
-        assert_eq!(committed(cluster, 0), Some(3));
-    });
+fn a_stopped_partition_or_stream_continues_after_a_seek_or_with_a_new_owner() {
+    for policy in [retry(0), retry(0).then(Then::StopStream)] {
+        run(async |cluster| {
+            let script = Script::on("bad", Action::Fail);
+            produce(cluster, &["bad", "1"]);
+            let (handle, seen) = scripted(cluster, policy, &script).await;
+            assert_eq!(seen.next().await, "bad");
+            assert_eq!((seen.settled().await.len(), halted(&handle).await.offset), (0, 0));
+            handle.seek("orders", 0, 1).await.unwrap();
+            assert_eq!(seen.take(1).await, ["1"]);
+            assert_eq!(status(&handle).await.halted, []);
+            produce(cluster, &["bad"]);
+            assert_eq!(seen.next().await, "bad");
+            handle.shutdown().await;
+            let (next, seen) = scripted(cluster, retry(0), &Script::default()).await;
+            assert_eq!(seen.take(1).await, ["bad"]);
+            next.shutdown().await;
+            assert_eq!(committed(cluster, 0), Some(3));
+        });
+    }
 }
 
 #[test]
@@ -100,21 +111,6 @@ fn a_stopped_stream_also_stops_partitions_that_it_claims_later() {
 }
 
 #[test]
-fn a_seek_resumes_a_stopped_stream() {
-    run(async |cluster| {
-        let script = Script::on("bad", Action::Fail);
-        produce(cluster, &["bad", "1"]);
-        let (handle, seen) = scripted(cluster, retry(0).then(Then::StopStream), &script).await;
-        assert_eq!(seen.next().await, "bad");
-        assert_eq!(halted(&handle).await.offset, 0);
-        handle.seek("orders", 0, 1).await.unwrap();
-        assert_eq!(seen.take(1).await, ["1"]);
-        assert_eq!(status(&handle).await.halted, []);
-        handle.shutdown().await;
-    });
-}
-
-#[test]
 fn an_unreadable_batch_is_retried_after_its_queue_restarts() {
     run(async |cluster| {
         produce_batch(cluster, &["0"]);
@@ -129,30 +125,6 @@ fn an_unreadable_batch_is_retried_after_its_queue_restarts() {
         assert_eq!(status(&handle).await.halted, []);
         handle.shutdown().await;
     });
-}
-
-#[test]
-fn the_policy_applies_to_a_record_that_panics_or_stops_its_handler() {
-    for action in [Action::Panic, Action::PanicInFuture, Action::Stop] {
-        run(async |cluster| {
-            cluster.create_topic("orders", 2);
-            let script = Script::on("bad", action);
-            produce(cluster, &["0", "bad", "2"]);
-            let (handle, seen) = scripted(cluster, retry(2), &script).await;
-            assert_eq!(seen.take(4).await, ["0", "bad", "bad", "bad"]);
-            produce_to(cluster, 1, &["other"]);
-            assert_eq!(seen.take(1).await, ["other"]);
-            assert_eq!(seen.settled().await, [""; 0]);
-            let halted = halted(&handle).await;
-            assert_eq!((halted.partition, halted.offset, halted.attempts), (0, 1, 3));
-            assert!(halted.why.contains("panicked"), "{}", halted.why);
-            assert_eq!(committed(cluster, 0), Some(1));
-            script.set("bad", Action::Succeed);
-            handle.resume([orders(0)]).await.unwrap();
-            assert_eq!(seen.take(2).await, ["bad", "2"]);
-            assert_eq!(shut_down(cluster, &handle).await, Some(3));
-        });
-    }
 }
 
 #[test]

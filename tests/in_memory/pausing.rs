@@ -141,23 +141,6 @@ fn a_topic_recreated_during_a_pause_is_read_from_its_beginning() {
 }
 
 #[test]
-fn a_seek_during_a_pause_takes_effect_on_resume() {
-    run(async |cluster| {
-        produce(cluster, &["0", "1", "2"]);
-        let (handle, seen) = scripted(cluster, FailurePolicy::default(), &Script::default()).await;
-        assert_eq!(seen.take(3).await, ["0", "1", "2"]);
-        handle.pause([orders(0)]).await.unwrap();
-        handle.seek("orders", 0, 1).await.unwrap();
-        assert_eq!(committed(cluster, 0), Some(1));
-        assert_eq!(seen.settled().await, [""; 0]);
-        assert_eq!(&*halted(&handle).await.reason, "paused");
-        handle.resume([orders(0)]).await.unwrap();
-        assert_eq!(seen.take(2).await, ["1", "2"]);
-        assert_eq!(shut_down(cluster, &handle).await, Some(3));
-    });
-}
-
-#[test]
 fn a_pause_survives_actor_panics() {
     for child in ["stream-queue/orders-0", "fetcher-manager", "rebalance-coordinator", "broker-fetchers"] {
         run(async |cluster| {

@@ -42,7 +42,7 @@ fn a_static_member_can_add_a_subscription() {
 }
 
 #[test]
-fn a_seek_is_committed_and_a_failed_record_is_dead_lettered() {
+fn a_seek_during_a_pause_is_committed_and_a_failed_record_is_dead_lettered() {
     each_protocol(async |cluster, _| {
         cluster.create_topic("dead", 1);
         produce(cluster, &["0", "bad", "2"]);
@@ -53,6 +53,7 @@ fn a_seek_is_committed_and_a_failed_record_is_dead_lettered() {
         member.pause([orders(0)]).await.unwrap();
         member.seek("orders", 0, 2).await.unwrap();
         assert_eq!((seen.settled().await.len(), committed(cluster, 0)), (0, Some(2)));
+        assert_eq!(halted(&member).await.reason, "paused");
         member.resume([orders(0)]).await.unwrap();
         assert_eq!(seen.next().await, "2");
         member.shutdown().await;

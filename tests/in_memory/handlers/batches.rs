@@ -79,51 +79,29 @@ fn a_batch_is_retried_from_the_record_at_which_it_failed() {
 }
 
 #[test]
-fn an_error_that_names_a_foreign_record_fails_the_whole_batch() {
-    run(async |cluster| {
-        cluster.create_topic("orders", 2);
-        produce_batch(cluster, &["0"]);
-        let kept = OnceLock::new();
-        let handler = move |batch: &RecordBatch| {
-            let first = kept.get_or_init(|| batch.records().next().unwrap());
-            if first.partition() == batch.partition() {
-                Ok(())
-            } else {
-                Err(HandlerError::at(first, "of another"))
-            }
-        };
-        let (handle, batches) = batching(cluster, retry(0), 2, handler).await;
-        until("the first is handled", || batches.all() == ["0"]).await;
-        produce_to(cluster, 1, &["1"]);
-        until("the second failed", || batches.all() == ["0", "1"]).await;
-        sleep(secs(1)).await;
-        assert_eq!((halted(&handle).await.partition, halted(&handle).await.offset), (1, 0));
-        handle.shutdown().await;
-    });
-}
-
-#[test]
-fn a_decode_error_of_a_foreign_record_is_retried_like_any_other_error() {
-    run(async |cluster| {
-        cluster.create_topic("orders", 2);
-        produce_batch(cluster, &["0"]);
-        let kept = OnceLock::new();
-        let handler = move |batch: &RecordBatch| {
-            let first = kept.get_or_init(|| batch.records().next().unwrap()).clone();
-            if first.partition() != batch.partition() {
-                first.decode_with(&|_: &Record| Err::<(), _>("no such thing"))?;
-            }
-            Ok(())
-        };
-        let policy = retry(1).undecodable(Then::Skip);
-        let (handle, batches) = batching(cluster, policy, 2, handler).await;
-        until("the first is handled", || batches.all() == ["0"]).await;
-        produce_to(cluster, 1, &["1"]);
-        until("the second failed twice", || batches.all() == ["0", "1", "1"]).await;
-        sleep(secs(1)).await;
-        assert_eq!((halted(&handle).await.partition, halted(&handle).await.attempts), (1, 2));
-        handle.shutdown().await;
-    });
+fn an_error_of_a_foreign_record_fails_the_whole_batch_and_is_retried() {
+    let named: fn(Record) -> HandlerResult = |it| Err(HandlerError::at(&it, "of another"));
+    let undecodable =
+        |it: Record| Ok(it.decode_with(&|_: &Record| Err::<(), _>("no such thing")).map(drop)?);
+    for fail in [named, undecodable] {
+        run(async |cluster| {
+            cluster.create_topic("orders", 2);
+            produce_batch(cluster, &["0"]);
+            let kept = OnceLock::new();
+            let handler = move |batch: &RecordBatch| {
+                let first = kept.get_or_init(|| batch.records().next().unwrap());
+                if first.partition() == batch.partition() { Ok(()) } else { fail(first.clone()) }
+            };
+            let (handle, batches) = batching(cluster, retry(1).undecodable(Then::Skip), 2, handler).await;
+            until("the first is handled", || batches.all() == ["0"]).await;
+            produce_to(cluster, 1, &["1"]);
+            until("the second failed twice", || batches.all() == ["0", "1", "1"]).await;
+            sleep(secs(1)).await;
+            let halted = halted(&handle).await;
+            assert_eq!((halted.partition, halted.offset, halted.attempts), (1, 0, 2));
+            handle.shutdown().await;
+        });
+    }
 }
 
 #[test]
