@@ -121,19 +121,6 @@ fn a_flipped_bit_is_an_error_after_the_batches_before_it() {
 }
 
 #[test]
-fn a_corrupt_batch_can_be_skipped() {
-    let mut set = joined(&[batch(0, &[b"a", b"b"]), batch(2, &[b"c"])]).to_vec();
-    set[70] ^= 1;
-    let (_, error) = walk(set.clone(), 0);
-    let error = error.expect("an error");
-    assert!(matches!(*error.problem, RecordsProblem::Checksum { .. }));
-    assert_eq!((error.offset, error.resume_at), (0, 2));
-    assert!(error.to_string().starts_with("records from offset 0: checksum 0x"), "{error}");
-    assert!(error.to_string().ends_with("; to skip them, set the position to 2"), "{error}");
-    assert_eq!(offsets(set, error.resume_at), [2]);
-}
-
-#[test]
 fn checksums_may_be_left_unchecked() {
     let mut set = batch(0, &[b"abc"]).to_vec();
     let last = set.len() - 2;

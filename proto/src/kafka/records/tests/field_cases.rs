@@ -76,7 +76,7 @@ fn three_formats_in_one_reply() {
         messages(1, &[8, 9]),
         writer.finish_compressed(Compression::Gzip, &compressed).expect("small"),
     ]);
-    assert_eq!(offsets(set.clone(), 0), (0..15).collect::<Vec<_>>());
+    (0..=15).for_each(|from| assert_eq!(offsets(set.clone(), from), Vec::from_iter(from..15)));
     assert_eq!(extent(&set).next_offset, Some(15));
     let none = |count| (TimestampType::None, vec![-1; count]);
     let expected = [
@@ -148,7 +148,10 @@ fn offsets_and_times_within_wrappers() {
     // Relative offsets count back from the last, also after compaction. Magic 0 has absolute offsets.
     assert_eq!(offsets(wrapper(1, 0, 7, &[0, 1, 2]), 0), [40, 41, 42]);
     assert_eq!(offsets(wrapper(1, 0, 7, &[0, 2]), 0), [40, 42]);
+    assert_eq!(offsets(wrapper(1, 0, 7, &[5]), 0), [42]);
     assert_eq!(offsets(wrapper(0, 0, 0, &[40, 41, 42]), 0), [40, 41, 42]);
+    assert_eq!(offsets(wrapper(0, 0, 0, &[40, 42]), 0), [40, 42]);
+    assert_eq!(extent(&wrapper(1, 0, 7, &[0, 1, 2])).next_offset, Some(43));
     // The log append time overrides each record's timestamp, in magic 1 and 2.
     let appended = wrapper(1, LOG_APPEND, 777, &[0, 1, 2]);
     assert_eq!(times(&appended), [(TimestampType::LogAppend, vec![777; 3])]);
@@ -207,6 +210,8 @@ fn a_flipped_value_byte_is_an_error_that_can_be_skipped() {
         assert_eq!(seen.iter().map(|seen| seen.0).collect::<Vec<_>>(), [0, 1, 2]);
         assert_eq!((error.offset, error.resume_at), (3, 4));
         assert!(matches!(*error.problem, RecordsProblem::Checksum { .. }), "{error}");
+        assert!(error.to_string().starts_with("records from offset 3: checksum 0x"), "{error}");
+        assert!(error.to_string().ends_with("; to skip them, set the position to 4"), "{error}");
         // The error repeats until the caller skips the entry.
         assert_eq!(walk(set.clone(), 3).1, Some(error.clone()));
         assert_eq!(offsets(set, error.resume_at), [4]);

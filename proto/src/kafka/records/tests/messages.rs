@@ -35,35 +35,6 @@ fn plain_messages_read_as_the_judge_reads_them() {
 }
 
 #[test]
-fn inner_offsets_of_magic_1_count_back_from_the_last() {
-    assert_eq!(offsets(wrapper(1, 42, 0, 7, &[0, 1, 2]), 0), [40, 41, 42]);
-    assert_eq!(offsets(wrapper(1, 42, 0, 7, &[0, 2]), 0), [40, 42]);
-    assert_eq!(offsets(wrapper(1, 42, 0, 7, &[5]), 0), [42]);
-}
-
-#[test]
-fn inner_offsets_of_magic_0_are_absolute() {
-    assert_eq!(offsets(wrapper(0, 42, 0, 0, &[40, 41, 42]), 0), [40, 41, 42]);
-    assert_eq!(offsets(wrapper(0, 42, 0, 0, &[40, 42]), 0), [40, 42]);
-}
-
-#[test]
-fn a_position_within_a_wrapper_gives_nothing_again() {
-    assert_eq!(offsets(wrapper(1, 42, 0, 7, &[0, 1, 2]), 41), [41, 42]);
-    assert_eq!(offsets(wrapper(0, 42, 0, 7, &[40, 41, 42]), 42), [42]);
-    assert_eq!(offsets(wrapper(1, 42, 0, 7, &[0, 1, 2]), 43), [0; 0]);
-    assert_eq!(extent(&wrapper(1, 42, 0, 7, &[0, 1, 2])).next_offset, Some(43));
-}
-
-#[test]
-fn the_broker_s_time_on_a_wrapper_overrides_those_within() {
-    let times = |set: Bytes| walk(set, 0).0.into_iter().map(|(_, time, _)| time).collect::<Vec<_>>();
-    assert_eq!(times(wrapper(1, 42, LOG_APPEND, 7, &[0, 1])), [7, 7]);
-    assert_eq!(times(wrapper(1, 42, 0, 7, &[0, 1])), [100, 101]);
-    assert_eq!(times(wrapper(0, 42, 0, 7, &[41, 42])), [-1, -1]);
-}
-
-#[test]
 fn a_wrapper_has_the_fields_of_a_batch() {
     let set = wrapper(1, 42, LOG_APPEND, 7, &[0, 2]);
     let mut batches = RecordBatches::new(set, 0, DecodeOptions::default());
@@ -71,20 +42,6 @@ fn a_wrapper_has_the_fields_of_a_batch() {
     assert_eq!((batch.magic, batch.base_offset, batch.next_offset, batch.record_count), (1, 40, 43, 2));
     assert_eq!((batch.timestamp_type, batch.max_timestamp), (TimestampType::LogAppend, 7));
     assert_eq!((batch.producer_id, batch.leader_epoch, batch.is_control), (-1, -1, false));
-}
-
-#[test]
-fn formats_may_mix_within_a_set() {
-    let value = Some(&b"v"[..]);
-    let mut sets: Vec<_> = (0..3).map(|offset| message(0, offset, 0, 0, value)).collect();
-    sets.push(wrapper(0, 4, 0, 0, &[3, 4]));
-    sets.extend((5..8).map(|offset| message(1, offset, 0, offset, value)));
-    sets.push(wrapper(1, 9, 0, 7, &[0, 1]));
-    sets.push(batch(10, &[b"a", b"b", b"c", b"d", b"e"]));
-    assert_eq!(offsets(joined(&sets), 0), (0..15).collect::<Vec<_>>());
-    for from in 0..15 {
-        assert_eq!(offsets(joined(&sets), from), (from..15).collect::<Vec<_>>());
-    }
 }
 
 #[test]
