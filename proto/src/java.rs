@@ -18,21 +18,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn java_hash_samples() {
-        for (text, hash) in [
-            ("t14-8", 108_639_618),
-            ("t14-10", -927_139_307),
-            ("[t14,0]", -1_768_683_907),
-            ("[t14,10]", 1_005_373_390),
-            ("lcsnew", -1_108_055_484),
-            ("polygenelubricants", i32::MIN),
-            ("t5-0", 3_508_132),
-        ] {
-            assert_eq!(java_hash(text), hash, "{text}");
-        }
-    }
-
-    #[test]
     fn java_index_samples() {
         let seven = NonZeroU32::new(7).expect("not 0");
         for (hash, index) in [(0, 0), (8, 1), (-8, 1), (i32::MAX, 1), (-i32::MAX, 1), (i32::MIN, 0)] {

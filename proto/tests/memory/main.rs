@@ -10,7 +10,7 @@ mod responses;
 mod samples;
 
 use peak_alloc::PeakAlloc;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
@@ -19,9 +19,8 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 /// The allowance for the test harness's own allocations.
 const SLACK: usize = 16 << 10;
 
-fn alone<T>(run: impl FnOnce() -> T) -> T {
-    let _one = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    run()
+fn alone() -> MutexGuard<'static, ()> {
+    ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The peak memory that `run` allocates.

@@ -66,21 +66,14 @@ fn stays_within(key: &[u8], value: Vec<u8>) -> bool {
     let mut record = None;
     let peak = peak_of(|| record = Some(decode(Some(key), Some(value.clone()))));
     assert!(peak <= limit, "took {peak} of {limit} bytes: {key:?} {value:?}");
-    match record {
-        Some(OffsetsRecord::Offset { value: RecordValue::Read(_), .. }) => true,
-        Some(OffsetsRecord::Group { value: RecordValue::Read(_), .. }) => true,
-        Some(_) | None => false,
-    }
+    matches!(record, Some(OffsetsRecord::Offset { value: RecordValue::Read(_), .. }))
+        || matches!(record, Some(OffsetsRecord::Group { value: RecordValue::Read(_), .. }))
 }
 
 fn assignment_stays_within(bytes: Vec<u8>) -> bool {
     let (limit, bytes) = (PER_BYTE * bytes.len() + SLACK, Bytes::from(bytes));
     let mut read = false;
-    let peak = peak_of(|| {
-        let assignment = ConsumerAssignment::decode(bytes);
-        read = assignment.is_ok();
-        assignment
-    });
+    let peak = peak_of(|| read = std::hint::black_box(ConsumerAssignment::decode(bytes)).is_ok());
     assert!(peak <= limit, "took {peak} of {limit} bytes");
     read
 }
@@ -101,40 +94,37 @@ fn unhex(hex: &str) -> Vec<u8> {
 
 #[test]
 fn the_decoder_of_the_offsets_topic_bounds_its_memory_on_changed_bytes() {
-    alone(|| {
-        // The captured records do not cover every group version.
-        let groups = (0..VALUES).map(|version| (OF_A_GROUP.to_vec(), group(version, 2)));
-        for (key, value) in real_records().chain(groups) {
-            assert!(stays_within(&key, value.clone()), "{key:?} {value:?} is not valid");
-            changed(&value).for_each(|(_, value)| _ = stays_within(&key, value));
-            changed(&key).for_each(|(_, key)| _ = stays_within(&key, value.clone()));
-        }
-        assert!(assignment_stays_within(assignment(2)), "not valid");
-        changed(&assignment(2)).for_each(|(_, bytes)| _ = assignment_stays_within(bytes));
-    });
+    let _alone = alone();
+    // The captured records do not cover every group version.
+    let groups = (0..VALUES).map(|version| (OF_A_GROUP.to_vec(), group(version, 2)));
+    for (key, value) in real_records().chain(groups) {
+        assert!(stays_within(&key, value.clone()), "{key:?} {value:?} is not valid");
+        changed(&value).for_each(|(_, value)| _ = stays_within(&key, value));
+        changed(&key).for_each(|(_, key)| _ = stays_within(&key, value.clone()));
+    }
+    assert!(assignment_stays_within(assignment(2)), "not valid");
+    changed(&assignment(2)).for_each(|(_, bytes)| _ = assignment_stays_within(bytes));
 }
 
 #[test]
 fn the_decoder_of_the_offsets_topic_bounds_its_memory_on_arbitrary_bytes() {
-    alone(|| {
-        for (index, bytes) in arbitrary(3000).enumerate() {
-            // Most inputs would otherwise fail at the version.
-            let versioned = [&(index as i16 % (VALUES + 1)).to_be_bytes()[..], &bytes].concat();
-            for key in KEYS {
-                stays_within(key, versioned.clone());
-            }
-            stays_within(&versioned, bytes);
-            assignment_stays_within(versioned);
+    let _alone = alone();
+    for (index, bytes) in arbitrary(3000).enumerate() {
+        // Most inputs would otherwise fail at the version.
+        let versioned = [&(index as i16 % (VALUES + 1)).to_be_bytes()[..], &bytes].concat();
+        for key in KEYS {
+            stays_within(key, versioned.clone());
         }
-    });
+        stays_within(&versioned, bytes);
+        assignment_stays_within(versioned);
+    }
 }
 
 #[test]
 fn the_decoder_of_the_offsets_topic_bounds_its_memory_on_many_small_entries() {
-    alone(|| {
-        for version in 0..VALUES {
-            assert!(stays_within(OF_A_GROUP, group(version, 3000)), "version {version}");
-        }
-        assert!(assignment_stays_within(assignment(3000)));
-    });
+    let _alone = alone();
+    for version in 0..VALUES {
+        assert!(stays_within(OF_A_GROUP, group(version, 3000)), "version {version}");
+    }
+    assert!(assignment_stays_within(assignment(3000)));
 }

@@ -33,13 +33,14 @@ fn sets() -> Vec<Vec<u8>> {
     let all = [0, 1, 2].into_iter().flat_map(|version| [None, Gzip, Snappy, Lz4, Zstd].map(|c| (version, c)));
     // `kafka-protocol` lacks the legacy LZ4 checksum of magic 0, and zstd requires magic 2.
     all.filter(|(version, codec)| *version == 2 || *codec != Zstd && (*version, *codec) != (0, Lz4))
-        .map(|(version, compression)| {
-            let mut set = BytesMut::new();
-            let options = RecordEncodeOptions { version, compression };
-            RecordBatchEncoder::encode(&mut set, &records, &options).expect("the judge encodes");
-            set.to_vec()
-        })
+        .map(|(version, compression)| encoded(&records, version, compression))
         .collect()
+}
+
+fn encoded(records: &[Record], version: i8, compression: Compression) -> Vec<u8> {
+    let (mut out, options) = (BytesMut::new(), RecordEncodeOptions { version, compression });
+    RecordBatchEncoder::encode(&mut out, records, &options).expect("the judge encodes");
+    out.to_vec()
 }
 
 /// Decodes the whole set without verifying checksums. Returns the number of records and headers.
@@ -62,63 +63,53 @@ fn walk(set: Bytes, decompressor: &mut Decompressor) -> usize {
 fn stays_within(set: Vec<u8>) -> usize {
     let set = Bytes::from(set);
     let mut walked = 0;
-    let peak = peak_of(|| {
-        let mut decompressor = Decompressor::new(LIMIT);
-        walked = walk(set, &mut decompressor);
-        decompressor
-    });
+    let peak = peak_of(|| walked = walk(set, &mut Decompressor::new(LIMIT)));
     assert!(peak <= MOST, "took {peak} of {MOST} bytes");
     walked
 }
 
 #[test]
 fn record_sets_bound_their_memory_on_changed_bytes() {
-    alone(|| {
-        for set in sets() {
-            assert_eq!(stays_within(set.clone()), 3, "not valid");
-            changed(&set).for_each(|(_, set)| _ = stays_within(set));
-        }
-    });
+    let _alone = alone();
+    for set in sets() {
+        assert_eq!(stays_within(set.clone()), 3, "not valid");
+        changed(&set).for_each(|(_, set)| _ = stays_within(set));
+    }
 }
 
 #[test]
 fn record_sets_bound_their_memory_on_arbitrary_bytes() {
-    alone(|| {
-        for (index, mut set) in arbitrary(3000).enumerate() {
-            if set.len() > 61 {
-                // Most inputs would otherwise fail at the first size or magic.
-                let size = set.len() as i32 - 12;
-                set[..8].copy_from_slice(&5_i64.to_be_bytes());
-                set[8..12].copy_from_slice(&size.to_be_bytes());
-                set[16] = (index % 3) as u8;
-            }
-            stays_within(set);
+    let _alone = alone();
+    for (index, mut set) in arbitrary(3000).enumerate() {
+        if set.len() > 61 {
+            // Most inputs would otherwise fail at the first size or magic.
+            let size = set.len() as i32 - 12;
+            set[..8].copy_from_slice(&5_i64.to_be_bytes());
+            set[8..12].copy_from_slice(&size.to_be_bytes());
+            set[16] = (index % 3) as u8;
         }
-    });
+        stays_within(set);
+    }
 }
 
 #[test]
 fn a_batch_of_zeros_takes_its_size_and_little_more() {
     const ZEROS: usize = 10_000_000;
-    alone(|| {
-        for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
-            let zeros = Record { value: Some(Bytes::from(vec![0; ZEROS])), ..record(0) };
-            let mut set = BytesMut::new();
-            let options = RecordEncodeOptions { version: 2, compression };
-            RecordBatchEncoder::encode(&mut set, &[zeros], &options).expect("the judge encodes");
-            let set = set.freeze();
-            let mut decompressor = Decompressor::new(ZEROS + 100);
-            let peak = peak_of(|| {
-                let mut batches = RecordBatches::new(set, 0, DecodeOptions::default());
-                let batch = batches.next_batch(&mut decompressor).expect("a batch").expect("a good batch");
-                let value = batch.records().next().expect("a record").expect("a good record").value;
-                assert_eq!(value.map(Range32::len), Some(ZEROS));
-                batch
-            });
-            // gzip and zstd know the output size; lz4 and framed snappy grow block by block.
-            let grows = matches!(compression, Compression::Lz4 | Compression::Snappy);
-            let most = if grows { 2 * ZEROS } else { ZEROS };
-            assert!(peak <= most + (512 << 10), "{compression:?}: took {peak} bytes");
-        }
-    });
+    let _alone = alone();
+    for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        let zeros = Record { value: Some(Bytes::from(vec![0; ZEROS])), ..record(0) };
+        let set = Bytes::from(encoded(&[zeros], 2, compression));
+        let mut decompressor = Decompressor::new(ZEROS + 100);
+        let peak = peak_of(|| {
+            let mut batches = RecordBatches::new(set, 0, DecodeOptions::default());
+            let batch = batches.next_batch(&mut decompressor).expect("a batch").expect("a good batch");
+            let value = batch.records().next().expect("a record").expect("a good record").value;
+            assert_eq!(value.map(Range32::len), Some(ZEROS));
+            batch
+        });
+        // gzip and zstd know the output size; lz4 and framed snappy grow block by block.
+        let grows = matches!(compression, Compression::Lz4 | Compression::Snappy);
+        let most = if grows { 2 * ZEROS } else { ZEROS };
+        assert!(peak <= most + (512 << 10), "{compression:?}: took {peak} bytes");
+    }
 }

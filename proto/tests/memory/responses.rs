@@ -85,58 +85,54 @@ fn stays_within(decoder: &Decoder, body: Vec<u8>, what: &dyn std::fmt::Display) 
 
 #[test]
 fn every_response_decoder_bounds_its_memory_on_changed_bytes() {
-    alone(|| {
-        for decoder in decoders() {
-            let valid = bodies(decoder.api, decoder.version, 2);
-            assert!(stays_within(&decoder, valid.clone(), &"as it is"), "{:?} is not valid", decoder.api);
-            for (at, body) in changed(&valid) {
-                stays_within(&decoder, body, &format_args!("byte {at} changed"));
-            }
+    let _alone = alone();
+    for decoder in decoders() {
+        let valid = bodies(decoder.api, decoder.version, 2);
+        assert!(stays_within(&decoder, valid.clone(), &"as it is"), "{:?} is not valid", decoder.api);
+        for (at, body) in changed(&valid) {
+            stays_within(&decoder, body, &format_args!("byte {at} changed"));
         }
-    });
+    }
 }
 
 #[test]
 fn every_response_decoder_bounds_its_memory_on_arbitrary_bytes() {
-    alone(|| {
-        // Include unsupported versions.
-        let beside = |it: Decoder| [-1, 0, 1].map(|step| Decoder { version: it.version + step, ..it });
-        for decoder in decoders().flat_map(beside) {
-            for body in arbitrary(500) {
-                stays_within(&decoder, body, &"arbitrary");
-            }
+    let _alone = alone();
+    // Include unsupported versions.
+    let beside = |it: Decoder| [-1, 0, 1].map(|step| Decoder { version: it.version + step, ..it });
+    for decoder in decoders().flat_map(beside) {
+        for body in arbitrary(500) {
+            stays_within(&decoder, body, &"arbitrary");
         }
-    });
+    }
 }
 
 #[test]
 fn every_response_decoder_bounds_its_memory_on_many_small_entries() {
-    alone(|| {
-        for decoder in decoders() {
-            let valid = bodies(decoder.api, decoder.version, 3000);
-            assert!(stays_within(&decoder, valid, &"many small entries"));
-        }
-    });
+    let _alone = alone();
+    for decoder in decoders() {
+        let valid = bodies(decoder.api, decoder.version, 3000);
+        assert!(stays_within(&decoder, valid, &"many small entries"));
+    }
 }
 
 #[test]
 fn the_subscription_of_another_member_bounds_its_memory() {
-    alone(|| {
-        let valid = |topic: &str, count: i32| {
-            let owned = (0..count).map(|partition| TopicPartition::new(topic, partition)).collect();
-            let topics = vec!["t".into(); count as usize];
-            ConsumerSubscription { topics, owned, generation: 1, rack: None }
-                .encode(true)
-                .expect("short names")
-                .to_vec()
-        };
-        let decode = |_, bytes| std::hint::black_box(ConsumerSubscription::decode(bytes)).is_ok();
-        let decoder = Decoder { api: ApiKey::JoinGroup, version: 0, decode };
-        assert!(stays_within(&decoder, valid(&"t".repeat(1000), 3000), &"a large subscription"));
-        for bytes in changed(&valid("t", 2)).map(|(_, bytes)| bytes).chain(arbitrary(500)) {
-            stays_within(&decoder, bytes, &"an invalid subscription");
-        }
-    });
+    let _alone = alone();
+    let valid = |topic: &str, count: i32| {
+        let owned = (0..count).map(|partition| TopicPartition::new(topic, partition)).collect();
+        let topics = vec!["t".into(); count as usize];
+        ConsumerSubscription { topics, owned, generation: 1, rack: None }
+            .encode(true)
+            .expect("short names")
+            .to_vec()
+    };
+    let decode = |_, bytes| std::hint::black_box(ConsumerSubscription::decode(bytes)).is_ok();
+    let decoder = Decoder { api: ApiKey::JoinGroup, version: 0, decode };
+    assert!(stays_within(&decoder, valid(&"t".repeat(1000), 3000), &"a large subscription"));
+    for bytes in changed(&valid("t", 2)).map(|(_, bytes)| bytes).chain(arbitrary(500)) {
+        stays_within(&decoder, bytes, &"an invalid subscription");
+    }
 }
 
 /// Feeds `body` in two pieces, until an error, the end of the response or the end of the input.
@@ -164,15 +160,14 @@ fn walk(version: i16, body: &[u8], split: usize) {
 
 #[test]
 fn a_fetch_response_that_arrives_in_pieces_bounds_its_memory() {
-    alone(|| {
-        for version in FetchRequest::VERSIONS.min..=FetchRequest::VERSIONS.max {
-            let valid = bodies(ApiKey::Fetch, version, 2);
-            let all = changed(&valid).map(|(_, body)| body).chain(arbitrary(300));
-            for (index, body) in all.enumerate() {
-                let split = index % (body.len() + 1);
-                let peak = peak_of(|| walk(version, &body, split));
-                assert!(peak <= PER_BYTE * body.len() + SLACK, "version {version}: took {peak} bytes");
-            }
+    let _alone = alone();
+    for version in FetchRequest::VERSIONS.min..=FetchRequest::VERSIONS.max {
+        let valid = bodies(ApiKey::Fetch, version, 2);
+        let all = changed(&valid).map(|(_, body)| body).chain(arbitrary(300));
+        for (index, body) in all.enumerate() {
+            let split = index % (body.len() + 1);
+            let peak = peak_of(|| walk(version, &body, split));
+            assert!(peak <= PER_BYTE * body.len() + SLACK, "version {version}: took {peak} bytes");
         }
-    });
+    }
 }

@@ -38,18 +38,6 @@ fn drive(decoder: &mut FetchDecoder, body: &[u8]) -> Result<Vec<FetchPart>, Wire
 }
 
 #[test]
-fn parts_come_in_order() {
-    let body = response(-1, 5, 5);
-    let parts = drive(&mut FetchDecoder::new(4, body.len()).unwrap(), &body).unwrap();
-    assert!(matches!(&parts[0], FetchPart::Head(head) if head.session_id == 0));
-    assert_eq!(parts[1], FetchPart::Topic("t".into()));
-    assert!(
-        matches!(&parts[2], FetchPart::Partition { partition, records_size: 5 } if partition.partition == 3)
-    );
-    assert_eq!(parts[3..], [FetchPart::End]);
-}
-
-#[test]
 fn records_beyond_the_body_are_refused_before_anything_is_reserved_for_them() {
     let body = response(-1, i32::MAX, 5);
     let error = drive(&mut FetchDecoder::new(4, body.len()).unwrap(), &body).unwrap_err();

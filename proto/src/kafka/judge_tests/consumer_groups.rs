@@ -1,9 +1,8 @@
-use super::{cuts_fail, judge_decode, judge_encode, judge_group, judge_tags, judge_text, judge_topic, text};
+use super::{decodes, judge_decode, judge_encode, judge_group, judge_tags, judge_text, judge_topic, text};
 use crate::TopicPartition;
 use crate::kafka::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedConsumer, DescribedConsumerGroup,
 };
-use crate::kafka::frame::Response;
 use kafka_protocol::messages as judge;
 use kafka_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
@@ -56,17 +55,9 @@ fn member() -> impl Strategy<Value = (DescribedConsumer, Member)> {
                 .with_assignment(judge_assignment(&has))
                 .with_target_assignment(judge_assignment(&target))
                 .with_unknown_tagged_fields(judge_tags());
-            let (partitions, target) = (partitions(&has), partitions(&target));
+            let (partitions, target, topics) = (partitions(&has), partitions(&target), subscribed);
             (
-                DescribedConsumer {
-                    member,
-                    instance,
-                    client_id,
-                    client_host,
-                    partitions,
-                    target,
-                    topics: subscribed,
-                },
+                DescribedConsumer { member, instance, client_id, client_host, partitions, target, topics },
                 judged,
             )
         },
@@ -112,9 +103,6 @@ proptest! {
             .with_throttle_time_ms(throttle_ms)
             .with_groups(judged)
             .with_unknown_tagged_fields(judge_tags());
-        let body = judge_encode(&encoded, 0);
-        let decoded = ConsumerGroupDescribeResponse::decode(0, body.clone()).expect("we decode");
-        prop_assert_eq!(decoded, ConsumerGroupDescribeResponse { throttle_ms, groups });
-        cuts_fail::<ConsumerGroupDescribeResponse>(0, &body);
+        decodes(0, &judge_encode(&encoded, 0), &ConsumerGroupDescribeResponse { throttle_ms, groups });
     }
 }

@@ -1,9 +1,9 @@
-use super::{cuts_fail, judge_decode, judge_encode, judge_group, judge_tags, judge_text, text};
+use super::{decodes, judge_decode, judge_encode, judge_group, judge_tags, judge_text, text};
 use crate::kafka::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use crate::kafka::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedMember,
 };
-use crate::kafka::frame::{Request, Response};
+use crate::kafka::frame::Request;
 use crate::kafka::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 use bytes::Bytes;
 use kafka_protocol::messages::{self as judge, GroupId};
@@ -117,10 +117,8 @@ proptest! {
             .with_error_code(error)
             .with_groups(groups.iter().map(|group| judge_listed(version, group)).collect())
             .with_unknown_tagged_fields(tags::<ListGroupsRequest>(version));
-        let body = judge_encode(&encoded, version);
         let expected = ListGroupsResponse { throttle_ms, error: error.into(), groups };
-        prop_assert_eq!(ListGroupsResponse::decode(version, body.clone()).expect("we decode"), expected);
-        cuts_fail::<ListGroupsResponse>(version, &body);
+        decodes(version, &judge_encode(&encoded, version), &expected);
     }
 
     #[test]
@@ -143,10 +141,7 @@ proptest! {
             .with_throttle_time_ms(throttle_ms)
             .with_groups(groups.iter().map(|group| judge_described(version, group)).collect())
             .with_unknown_tagged_fields(tags::<DescribeGroupsRequest>(version));
-        let body = judge_encode(&encoded, version);
-        let decoded = DescribeGroupsResponse::decode(version, body.clone()).expect("we decode");
-        prop_assert_eq!(decoded, DescribeGroupsResponse { throttle_ms, groups });
-        cuts_fail::<DescribeGroupsResponse>(version, &body);
+        decodes(version, &judge_encode(&encoded, version), &DescribeGroupsResponse { throttle_ms, groups });
     }
 
     #[test]
@@ -165,10 +160,7 @@ proptest! {
                     .with_error_code(*error)
             }).collect(),
         );
-        let body = judge_encode(&encoded, 0);
         let results = results.into_iter().map(|(group, error)| (group, error.into())).collect();
-        let expected = DeleteGroupsResponse { throttle_ms, results };
-        prop_assert_eq!(DeleteGroupsResponse::decode(0, body.clone()).expect("we decode"), expected);
-        cuts_fail::<DeleteGroupsResponse>(0, &body);
+        decodes(0, &judge_encode(&encoded, 0), &DeleteGroupsResponse { throttle_ms, results });
     }
 }

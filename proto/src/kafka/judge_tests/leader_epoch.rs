@@ -1,5 +1,4 @@
-use super::{cuts_fail, judge_decode, judge_encode, judge_topic, text};
-use crate::kafka::frame::Response;
+use super::{decodes, judge_decode, judge_encode, judge_topic, text};
 use crate::kafka::offset_for_leader_epoch::{
     EpochEnd, EpochEndTopic, EpochPartition, EpochTopic, OffsetForLeaderEpochRequest,
     OffsetForLeaderEpochResponse,
@@ -55,7 +54,6 @@ proptest! {
                             .with_end_offset(*end)
                     }).collect())
             }).collect());
-        let body = judge_encode(&encoded, 3);
         let topics = topics.into_iter().map(|(topic, partitions)| EpochEndTopic {
             topic,
             partitions: partitions.into_iter().map(|(error, partition, epoch, end)| EpochEnd {
@@ -65,8 +63,6 @@ proptest! {
                 end_offset: Some(end).filter(|end| *end >= 0),
             }).collect(),
         });
-        let expected = OffsetForLeaderEpochResponse { throttle_ms, topics: topics.collect() };
-        prop_assert_eq!(OffsetForLeaderEpochResponse::decode(3, body.clone()).expect("we decode"), expected);
-        cuts_fail::<OffsetForLeaderEpochResponse>(3, &body);
+        decodes(3, &judge_encode(&encoded, 3), &OffsetForLeaderEpochResponse { throttle_ms, topics: topics.collect() });
     }
 }

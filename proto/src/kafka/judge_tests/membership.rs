@@ -1,11 +1,11 @@
 //! The APIs of group members in every version. All fields of a message have different values, so a swap shows.
 
-use super::{cuts_fail, judge_decode, judge_encode, judge_group, judge_tags, judge_text};
+use super::{decodes, judge_decode, judge_encode, judge_group, judge_tags, judge_text};
 use crate::kafka::api_versions::ApiVersions;
 use crate::kafka::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use crate::kafka::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse, DescribedConfigs};
 use crate::kafka::error_code::ErrorCode;
-use crate::kafka::frame::{Request, Response, VersionRange, encode_request};
+use crate::kafka::frame::{Request, VersionRange, encode_request};
 use crate::kafka::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use crate::kafka::join_group::{JoinGroupRequest, JoinGroupResponse, JoinedMember};
 use crate::kafka::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
@@ -14,7 +14,6 @@ use crate::kafka::offset_commit::{MemberCommitRequest, OffsetCommitRequest};
 use crate::kafka::offset_fetch::{OffsetFetchRequest, StableOffsetFetchRequest};
 use crate::kafka::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use crate::kafka::unhex;
-use bytes::Bytes;
 use kafka_protocol::messages as judge;
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -32,12 +31,6 @@ fn encodes<R: Request, J: kafka_protocol::protocol::Request + PartialEq + Debug>
 ) {
     assert_eq!(R::API.code(), J::KEY);
     assert_eq!(&judge_decode::<J>(ours, version), expected, "version {version}");
-}
-
-#[track_caller]
-fn decodes<R: Response + PartialEq + Debug>(version: i16, body: &Bytes, expected: &R) {
-    assert_eq!(R::decode(version, body.clone()).as_ref(), Ok(expected), "version {version}");
-    cuts_fail::<R>(version, body);
 }
 
 #[test]

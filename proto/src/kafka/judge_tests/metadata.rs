@@ -1,5 +1,5 @@
-use super::{cuts_fail, judge_decode, judge_encode, judge_tags, judge_text, judge_topic, text};
-use crate::kafka::frame::{Request, Response};
+use super::{decodes, judge_decode, judge_encode, judge_tags, judge_text, judge_topic, text};
+use crate::kafka::frame::Request;
 use crate::kafka::metadata::{Broker, MetadataRequest, MetadataResponse, Partition, Topic, TopicId};
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -147,8 +147,6 @@ proptest! {
     ) {
         let whole = MetadataResponse { throttle_ms, brokers, cluster_id, controller_id, topics };
         let expected = in_version(version, whole);
-        let body = judge_encode(&judge_response(version, &expected, operations), version);
-        prop_assert_eq!(MetadataResponse::decode(version, body.clone()).expect("we decode"), expected);
-        cuts_fail::<MetadataResponse>(version, &body);
+        decodes(version, &judge_encode(&judge_response(version, &expected, operations), version), &expected);
     }
 }

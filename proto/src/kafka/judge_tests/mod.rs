@@ -68,6 +68,13 @@ fn judge_decode<J: Decodable + HeaderVersion>(request: &impl Request, version: i
     judged
 }
 
+/// Asserts that `body` decodes to `expected`, and that every truncation of it is an error.
+#[track_caller]
+fn decodes<R: Response + PartialEq + std::fmt::Debug>(version: i16, body: &Bytes, expected: &R) {
+    assert_eq!(R::decode(version, body.clone()).as_ref(), Ok(expected), "version {version}");
+    cuts_fail::<R>(version, body);
+}
+
 /// Asserts that every truncation of a valid body is an error.
 fn cuts_fail<R: Response + std::fmt::Debug>(version: i16, body: &Bytes) {
     for end in 0..body.len() {

@@ -1,5 +1,4 @@
-use super::{cuts_fail, judge_decode, judge_encode, judge_topic, text};
-use crate::kafka::frame::Response;
+use super::{decodes, judge_decode, judge_encode, judge_topic, text};
 use crate::kafka::offset_delete::{DeletedTopic, OffsetDeleteRequest, OffsetDeleteResponse};
 use kafka_protocol::messages as judge;
 use proptest::collection::vec;
@@ -40,13 +39,11 @@ proptest! {
                     .with_name(judge_topic(topic))
                     .with_partitions(partitions.collect())
             }).collect());
-        let body = judge_encode(&encoded, 0);
         let topics = topics.into_iter().map(|(topic, partitions)| DeletedTopic {
             topic,
             partitions: partitions.into_iter().map(|(it, error)| (it, error.into())).collect(),
         });
         let expected = OffsetDeleteResponse { error: error.into(), throttle_ms, topics: topics.collect() };
-        prop_assert_eq!(OffsetDeleteResponse::decode(0, body.clone()).expect("we decode"), expected);
-        cuts_fail::<OffsetDeleteResponse>(0, &body);
+        decodes(0, &judge_encode(&encoded, 0), &expected);
     }
 }

@@ -1,5 +1,4 @@
-use super::{cuts_fail, judge_decode, judge_encode, judge_topic, text};
-use crate::kafka::frame::Response;
+use super::{decodes, judge_decode, judge_encode, judge_topic, text};
 use crate::kafka::produce::{ProduceRequest, ProduceResponse, ProduceTopic, ProducedBatch, ProducedTopic};
 use bytes::Bytes;
 use kafka_protocol::messages as judge;
@@ -60,7 +59,6 @@ proptest! {
                 )
             }).collect(),
         );
-        let body = judge_encode(&encoded, version);
         let topics = topics.into_iter().map(|(topic, partitions)| ProducedTopic {
             topic,
             messages: partitions.iter().filter(|_| version >= 8)
@@ -72,8 +70,6 @@ proptest! {
                 log_append_time: Some(time).filter(|time| version >= 2 && *time >= 0),
             }).collect(),
         });
-        let expected = ProduceResponse { topics: topics.collect(), throttle_ms };
-        prop_assert_eq!(ProduceResponse::decode(version, body.clone()).expect("we decode"), expected);
-        cuts_fail::<ProduceResponse>(version, &body);
+        decodes(version, &judge_encode(&encoded, version), &ProduceResponse { topics: topics.collect(), throttle_ms });
     }
 }

@@ -82,8 +82,18 @@ fn decode_arriving(version: i16, body: &Bytes, until: impl Fn(usize) -> usize) -
     FetchResponse { head: head.expect("a head first"), topics }
 }
 
-fn since<T>(holds: bool, value: T) -> Option<T> {
-    holds.then_some(value)
+/// The body of an ApiVersions response with these APIs and their lowest and highest versions.
+fn api_versions_body(error: i16, ranges: &[(i16, i16, i16)]) -> Bytes {
+    let keys = ranges.iter().map(|(api, min, max)| {
+        judge::api_versions_response::ApiVersion::default()
+            .with_api_key(*api)
+            .with_min_version(*min)
+            .with_max_version(*max)
+    });
+    judge_encode(
+        &judge::ApiVersionsResponse::default().with_error_code(error).with_api_keys(keys.collect()),
+        0,
+    )
 }
 
 proptest! {
@@ -118,9 +128,9 @@ proptest! {
             {
                 prop_assert_eq!((ours.partition, ours.error.code()), (*partition, *error));
                 prop_assert_eq!(ours.high_watermark, *high);
-                prop_assert_eq!(ours.last_stable_offset, since(version >= 4 && *stable >= 0, *stable));
-                prop_assert_eq!(ours.log_start_offset, since(version >= 5 && *start >= 0, *start));
-                prop_assert_eq!(ours.preferred_read_replica, since(version >= 11 && *replica >= 0, *replica));
+                prop_assert_eq!(ours.last_stable_offset, (version >= 4 && *stable >= 0).then_some(*stable));
+                prop_assert_eq!(ours.log_start_offset, (version >= 5 && *start >= 0).then_some(*start));
+                prop_assert_eq!(ours.preferred_read_replica, (version >= 11 && *replica >= 0).then_some(*replica));
                 let expected = aborted.clone().filter(|_| version >= 4).unwrap_or_default();
                 let aborted: Vec<_> = ours.aborted.iter().map(|a| (a.producer_id, a.first_offset)).collect();
                 prop_assert_eq!(aborted, expected);
@@ -170,8 +180,8 @@ proptest! {
         }).collect();
         let expected: Vec<(Arc<str>, Vec<_>)> = topics.into_iter().map(|(topic, partitions)| {
             (topic, partitions.into_iter().map(|((partition, error, time, offset), old)| {
-                let time = since(version > 0 && time >= 0, time);
-                let offset = if version == 0 { old.first().copied() } else { since(offset >= 0, offset) };
+                let time = (version > 0 && time >= 0).then_some(time);
+                let offset = if version == 0 { old.first().copied() } else { (offset >= 0).then_some(offset) };
                 (partition, error, time, offset)
             }).collect())
         }).collect();
@@ -230,7 +240,7 @@ proptest! {
         }).collect();
         let expected: Vec<(Arc<str>, Vec<_>)> = topics.into_iter().map(|(topic, partitions)| {
             (topic, partitions.into_iter().map(|((partition, offset, error), metadata)| {
-                (partition, since(offset >= 0, offset), error, metadata)
+                (partition, (offset >= 0).then_some(offset), error, metadata)
             }).collect())
         }).collect();
         prop_assert_eq!(got, expected);
@@ -252,14 +262,7 @@ proptest! {
 
     #[test]
     fn api_versions(error: i16, ranges in vec(any::<(i16, i16, i16)>(), 0..8)) {
-        let keys = ranges.iter().map(|(api, min, max)| {
-            judge::api_versions_response::ApiVersion::default()
-                .with_api_key(*api)
-                .with_min_version(*min)
-                .with_max_version(*max)
-        });
-        let encoded = judge::ApiVersionsResponse::default().with_error_code(error).with_api_keys(keys.collect());
-        let body = judge_encode(&encoded, 0);
+        let body = api_versions_body(error, &ranges);
         let decoded = ApiVersionsResponse::decode(0, body.clone()).expect("we decode");
         prop_assert_eq!(decoded.error.code(), error);
         // If an API is listed twice, the last entry applies.
@@ -271,19 +274,7 @@ proptest! {
 
 #[test]
 fn versions_are_chosen_from_what_a_broker_reports() {
-    let ranges = [(1, 4, 17), (18, 0, 4), (999, 0, 0)];
-    let encoded = judge::ApiVersionsResponse::default().with_error_code(35).with_api_keys(
-        ranges
-            .iter()
-            .map(|(api, min, max)| {
-                judge::api_versions_response::ApiVersion::default()
-                    .with_api_key(*api)
-                    .with_min_version(*min)
-                    .with_max_version(*max)
-            })
-            .collect(),
-    );
-    let body = judge_encode(&encoded, 0);
+    let body = api_versions_body(35, &[(1, 4, 17), (18, 0, 4), (999, 0, 0)]);
     let decoded = ApiVersionsResponse::decode(0, body).expect("we decode");
     assert_eq!(decoded.error, ErrorCode::UnsupportedVersion);
     assert_eq!(decoded.versions.range(ApiKey::Fetch), Some(VersionRange::new(4, 17)));

@@ -1,4 +1,4 @@
-use super::{cuts_fail, judge_decode, judge_encode, judge_text, text};
+use super::{decodes, judge_decode, judge_encode, judge_text, text};
 use crate::kafka::frame::Response;
 use crate::kafka::sasl::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
@@ -20,10 +20,7 @@ proptest! {
         let encoded = judge::SaslHandshakeResponse::default()
             .with_error_code(error)
             .with_mechanisms(mechanisms.iter().map(|mechanism| judge_text(mechanism)).collect());
-        let body = judge_encode(&encoded, version);
-        let expected = SaslHandshakeResponse { error: error.into(), mechanisms };
-        prop_assert_eq!(SaslHandshakeResponse::decode(version, body.clone()).expect("we decode"), expected);
-        cuts_fail::<SaslHandshakeResponse>(version, &body);
+        decodes(version, &judge_encode(&encoded, version), &SaslHandshakeResponse { error: error.into(), mechanisms });
     }
 
     #[test]
@@ -43,11 +40,9 @@ proptest! {
             .with_error_message(error_message.as_deref().map(judge_text))
             .with_auth_bytes(auth_bytes.clone())
             .with_session_lifetime_ms(session_lifetime_ms);
-        let body = judge_encode(&encoded, version);
         let expected =
             SaslAuthenticateResponse { error: error.into(), error_message, auth_bytes, session_lifetime_ms };
-        prop_assert_eq!(SaslAuthenticateResponse::decode(version, body.clone()).expect("we decode"), expected);
-        cuts_fail::<SaslAuthenticateResponse>(version, &body);
+        decodes(version, &judge_encode(&encoded, version), &expected);
     }
 }
 

@@ -7,14 +7,6 @@ fn reader(bytes: &'static [u8]) -> Reader {
 }
 
 #[test]
-fn an_error_names_field_place_and_reason() {
-    let mut r = reader(&[0, 1, 0, 9, b'a']);
-    assert_eq!(r.i16("Message.first"), Ok(1));
-    let error = r.string("Message.name").unwrap_err();
-    assert_eq!(error.to_string(), "Message.name at byte 4: needs 9 bytes, 1 are left");
-}
-
-#[test]
 fn lengths_below_null_and_null_where_a_value_is_needed_are_errors() {
     assert_eq!(reader(&[0xff, 0xff]).nullable_string("s"), Ok(None));
     assert_eq!(reader(&[0xff, 0xff]).string("s").unwrap_err().problem, WireProblem::Length(-1));

@@ -10,18 +10,15 @@ fn output_up_to_the_limit_passes_and_one_byte_more_does_not() {
             let bounded =
                 |limit| Decompressor::new(limit).decompress(codec, &compressed, Lz4Header::Standard);
             assert!(bounded(plain.len()).unwrap() == plain, "{codec}");
-            let expected = CompressionError::TooLarge { codec, limit: plain.len() - 1 };
-            assert_eq!(bounded(plain.len() - 1), Err(expected), "{codec}");
+            let error = bounded(plain.len() - 1).unwrap_err();
+            assert_eq!(error, CompressionError::TooLarge { codec, limit: 199_999 });
+            assert_eq!(
+                error.to_string(),
+                format!("{codec} data decompresses to more than the limit of 199999 bytes")
+            );
             assert!(bounded(0).is_err(), "{codec}");
         }
     }
-}
-
-#[test]
-fn an_error_names_codec_and_limit() {
-    let compressed = Bytes::from(gzip(&[0; 5000]));
-    let error = Decompressor::new(1000).decompress(Compression::Gzip, &compressed, Lz4Header::Standard);
-    assert_eq!(error.unwrap_err().to_string(), "gzip data decompresses to more than the limit of 1000 bytes");
 }
 
 #[test]

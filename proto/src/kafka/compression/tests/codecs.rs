@@ -1,14 +1,8 @@
 use super::*;
 
 #[test]
-fn every_codec_gives_back_what_was_put_in() {
-    let mut plain = noise(100_000);
-    plain.extend([0; 200_000]);
-    for codec in CODECS {
-        let compressed = compress(codec, &plain);
-        assert!(decompress(codec, &compressed).unwrap() == plain, "{codec}");
-    }
-    let input = Bytes::from(plain);
+fn uncompressed_data_is_not_copied() {
+    let input = Bytes::from(noise(100));
     let same = Decompressor::default().decompress(Compression::None, &input, Lz4Header::Standard).unwrap();
     assert_eq!(same.as_ptr(), input.as_ptr());
 }
@@ -67,26 +61,6 @@ fn snappy_streams_may_follow_each_other() {
 }
 
 #[test]
-fn the_old_clients_lz4_check_byte_passes_only_below_magic_2() {
-    let block = lz4_blocks(b"some value, some value");
-    let right = lz4_frame(0x60, &[&block]);
-    assert_eq!(right[..7], [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82]);
-    let mut old = right.clone();
-    old[6] = 0x1a;
-    let outcome = |frame: &[u8], header| {
-        let frame = Bytes::copy_from_slice(frame);
-        Decompressor::default().decompress(Compression::Lz4, &frame, header)
-    };
-    for (frame, header) in
-        [(&right, Lz4Header::Standard), (&right, Lz4Header::KafkaLegacy), (&old, Lz4Header::KafkaLegacy)]
-    {
-        assert_eq!(outcome(frame, header).unwrap(), "some value, some value");
-    }
-    let refused = outcome(&old, Lz4Header::Standard).unwrap_err();
-    assert_eq!(refused.to_string(), "corrupt lz4 data: header check byte 0x1a is wrong");
-}
-
-#[test]
 fn lz4_blocks_may_be_stored_linked_and_checked() {
     let stored = |plain: &[u8]| [&(plain.len() as u32 | 1 << 31).to_le_bytes(), plain].concat();
     assert_eq!(decompress(Compression::Lz4, &lz4_frame(0x60, &[&stored(b"as it is")])).unwrap(), "as it is");
@@ -118,19 +92,6 @@ fn lz4_takes_content_size_content_checksum_and_several_frames() {
     frame.extend(twox_hash::XxHash32::oneshot(0, b"value").to_le_bytes());
     let two = [frame, lz4_frame(0x60, &[&block])].concat();
     assert_eq!(decompress(Compression::Lz4, &two).unwrap(), "valuevalue");
-}
-
-#[test]
-fn zstd_needs_no_content_size_and_takes_several_frames() {
-    // A streaming encoder omits the content size.
-    let mut encoder = zstd::stream::Encoder::new(Vec::new(), 3).expect("in memory");
-    encoder.write_all(b"one, ").expect("in memory");
-    let unsized_frame = encoder.finish().expect("in memory");
-    assert_eq!(decompress(Compression::Zstd, &unsized_frame).unwrap(), "one, ");
-    let two = [unsized_frame, compress(Compression::Zstd, b"two")].concat();
-    assert_eq!(decompress(Compression::Zstd, &two).unwrap(), "one, two");
-    let zeros = vec![0; 10 << 20];
-    assert!(decompress(Compression::Zstd, &compress(Compression::Zstd, &zeros)).unwrap() == zeros);
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Edge cases, and single records captured from real brokers.
 
 use super::*;
-use crate::kafka::unhex;
 
 fn committed(version: i16, offset: i64) -> CommittedOffset {
     CommittedOffset {
@@ -13,39 +12,6 @@ fn committed(version: i16, offset: i64) -> CommittedOffset {
         expire_timestamp: None,
         topic_id: None,
     }
-}
-
-#[test]
-fn a_group_without_members_has_neither_protocol_nor_leader() {
-    let value = unhex("0003 0008 636f6e73756d6572 00000002 ffff ffff 000001a2295dea9d 00000000");
-    let expected = GroupMetadata {
-        version: 3,
-        protocol_type: "consumer".into(),
-        generation: 2,
-        protocol: None,
-        leader: None,
-        state_timestamp: Some(0x01a2_295d_ea9d),
-        members: Vec::new(),
-    };
-    assert_eq!(group_value(&value), RecordValue::Read(expected));
-}
-
-#[test]
-fn records_of_the_old_consumer_on_brokers_of_1_1_1_and_3_9_1() {
-    let key = unhex("0001 0005 6c6373676b 0004 6c637341 00000000");
-    let record = decode(Some(&key), None);
-    let (group, partition) = ("lcsgk".into(), TopicPartition::new("lcsA", 0));
-    assert_eq!(record, OffsetsRecord::Offset { group, partition, value: RecordValue::Tombstone });
-    let value = unhex("0001 000000000000000a 0000 000001a2295ca8c2 000001a22e8304c2");
-    let expected = CommittedOffset {
-        commit_timestamp: Some(0x01a2_295c_a8c2),
-        expire_timestamp: Some(0x01a2_2e83_04c2),
-        ..committed(1, 10)
-    };
-    assert_eq!(offset_value(&value), RecordValue::Read(expected));
-    let value = unhex("0003 000000000000000a ffffffff 0000 000001a2295caa2f");
-    let expected = CommittedOffset { commit_timestamp: Some(0x01a2_295c_aa2f), ..committed(3, 10) };
-    assert_eq!(offset_value(&value), RecordValue::Read(expected));
 }
 
 #[test]

@@ -2,9 +2,8 @@ use super::*;
 use crate::kafka::compression::Compression;
 use crate::kafka::records::{ControlType, PartialBatch, RecordsProblem, extent};
 
-fn only_batch(set: Bytes) -> super::super::RecordBatch {
-    let mut batches = RecordBatches::new(set, 0, DecodeOptions::default());
-    batches.next_batch(&mut Decompressor::default()).expect("one batch").expect("a good batch")
+fn only_batch(set: Bytes) -> RecordBatch {
+    all_batches(set, 0).remove(0)
 }
 
 #[test]
@@ -15,10 +14,7 @@ fn null_is_not_empty_and_headers_keep_their_order_and_repeats() {
     writer.push(&NewRecord { key: None, value: Some(b"v"), ..NewRecord::default() });
     writer.push(&NewRecord { key: Some(b""), value: Some(b""), headers: &headers, ..NewRecord::default() });
     let batch = only_batch(writer.finish().unwrap());
-    let mut cursor = batch.records();
-    let mut next = || cursor.next().unwrap().unwrap();
-    let (first, second, third) = (next(), next(), next());
-    assert!(cursor.next().is_none() && cursor.next().is_none());
+    let [first, second, third] = &records(&batch)[..] else { panic!("three records") };
     let payload = &batch.payload;
     assert_eq!((first.key(payload), first.value(payload)), (Some(&b"k"[..]), None));
     assert_eq!((second.key(payload), second.value(payload)), (None, Some(&b"v"[..])));

@@ -5,10 +5,7 @@ use crate::kafka::compression::Compression;
 use crate::kafka::records::{RecordsProblem, TimestampType, extent};
 use std::io::Write;
 
-const GZIP: u8 = 1;
-const SNAPPY: u8 = 2;
 const LZ4: u8 = 3;
-const LOG_APPEND: u8 = 8;
 
 /// One stored block, in a frame whose header ends with this check byte.
 fn lz4(bytes: &[u8], check: u8) -> Vec<u8> {
@@ -19,42 +16,14 @@ fn lz4(bytes: &[u8], check: u8) -> Vec<u8> {
 const RIGHT_CHECK: u8 = 0x82;
 const OLD_CHECK: u8 = 0x1a;
 
-/// Messages with these offsets, and timestamps of 100 more.
-fn messages(magic: i8, offsets: &[i64]) -> Bytes {
-    let all: Vec<_> = offsets.iter().map(|at| message(magic, *at, 0, at + 100, Some(b"v"))).collect();
-    joined(&all)
-}
-
 fn times(set: &Bytes) -> Vec<(TimestampType, Vec<i64>)> {
-    let mut batches = RecordBatches::new(set.clone(), 0, DecodeOptions::default());
-    let mut all = Vec::new();
-    while let Some(batch) = batches.next_batch(&mut Decompressor::default()) {
-        let batch = batch.expect("a good batch");
-        let mut cursor = batch.records();
-        let mut times = Vec::new();
-        while let Some(record) = cursor.next() {
-            times.push(record.expect("a good record").timestamp);
-        }
-        all.push((batch.timestamp_type, times));
-    }
-    all
+    let times = |batch: &RecordBatch| records(batch).iter().map(|record| record.timestamp).collect();
+    all_batches(set.clone(), 0).iter().map(|batch| (batch.timestamp_type, times(batch))).collect()
 }
 
 #[test]
-fn an_entry_cut_at_every_byte_is_no_data_and_no_error() {
-    let small: Vec<_> = (0..4).map(|offset| message(0, offset, 0, 0, Some(&[7; 300]))).collect();
+fn a_message_larger_than_the_fetch_is_oversize() {
     let large = message(0, 4, 0, 0, Some(&[8; 5000]));
-    let set = joined(&[joined(&small), large.clone()]);
-    let mut whole = 0;
-    for end in 0..=set.len() {
-        let cut = set.slice(..end);
-        let seen = offsets(cut.clone(), 0).len();
-        assert!(seen >= whole, "fewer messages at {end}");
-        whole = seen;
-        let next = extent(&cut).next_offset;
-        assert_eq!(next, (seen > 0).then_some(seen as i64), "cut at {end}");
-    }
-    assert_eq!(whole, 5);
     // A fetch of 1,000 bytes from offset 4 can never return the whole message.
     let oversize = extent(&large[..1000]);
     assert!(oversize.is_oversize());
@@ -87,11 +56,9 @@ fn three_formats_in_one_reply() {
         (TimestampType::Create, vec![110, 111, 112, 113, 114]),
     ];
     assert_eq!(times(&set), expected);
-    let mut batches = RecordBatches::new(set, 0, DecodeOptions::default());
     let mut with_headers = Vec::new();
-    while let Some(Ok(batch)) = batches.next_batch(&mut Decompressor::default()) {
-        let mut cursor = batch.records();
-        while let Some(Ok(record)) = cursor.next() {
+    for batch in all_batches(set, 0) {
+        for record in records(&batch) {
             with_headers.extend(record.headers(&batch.payload).map(|_| record.offset));
         }
     }
@@ -114,37 +81,15 @@ fn the_old_lz4_check_byte_passes_by_the_magic_of_the_entry() {
     };
     assert_eq!(offsets(batch(RIGHT_CHECK), 0), [40, 41]);
     let error = walk(batch(OLD_CHECK), 0).1.expect("an error").to_string();
-    assert!(error.starts_with("records from offset 40: corrupt lz4 data: header check byte 0x1a"), "{error}");
-}
-
-#[test]
-fn snappy_framed_and_bare_of_any_length() {
-    for count in [1, 2, 2000] {
-        let offsets_of: Vec<_> = (0..count).collect();
-        let inner = messages(0, &offsets_of);
-        let compress = |bytes: &[u8]| snap::raw::Encoder::new().compress_vec(bytes).expect("in memory");
-        let bare = compress(&inner);
-        let framed = |versions: [u8; 8]| {
-            let blocks = inner.chunks(32 << 10).map(|block| {
-                let block = compress(block);
-                [&(block.len() as u32).to_be_bytes()[..], &block].concat()
-            });
-            [b"\x82SNAPPY\0".to_vec(), versions.to_vec(), blocks.collect::<Vec<_>>().concat()].concat()
-        };
-        let (big, little) = (framed([0, 0, 0, 1, 0, 0, 0, 1]), framed([1, 0, 0, 0, 1, 0, 0, 0]));
-        for value in [&bare, &big, &little] {
-            assert_eq!(offsets(message(0, count - 1, SNAPPY, 0, Some(value)), 0), offsets_of);
-        }
-        let cut = message(0, count - 1, SNAPPY, 0, Some(&big[..big.len() - 1]));
-        assert!(walk(cut, 0).1.expect("an error").to_string().contains("the last block is truncated"));
-    }
+    assert!(
+        error.starts_with("records from offset 40: corrupt lz4 data: header check byte 0x1a is wrong"),
+        "{error}"
+    );
 }
 
 #[test]
 fn offsets_and_times_within_wrappers() {
-    let wrapper = |magic, attributes, time, inner: &[i64]| {
-        message(magic, 42, GZIP | attributes, time, Some(&gzip(&messages(magic, inner))))
-    };
+    let wrapper = |magic, attributes, time, inner: &[i64]| wrapper(magic, 42, attributes, time, inner);
     // Relative offsets count back from the last, also after compaction. Magic 0 has absolute offsets.
     assert_eq!(offsets(wrapper(1, 0, 7, &[0, 1, 2]), 0), [40, 41, 42]);
     assert_eq!(offsets(wrapper(1, 0, 7, &[0, 2]), 0), [40, 42]);
@@ -159,8 +104,7 @@ fn offsets_and_times_within_wrappers() {
     assert_eq!(times(&batch), [(TimestampType::LogAppend, vec![777; 2])]);
     // Reading can start inside a wrapper.
     for set in [wrapper(1, 0, 7, &[0, 1, 2]), wrapper(0, 0, 0, &[40, 41, 42])] {
-        let mut batches = RecordBatches::new(set, 41, DecodeOptions::default());
-        let batch = batches.next_batch(&mut Decompressor::default()).expect("one").expect("a good one");
+        let batch = all_batches(set, 41).remove(0);
         let mut cursor = batch.records();
         assert_eq!(cursor.next().expect("one").expect("a good one").offset, 41);
         assert_eq!(cursor.position(), 42);
@@ -180,14 +124,8 @@ fn zstd_without_size_in_several_frames_and_of_zeros() {
     let two = [stream(&writer.payload()[..half]), stream(&writer.payload()[half..])].concat();
     for compressed in [stream(writer.payload()), two] {
         let set = writer.clone().finish_compressed(Compression::Zstd, &compressed).expect("small");
-        let mut batches = RecordBatches::new(set.clone(), 0, DecodeOptions::default());
-        let batch = batches.next_batch(&mut Decompressor::default()).expect("one").expect("a good one");
-        let mut cursor = batch.records();
-        let mut sizes = Vec::new();
-        while let Some(record) = cursor.next() {
-            sizes.push(record.expect("a good record").size());
-        }
-        assert_eq!(sizes, [1, 10_000_000]);
+        let batch = all_batches(set.clone(), 0).remove(0);
+        assert_eq!(Vec::from_iter(records(&batch).into_iter().map(RawRecord::size)), [1, 10_000_000]);
         let mut bounded = RecordBatches::new(set, 0, DecodeOptions::default());
         let error = bounded.next_batch(&mut Decompressor::new(1 << 20)).expect("one").unwrap_err();
         assert!(error.to_string().contains("more than the limit of 1048576 bytes"), "{error}");

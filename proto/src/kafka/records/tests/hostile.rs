@@ -18,24 +18,18 @@ fn survives(set: Vec<u8>, from: i64) {
 }
 
 fn sample() -> Vec<u8> {
-    let payload = writer(0, &[b"some", b"values", b"values", b"values"]).payload().to_vec();
-    let snappy = snap::raw::Encoder::new().compress_vec(&payload).unwrap();
+    let values: [&[u8]; 4] = [b"some", b"values", b"values", b"values"];
+    let payload = writer(0, &values).payload().to_vec();
+    let snappy = |bytes: &[u8]| snap::raw::Encoder::new().compress_vec(bytes).unwrap();
     let zstd = zstd::encode_all(&payload[..], 1).unwrap();
-    let compressed = |base, codec, bytes: &[u8]| {
-        writer(base, &[b"some", b"values", b"values", b"values"]).finish_compressed(codec, bytes).unwrap()
-    };
+    let compressed =
+        |base, codec, bytes: &[u8]| writer(base, &values).finish_compressed(codec, bytes).unwrap();
     let sets = [
         message(0, 0, 0, 0, Some(b"v0")),
         message(1, 1, 0, 5, None),
-        message(
-            1,
-            2,
-            2,
-            5,
-            Some(&snap::raw::Encoder::new().compress_vec(&message(1, 0, 0, 5, None)).unwrap()),
-        ),
+        message(1, 2, 2, 5, Some(&snappy(&message(1, 0, 0, 5, None)))),
         batch(3, &[b"plain", b"batch"]),
-        compressed(5, Compression::Snappy, &snappy),
+        compressed(5, Compression::Snappy, &snappy(&payload)),
         compressed(9, Compression::Zstd, &zstd),
     ];
     assert_eq!(offsets(joined(&sets), 0), (0..13).collect::<Vec<_>>());
@@ -74,5 +68,6 @@ fn cut_sets() {
         assert_eq!(error, None, "cut at {end}");
         assert!(seen.len() >= records, "fewer records at {end}");
         records = seen.len();
+        assert_eq!(extent(&set[..end]).next_offset, (records > 0).then_some(records as i64), "cut at {end}");
     }
 }

@@ -5,15 +5,6 @@ use super::*;
 use crate::kafka::records::{TimestampType, extent};
 use kafka_protocol::records::RecordBatchDecoder;
 
-const GZIP: u8 = 1;
-const LOG_APPEND: u8 = 8;
-
-/// A gzip wrapper at `offset` around messages with these stored offsets and timestamps of 100 more.
-fn wrapper(magic: i8, offset: i64, attributes: u8, timestamp: i64, inner: &[i64]) -> Bytes {
-    let inner: Vec<_> = inner.iter().map(|at| message(magic, *at, 0, at + 100, Some(b"v"))).collect();
-    message(magic, offset, GZIP | attributes, timestamp, Some(&gzip(&joined(&inner))))
-}
-
 #[test]
 fn plain_messages_read_as_the_judge_reads_them() {
     for magic in [0, 1] {
@@ -36,9 +27,7 @@ fn plain_messages_read_as_the_judge_reads_them() {
 
 #[test]
 fn a_wrapper_has_the_fields_of_a_batch() {
-    let set = wrapper(1, 42, LOG_APPEND, 7, &[0, 2]);
-    let mut batches = RecordBatches::new(set, 0, DecodeOptions::default());
-    let batch = batches.next_batch(&mut Decompressor::default()).unwrap().unwrap();
+    let batch = all_batches(wrapper(1, 42, LOG_APPEND, 7, &[0, 2]), 0).remove(0);
     assert_eq!((batch.magic, batch.base_offset, batch.next_offset, batch.record_count), (1, 40, 43, 2));
     assert_eq!((batch.timestamp_type, batch.max_timestamp), (TimestampType::LogAppend, 7));
     assert_eq!((batch.producer_id, batch.leader_epoch, batch.is_control), (-1, -1, false));
@@ -76,9 +65,7 @@ fn messages_that_are_written_are_read_as_they_were() {
         let expected: Vec<_> = (0..).zip(values).map(|(offset, value)| (offset, timestamp, value)).collect();
         assert_eq!(seen, expected);
         // The bytes match the tests' writer, which was checked against real brokers.
-        assert_eq!(
-            set[..message(magic, 0, 0, 1234, Some(b"first")).len()],
-            message(magic, 0, 0, 1234, Some(b"first"))
-        );
+        let first = message(magic, 0, 0, 1234, Some(b"first"));
+        assert_eq!(set[..first.len()], first);
     }
 }

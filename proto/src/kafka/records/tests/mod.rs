@@ -5,9 +5,14 @@ mod hostile;
 mod messages;
 mod transactions;
 
-use super::{DecodeOptions, NewRecord, RecordBatchWriter, RecordBatches, RecordsError};
+use super::{
+    DecodeOptions, NewRecord, RawRecord, RecordBatch, RecordBatchWriter, RecordBatches, RecordsError,
+};
 use crate::kafka::compression::{Decompressor, compress};
 use bytes::{BufMut, Bytes, BytesMut};
+
+const GZIP: u8 = 1;
+const LOG_APPEND: u8 = 8;
 
 /// Offset, timestamp, value.
 type Seen = (i64, i64, Option<Vec<u8>>);
@@ -49,6 +54,18 @@ fn walk_with(set: impl Into<Bytes>, from: i64, options: DecodeOptions) -> (Vec<S
     (seen, None)
 }
 
+fn all_batches(set: Bytes, from: i64) -> Vec<RecordBatch> {
+    let mut batches = RecordBatches::new(set, from, DecodeOptions::default());
+    std::iter::from_fn(|| batches.next_batch(&mut Decompressor::default())).map(Result::unwrap).collect()
+}
+
+fn records(batch: &RecordBatch) -> Vec<RawRecord> {
+    let mut cursor = batch.records();
+    let all = std::iter::from_fn(|| cursor.next()).map(Result::unwrap).collect();
+    assert!(cursor.next().is_none(), "the cursor stays at its end");
+    all
+}
+
 fn offsets(set: impl Into<Bytes>, from: i64) -> Vec<i64> {
     let (seen, error) = walk(set, from);
     assert_eq!(error, None);
@@ -57,12 +74,8 @@ fn offsets(set: impl Into<Bytes>, from: i64) -> Vec<i64> {
 
 fn writer(base: i64, values: &[&[u8]]) -> RecordBatchWriter {
     let mut writer = RecordBatchWriter::new(base);
-    for (index, value) in values.iter().enumerate() {
-        writer.push(&NewRecord {
-            timestamp: 1000 + index as i64,
-            value: Some(value),
-            ..NewRecord::default()
-        });
+    for (timestamp, value) in (1000..).zip(values) {
+        writer.push(&NewRecord { timestamp, value: Some(value), ..NewRecord::default() });
     }
     writer
 }
@@ -97,6 +110,16 @@ fn message(magic: i8, offset: i64, attributes: u8, timestamp: i64, value: Option
     out.put_u32(crc32fast::hash(&body));
     out.put_slice(&body);
     out.freeze()
+}
+
+/// Messages with these offsets, and timestamps of 100 more.
+fn messages(magic: i8, offsets: &[i64]) -> Bytes {
+    joined(&Vec::from_iter(offsets.iter().map(|at| message(magic, *at, 0, at + 100, Some(b"v")))))
+}
+
+/// A gzip wrapper at `offset` around [`messages()`] with these stored offsets.
+fn wrapper(magic: i8, offset: i64, attributes: u8, timestamp: i64, inner: &[i64]) -> Bytes {
+    message(magic, offset, GZIP | attributes, timestamp, Some(&gzip(&messages(magic, inner))))
 }
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {

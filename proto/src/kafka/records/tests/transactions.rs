@@ -19,15 +19,8 @@ fn admitted(sets: &[Bytes], aborted: &[(i64, i64)]) -> Vec<i64> {
 fn admitted_from(from: i64, sets: &[Bytes], aborted: &[(i64, i64)]) -> Vec<i64> {
     let aborted = aborted.iter().map(|(producer_id, first)| AbortedTransaction::new(*producer_id, *first));
     let mut filter = TransactionFilter::new(aborted.collect());
-    let mut batches = RecordBatches::new(joined(sets), from, DecodeOptions::default());
-    let mut offsets = Vec::new();
-    while let Some(batch) = batches.next_batch(&mut Decompressor::default()) {
-        let batch = batch.expect("a good batch");
-        if filter.admits(&batch) {
-            offsets.push(batch.base_offset);
-        }
-    }
-    offsets
+    let batches = all_batches(joined(sets), from).into_iter();
+    batches.filter(|batch| filter.admits(batch)).map(|batch| batch.base_offset).collect()
 }
 
 #[test]
