@@ -122,33 +122,11 @@ mod tests {
 
     #[test]
     fn invalid_durations_are_rejected() {
-        for text in [
-            "",
-            "P",
-            "PT",
-            "1H",
-            "PT1",
-            "P1DT",
-            "P1H",
-            "PT1D",
-            "PT1M1H",
-            "PT1H1H",
-            "PT-1H",
-            "-PT1H",
-            "P1Y",
-            "P1W",
-            "P1M",
-            "PT1.5H",
-            "PT.5S",
-            "PTS",
-            "PT1.1234567890S",
-            "PT1H ",
-            "PT1T1S",
-            "PT+1H",
-            "PTÄS",
-            "PT99999999999999999999S",
-            "P999999999999999999D",
-        ] {
+        let incomplete = ["", "P", "PT", "1H", "PT1", "P1DT", "PT.5S", "PTS"];
+        let misplaced = ["P1H", "PT1D", "PT1M1H", "PT1H1H", "PT1T1S", "PT1H ", "PTÄS"];
+        let unsupported = ["PT-1H", "-PT1H", "PT+1H", "P1Y", "P1W", "P1M", "PT1.5H"];
+        let too_long = ["PT1.1234567890S", "PT99999999999999999999S", "P999999999999999999D"];
+        for text in [&incomplete[..], &misplaced, &unsupported, &too_long].concat() {
             let why = parse(text).expect_err(text);
             assert!(why.contains("is not a duration like PT6H"), "{why}");
         }

@@ -24,7 +24,7 @@ fn notices(more: &str) -> Vec<String> {
 }
 
 #[test]
-fn defaults_are_those_of_the_old_consumer() {
+fn defaults_are_those_of_the_old_consumer_and_troupes_own() {
     let config = config("");
     let ms = Duration::from_millis;
     assert_eq!(config.zookeeper_connect.to_string(), "zk:2181/kafka");
@@ -52,11 +52,6 @@ fn defaults_are_those_of_the_old_consumer() {
         (config.exclude_internal_topics, config.partition_assignment_strategy),
         (true, AssignmentStrategy::Range)
     );
-}
-
-#[test]
-fn troupes_own_defaults() {
-    let config = config("");
     assert_eq!((config.queued_max_bytes, config.fetch_response_max_bytes), (16 << 20, 8 << 20));
     assert_eq!((config.fetch_message_max_bytes_limit, config.client_rack.as_deref()), (1 << 20, None));
     assert_eq!(config.drain_timeout, Duration::from_secs(4));
@@ -146,16 +141,14 @@ fn all_problems_are_reported_at_once() {
 
 #[test]
 fn invalid_group_names_are_rejected() {
+    let named = |name: &str| ConsumerConfig::builder().zookeeper_connect("zk").group_id(name).build();
     for name in ["a/b", "..", ".", "a b", "", "data/x:y", "p_#1", "<img src=x onerror=1>", "é"] {
-        let errors =
-            ConsumerConfig::builder().zookeeper_connect("zk").group_id(name).build().expect_err(name);
+        let errors = named(name).expect_err(name);
         assert!(errors.to_string().starts_with("property `group.id`: "), "{errors}");
     }
     assert!(refusal("group.id=a/b").contains(r#"property `group.id`: "a/b" contains '/'"#));
-    for name in ["a", "A.b_c-9", "...", &"x".repeat(5000)] {
-        assert!(ConsumerConfig::builder().zookeeper_connect("zk").group_id(name).build().is_ok());
-    }
-    assert!(ConsumerConfig::builder().zookeeper_connect("zk").group_id("x".repeat(40_000)).build().is_err());
+    assert!(["a", "A.b_c-9", "...", &"x".repeat(5000)].iter().all(|name| named(name).is_ok()));
+    assert!(named(&"x".repeat(40_000)).is_err());
 }
 
 #[test]

@@ -250,10 +250,6 @@ mod tests {
         let both = policy.then(Then::DeadLetter("other".into()));
         assert_eq!(both.decide(4, false), Decision::DeadLetter("other".into()));
         assert_eq!(both.dead_letter_topics().map(|topic| &**topic).collect::<Vec<_>>(), ["other", "dead"]);
-        assert_eq!(policy_stopping_the_stream().decide(1, false), Decision::StopStream);
-    }
-
-    fn policy_stopping_the_stream() -> FailurePolicy {
-        FailurePolicy::retry(0).then(Then::StopStream)
+        assert_eq!(FailurePolicy::retry(0).then(Then::StopStream).decide(1, false), Decision::StopStream);
     }
 }

@@ -87,6 +87,18 @@ mod tests {
     use super::*;
     use crate::zk::topic_filter::INTERNAL_TOPICS;
 
+    impl GroupSnapshot {
+        /// A group with one broker: its members' streams by topic, and the number of partitions of each topic.
+        pub(in crate::group) fn of(members: &[(&str, &[(&str, u32)])], topics: &[(&str, i32)]) -> Self {
+            let member = |(id, topics): &(&str, &[(&str, u32)])| Member {
+                id: (*id).to_owned(),
+                topics: topics.iter().map(|(topic, streams)| ((*topic).into(), *streams)).collect(),
+            };
+            let partitions = topics.iter().map(|(topic, n)| ((*topic).into(), (0..*n).collect())).collect();
+            Self { members: members.iter().map(member).collect(), partitions, brokers: 1 }
+        }
+    }
+
     fn topics(subscription: &Subscription) -> Result<Vec<(String, u32)>, TopicFilterError> {
         let all = ["a", "b", "__consumer_offsets"].map(str::to_owned);
         let member = Member::expand("m", subscription, &all, INTERNAL_TOPICS)?;
@@ -97,14 +109,10 @@ mod tests {
     fn a_filter_takes_what_exists_and_a_name_is_kept() {
         let named = Subscription::Static(vec![("absent".into(), 2), ("__consumer_offsets".into(), 1)]);
         assert_eq!(topics(&named), Ok(vec![("__consumer_offsets".into(), 1), ("absent".into(), 2)]));
-        assert_eq!(
-            topics(&Subscription::WhiteList { filter: ".*".into(), streams: 3 }),
-            Ok(vec![("a".into(), 3), ("b".into(), 3)])
-        );
-        assert_eq!(
-            topics(&Subscription::BlackList { filter: "a".into(), streams: 1 }),
-            Ok(vec![("b".into(), 1)])
-        );
+        let white = Subscription::WhiteList { filter: ".*".into(), streams: 3 };
+        assert_eq!(topics(&white), Ok(vec![("a".into(), 3), ("b".into(), 3)]));
+        let black = Subscription::BlackList { filter: "a".into(), streams: 1 };
+        assert_eq!(topics(&black), Ok(vec![("b".into(), 1)]));
     }
 
     #[test]

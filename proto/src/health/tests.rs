@@ -62,42 +62,27 @@ fn a_partition_that_is_not_fetched_is_a_failure_once_the_grace_is_over() {
     failing(&lasting(GRACE.as_millis()), &["orders-7", "42", "15 s", "broker 3: connection refused"]);
 }
 
+fn halted(reason: &str, attempts: u32, why: &str) -> StatusSnapshot {
+    let (topic, reason, why) = ("orders".into(), reason.into(), why.into());
+    let halted =
+        HaltedPartition { topic, partition: 7, reason, offset: 42, why, attempts, ..Default::default() };
+    StatusSnapshot { halted: vec![halted], ..well() }
+}
+
 #[test]
 fn a_record_that_cannot_be_read_is_named_as_its_error_does() {
-    let halted = HaltedPartition {
-        topic: "orders".into(),
-        partition: 7,
-        reason: "unreadable".into(),
-        offset: 42,
-        why: "cannot read orders-7 at offset 42: crc; to step over it, seek(..)".into(),
-        attempts: 3,
-        ..Default::default()
-    };
-    let why = halted.why.clone();
-    failing(&StatusSnapshot { halted: vec![halted], ..well() }, &[&why]);
+    let why = "cannot read orders-7 at offset 42: crc; to step over it, seek(..)";
+    failing(&halted("unreadable", 3, why), &[why]);
 }
 
 #[test]
 fn a_partition_that_its_policy_has_stopped_is_a_failure_and_one_that_is_paused_is_none() {
-    let halted = |reason: &str| {
-        let halted = HaltedPartition {
-            topic: "orders".into(),
-            partition: 7,
-            reason: reason.into(),
-            offset: 42,
-            why: "no such customer".into(),
-            attempts: 11,
-            ..Default::default()
-        };
-        StatusSnapshot { halted: vec![halted], ..well() }
-    };
+    let why = "no such customer";
     for reason in ["paused", "topic_paused"] {
-        assert_eq!(Health::of(&halted(reason)), Health::Healthy);
+        assert_eq!(Health::of(&halted(reason, 11, why)), Health::Healthy);
     }
-    failing(&halted("failed"), &["orders-7", "offset 42", "11 times", "no such customer"]);
-    let mut with_its_stream = halted("failed");
-    (with_its_stream.halted[0].attempts, with_its_stream.halted[0].why) =
-        (0, "its stream was stopped".into());
+    failing(&halted("failed", 11, why), &["orders-7", "offset 42", "11 times", why]);
+    let with_its_stream = halted("failed", 0, "its stream was stopped");
     failing(&with_its_stream, &["orders-7 is stopped at offset 42: its stream was stopped"]);
 }
 
@@ -209,14 +194,10 @@ fn commits_fail_when_they_did_twice_and_for_the_whole_grace() {
 
 #[test]
 fn a_listener_that_does_not_answer_is_a_failure_until_it_does() {
-    let listener = |failing: &str| StatusSnapshot {
-        listener: Some(RebalanceListener {
-            name: "App".into(),
-            failing: failing.into(),
-            late: 1,
-            ..Default::default()
-        }),
-        ..well()
+    let listener = |failing: &str| {
+        let (name, failing) = ("App".into(), failing.into());
+        let listener = Some(RebalanceListener { name, failing, late: 1, ..Default::default() });
+        StatusSnapshot { listener, ..well() }
     };
     assert_eq!(Health::of(&listener("")), Health::Healthy);
     failing(&listener("before the start of orders-7: no answer within 30000 ms"), &["App", "orders-7"]);

@@ -54,21 +54,27 @@ mod tests {
     use super::rebalance::v1::{Outcome, RebalanceTrace, WaitedFor};
     use super::status::v1::*;
 
-    #[test]
-    fn a_snapshot_round_trips() {
+    fn snapshot() -> StatusSnapshot {
         let trace = RebalanceTrace {
             generation: 3,
             waited_for: vec![WaitedFor { holder: "g_b-0".into(), ..Default::default() }],
-            outcome: Outcome::Stable.into(),
+            outcome: Outcome::SessionLost.into(),
             ..Default::default()
         };
-        let snapshot = StatusSnapshot {
+        let partition =
+            OwnedPartition { topic: "a\"b".into(), high_watermark: Some(0), ..Default::default() };
+        StatusSnapshot {
             session: Some(Session { state: SessionState::Connected.into(), id: 7, ..Default::default() }),
-            partitions: vec![OwnedPartition { high_watermark: Some(0), lag: None, ..Default::default() }],
+            partitions: vec![partition],
             rebalances: Some(Rebalances { count: 1, last: vec![trace], ..Default::default() }),
+            health: Some(HealthStatus { state: HealthState::Failing.into(), why: vec!["x".into()] }),
             ..Default::default()
-        };
-        assert_eq!(StatusSnapshot::decode(snapshot.encode_to_vec().as_slice()).unwrap(), snapshot);
+        }
+    }
+
+    #[test]
+    fn a_snapshot_round_trips() {
+        assert_eq!(StatusSnapshot::decode(snapshot().encode_to_vec().as_slice()).unwrap(), snapshot());
     }
 
     #[test]
@@ -82,16 +88,7 @@ mod tests {
         );
         let unknown = Session { state: 77, ..Default::default() };
         assert_eq!(serde_json::to_value(unknown).unwrap()["state"], "");
-        let snapshot = StatusSnapshot {
-            partitions: vec![OwnedPartition { topic: "a\"b".into(), lag: None, ..Default::default() }],
-            rebalances: Some(Rebalances {
-                last: vec![RebalanceTrace { outcome: Outcome::SessionLost.into(), ..Default::default() }],
-                ..Default::default()
-            }),
-            health: Some(HealthStatus { state: HealthState::Failing.into(), why: vec!["x".into()] }),
-            ..Default::default()
-        };
-        let json = serde_json::to_value(snapshot).unwrap();
+        let json = serde_json::to_value(snapshot()).unwrap();
         assert_eq!(json["partitions"][0]["topic"], "a\"b");
         assert!(json["partitions"][0]["lag"].is_null());
         assert_eq!(json["rebalances"]["last"][0]["outcome"], "session_lost");

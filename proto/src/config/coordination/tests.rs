@@ -212,10 +212,8 @@ fn librdkafkas_name_for_the_brokers_applies_only_if_nothing_else_names_a_cluster
 fn values_that_java_or_librdkafka_allow_are_accepted() {
     for (short, enabled) in [("0", false), ("F", false), ("1", true), ("t", true)] {
         for coordination in [KAFKA, ZOOKEEPER] {
-            assert_eq!(
-                config(coordination, &format!("enable.auto.commit={short}")).auto_commit_enable,
-                enabled
-            );
+            let config = config(coordination, &format!("enable.auto.commit={short}"));
+            assert_eq!(config.auto_commit_enable, enabled);
         }
     }
     for key in [

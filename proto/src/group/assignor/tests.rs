@@ -1,22 +1,11 @@
 //! Readable examples, with results taken from the Scala assignors.
 
 use super::*;
-use crate::group::Member;
 
 const TOPICS: [(&str, i32); 4] = [("t5", 5), ("t3", 3), ("t14", 14), ("u2", 2)];
 
 fn group(members: &[(&str, &[(&str, u32)])]) -> GroupSnapshot {
-    GroupSnapshot {
-        members: members
-            .iter()
-            .map(|(id, topics)| Member {
-                id: (*id).to_owned(),
-                topics: topics.iter().map(|(topic, streams)| ((*topic).into(), *streams)).collect(),
-            })
-            .collect(),
-        partitions: TOPICS.iter().map(|(topic, count)| ((*topic).into(), (0..*count).collect())).collect(),
-        brokers: 1,
-    }
+    GroupSnapshot::of(members, &TOPICS)
 }
 
 /// Formats a plan as `thread: topic-partition …` lines, in thread order.
@@ -44,37 +33,23 @@ fn range_leaves_surplus_threads_idle() {
 fn range_assigns_each_topic_separately() {
     let members: &[(&str, &[(&str, u32)])] =
         &[("A", &[("t5", 1), ("t3", 1)]), ("B", &[("t5", 3)]), ("C", &[("t3", 2), ("t14", 1)])];
-    let plan = Strategy::Range.assign(&group(members));
-    let of =
-        |tp: &str| plan.iter().find(|(key, _)| key.to_string() == tp).map(|(_, thread)| thread.to_string());
-    assert_eq!(of("t3-0").as_deref(), Some("A-0"));
-    assert_eq!(of("t5-0").as_deref(), Some("A-0"));
-    assert_eq!(of("t5-1").as_deref(), Some("A-0"));
-    assert_eq!(of("t5-4").as_deref(), Some("B-2"));
-    assert_eq!(of("t3-1").as_deref(), Some("C-0"));
-    assert_eq!(of("t3-2").as_deref(), Some("C-1"));
-    assert_eq!(of("t14-13").as_deref(), Some("C-0"));
+    let expected = [
+        "A-0: t3-0 t5-0 t5-1",
+        "B-0: t5-2",
+        "B-1: t5-3",
+        "B-2: t5-4",
+        &format!("C-0: {} t3-1", Vec::from_iter((0..14).map(|it| format!("t14-{it}"))).join(" ")),
+        "C-1: t3-2",
+    ];
+    assert_eq!(lines(&Strategy::Range.assign(&group(members))), expected);
 }
 
 #[test]
 fn range_sorts_threads_as_text_even_across_members_whose_ids_share_a_prefix() {
     let plan = Strategy::Range.assign(&group(&[("x", &[("t14", 11)]), ("x-1", &[("t14", 2)])]));
-    let expected = [
-        "x-0: t14-0 t14-1",
-        "x-1: t14-2",
-        "x-1-0: t14-3",
-        "x-1-1: t14-4",
-        "x-10: t14-5",
-        "x-2: t14-6",
-        "x-3: t14-7",
-        "x-4: t14-8",
-        "x-5: t14-9",
-        "x-6: t14-10",
-        "x-7: t14-11",
-        "x-8: t14-12",
-        "x-9: t14-13",
-    ];
-    assert_eq!(lines(&plan), expected);
+    let threads = ["1", "1-0", "1-1", "10", "2", "3", "4", "5", "6", "7", "8", "9"];
+    let singles = (2..).zip(threads).map(|(partition, thread)| format!("x-{thread}: t14-{partition}"));
+    assert_eq!(lines(&plan), [vec!["x-0: t14-0 t14-1".to_owned()], singles.collect()].concat());
 }
 
 #[test]
@@ -116,12 +91,7 @@ fn round_robin_skips_threads_without_the_topic() {
 #[test]
 fn partitions_of_one_hash_are_in_the_order_of_topic_and_partition() {
     assert_eq!(java_hash("Aa-0"), java_hash("BB-0"));
-    let topics: BTreeMap<_, _> = ["BB", "Aa"].map(|topic| (topic.into(), 2)).into();
-    let snapshot = GroupSnapshot {
-        members: vec![Member { id: "m".into(), topics }],
-        partitions: ["BB", "Aa"].map(|topic| (topic.into(), vec![0, 1])).into(),
-        brokers: 1,
-    };
+    let snapshot = GroupSnapshot::of(&[("m", &[("BB", 2), ("Aa", 2)])], &[("BB", 2), ("Aa", 2)]);
     for strategy in [Strategy::RoundRobinBefore1, Strategy::RoundRobin] {
         assert_eq!(lines(&strategy.assign(&snapshot)), ["m-0: Aa-0 Aa-1", "m-1: BB-0 BB-1"]);
     }

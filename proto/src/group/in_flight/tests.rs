@@ -10,13 +10,8 @@ fn partition(number: i32) -> TopicPartition {
 
 #[test]
 fn a_limit_of_zero_or_one_is_sequential() {
-    for one in [
-        InFlight::default(),
-        InFlight::window(0),
-        InFlight::window(1),
-        InFlight::by_key(0),
-        InFlight::by_key(1),
-    ] {
+    let limited = [0, 1].into_iter().flat_map(|most| [InFlight::window(most), InFlight::by_key(most)]);
+    for one in limited.chain([InFlight::default()]) {
         assert_eq!(one, InFlight::one());
         assert!(one.is_one() && one.most() == 1 && !one.is_by_key());
     }

@@ -4,26 +4,22 @@ use crate::group::{Member, SessionNumber, Strategy};
 const BACKOFF: u64 = 2000;
 const LIMIT: u64 = 4 * BACKOFF;
 
-fn snapshot(members: &[(&str, &[(&str, u32)])], topics: &[(&str, i32)]) -> GroupSnapshot {
-    let member = |(id, topics): &(&str, &[(&str, u32)])| Member {
-        id: (*id).to_owned(),
-        topics: topics.iter().map(|(topic, streams)| ((*topic).into(), *streams)).collect(),
-    };
-    GroupSnapshot {
-        members: members.iter().map(member).collect(),
-        partitions: topics.iter().map(|(topic, n)| ((*topic).into(), (0..*n).collect())).collect(),
-        brokers: 1,
-    }
-}
-
+/// Members a, b and c on topic t, which has three partitions.
 /// Members a, b and c on topic t, which has three partitions.
 fn three() -> GroupSnapshot {
-    snapshot(&[("a", &[("t", 1)]), ("b", &[("t", 1)]), ("c", &[("t", 1)])], &[("t", 3)])
+    GroupSnapshot::of(&[("a", &[("t", 1)]), ("b", &[("t", 1)]), ("c", &[("t", 1)])], &[("t", 3)])
 }
 
 fn check(strategy: Strategy) -> PeerCheck {
     let consumer_id = "a".to_owned();
     PeerCheck::new(Settings { consumer_id, strategy, backoff: BACKOFF, max_retries: 4, drain: 0 })
+}
+
+/// A check of the range strategy that has read [`three`] at time 0.
+fn check_of_three() -> PeerCheck {
+    let mut check = check(Strategy::Range);
+    check.group_read(0, &three());
+    check
 }
 
 /// Owners as `topic-partition` and thread.
@@ -78,7 +74,8 @@ fn a_healthy_group_is_checked_once() {
 fn members_that_poll_for_topics_get_the_time_to_learn_of_partitions() {
     const LATE: u64 = 60_000;
     let mut check = check(Strategy::Range).learning_late(LATE);
-    let group = |partitions| snapshot(&[("a", &[("t", 1)]), ("b", &[("t", 1)])], &[("t", partitions)]);
+    let group =
+        |partitions| GroupSnapshot::of(&[("a", &[("t", 1)]), ("b", &[("t", 1)])], &[("t", partitions)]);
     check.group_read(0, &group(2));
     look(&mut check, LATE + LIMIT, &[("t-0", "a-0"), ("t-1", "b-0")]);
     check.group_read(100_000, &group(4));
@@ -90,8 +87,7 @@ fn members_that_poll_for_topics_get_the_time_to_learn_of_partitions() {
 
 #[test]
 fn an_idle_member_is_reported_once_until_it_recovers() {
-    let mut check = check(Strategy::Range);
-    check.group_read(0, &three());
+    let mut check = check_of_three();
     let nodes = [("t-0", "a-0"), ("t-1", "b-0")];
     let whole = [("t-0", "a-0"), ("t-1", "b-0"), ("t-2", "c-0")];
     assert_eq!(look(&mut check, LIMIT, &nodes), (Look::All, false), "once is not enough");
@@ -113,38 +109,28 @@ fn an_idle_member_is_reported_once_until_it_recovers() {
 }
 
 #[test]
-fn a_fault_is_cleared_when_its_member_leaves() {
-    let mut check = check(Strategy::Range);
-    check.group_read(0, &three());
+fn a_fault_is_cleared_only_when_its_member_leaves_and_is_not_reported_again() {
+    let mut check = check_of_three();
     let nodes = [("t-0", "a-0"), ("t-1", "b-0")];
     look(&mut check, LIMIT, &nodes);
     look(&mut check, LIMIT + BACKOFF, &nodes);
     assert_eq!(check.faults().len(), 1);
-    let mut rest = three();
-    rest.members.pop();
-    check.group_read(20_000, &rest);
-    assert_eq!((check.due(), check.faults()), (Some(20_000 + LIMIT), &[][..]));
-}
 
-#[test]
-fn another_change_of_the_group_neither_clears_nor_repeats_a_report() {
-    let mut check = check(Strategy::Range);
-    check.group_read(0, &three());
-    let nodes = [("t-0", "a-0"), ("t-1", "b-0")];
-    look(&mut check, LIMIT, &nodes);
-    look(&mut check, LIMIT + BACKOFF, &nodes);
-    let mut more = three();
+    let (mut more, mut rest) = (three(), three());
     more.members.push(Member { id: "d".to_owned(), topics: more.members[0].topics.clone() });
     check.group_read(20_000, &more);
     assert_eq!(check.faults().len(), 1);
     assert_eq!(look(&mut check, 20_000 + LIMIT, &nodes), (Look::All, false));
     assert_eq!(check.faults().len(), 1);
+
+    rest.members.pop();
+    check.group_read(40_000, &rest);
+    assert_eq!((check.due(), check.faults()), (Some(40_000 + LIMIT), &[][..]));
 }
 
 #[test]
 fn only_a_changed_snapshot_restarts_the_waiting_time() {
-    let mut check = check(Strategy::Range);
-    check.group_read(0, &three());
+    let mut check = check_of_three();
     check.group_read(100, &three());
     assert_eq!(check.due(), Some(LIMIT));
     let (asked, _) = check.look(LIMIT).unwrap();
@@ -164,8 +150,7 @@ fn only_a_changed_snapshot_restarts_the_waiting_time() {
 
 #[test]
 fn a_failed_read_is_retried_after_the_backoff() {
-    let mut check = check(Strategy::Range);
-    check.group_read(0, &three());
+    let mut check = check_of_three();
     let (asked, _) = check.look(LIMIT).unwrap();
     assert!(!check.owners_read(LIMIT + 7, asked, Err(())));
     assert_eq!(check.due(), Some(LIMIT + 7 + BACKOFF));
@@ -186,32 +171,26 @@ fn a_wrong_owner_is_reported_with_the_assigned_member() {
 
 #[test]
 fn a_partial_claim_is_reported_as_unclaimed() {
-    let group = snapshot(&[("a", &[("t", 1)]), ("b", &[("t", 1)])], &[("t", 4)]);
+    let group = GroupSnapshot::of(&[("a", &[("t", 1)]), ("b", &[("t", 1)])], &[("t", 4)]);
     let faults = report(Strategy::Range, &group, &[("t-0", "a-0"), ("t-1", "a-0"), ("t-2", "b-0")]);
-    assert_eq!(
-        (faults.len(), &faults[0].problem, names(&faults[0].partitions)),
-        (1, &Problem::Unclaimed, vec!["t-3".into()])
-    );
+    let [fault] = &faults[..] else { panic!("{faults:?}") };
+    assert_eq!((&fault.problem, names(&fault.partitions)), (&Problem::Unclaimed, vec!["t-3".into()]));
 }
 
 #[test]
 fn the_members_own_pending_work_is_not_reported() {
     let faults = report(Strategy::Range, &three(), &[("t-1", "b-0"), ("t-2", "x-0")]);
     let [fault] = &faults[..] else { panic!("{faults:?}") };
-    assert_eq!(
-        (fault.member.as_str(), fault.likely),
-        ("x", Some(Likely::NotRegistered)),
-        "t-0 is ours to claim"
-    );
-    let mut check = check(Strategy::Range);
-    check.group_read(0, &three());
+    assert_eq!((&*fault.member, fault.likely), ("x", Some(Likely::NotRegistered)), "t-0 is ours to claim");
+
+    let mut check = check_of_three();
     look(&mut check, LIMIT, &[("t-0", "a-0"), ("t-1", "b-0"), ("t-2", "a-0")]);
     assert_eq!(check.due(), None, "this member releases t-2 itself");
 }
 
 #[test]
 fn a_refusal_of_round_robin_before_0_10_2_is_given_as_the_reason() {
-    let group = snapshot(&[("a", &[("t", 1), ("u", 1)]), ("b", &[("t", 1)])], &[("t", 2), ("u", 1)]);
+    let group = GroupSnapshot::of(&[("a", &[("t", 1), ("u", 1)]), ("b", &[("t", 1)])], &[("t", 2), ("u", 1)]);
     let plan = Strategy::RoundRobinBefore1.assign(&group);
     let ours: Vec<_> = plan.iter().filter(|(_, thread)| thread.consumer() == "a").collect();
     let ours: Vec<_> = ours.iter().map(|(tp, thread)| (tp.to_string(), thread.to_string())).collect();
@@ -228,7 +207,10 @@ fn a_refusal_of_round_robin_before_0_10_2_is_given_as_the_reason() {
 
 #[test]
 fn a_peers_strategy_is_inferred_from_its_partitions() {
-    let group = snapshot(&[("a", &[("t14", 1)]), ("b", &[("t14", 1)]), ("c", &[("t14", 1)])], &[("t14", 14)]);
+    let group = GroupSnapshot::of(
+        &[("a", &[("t14", 1)]), ("b", &[("t14", 1)]), ("c", &[("t14", 1)])],
+        &[("t14", 14)],
+    );
     let all = [Strategy::Range, Strategy::RoundRobinBefore1, Strategy::RoundRobin];
     for ours in all {
         for theirs in all.into_iter().filter(|strategy| *strategy != ours) {

@@ -89,16 +89,10 @@ fn each_ownership_problem_is_reported_with_its_path() {
 
 #[test]
 fn an_owner_must_subscribe_by_name_or_by_its_filter() {
-    let filtered = |filter: &'static str| {
-        move |view: &mut GroupView| {
-            let member = &mut view.members[0];
-            (member.pattern, member.subscription) = ("white_list".to_owned(), filter.to_owned());
-        }
-    };
     let mut view = healthy();
-    filtered("t|u")(&mut view);
+    (view.members[0].pattern, view.members[0].subscription) = ("white_list".to_owned(), "t|u".to_owned());
     assert!(verify(&view, &view).is_good());
-    filtered("u")(&mut view);
+    view.members[0].subscription = "u".to_owned();
     let kinds: Vec<_> = verify(&view, &view).reasons.iter().map(|reason| reason.kind).collect();
     assert_eq!(kinds, [ReasonKind::OwnerNotSubscribed; 2]);
 }

@@ -50,14 +50,12 @@ fn no_match_lists_what_is_on_offer() {
 
 #[test]
 fn a_listener_without_host_or_port_is_not_dialled() {
-    assert!(
-        plaintext(r#"{"host":null,"port":-1,"version":1}"#).unwrap_err().contains("PLAINTEXT://(no host):-1")
-    );
-    assert!(
-        plaintext(r#"{"endpoints":["PLAINTEXT://:9092"],"version":2}"#)
-            .unwrap_err()
-            .contains("(no host):9092")
-    );
+    for (data, listed) in [
+        (r#"{"host":null,"port":-1,"version":1}"#, "PLAINTEXT://(no host):-1"),
+        (r#"{"endpoints":["PLAINTEXT://:9092"],"version":2}"#, "(no host):9092"),
+    ] {
+        assert!(plaintext(data).unwrap_err().contains(listed), "{data}");
+    }
     assert!(plaintext(r#"{"endpoints":["PLAINTEXT://h:-1"],"version":2}"#).is_err());
     let second = r#"{"endpoints":["PLAINTEXT://:9092","PLAINTEXT://h:9092"],"version":2}"#;
     assert_eq!(plaintext(second), at("h", 9092));

@@ -81,12 +81,9 @@ fn chroots_that_differ_are_refused_with_the_right_form() {
 
 #[test]
 fn nonsense_is_refused() {
-    for text in
-        ["", " ", ",", "/kafka", ":2181", "z1:", "z1:0", "z1:65536", "z1:x", "z 1", "[::1", "[::1]2181"]
-    {
-        assert!(text.parse::<ConnectString>().is_err(), "{text:?}");
-    }
-    for text in ["z1/a//b", "z1/../a", "z1/.", "z1//a", "zk://z1:2181/kafka"] {
+    let hosts =
+        ["", " ", ",", "/kafka", ":2181", "z1:", "z1:0", "z1:65536", "z1:x", "z 1", "[::1", "[::1]2181"];
+    for text in hosts.iter().chain(&["z1/a//b", "z1/../a", "z1/.", "z1//a", "zk://z1:2181/kafka"]) {
         assert!(text.parse::<ConnectString>().is_err(), "{text:?}");
     }
     assert!(refusal("z1:99999").contains(r#""99999" is not a port"#));

@@ -37,12 +37,8 @@ fn writes_the_bytes_seen_live() {
 fn filters_are_escaped_once_and_the_slash_too() {
     let record = Registration::new(white(r#"lcs[A-Z]\w*,x"y/z"#, 2), 1);
     assert!(record.to_json().contains(r#"{"lcs[A-Z]\\w*|x\"y\/z":2}"#), "{}", record.to_json());
-    let record = Registration::new(white("a\u{8}\u{c}\n\r\tb\u{1}\u{1f}\u{7f}\u{9f}é", 1), 1);
-    assert!(
-        record.to_json().contains(r#"{"a\b\f\n\r\tb\u0001\u001f\u007f\u009fé":1}"#),
-        "{}",
-        record.to_json()
-    );
+    let json = Registration::new(white("a\u{8}\u{c}\n\r\tb\u{1}\u{1f}\u{7f}\u{9f}é", 1), 1).to_json();
+    assert!(json.contains(r#"{"a\b\f\n\r\tb\u0001\u001f\u007f\u009fé":1}"#), "{json}");
 }
 
 #[test]

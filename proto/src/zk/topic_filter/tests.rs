@@ -40,12 +40,8 @@ fn the_whole_name_must_match() {
 #[test]
 fn black_lists_allow_the_rest() {
     let filter = TopicFilter::black_list("t14|u.*").unwrap();
-    assert!(
-        filter.allows("t5", INTERNAL_TOPICS)
-            && !filter.allows("t14", INTERNAL_TOPICS)
-            && !filter.allows("u2", INTERNAL_TOPICS)
-    );
-    assert!(filter.allows("t141", INTERNAL_TOPICS));
+    let allowed = ["t5", "t14", "u2", "t141"].map(|topic| filter.allows(topic, INTERNAL_TOPICS));
+    assert_eq!(allowed, [true, false, false, true]);
 }
 
 #[test]
@@ -140,33 +136,11 @@ fn unsupported_constructs_are_rejected() {
 
 #[test]
 fn what_java_refuses_is_refused() {
-    for filter in [
-        "*a",
-        "a**",
-        "(",
-        "a)",
-        "[a",
-        "[",
-        "[]",
-        "[^]",
-        "[z-a]",
-        r"a\",
-        r"\y",
-        "a{1,3}",
-        "a{2,}",
-        "a{",
-        "(?",
-        "(?<1>a)",
-        "(?<n>a)(?<n>b)",
-        "(?y)",
-        "|*",
-        "(*a)",
-        r"\x4",
-        r"\u004",
-        r"[a-\d]",
-        "(?i)*",
-        "(?i",
-    ] {
+    let repetitions = ["*a", "a**", "a{1,3}", "a{2,}", "a{", "|*", "(*a)", "(?i)*"];
+    let groups = ["(", "a)", "(?", "(?<1>a)", "(?<n>a)(?<n>b)", "(?y)", "(?i"];
+    let classes = ["[a", "[", "[]", "[^]", "[z-a]", r"[a-\d]"];
+    let escapes = [r"a\", r"\y", r"\x4", r"\u004"];
+    for filter in [&repetitions[..], &groups, &classes, &escapes].concat() {
         let error = TopicFilter::white_list(filter).expect_err(filter);
         assert!(matches!(error, TopicFilterError::Invalid { .. }), "{filter}: {error}");
     }

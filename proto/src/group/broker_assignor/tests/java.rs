@@ -37,14 +37,9 @@ fn cases() -> Vec<Case> {
 
 #[test]
 fn range_and_round_robin_equal_javas() {
-    for case in cases() {
-        assert_eq!(assign(Assignor::Range, &case.members, &case.counts), case.range, "{}", case.text);
-        assert_eq!(
-            assign(Assignor::RoundRobin, &case.members, &case.counts),
-            case.round_robin,
-            "{}",
-            case.text
-        );
+    for Case { text, counts, members, range, round_robin, .. } in cases() {
+        assert_eq!(assign(Assignor::Range, &members, &counts), range, "{text}");
+        assert_eq!(assign(Assignor::RoundRobin, &members, &counts), round_robin, "{text}");
     }
 }
 

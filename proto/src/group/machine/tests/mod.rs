@@ -4,12 +4,11 @@ mod grants;
 mod regressions;
 mod story;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use self::story::{NOTHING, OTHER, SESSION, Story, names, tp};
 use super::{Effect, Generation, Input, Machine, Phase, Reason};
-use crate::group::{GroupSnapshot, Member, Owner, SessionNumber};
+use crate::group::{GroupSnapshot, Owner, SessionNumber};
 
 #[test]
 fn a_member_joins_alone() {
@@ -26,9 +25,7 @@ fn a_member_joins_alone() {
 
 #[test]
 fn only_what_moves_is_stopped_when_a_member_joins_and_claimed_when_it_leaves() {
-    let mut b = Story::owner_of_two();
-    assert_eq!(b.triggered(Reason::ConsumersChanged), ["read group"]);
-    assert_eq!(b.group(&[("g_b", 1), ("g_c", 1)], 2), ["stop a-1"]);
+    let mut b = Story::stopping_one();
     assert_eq!(b.stopped("a-1"), ["release a-1"]);
     assert_eq!(b.released("a-1"), NOTHING);
     assert_eq!(b.machine.phase(), Phase::Stable);
@@ -64,10 +61,7 @@ fn a_claim_waits_for_the_previous_owner() {
 /// Otherwise two members with different snapshots could wait for each other.
 #[test]
 fn a_trigger_aborts_the_wait_for_another_owner() {
-    let mut b = Story::owner_of_two();
-    b.triggered(Reason::PartitionsChanged);
-    b.group(&[("g_b", 1)], 3);
-    b.occupied("a-2", OTHER, "g_c-0");
+    let mut b = Story::waiting_for_a_third();
     assert_eq!(b.triggered(Reason::ConsumersChanged), ["read group"]);
     // the wait has ended, so the free node is not claimed
     assert_eq!(b.owner_is("a-2", None), NOTHING);
@@ -169,9 +163,7 @@ fn a_deleted_owner_node_loses_only_its_partition() {
 /// A partition is revoked, lost and claimed again. The end of the first stop says nothing about the second claim.
 #[test]
 fn the_result_of_an_older_stop_is_ignored() {
-    let mut b = Story::owner_of_two();
-    b.triggered(Reason::ConsumersChanged);
-    assert_eq!(b.group(&[("g_b", 1), ("g_c", 1)], 2), ["stop a-1"]);
+    let mut b = Story::stopping_one();
     let first = b.generation();
     assert_eq!(b.owner_is("a-1", None), ["drop a-1", "read group"]);
     b.group(&[("g_b", 1)], 2);
@@ -231,8 +223,7 @@ fn a_member_keeps_its_partitions_while_there_are_no_brokers() {
     let mut b = Story::owner_of_two();
     b.triggered(Reason::BrokersChanged);
     let generation = b.generation();
-    let members = vec![Member { id: "g_b".to_owned(), topics: BTreeMap::from([(Arc::from("a"), 1)]) }];
-    let snapshot = GroupSnapshot { members, ..GroupSnapshot::default() };
+    let snapshot = GroupSnapshot { brokers: 0, ..GroupSnapshot::of(&[("g_b", &[("a", 1)])], &[]) };
     assert_eq!(b.step(Input::GroupRead { generation, outcome: Ok(snapshot) }), ["wake at 2000"]);
     assert_eq!(names(b.machine.running().map(|(tp, _)| tp)), "a-0 a-1");
     // a new broker ends the backoff early

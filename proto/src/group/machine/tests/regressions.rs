@@ -8,10 +8,7 @@ use super::story::{NOTHING, OTHER, SESSION, Story, tp};
 /// A claim under the abandoned plan would hold the partition idle until the backoff ends.
 #[test]
 fn a_backoff_ends_the_waits_of_the_plan_before_it() {
-    let mut b = Story::owner_of_two();
-    b.triggered(Reason::PartitionsChanged);
-    b.group(&[("g_b", 1)], 3);
-    b.occupied("a-2", OTHER, "g_c-0");
+    let mut b = Story::waiting_for_a_third();
     assert_eq!(b.owner_unknown("a-0"), ["wake at 2000"]);
     assert_eq!(b.owner_is("a-2", None), NOTHING);
 }
@@ -19,17 +16,13 @@ fn a_backoff_ends_the_waits_of_the_plan_before_it() {
 /// A release that waited for the backoff could come after a Scala successor's last attempt.
 #[test]
 fn a_failed_step_does_not_delay_a_release() {
-    let mut b = Story::owner_of_two();
-    b.triggered(Reason::ConsumersChanged);
-    assert_eq!(b.group(&[("g_b", 1), ("g_c", 1)], 2), ["stop a-1"]);
+    let mut b = Story::stopping_one();
     assert_eq!(b.owner_unknown("a-0"), NOTHING);
     assert_eq!(b.stopped("a-1"), ["release a-1"]);
     assert_eq!(b.released("a-1"), ["wake at 2000"]);
     assert_eq!(b.rings(2_000), ["read owner a-0", "read group"]);
     // after a lost delete, the node is read before the next plan and deleted again if necessary
-    let mut b = Story::owner_of_two();
-    b.triggered(Reason::ConsumersChanged);
-    b.group(&[("g_b", 1), ("g_c", 1)], 2);
+    let mut b = Story::stopping_one();
     b.stopped("a-1");
     assert_eq!(b.not_released("a-1"), ["wake at 2000"]);
     assert_eq!(b.rings(2_000), ["read owner a-1", "read group"]);
@@ -93,9 +86,7 @@ fn a_node_moved_late_is_still_held() {
 /// Two members join in quick succession. Consecutive revocations would take twice as long as rule 6 allows.
 #[test]
 fn a_second_revocation_does_not_wait_for_the_first() {
-    let mut b = Story::owner_of_two();
-    b.triggered(Reason::ConsumersChanged);
-    assert_eq!(b.group(&[("g_b", 1), ("g_c", 1)], 2), ["stop a-1"]);
+    let mut b = Story::stopping_one();
     let before = b.generation();
     assert_eq!(b.triggered(Reason::ConsumersChanged), ["read group"]);
     // a release does not wait for the read

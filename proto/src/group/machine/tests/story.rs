@@ -1,12 +1,11 @@
 //! Drives a single machine step by step.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use super::super::{ClaimAnswer, Effect, Generation, Input, Machine, Owner, Phase, Progress, Reason};
 use super::super::{SessionNumber, Settings};
 use crate::TopicPartition;
-use crate::group::{GroupSnapshot, Member, Strategy};
+use crate::group::{GroupSnapshot, Strategy};
 
 pub const SESSION: SessionNumber = SessionNumber(7);
 pub const OTHER: SessionNumber = SessionNumber(8);
@@ -84,6 +83,23 @@ impl Story {
         b
     }
 
+    /// The owner of two partitions, which stops `a-1` because `g_c` has joined.
+    pub fn stopping_one() -> Self {
+        let mut b = Self::owner_of_two();
+        assert_eq!(b.triggered(Reason::ConsumersChanged), ["read group"]);
+        assert_eq!(b.group(&[("g_b", 1), ("g_c", 1)], 2), ["stop a-1"]);
+        b
+    }
+
+    /// The owner of two partitions, which waits for `g_c` to release the new `a-2`.
+    pub fn waiting_for_a_third() -> Self {
+        let mut b = Self::owner_of_two();
+        b.triggered(Reason::PartitionsChanged);
+        b.group(&[("g_b", 1)], 3);
+        b.occupied("a-2", OTHER, "g_c-0");
+        b
+    }
+
     pub fn step(&mut self, input: Input) -> Vec<String> {
         self.machine.step(self.now, input).iter().filter_map(summary).collect()
     }
@@ -93,23 +109,15 @@ impl Story {
     }
 
     pub fn registered(&mut self, session: SessionNumber) -> Vec<String> {
-        let generation = self.generation();
-        self.step(Input::Registered { generation, outcome: Ok(session) })
+        self.step(Input::Registered { generation: self.generation(), outcome: Ok(session) })
     }
 
     /// Supplies a snapshot with these members and stream counts, and this many partitions of topic `a`.
     pub fn group(&mut self, members: &[(&str, u32)], partitions: i32) -> Vec<String> {
-        let member = |(id, threads): &(&str, u32)| Member {
-            id: (*id).to_owned(),
-            topics: BTreeMap::from([(Arc::from("a"), *threads)]),
-        };
-        let snapshot = GroupSnapshot {
-            members: members.iter().map(member).collect(),
-            partitions: BTreeMap::from([(Arc::from("a"), (0..partitions).collect())]),
-            brokers: 1,
-        };
-        let generation = self.generation();
-        self.step(Input::GroupRead { generation, outcome: Ok(snapshot) })
+        let topics = Vec::from_iter(members.iter().map(|(_, threads)| [("a", *threads)]));
+        let members = Vec::from_iter(members.iter().zip(&topics).map(|((id, _), topics)| (*id, &topics[..])));
+        let outcome = Ok(GroupSnapshot::of(&members, &[("a", partitions)]));
+        self.step(Input::GroupRead { generation: self.generation(), outcome })
     }
 
     pub fn triggered(&mut self, reason: Reason) -> Vec<String> {
@@ -143,8 +151,10 @@ impl Story {
     }
 
     pub fn stopped(&mut self, partition: &str) -> Vec<String> {
-        let generation = self.generation();
-        self.step(Input::Stopped { generation, partitions: BTreeSet::from([tp(partition)]) })
+        self.step(Input::Stopped {
+            generation: self.generation(),
+            partitions: BTreeSet::from([tp(partition)]),
+        })
     }
 
     pub fn released(&mut self, partition: &str) -> Vec<String> {
@@ -158,7 +168,6 @@ impl Story {
 
     pub fn rings(&mut self, later: u64) -> Vec<String> {
         self.now += later;
-        let generation = self.generation();
-        self.step(Input::TimerRang { generation })
+        self.step(Input::TimerRang { generation: self.generation() })
     }
 }

@@ -181,19 +181,13 @@ impl Story {
     }
 
     fn main(&mut self, response: impl Into<Response>) -> String {
-        self.step(Input::Answered {
-            lane: Track::Main,
-            coordinator: self.broker.into(),
-            response: response.into(),
-        })
+        let (coordinator, response) = (self.broker.into(), response.into());
+        self.step(Input::Answered { lane: Track::Main, coordinator, response })
     }
 
     fn beat(&mut self, response: impl Into<Response>) -> String {
-        self.step(Input::Answered {
-            lane: Track::Heartbeat,
-            coordinator: self.broker.into(),
-            response: response.into(),
-        })
+        let (coordinator, response) = (self.broker.into(), response.into());
+        self.step(Input::Answered { lane: Track::Heartbeat, coordinator, response })
     }
 
     fn fail(&mut self, track: Track) -> String {
