@@ -82,10 +82,8 @@ async fn register_claim_and_delete_survive_a_lost_reply() {
     ensemble.lose_reply(id);
     assert_eq!(session.ask(claim()).await, Ok(Claim::Created { owner: id }));
     ensemble.lose_reply(id);
-    assert_eq!(
-        session.ask(Delete { session: registered.session, path: OWNER.to_owned(), version: None }).await,
-        Ok(())
-    );
+    let delete = Delete { session: registered.session, path: OWNER.to_owned(), version: None };
+    assert_eq!(session.ask(delete).await, Ok(()));
     // the second claim found the node and set a watch on it
     assert_eq!(session.event().await, SessionEvent::Deleted { path: OWNER.to_owned() });
     assert!(session.events.try_recv().is_err());

@@ -11,8 +11,7 @@ use kafka_troupe_actors::offset_committer::{
 };
 use kafka_troupe_actors::registry::{Claim, Position, TopicRegistry};
 use kafka_troupe_actors::supervise::{ChildExited, ExitGuard, Slot};
-use kafka_troupe_actors::zk_session;
-use kafka_troupe_actors::zk_session::{ClientHolder, Register};
+use kafka_troupe_actors::zk_session::{self, ClientHolder};
 use kafka_troupe_proto::group::{Generation, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use kafka_troupe_proto::zk::paths::GroupPaths;
@@ -91,8 +90,7 @@ impl Member {
         let holder = ClientHolder::new(lease.clone());
         let session = ZkSession::start(&Arbiter::current(), config, Arc::new(zk.clone()), holder, None);
         asked(session.send(WaitConnected)).await.unwrap();
-        let ids = Register { path: format!("/consumers/g/ids/g_{name}"), data: b"{}".to_vec() };
-        let registered = asked(session.send(ids)).await.unwrap();
+        let registered = asked(session.send(register(&format!("/consumers/g/ids/g_{name}")))).await.unwrap();
         let (slot, registry) = (Slot::default(), Arc::new(TopicRegistry::default()));
         slot.set(session.clone());
         let shared = registry.clone();
@@ -114,18 +112,8 @@ impl Member {
             OffsetCommitter::new(parts).start()
         };
         let thread = ConsumerThreadId::new(&format!("g_{name}"), 0);
-        Self {
-            zk,
-            session,
-            committer: make(),
-            lease,
-            registered,
-            registry,
-            thread,
-            crashes,
-            make: Rc::new(make),
-            other: other.clone(),
-        }
+        let (other, committer, make) = (other.clone(), make(), Rc::new(make));
+        Self { zk, other, session, committer, lease, registered, registry, thread, make, crashes }
     }
 
     pub fn id(&self) -> i64 {

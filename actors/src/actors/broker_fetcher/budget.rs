@@ -117,10 +117,8 @@ mod tests {
         let (budget, streams) = (Arc::new(Budget::new(1)), [stream(900), stream(300)]);
         let all = || streams.to_vec();
         let first = budget.ask(all(), 5_000);
-        assert_eq!(
-            [first.bytes, budget.ask(all(), 5_000).bytes, budget.ask(all(), 700).bytes],
-            [1_200, 1_200, 700]
-        );
+        let bytes = [first.bytes, budget.ask(all(), 5_000).bytes, budget.ask(all(), 700).bytes];
+        assert_eq!(bytes, [1_200, 1_200, 700]);
         assert!(budget.asked().is_empty());
     }
 }

@@ -9,10 +9,11 @@ use kafka_troupe_proto::group::{Generation, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 
 use crate::actors::broker_fetcher::Assigned;
+use crate::base::supervise::ChildExited;
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};
 use crate::data::registry::{Claim, Credit, FetchedChunk, OwnedPartition, Position};
 
-/// A stream that discards all chunks.
+/// A stream that discards all chunks, or a parent that ignores the exits of its children.
 pub(crate) struct Sink;
 
 impl Actor for Sink {
@@ -23,6 +24,12 @@ impl Handler<FetchedChunk> for Sink {
     type Result = ();
 
     fn handle(&mut self, _: FetchedChunk, _: &mut Context<Self>) {}
+}
+
+impl Handler<ChildExited> for Sink {
+    type Result = ();
+
+    fn handle(&mut self, _: ChildExited, _: &mut Context<Self>) {}
 }
 
 /// Stops a [`Sink`].

@@ -6,7 +6,8 @@ use kafka_troupe_proto::kafka::frame::ApiKey;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::base::supervise::{ChildExited, Slot};
+use crate::actors::broker_fetcher::test_claims::Sink;
+use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 use crate::clients::broker_connection::{ConnectOptions, Transport};
 use crate::clients::brokers::Cluster;
@@ -16,18 +17,6 @@ const CLASSIC: &str = "group.protocol=classic";
 const CONSUMER: &str = "group.protocol=consumer";
 const MOMENT: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
-
-struct Parent;
-
-impl Actor for Parent {
-    type Context = Context<Self>;
-}
-
-impl Handler<ChildExited> for Parent {
-    type Result = ();
-
-    fn handle(&mut self, _: ChildExited, _: &mut Context<Self>) {}
-}
 
 /// A member that revokes at once.
 #[derive(Default)]
@@ -60,7 +49,7 @@ impl Member {
                 }
                 lock(&events).push(event);
             }),
-            guard: ExitGuard::new("group-session", 1, Parent.start().recipient()),
+            guard: ExitGuard::new("group-session", 1, Sink.start().recipient()),
         };
         self.session.set(GroupSession::new(parts).start());
         self.join();

@@ -3,33 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_troupe_proto::group::Then;
-use kafka_troupe_proto::group::{FailurePolicy, InFlight};
+use kafka_troupe_proto::group::{FailurePolicy, InFlight, Then};
 use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
 
 use super::*;
 use crate::actors::broker_fetcher::test_claims::{Sink, claim, live_claim};
-use crate::base::supervise::ChildExited;
 use crate::data::record::{HandlerResult, Record};
 use crate::system::subscription::Subscription;
 
-struct Parent;
-
-impl Actor for Parent {
-    type Context = Context<Self>;
-}
-
-impl Handler<ChildExited> for Parent {
-    type Result = ();
-
-    fn handle(&mut self, _: ChildExited, _: &mut Context<Self>) {}
-}
-
-fn stream(credit: &Arc<Credit>) -> Addr<StreamQueue> {
-    handled_stream(credit, None)
-}
-
-fn handled_stream(credit: &Arc<Credit>, handler: Option<HandlerFactory>) -> Addr<StreamQueue> {
+fn stream(credit: &Arc<Credit>, handler: Option<HandlerFactory>) -> Addr<StreamQueue> {
     let parts = StreamParts {
         name: "topic-0".to_owned(),
         credit: Arc::clone(credit),
@@ -39,7 +21,7 @@ fn handled_stream(credit: &Arc<Credit>, handler: Option<HandlerFactory>) -> Addr
         letters: None,
         registry: Arc::default(),
         fetchers: Slot::default(),
-        guard: ExitGuard::new("stream", 1, Parent.start().recipient()),
+        guard: ExitGuard::new("stream", 1, Sink.start().recipient()),
     };
     StreamQueue::new(parts).start()
 }
@@ -60,7 +42,7 @@ async fn a_rejected_chunk_is_no_longer_in_transit() {
     ];
     for (hinder, why) in hindrances {
         let credit = Arc::new(Credit::new(2, 1_000));
-        let (stream, partition) = (stream(&credit), claim(0, Some(7), &credit));
+        let (stream, partition) = (stream(&credit, None), claim(0, Some(7), &credit));
         stream.do_send(chunk(&partition, 7));
         hinder(&partition);
         assert!(partition.positions.has_chunk_in_transit(), "{why}");
@@ -72,7 +54,7 @@ async fn a_rejected_chunk_is_no_longer_in_transit() {
 #[actix::test]
 async fn a_chunk_for_a_stopped_stream_is_no_longer_in_transit() {
     let credit = Arc::new(Credit::new(2, 1_000));
-    let (ended, partition) = (stream(&credit), claim(0, Some(7), &credit));
+    let (ended, partition) = (stream(&credit, None), claim(0, Some(7), &credit));
     ended.send(Stop).await.expect("the stream is running");
     ended.do_send(chunk(&partition, 7));
     // an actor that stops with the chunk in its mailbox
@@ -109,7 +91,7 @@ async fn a_dead_letter_without_a_writer_stops_its_partition() {
         let subscription = Subscription::topic("topic").on_failure(policy).in_flight(in_flight);
         let credit = Arc::new(Credit::new(4, 1_000));
         let partition = live_claim(0, Some(0), &credit);
-        let stream = handled_stream(&credit, subscription.handle(|| Fails).into_handler());
+        let stream = stream(&credit, subscription.handle(|| Fails).into_handler());
         for offset in 0..2 {
             let mut batch = RecordBatchWriter::new(offset);
             batch.push(&NewRecord { value: Some(b"v"), ..NewRecord::default() });
@@ -138,15 +120,9 @@ fn a_record_copied_out_of_its_chunk_keeps_its_bytes_and_its_nulls() {
         batch.push(&NewRecord { key, value, ..NewRecord::default() });
         batch.push(&NewRecord { key, value, headers: &[("name", value)], ..NewRecord::default() });
     }
-    let (partition, options) =
-        (live_claim(0, Some(0), &Arc::new(Credit::new(2, 1_000))), ReadOptions::default());
-    let chunk = FetchedChunk::new(
-        Arc::clone(&partition),
-        0,
-        18,
-        batch.finish().expect("the batch is small"),
-        Vec::new(),
-    );
+    let partition = live_claim(0, Some(0), &Arc::new(Credit::new(2, 1_000)));
+    let (bytes, options) = (batch.finish().expect("the batch is small"), ReadOptions::default());
+    let chunk = FetchedChunk::new(Arc::clone(&partition), 0, 18, bytes, Vec::new());
     let (records, _) =
         reader::ChunkReader::new(chunk, &options).records_between(&mut options.decompressor(), 0, 18);
     assert_eq!(records.len(), 18);

@@ -99,12 +99,14 @@ async fn a_tls_or_http_port_is_identified_in_the_error() {
 }
 
 #[tokio::test]
-async fn a_lying_size_costs_no_memory() {
-    let mut lie = 100_000_000_u32.to_be_bytes().to_vec();
-    lie.extend([0, 0, 0, 1, 0, 0, 0]);
-    let mut connection = broker(vec![versions(), lie], 200).await;
-    let error = connection.call(&MetadataRequest::default()).await.expect_err("the rest never comes");
-    assert!(matches!(error.problem, ConnectionProblem::TimedOut { .. }), "{error}");
+async fn a_lying_size_of_a_response_or_a_record_set_costs_no_memory() {
+    let lie = [&100_000_000_u32.to_be_bytes()[..], &[0, 0, 0, 1, 0, 0, 0]].concat();
+    let call = broker(vec![versions(), lie], 200).await.call(&MetadataRequest::default()).await;
+    let fetch =
+        broker(vec![versions(), fetched(100_000_000, 5_000)], 200).await.fetch(&fetch_request()).await;
+    for error in [call.err(), fetch.err()].map(|error| error.expect("the rest never comes")) {
+        assert!(matches!(error.problem, ConnectionProblem::TimedOut { .. }), "{error}");
+    }
 }
 
 #[tokio::test]
@@ -193,13 +195,6 @@ async fn a_piece_occupies_little_more_than_its_size() {
     }
 }
 
-#[tokio::test]
-async fn a_lying_record_set_costs_no_memory() {
-    let mut connection = broker(vec![versions(), fetched(100_000_000, 5_000)], 200).await;
-    let error = connection.fetch(&fetch_request()).await.expect_err("the rest never comes");
-    assert!(matches!(error.problem, ConnectionProblem::TimedOut { .. }), "{error}");
-}
-
 /// No real quota produces such a throttle time.
 #[tokio::test]
 async fn a_broker_that_throttles_us_for_weeks_is_asked_again_after_a_minute() {
@@ -284,10 +279,8 @@ async fn a_broker_that_has_only_reported_its_versions_and_closes_may_want_sasl()
 #[tokio::test]
 async fn an_aborted_socket_is_reset_instead_of_closed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let socket = Transport::Tcp
-        .dial("127.0.0.1", listener.local_addr().unwrap().port(), &Default::default())
-        .await
-        .unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let socket = Transport::Tcp.dial("127.0.0.1", port, &Default::default()).await.unwrap();
     let (mut server, _) = listener.accept().await.unwrap();
     socket.abort().unwrap();
     assert_eq!(server.read_u8().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);

@@ -6,7 +6,6 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::clients::broker_connection::{ConnectOptions, Transport};
-use crate::testkit::clock::on_paused_clock;
 use crate::testkit::{Fate, Generation, MemoryBrokers};
 
 /// A client whose seeds are all the brokers that are up. The cluster gets the topics `a` and `b`.
@@ -26,71 +25,58 @@ async fn find(client: &ClusterClient) -> (Result<i32, String>, u128) {
     (found.map(|leaders| leaders.source.id), began.elapsed().as_millis())
 }
 
-#[test]
-fn the_delay_grows_with_the_logarithm_of_the_number_of_silent_brokers() {
+#[tokio::test(start_paused = true)]
+async fn the_delay_grows_with_the_logarithm_of_the_number_of_silent_brokers() {
     for (silent, delay) in [(0, 0), (1, 250), (3, 500), (100, 1_750)] {
-        on_paused_clock(async {
-            let brokers = MemoryBrokers::new(silent + 1);
-            (0..silent).for_each(|id| brokers.set_generation(id, Generation::Silent));
-            assert_eq!(find(&client(&brokers)).await, (Ok(silent), delay));
-        });
+        let brokers = MemoryBrokers::new(silent + 1);
+        (0..silent).for_each(|id| brokers.set_generation(id, Generation::Silent));
+        assert_eq!(find(&client(&brokers)).await, (Ok(silent), delay));
     }
 }
 
-#[test]
-fn a_slow_response_is_used_after_the_next_broker_has_failed() {
-    on_paused_clock(async {
-        let brokers = MemoryBrokers::new(2);
-        let client = client(&brokers);
-        brokers.stop(1);
-        brokers.set_pace(Arc::new(|| Duration::from_millis(900)));
-        // three delays: connect, ApiVersions, Metadata
-        assert_eq!(find(&client).await, (Ok(0), 2_700));
-    });
+#[tokio::test(start_paused = true)]
+async fn a_slow_response_is_used_after_the_next_broker_has_failed() {
+    let brokers = MemoryBrokers::new(2);
+    let client = client(&brokers);
+    brokers.stop(1);
+    brokers.set_pace(Arc::new(|| Duration::from_millis(900)));
+    // three delays: connect, ApiVersions, Metadata
+    assert_eq!(find(&client).await, (Ok(0), 2_700));
 }
 
-#[test]
-fn when_none_answers_each_is_named_after_socket_timeout_ms() {
-    on_paused_clock(async {
-        let brokers = MemoryBrokers::new(2);
-        (0..2).for_each(|id| brokers.set_generation(id, Generation::Silent));
-        let (found, took) = find(&client(&brokers)).await;
-        let why = found.expect_err("nobody answers");
-        assert!(
-            why.contains("broker-0:9092") && why.contains("broker-1:9092") && took < 40_000,
-            "{took}: {why}"
-        );
-    });
+#[tokio::test(start_paused = true)]
+async fn when_none_answers_each_is_named_after_socket_timeout_ms() {
+    let brokers = MemoryBrokers::new(2);
+    (0..2).for_each(|id| brokers.set_generation(id, Generation::Silent));
+    let (found, took) = find(&client(&brokers)).await;
+    let why = found.expect_err("nobody answers");
+    assert!(why.contains("broker-0:9092") && why.contains("broker-1:9092") && took < 40_000, "{took}: {why}");
 }
 
-#[test]
-fn a_silent_broker_does_not_hide_the_return_of_another() {
-    on_paused_clock(async {
-        let brokers = MemoryBrokers::new(2);
-        let client = client(&brokers);
-        brokers.stop(0);
-        brokers.set_generation(1, Generation::Silent);
-        let restart = async {
-            sleep(Duration::from_millis(2_500)).await;
-            brokers.start(0);
-        };
-        assert_eq!(tokio::join!(find(&client), restart).0, (Ok(0), 3_000));
-    });
+#[tokio::test(start_paused = true)]
+async fn a_silent_broker_does_not_hide_the_return_of_another() {
+    let brokers = MemoryBrokers::new(2);
+    let client = client(&brokers);
+    brokers.stop(0);
+    brokers.set_generation(1, Generation::Silent);
+    let restart = async {
+        sleep(Duration::from_millis(2_500)).await;
+        brokers.start(0);
+    };
+    assert_eq!(tokio::join!(find(&client), restart).0, (Ok(0), 3_000));
 }
 
 /// Old brokers auto-create the topics that a request names.
-#[test]
-fn only_brokers_that_auto_create_are_asked_for_all_topics() {
+#[tokio::test(start_paused = true)]
+async fn only_brokers_that_auto_create_are_asked_for_all_topics() {
     for (generation, all) in
         [(Generation::Kafka0_8_2, true), (Generation::Kafka0_9, true), (Generation::Kafka1_1, false)]
     {
-        on_paused_clock(async {
-            let brokers = MemoryBrokers::new(1);
-            brokers.set_generation(0, generation);
-            let leaders = client(&brokers).leaders(["a".into()].into(), BTreeSet::new()).await.unwrap();
-            let of = |topic: &str| leaders.of(&TopicPartition::new(topic, 0)).is_ok();
-            assert_eq!((of("a"), of("b")), (true, all), "{generation:?}");
-        });
+        let brokers = MemoryBrokers::new(1);
+        brokers.set_generation(0, generation);
+        let leaders = client(&brokers).leaders(["a".into()].into(), BTreeSet::new()).await.unwrap();
+        let of = |topic: &str| leaders.of(&TopicPartition::new(topic, 0)).is_ok();
+        assert_eq!((of("a"), of("b")), (true, all), "{generation:?}");
     }
 }
 
@@ -103,71 +89,59 @@ fn an_internal_topic_is_named_only_to_brokers_that_do_not_create_it() {
     );
 }
 
-#[test]
-fn a_broker_without_metadata_is_skipped() {
-    on_paused_clock(async {
-        let brokers = MemoryBrokers::new(2);
-        let client = client(&brokers);
-        brokers.keep_brokers_from(Some(0));
-        assert_eq!(find(&client).await.0, Ok(1));
-        brokers.stop(1);
-        assert!(
-            find(&client).await.0.unwrap_err().contains("broker-0:9092: its metadata lists no brokers yet")
-        );
-    });
+#[tokio::test(start_paused = true)]
+async fn a_broker_without_metadata_is_skipped() {
+    let brokers = MemoryBrokers::new(2);
+    let client = client(&brokers);
+    brokers.keep_brokers_from(Some(0));
+    assert_eq!(find(&client).await.0, Ok(1));
+    brokers.stop(1);
+    assert!(find(&client).await.0.unwrap_err().contains("broker-0:9092: its metadata lists no brokers yet"));
 }
 
-#[test]
-fn a_response_without_brokers_from_kafka_0_8_means_no_topics_unless_another_broker_has_some() {
-    on_paused_clock(async {
-        let brokers = MemoryBrokers::new(2);
-        (0..2).for_each(|id| brokers.set_generation(id, Generation::Kafka0_8_2));
-        let client = client(&brokers);
-        brokers.keep_brokers_from(Some(0));
-        assert_eq!(find(&client).await.0, Ok(1));
-        brokers.stop(1);
-        let leaders = client.leaders(["a".into()].into(), BTreeSet::new()).await.unwrap();
-        assert_eq!((leaders.source.id, leaders.partitions_of("a")), (0, 0));
-    });
+#[tokio::test(start_paused = true)]
+async fn a_response_without_brokers_from_kafka_0_8_means_no_topics_unless_another_broker_has_some() {
+    let brokers = MemoryBrokers::new(2);
+    (0..2).for_each(|id| brokers.set_generation(id, Generation::Kafka0_8_2));
+    let client = client(&brokers);
+    brokers.keep_brokers_from(Some(0));
+    assert_eq!(find(&client).await.0, Ok(1));
+    brokers.stop(1);
+    let leaders = client.leaders(["a".into()].into(), BTreeSet::new()).await.unwrap();
+    assert_eq!((leaders.source.id, leaders.partitions_of("a")), (0, 0));
 }
 
-#[test]
-fn lookups_rotate_among_distant_brokers_although_the_last_one_would_answer_sooner() {
-    on_paused_clock(async {
-        let brokers = MemoryBrokers::new(3);
-        brokers.set_pace(Arc::new(|| Duration::from_millis(300)));
-        let client = client(&brokers);
-        for broker in [0, 1, 2, 0, 1] {
-            assert_eq!(find(&client).await.0, Ok(broker));
-        }
-        assert_eq!(brokers.open_connections(), 3);
-    });
+#[tokio::test(start_paused = true)]
+async fn lookups_rotate_among_distant_brokers_although_the_last_one_would_answer_sooner() {
+    let brokers = MemoryBrokers::new(3);
+    brokers.set_pace(Arc::new(|| Duration::from_millis(300)));
+    let client = client(&brokers);
+    for broker in [0, 1, 2, 0, 1] {
+        assert_eq!(find(&client).await.0, Ok(broker));
+    }
+    assert_eq!(brokers.open_connections(), 3);
 }
 
-#[test]
-fn routine_requests_keep_to_three_brokers_of_a_large_cluster() {
-    on_paused_clock(async {
-        let brokers = MemoryBrokers::new(50);
-        let (client, mut sources) = (client(&brokers).routine(), BTreeSet::new());
-        for _ in 0..200 {
-            sources.insert(find(&client).await.0.unwrap());
-            sleep(Duration::from_secs(5)).await;
-        }
-        assert_eq!((sources.len(), brokers.dials()), (3, 3));
-    });
+#[tokio::test(start_paused = true)]
+async fn routine_requests_keep_to_three_brokers_of_a_large_cluster() {
+    let brokers = MemoryBrokers::new(50);
+    let (client, mut sources) = (client(&brokers).routine(), BTreeSet::new());
+    for _ in 0..200 {
+        sources.insert(find(&client).await.0.unwrap());
+        sleep(Duration::from_secs(5)).await;
+    }
+    assert_eq!((sources.len(), brokers.dials()), (3, 3));
 }
 
-#[test]
-fn a_reused_connection_that_is_closed_or_silent_is_replaced() {
+#[tokio::test(start_paused = true)]
+async fn a_reused_connection_that_is_closed_or_silent_is_replaced() {
     for (fate, delay) in [(Fate::Close, 0), (Fate::Ignore, 2_000)] {
-        on_paused_clock(async {
-            let brokers = MemoryBrokers::new(1);
-            let client = client(&brokers);
-            assert_eq!(find(&client).await, (Ok(0), 0));
-            brokers.set_script(move |request| if request.connection == 1 { fate } else { Fate::Respond });
-            assert_eq!(find(&client).await, (Ok(0), delay));
-            assert_eq!((find(&client).await, brokers.dials()), ((Ok(0), 0), 2));
-        });
+        let brokers = MemoryBrokers::new(1);
+        let client = client(&brokers);
+        assert_eq!(find(&client).await, (Ok(0), 0));
+        brokers.set_script(move |request| if request.connection == 1 { fate } else { Fate::Respond });
+        assert_eq!(find(&client).await, (Ok(0), delay));
+        assert_eq!((find(&client).await, brokers.dials()), ((Ok(0), 0), 2));
     }
 }
 
@@ -183,20 +157,18 @@ fn a_connection_is_lent_only_within_the_runtime_that_opened_it() {
     assert_eq!(brokers.dials(), 2);
 }
 
-#[test]
-fn all_clients_of_a_cluster_share_a_coordinator_until_one_reports_it() {
-    on_paused_clock(async {
-        let (brokers, key) = (MemoryBrokers::new(3), CoordinatorKey::Group("g".into()));
-        let one = client(&brokers);
-        let other = ClusterClient::new(&one.cluster, one.options.clone());
-        let former = one.coordinator(&key).await.unwrap();
-        brokers.isolate_coordinator(2);
-        assert_eq!((former.id, other.coordinator(&key).await.unwrap().id), (0, 0));
-        one.cluster.forget_coordinator(&key, &former);
-        assert_eq!(other.coordinator(&key).await.unwrap().id, 2, "the former one is asked last");
-        // a late report of the former coordinator changes nothing
-        one.cluster.forget_coordinator(&key, &former);
-        brokers.set_script(|_| Fate::Close);
-        assert_eq!(one.coordinator(&key).await.unwrap().id, 2);
-    });
+#[tokio::test(start_paused = true)]
+async fn all_clients_of_a_cluster_share_a_coordinator_until_one_reports_it() {
+    let (brokers, key) = (MemoryBrokers::new(3), CoordinatorKey::Group("g".into()));
+    let one = client(&brokers);
+    let other = ClusterClient::new(&one.cluster, one.options.clone());
+    let former = one.coordinator(&key).await.unwrap();
+    brokers.isolate_coordinator(2);
+    assert_eq!((former.id, other.coordinator(&key).await.unwrap().id), (0, 0));
+    one.cluster.forget_coordinator(&key, &former);
+    assert_eq!(other.coordinator(&key).await.unwrap().id, 2, "the former one is asked last");
+    // a late report of the former coordinator changes nothing
+    one.cluster.forget_coordinator(&key, &former);
+    brokers.set_script(|_| Fate::Close);
+    assert_eq!(one.coordinator(&key).await.unwrap().id, 2);
 }

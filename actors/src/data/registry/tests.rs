@@ -85,10 +85,8 @@ fn positions_never_go_back_but_for_a_reset() {
     partition.positions.advance_delivered(5);
     assert_eq!((partition.positions.delivered(), partition.positions.acked()), (20, 20));
     partition.reset(3);
-    assert_eq!(
-        (partition.positions.fetched(), partition.positions.delivered(), partition.positions.acked()),
-        (3, 3, 3)
-    );
+    let positions = &partition.positions;
+    assert_eq!((positions.fetched(), positions.delivered(), positions.acked()), (3, 3, 3));
 }
 
 #[test]
@@ -129,15 +127,8 @@ fn a_renewed_claim_begins_at_the_acknowledged_position() {
     partition.positions.ack(14);
     partition.gate.close();
     let renewed = partition.renewed();
-    assert_eq!(
-        (
-            renewed.positions.fetched(),
-            renewed.positions.acked(),
-            renewed.commits.committed(),
-            renewed.commits.offset_version()
-        ),
-        (14, 14, 10, 4)
-    );
+    assert_eq!((renewed.positions.fetched(), renewed.positions.acked()), (14, 14));
+    assert_eq!((renewed.commits.committed(), renewed.commits.offset_version()), (10, 4));
     assert_eq!(
         (partition.gate.enter(partition.gate.round()), renewed.gate.enter(renewed.gate.round())),
         (Gate::Closed, Gate::Open)

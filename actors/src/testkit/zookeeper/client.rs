@@ -86,10 +86,7 @@ impl MemoryClient {
     ) -> ZkFuture<T> {
         let (ensemble, id, after) = (self.ensemble.clone(), self.id, self.operation_timeout);
         Box::pin(async move {
-            let answer = match send(&ensemble.state(), id, &call, writes, work) {
-                Ok(answer) => answer,
-                Err(error) => return Err(error),
-            };
+            let answer = send(&ensemble.state(), id, &call, writes, work)?;
             let lost = ensemble.clone();
             match timeout(after, answer).await {
                 Ok(Ok(answer)) => answer,

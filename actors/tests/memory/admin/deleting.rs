@@ -36,10 +36,8 @@ async fn an_active_group_is_not_deleted_and_its_members_are_named() {
     let admin = admin(&zookeeper).await;
     for refused in [admin.delete_group("g").await, admin.delete_group_topic("g", "t").await] {
         let refused = refused.unwrap_err();
-        assert!(
-            matches!(refused, AdminError::Active { .. }) && refused.to_string().contains("g_m"),
-            "{refused}"
-        );
+        assert!(matches!(refused, AdminError::Active { .. }), "{refused}");
+        assert!(refused.to_string().contains("g_m"), "{refused}");
     }
     assert!(NODES.iter().all(|node| zookeeper.node(&format!("/consumers/g/{node}")).is_some()));
 }

@@ -14,8 +14,7 @@ const PACE: Duration = Duration::from_millis(10);
 
 /// Commits 5, loses the response, and stores `meanwhile`. Returns the final offset and the commit's result.
 async fn after_a_lost_answer(meanwhile: Option<i64>) -> (Option<i64>, Result<(), AdminError>) {
-    let brokers = MemoryBrokers::new(1);
-    brokers.create_topic("orders", 1);
+    let brokers = brokers_with(1, "orders", 1);
     brokers.create_topic("__consumer_offsets", 1);
     brokers.store_offset("g", &key("orders", 0), 100);
     let servers = vec![ServerAddress::new("broker-0", 9092)];
@@ -54,9 +53,8 @@ async fn a_retry_does_not_overwrite_a_newer_commit_of_a_member() {
 
 #[actix_macros::test(system = "Paused")]
 async fn a_broker_that_lists_no_topics_does_not_hide_known_offsets() {
-    let brokers = MemoryBrokers::new(1);
     let topic = "__consumer_offsets";
-    brokers.create_topic(topic, 1);
+    let brokers = brokers_with(1, topic, 1);
     brokers.store_offset("g", &key(topic, 0), 100);
     let admin =
         KafkaAdmin::connect(vec![ServerAddress::new("broker-0", 9092)], brokers.options()).await.unwrap();

@@ -49,10 +49,8 @@ async fn an_import_overwrites_any_value() {
     let admin = admin(&zookeeper).await;
     admin.put_offset("g", &key("t", 0), 4).await.unwrap();
     admin.put_offset("g", &key("t", 1), 0).await.unwrap();
-    assert_eq!(
-        (stored(&zookeeper, "t/0").as_deref(), stored(&zookeeper, "t/1").as_deref()),
-        (Some("4"), Some("0"))
-    );
+    assert_eq!(stored(&zookeeper, "t/0").as_deref(), Some("4"));
+    assert_eq!(stored(&zookeeper, "t/1").as_deref(), Some("0"));
 }
 
 #[actix_macros::test(system = "Paused")]

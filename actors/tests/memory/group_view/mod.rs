@@ -94,9 +94,8 @@ async fn the_view_shows_members_owners_and_log_ends() {
         let owner = member(&view, &it.owner_member);
         assert_eq!((it.session_id, it.is_own), (owner.session_id, owner.is_own));
         assert!(it.owner_thread.as_deref().is_some_and(|thread| thread.starts_with(&owner.id)));
-        assert!(
-            it.exists == Some(true) && !it.owner_is_missing && !it.session_differs && it.error.is_empty()
-        );
+        assert!(it.exists == Some(true) && it.error.is_empty());
+        assert!(!it.owner_is_missing && !it.session_differs);
         assert!(it.since_ms.is_some_and(|since| since >= owner.since_ms));
         assert_eq!((it.log_end, it.committed_kafka), (Some(3), None));
     }
@@ -222,10 +221,8 @@ async fn viewing_a_thousand_partitions_does_not_delay_a_commit() {
     view_with(&one, owned_by("g_a", 1000)).await;
     world.zookeeper.set_pace(Arc::new(|| Duration::from_millis(5)));
     sleep(Duration::from_secs(1)).await;
-    let reading = tokio::task::spawn_local({
-        let one = one.clone();
-        async move { one.group().await.unwrap() }
-    });
+    let reader = one.clone();
+    let reading = tokio::task::spawn_local(async move { reader.group().await.unwrap() });
     sleep(Duration::from_millis(200)).await;
     let asked = Instant::now();
     assert!(one.commit().await.unwrap().all().is_ok());

@@ -62,10 +62,8 @@ async fn a_member_that_joins_during_the_read_is_not_shown_as_missing() {
     sleep(Duration::from_secs(1)).await;
     // each read takes 200 ms: members are read from 0 to 400, owners after that
     world.zookeeper.set_pace(Arc::new(|| Duration::from_millis(100)));
-    let reading = tokio::task::spawn_local({
-        let handle = handle.clone();
-        async move { handle.group().await.unwrap() }
-    });
+    let reader = handle.clone();
+    let reading = tokio::task::spawn_local(async move { reader.group().await.unwrap() });
     sleep(Duration::from_millis(450)).await;
     world.put_member("late", READS_ORDERS, 8);
     world.put_owner("orders", 1, "late-0", 8);
@@ -77,10 +75,8 @@ async fn a_member_that_joins_during_the_read_is_not_shown_as_missing() {
     let view = reading.await.unwrap();
     for (number, owner) in [(0, "again"), (1, "late")] {
         let it = partition(&view, "orders", number);
-        assert_eq!(
-            (it.owner_member.as_str(), it.owner_is_missing, it.session_differs),
-            (owner, false, false)
-        );
+        assert_eq!(it.owner_member, owner);
+        assert!(!it.owner_is_missing && !it.session_differs, "{it:?}");
     }
     let ids: Vec<_> = view.members.iter().map(|it| (it.id.as_str(), it.owned)).collect();
     assert_eq!(ids, [("again", 1), ("g_a", 0), ("late", 1)]);

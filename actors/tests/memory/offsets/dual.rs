@@ -19,9 +19,8 @@ async fn both_stores_are_written_but_only_kafka_is_refreshed() {
 /// One store lags after a migration in either direction.
 #[actix_macros::test(system = "Paused")]
 async fn the_first_commit_updates_the_store_that_lags() {
-    for (zookeeper, kafka) in
-        [None, Some(-1), Some(20)].into_iter().flat_map(|it| [(it, Some(50)), (Some(50), it)])
-    {
+    let lagging = [None, Some(-1), Some(20)];
+    for (zookeeper, kafka) in lagging.into_iter().flat_map(|it| [(it, Some(50)), (Some(50), it)]) {
         let (member, brokers, other, claimed) = in_both(zookeeper, kafka).await;
         assert_eq!((claimed.acked(), claimed.committed()), (50, 50));
         assert_eq!(member.commit_again().await, Ok(1));
@@ -155,8 +154,7 @@ async fn an_offset_of_an_earlier_topic_counts_in_neither_store() {
         kafka.into_iter().for_each(|offset| brokers.store(0, offset));
         let position = member.read_number(0, Some(TopicNodes::Kafka)).await.unwrap();
         assert_eq!((position.offset, position.earlier_topic), (Some(offset), earlier));
-        let expected = if earlier { Some(100) } else { None };
-        assert_eq!(position.in_zookeeper, expected);
+        assert_eq!(position.in_zookeeper, earlier.then_some(100));
     }
 }
 

@@ -100,10 +100,8 @@ async fn a_commit_fails_without_writing_under_constant_conflicts() {
         member.before(step, move |other| other.commit(offset));
     }
     let failed = member.commit(&partition, 100).await;
-    assert!(
-        matches!(&failed, Err(CommitError::Store { why, .. }) if why.contains("concurrent writes")),
-        "{failed:?}"
-    );
+    let Err(CommitError::Store { why, .. }) = &failed else { panic!("{failed:?}") };
+    assert!(why.contains("concurrent writes"), "{why}");
     assert_eq!(other.stored(), Some((9, 4)));
     assert_eq!(partition.committed(), 5);
     // the next commit retries

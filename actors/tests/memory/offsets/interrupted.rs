@@ -161,10 +161,8 @@ async fn a_pending_explicit_commit_survives_the_renewal_of_its_claim() {
         brokers.begin();
     };
     let (committed, ()) = join(member.commit_offset(110), renewed).await;
-    assert_eq!(
-        (committed.all(), brokers.seen()),
-        (Ok(1), vec!["find".to_owned(), "commit 0=110".to_owned()])
-    );
+    assert_eq!(committed.all(), Ok(1));
+    assert_eq!(brokers.seen(), ["find", "commit 0=110"]);
     assert_eq!((member.commit_again().await, brokers.stored(0)), (Ok(1), Some(110)));
 }
 

@@ -55,9 +55,7 @@ async fn a_flush_ends_in_bounded_time() {
         acknowledge(&claimed, 30);
         // an earlier commit is already being retried
         let began = Instant::now();
-        let flush = async {
-            member.revoke(&claimed, Duration::from_millis(200)).await;
-        };
+        let flush = member.revoke(&claimed, Duration::from_millis(200));
         let (committed, ()) = join(member.commit_again(), flush).await;
         why(committed);
         let took = began.elapsed();

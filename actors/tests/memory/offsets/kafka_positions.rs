@@ -12,10 +12,8 @@ async fn a_retried_reset_keeps_its_first_position() {
         (2..20).for_each(|step| brokers.fate(step, Fate::Ignore));
         let failed = member.reset(&claimed, 100).await;
         assert!(matches!(failed, Err(CommitError::Store { .. })), "{failed:?}");
-        assert_eq!(
-            (brokers.seen()[..2].to_vec(), claimed.acked()),
-            (vec!["fetch 0".to_owned(), "commit 0=100".to_owned()], -1)
-        );
+        assert_eq!(brokers.seen()[..2], ["fetch 0", "commit 0=100"]);
+        assert_eq!(claimed.acked(), -1);
         brokers.begin();
         if done_late {
             brokers.apply_late();

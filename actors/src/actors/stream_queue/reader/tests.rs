@@ -2,20 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::{Generation, SessionNumber};
 use kafka_troupe_proto::kafka::compression::Compression;
 use kafka_troupe_proto::kafka::fetch::AbortedTransaction;
 use kafka_troupe_proto::kafka::records::{DecodeOptions, NewRecord, RecordBatchWriter};
-use kafka_troupe_proto::zk::ConsumerThreadId;
 use proptest::prelude::*;
 
 use super::*;
-use crate::data::lease::{BootInstant, Lease, SessionEpoch};
-use crate::data::registry::{Claim, Credit, Position};
+use crate::actors::broker_fetcher::test_claims::live_claim;
+use crate::data::registry::Credit;
 
 /// An append to the log.
 #[derive(Clone, Copy, Debug)]
@@ -124,20 +120,8 @@ impl Log {
     }
 }
 
-fn claim(offset: i64) -> (Arc<OwnedPartition>, Arc<Lease>) {
-    let (lease, epoch) = (Arc::new(Lease::new()), SessionEpoch(1));
-    lease.extend_to(epoch, BootInstant::now() + Duration::from_secs(3600));
-    let claim = Claim {
-        topic_partition: TopicPartition::new("topic", 0),
-        generation: Generation(1),
-        session: SessionNumber(1),
-        epoch,
-        thread: ConsumerThreadId::new("group_host", 0),
-        appeared: false,
-        position: Position { offset: Some(offset), ..Position::NONE },
-    };
-    let credit = Arc::new(Credit::new(2, 1 << 20));
-    (Arc::new(OwnedPartition::new(claim, credit, Arc::clone(&lease))), lease)
+fn claim(offset: i64) -> Arc<OwnedPartition> {
+    live_claim(0, Some(offset), &Arc::new(Credit::new(2, 1 << 20)))
 }
 
 /// Reads a chunk as a handler does, and returns the delivered offsets.
@@ -171,7 +155,7 @@ proptest! {
         let log = Log::of(&events);
         let start = start % (log.stable_end() + 1);
         let options = ReadOptions { read_committed, ..ReadOptions::default() };
-        let (partition, _lease) = claim(start);
+        let partition = claim(start);
         let mut read_all = Vec::new();
         for (batches, back) in chunks {
             // a restarted fetcher may begin before the acknowledged position
@@ -198,7 +182,7 @@ fn an_abort_marker_before_the_position_ends_its_transaction() {
     let events =
         [Event::Write(1, 2, false), Event::End(1, false), Event::Write(1, 2, false), Event::End(1, true)];
     let log = Log::of(&events);
-    let (partition, _lease) = claim(3);
+    let partition = claim(3);
     let (records, next_offset, aborted) = log.fetch(0, 4);
     assert_eq!(aborted, [AbortedTransaction::new(1, 0)]);
     let chunk = FetchedChunk::new(Arc::clone(&partition), 0, next_offset, records, aborted);
@@ -208,8 +192,7 @@ fn an_abort_marker_before_the_position_ends_its_transaction() {
 }
 
 fn single(batch: Bytes, next_offset: i64, options: &ReadOptions) -> Step<i64> {
-    let (partition, _lease) = claim(0);
-    let chunk = FetchedChunk::new(partition, 0, next_offset, batch, Vec::new());
+    let chunk = FetchedChunk::new(claim(0), 0, next_offset, batch, Vec::new());
     ChunkReader::new(chunk, options).step(&mut options.decompressor(), |record| record.offset())
 }
 
