@@ -166,6 +166,27 @@ async fn next_events<B: MessageBody>(mut body: Pin<&mut B>) -> Option<Vec<(Strin
     Some(chunk.split("\n\n").filter_map(event).collect())
 }
 
+/// The name of the last event before the connection ends.
+async fn last_event<B: MessageBody>(mut body: Pin<&mut B>) -> String {
+    let mut last = None;
+    while let Some(mut events) = next_events(body.as_mut()).await {
+        last = events.pop();
+    }
+    last.unwrap().0
+}
+
+/// The groups of the first event that has the group `0`.
+async fn first_groups(body: impl MessageBody) -> Value {
+    let mut body = Box::pin(body);
+    loop {
+        let (name, mut data) = next_events(body.as_mut()).await.unwrap().remove(0);
+        let groups = if name == "picture" { data } else { data["patch"].take() };
+        if groups["0"].is_object() {
+            return groups;
+        }
+    }
+}
+
 async fn the_page_and_its_files_come_with_their_types_and_a_policy_that_keeps_others_out(server: Server) {
     let dashboard = System::new("g", "t").dashboard();
     let app = app!(server, "/troupe", dashboard);
@@ -285,15 +306,7 @@ async fn a_system_that_answers_late_is_neither_silent_nor_ended() {
     for path in ["/livez", "/readyz", "/status"] {
         assert_eq!(get!(app, path).status(), StatusCode::OK, "{path}");
     }
-    let mut body = Box::pin(get!(app, "/events").into_body());
-    loop {
-        let (name, data) = next_events(body.as_mut()).await.unwrap().remove(0);
-        let group = if name == "picture" { &data["0"] } else { &data["patch"]["0"] };
-        if group.is_object() {
-            assert_eq!(group["health"], "healthy");
-            break;
-        }
-    }
+    assert_eq!(first_groups(get!(app, "/events").into_body()).await["0"]["health"], "healthy");
 }
 
 on_both_servers!(

@@ -144,22 +144,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_outcome_has_its_exit_code() {
-        let broken = io::Error::from(io::ErrorKind::BrokenPipe);
-        let denied = io::Error::from(io::ErrorKind::PermissionDenied);
-        for (outcome, expected) in [
-            (Ok(Answer::Yes), 0),
-            (Ok(Answer::No), 1),
-            (Err(Failure::usage("so")), 2),
-            (Err(Failure::work("so")), 3),
-            (Err(broken.into()), 0),
-            (Err(denied.into()), 3),
-        ] {
-            let said = format!("{outcome:?}");
-            assert_eq!(code(outcome), ExitCode::from(expected), "{said}");
-        }
-    }
-    #[test]
     fn errors_about_the_state_of_a_group_exit_with_1() {
         let group = || "g".to_owned();
         let key = kafka_troupe::TopicPartition::new("t", 0);
@@ -181,12 +165,14 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_stdout_keeps_the_exit_code_and_a_full_disk_fails() {
+    fn each_outcome_has_its_exit_code_which_a_closed_stdout_keeps_and_a_full_disk_does_not() {
         let closed = || Err(io::Error::from(io::ErrorKind::BrokenPipe));
         let full = || Err(io::Error::from(io::ErrorKind::StorageFull));
         for (printed, outcome, expected) in [
             (Ok(()), Ok(Answer::Yes), 0),
             (Ok(()), Ok(Answer::No), 1),
+            (Ok(()), closed().map(|()| Answer::Yes).map_err(Failure::from), 0),
+            (Ok(()), Err(io::Error::from(io::ErrorKind::PermissionDenied).into()), 3),
             (closed(), Ok(Answer::Yes), 0),
             (closed(), Ok(Answer::No), 1),
             (closed(), Err(Failure::usage("so")), 2),

@@ -51,11 +51,7 @@ async fn shutdown_ends_event_streams_and_sampling(server: Server) {
     let mut body = Box::pin(get!(app, "/events").into_body());
     next_events(body.as_mut()).await.unwrap();
     system.ended.store(true, Ordering::SeqCst);
-    let mut last = None;
-    while let Some(mut events) = next_events(body.as_mut()).await {
-        last = events.pop();
-    }
-    assert_eq!(last.unwrap().0, "ended", "and the connection ends");
+    assert_eq!(last_event(body.as_mut()).await, "ended", "and the connection ends");
     let asked = system.asked.load(Ordering::SeqCst);
     tokio::time::sleep(history::EVERY * 10).await;
     for path in ["/status", "/group", "/healthz", "/readyz", "/livez"] {
@@ -80,11 +76,7 @@ async fn to_close_the_dashboard_ends_the_connections(server: Server) {
     let mut body = Box::pin(get!(app, "/events").into_body());
     next_events(body.as_mut()).await.unwrap();
     dashboard.close();
-    let mut last = None;
-    while let Some(mut events) = next_events(body.as_mut()).await {
-        last = events.pop();
-    }
-    assert_eq!(last.unwrap().0, "closing");
+    assert_eq!(last_event(body.as_mut()).await, "closing");
 }
 
 #[actix::test]

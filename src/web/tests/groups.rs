@@ -32,15 +32,8 @@ async fn duplicate_health_reasons_are_merged() {
         system.status.failing = "t 7 is held by ghost-0".to_owned();
     }
     let app = app!(Server::ActixWeb, "", Dashboard::new([one.source(), two.source()]));
-    let mut body = Box::pin(get!(app, "/events").into_body());
-    loop {
-        let (name, data) = next_events(body.as_mut()).await.unwrap().remove(0);
-        let group = if name == "picture" { &data["0"] } else { &data["patch"]["0"] };
-        if group.is_object() {
-            assert_eq!(group["why"], serde_json::json!(["t 7 is held by ghost-0"]));
-            break;
-        }
-    }
+    let groups = first_groups(get!(app, "/events").into_body()).await;
+    assert_eq!(groups["0"]["why"], serde_json::json!(["t 7 is held by ghost-0"]));
 }
 
 #[actix::test]
@@ -50,16 +43,8 @@ async fn systems_of_one_group_and_cluster_are_one_group_and_others_of_that_name_
     let mut elsewhere = three.source();
     elsewhere.cluster = "zk2:2181".into();
     let app = app!(Server::ActixWeb, "", Dashboard::new([one.source(), two.source(), elsewhere]));
-    let mut body = Box::pin(get!(app, "/events").into_body());
-    let groups = loop {
-        let (_, data) = next_events(body.as_mut()).await.unwrap().remove(0);
-        if let Some(groups) =
-            data["patch"].as_object().or(data.as_object()).filter(|groups| groups.contains_key("0"))
-        {
-            break groups.clone();
-        }
-    };
-    assert_eq!(groups.keys().collect::<Vec<_>>(), ["0", "2"]);
+    let groups = first_groups(get!(app, "/events").into_body()).await;
+    assert_eq!(groups.as_object().unwrap().keys().collect::<Vec<_>>(), ["0", "2"]);
     assert_eq!(groups["0"]["members"].as_object().unwrap().keys().collect::<Vec<_>>(), ["g_a", "g_b"]);
     assert!(groups["0"]["topics"]["t"]["7"].is_object() && groups["0"]["topics"]["u"]["7"].is_object());
 }
@@ -84,9 +69,5 @@ async fn a_stopped_system_is_removed_from_a_running_group() {
     }
     assert_eq!(get!(app, "/readyz").status(), StatusCode::SERVICE_UNAVAILABLE);
     two.ended.store(true, Ordering::SeqCst);
-    let mut last = None;
-    while let Some(mut events) = next_events(body.as_mut()).await {
-        last = events.pop();
-    }
-    assert_eq!(last.unwrap().0, "ended");
+    assert_eq!(last_event(body.as_mut()).await, "ended");
 }

@@ -199,11 +199,8 @@ mod tests {
                 dry_run: false,
                 force: false,
             };
-            let line = |number| OffsetLine {
-                group: format!("g{number}"),
-                key: TopicPartition::new("t", 0),
-                offset: 5,
-            };
+            let key = TopicPartition::new("t", 0);
+            let line = |number| OffsetLine { group: format!("g{number}"), key: key.clone(), offset: 5 };
             let imported = import(admin, &args, (0..300).map(line).collect()).await.unwrap();
             assert!(imported.failure.is_none() && imported.problems.is_empty());
             assert_eq!(admin.offsets("g299").await.unwrap()[0].offset, Ok(5));

@@ -154,19 +154,13 @@ mod tests {
     }
 
     #[test]
-    fn work_without_a_known_end_is_counted() {
+    fn work_without_a_known_end_is_counted_and_its_label_can_change() {
         let line = Line::default();
         let progress = line.bar("records read", None);
         progress.add(1_234_567);
         progress.0.force_draw();
         assert!(line.text().starts_with("records read "), "{}", line.text());
         assert!(line.text().contains(" 1,234,567 ("), "{}", line.text());
-    }
-
-    #[test]
-    fn the_label_can_change() {
-        let line = Line::default();
-        let progress = line.bar("members", None);
         progress.show("offsets".to_owned());
         progress.0.force_draw();
         assert!(line.text().starts_with("offsets "), "{}", line.text());

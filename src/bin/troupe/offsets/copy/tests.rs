@@ -17,11 +17,8 @@ async fn copied(error: AdminError) -> (Vec<i32>, Changes) {
         if key.partition == 1 { Err(error.clone()) } else { Ok(()) }
     });
     let outcomes = outcomes.await;
-    let rows = offsets().into_iter().map(|(key, offset)| {
-        let mut row = OffsetRow::new("g", &key, None);
-        row.new_offset = Some(offset);
-        row
-    });
+    let row = |(key, offset)| OffsetRow { new_offset: Some(offset), ..OffsetRow::new("g", &key, None) };
+    let rows = offsets().into_iter().map(row);
     let mut copied = Changes { rows: rows.collect(), problems: Vec::new(), failure: None };
     note(&mut copied, outcomes);
     (tried.into_inner(), copied)

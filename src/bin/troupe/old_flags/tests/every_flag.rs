@@ -131,8 +131,7 @@ fn every_flag_of_the_old_tools_is_accepted() {
     for (tool, flags) in FLAGS {
         for flag in *flags {
             let line = format!("{tool} {flag}");
-            let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-            let rewritten = rewrite(&words, &Cli::command()).unwrap().line;
+            let rewritten = rewrite(&words(&line), &Cli::command()).unwrap().line;
             if let Err(error) = <Cli as clap::Parser>::try_parse_from(rewritten) {
                 refused.push(format!("{line}: {}", error.to_string().lines().next().unwrap()));
             }

@@ -5,10 +5,13 @@ use clap::CommandFactory;
 use super::*;
 use crate::Cli;
 
+fn words(line: &str) -> Vec<OsString> {
+    line.split(' ').map(OsString::from).collect()
+}
+
 /// The error with which `rewrite` refuses a line.
 fn refused(line: &str) -> String {
-    let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-    match rewrite(&words, &Cli::command()) {
+    match rewrite(&words(line), &Cli::command()) {
         Err(Failure::Usage(why)) => why,
         other => panic!("{line}: {other:?}"),
     }
@@ -16,8 +19,7 @@ fn refused(line: &str) -> String {
 
 /// The rewritten line and its notes. Quotes are not supported.
 fn rewritten(line: &str) -> (String, Vec<String>) {
-    let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-    let Rewritten { line, notes, .. } = rewrite(&words, &Cli::command()).unwrap();
+    let Rewritten { line, notes, .. } = rewrite(&words(line), &Cli::command()).unwrap();
     let words: Vec<String> = line.into_iter().map(|word| word.into_string().unwrap()).collect();
     (words.join(" "), notes)
 }
@@ -157,11 +159,9 @@ fn every_command_in_the_table_exists() {
             command = command.find_subcommand(word).unwrap_or_else(|| panic!("{word}")).clone();
         }
     }
+    let cli = Cli::command();
     for (_, action) in GROUP_ACTIONS {
-        assert!(
-            Cli::command().find_subcommand("groups").unwrap().find_subcommand(action).is_some(),
-            "{action}"
-        );
+        assert!(cli.find_subcommand("groups").unwrap().find_subcommand(action).is_some(), "{action}");
     }
 }
 
@@ -233,8 +233,7 @@ fn manual() -> Vec<(String, String)> {
 
 /// Unquotes, rewrites and parses a line.
 fn parsed(line: &str) -> Cli {
-    let words: Vec<OsString> =
-        line.replace('"', "").replace("\\$", "$").split(' ').map(OsString::from).collect();
+    let words = words(&line.replace('"', "").replace("\\$", "$"));
     let rewritten = rewrite(&words, &Cli::command()).unwrap().line;
     <Cli as clap::Parser>::try_parse_from(rewritten).unwrap_or_else(|error| panic!("{line}: {error}"))
 }
@@ -291,7 +290,6 @@ fn an_old_name_selects_its_format_unless_another_is_requested() {
         ("troupe kafka.tools.ImportZkOffsets --input-file f --dry-run", None),
         ("troupe groups --list", None),
     ] {
-        let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        assert_eq!(rewrite(&words, &Cli::command()).unwrap().format, expected, "{line}");
+        assert_eq!(rewrite(&words(line), &Cli::command()).unwrap().format, expected, "{line}");
     }
 }

@@ -47,17 +47,10 @@ fn moved() -> View {
 }
 
 #[test]
-fn a_large_screen_has_it_all() {
+fn screens_leave_out_what_matters_least_as_they_shrink() {
     assert_golden(&screen(&mut moved(), 3, (150, 20)), include_str!("../golden/large.txt"));
-}
-
-#[test]
-fn the_sample_of_the_docs_is_a_screen() {
+    // the sample of the docs
     assert_golden(&screen(&mut moved(), 3, (110, 16)), include_str!("../golden/sample.txt"));
-}
-
-#[test]
-fn a_usual_screen_leaves_out_what_matters_least() {
     assert_golden(&screen(&mut moved(), 3, (80, 24)), include_str!("../golden/usual.txt"));
 }
 
