@@ -40,15 +40,6 @@ pub(crate) fn create_topic(
         body.i8(0); // not only a validation
         return by_request(client, Api::CREATE_TOPICS, name, &body.0);
     }
-    create_in_zookeeper(client, name, (partitions, replication), configs)
-}
-
-fn create_in_zookeeper(
-    client: &Client,
-    name: &str,
-    (partitions, replication): (i32, i16),
-    configs: &[(&str, &str)],
-) -> Result<(), ClusterError> {
     let api = Api::CREATE_TOPICS;
     let mut znodes = znodes(client)?;
     let failed = || ClusterError::io(format!("create topic {name} in ZooKeeper"));

@@ -1,7 +1,7 @@
 //! A Kafka broker.
 
 use crate::{
-    Client, ClusterError, Ensemble, KafkaVersion, Proxy, free_port,
+    Client, ClusterBuilder, ClusterError, Ensemble, KafkaVersion, Proxy, free_port,
     jvm::{BROKER, Jvm},
     poll::{Look, until},
     properties::{Description, Listener},
@@ -51,23 +51,12 @@ struct Releases {
 }
 
 /// What all brokers of a cluster share.
-#[derive(Debug)]
 pub(crate) struct Shared<'a> {
+    pub(crate) settings: &'a ClusterBuilder,
     pub(crate) scratch: &'a Arc<Scratch>,
     pub(crate) ensemble: &'a Arc<Ensemble>,
-    pub(crate) version: KafkaVersion,
-    pub(crate) chroot: &'a str,
-    pub(crate) overrides: &'a [(String, String)],
-    /// The same for one broker each.
-    pub(crate) own: &'a [(i32, String, String)],
-    /// Their names.
-    pub(crate) listeners: &'a [String],
     /// Of broker 0 in KRaft mode.
     pub(crate) controller: Listener,
-    pub(crate) proxied: bool,
-    pub(crate) proxied_listeners: bool,
-    pub(crate) forwarded_listeners: bool,
-    pub(crate) two_log_directories: bool,
 }
 
 impl std::ops::Deref for Broker {
@@ -81,35 +70,35 @@ impl std::ops::Deref for Broker {
 impl Broker {
     /// Launches the process; [`Broker::wait_until_up`] is for the caller, so that brokers start side by side.
     pub(crate) fn launch_new(id: i32, shared: &Shared<'_>) -> Result<Self, ClusterError> {
-        let port = free_port()?;
+        let (port, settings) = (free_port()?, shared.settings);
         let mut listener_proxies = Vec::new();
-        let listeners = shared.listeners.iter().enumerate().map(|(index, name)| {
+        let listeners = settings.listeners.iter().enumerate().map(|(index, name)| {
             let port = if index == 0 { port } else { free_port()? };
             let mut advertised = port;
-            if index > 0 && shared.proxied_listeners {
+            if index > 0 && settings.proxied_listeners {
                 let proxy = Proxy::start(format!("127.0.0.1:{port}"))?;
                 advertised = proxy.port();
                 listener_proxies.push((name.clone(), proxy));
-            } else if index > 0 && shared.forwarded_listeners {
+            } else if index > 0 && settings.forwarded_listeners {
                 advertised = free_port()?;
             }
             Ok(Listener { name: name.clone(), port, advertised })
         });
-        let own = shared.own.iter().filter(|(of, ..)| *of == id);
+        let own = settings.own_properties.iter().filter(|(of, ..)| *of == id);
         let own = own.map(|(_, key, value)| (key.clone(), value.clone()));
         let broker = Self {
             server: Server::new(shared.scratch, &format!("broker-{id}"))?,
             id,
-            releases: Mutex::new(Releases { version: shared.version, protocol: shared.version }),
+            releases: Mutex::new(Releases { version: settings.kafka, protocol: settings.kafka }),
             port: AtomicU16::new(port),
             listeners: listeners.collect::<Result<_, ClusterError>>()?,
             controller: shared.controller.clone(),
             ensemble: Arc::clone(shared.ensemble),
-            chroot: shared.chroot.to_owned(),
-            overrides: shared.overrides.iter().cloned().chain(own).collect(),
-            proxy: if shared.proxied { Some(Proxy::start(format!("127.0.0.1:{port}"))?) } else { None },
+            chroot: settings.chroot.to_owned(),
+            overrides: settings.properties.iter().cloned().chain(own).collect(),
+            proxy: if settings.proxied { Some(Proxy::start(format!("127.0.0.1:{port}"))?) } else { None },
             listener_proxies,
-            two_log_directories: shared.two_log_directories,
+            two_log_directories: settings.two_log_directories,
         };
         broker.launch()?;
         Ok(broker)

@@ -247,10 +247,8 @@ impl Client {
 
     pub(crate) fn controller(&self) -> io::Result<Connection> {
         let metadata = self.metadata(&[]).map_err(io::Error::other)?;
-        match metadata.address_of(metadata.controller) {
-            Some(address) => Connection::open(address),
-            None => Err(io::Error::other("there is no controller")),
-        }
+        let address = metadata.address_of(metadata.controller);
+        Connection::open(address.ok_or_else(|| io::Error::other("there is no controller"))?)
     }
 
     fn metadata(&self, topics: &[&str]) -> Result<Metadata, ClusterError> {

@@ -1,6 +1,6 @@
 //! One connection to one broker, one request at a time.
 
-use crate::wire::Writer;
+use crate::wire::{Reader, Writer};
 use std::{
     io::{self, Read, Write},
     net::{TcpStream, ToSocketAddrs},
@@ -78,9 +78,8 @@ impl Connection {
     fn receive(&mut self) -> io::Result<Vec<u8>> {
         let mut head = [0; 8];
         self.stream.read_exact(&mut head)?;
-        let [length, correlation] =
-            [[head[0], head[1], head[2], head[3]], [head[4], head[5], head[6], head[7]]]
-                .map(i32::from_be_bytes);
+        let mut head = Reader(&head);
+        let (length, correlation) = (head.i32()?, head.i32()?);
         let length = usize::try_from(length - 4).ok().filter(|length| *length < 64 << 20);
         let (Some(length), true) = (length, correlation == self.correlation) else {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "not the response to our request"));

@@ -1,11 +1,11 @@
 //! One ZooKeeper server, or several that elect a leader.
 
 use crate::{
-    ClusterError, Proxy, ZooKeeper, ZooKeeperVersion, free_port,
+    ClusterBuilder, ClusterError, Proxy, ZooKeeper, free_port,
     poll::{Look, until},
     scratch::Scratch,
 };
-use std::{fs, sync::Arc, time::Duration};
+use std::{fs, sync::Arc};
 
 /// How many ticks a follower may take to join its leader, and for how many neither may hear of the other before they
 /// part: 6 s, so that sessions of 3 s expire while a follower that is cut off still answers its clients.
@@ -29,17 +29,11 @@ struct Link {
 }
 
 impl Ensemble {
-    /// Starts `count` servers and waits until they serve clients; on new ports if one was taken meanwhile.
-    pub(crate) fn start(
-        scratch: &Arc<Scratch>,
-        version: ZooKeeperVersion,
-        count: usize,
-        sessions: (Duration, Duration),
-        settings: &[(String, String)],
-    ) -> Result<Self, ClusterError> {
+    /// Starts the servers and waits until they serve clients; on new ports if one was taken meanwhile.
+    pub(crate) fn start(scratch: &Arc<Scratch>, settings: &ClusterBuilder) -> Result<Self, ClusterError> {
         let mut attempt = 1;
         loop {
-            let ensemble = Self::new(scratch, version, count, sessions, settings)?;
+            let ensemble = Self::new(scratch, settings)?;
             match ensemble.start_missing() {
                 Err(error) if attempt < ATTEMPTS && tells_of_a_taken_port(&error) => attempt += 1,
                 started => return started.map(|()| ensemble),
@@ -47,15 +41,10 @@ impl Ensemble {
         }
     }
 
-    fn new(
-        scratch: &Arc<Scratch>,
-        version: ZooKeeperVersion,
-        count: usize,
-        sessions: (Duration, Duration),
-        settings: &[(String, String)],
-    ) -> Result<Self, ClusterError> {
+    fn new(scratch: &Arc<Scratch>, settings: &ClusterBuilder) -> Result<Self, ClusterError> {
+        let (count, properties) = (settings.zookeepers, &settings.zookeeper_properties);
         if count == 1 {
-            let alone = ZooKeeper::new(scratch, "zookeeper", version, sessions, (1, settings.to_vec()))?;
+            let alone = ZooKeeper::new(scratch, "zookeeper", settings, (1, properties.clone()))?;
             return Ok(Self { servers: vec![alone], links: Vec::new() });
         }
         let ports = (0..count).map(|_| Ok([free_port()?, free_port()?]));
@@ -63,7 +52,7 @@ impl Ensemble {
         let (mut servers, mut links) = (Vec::new(), Vec::new());
         for index in 0..count {
             let mut peers = LIMITS.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
-            peers.extend_from_slice(settings);
+            peers.extend_from_slice(properties);
             for (other, [mut quorum, election]) in ports.iter().copied().enumerate() {
                 if other != index {
                     let proxy = Proxy::start_unframed(format!("127.0.0.1:{quorum}"))?;
@@ -73,7 +62,7 @@ impl Ensemble {
                 peers.push((format!("server.{}", other + 1), format!("127.0.0.1:{quorum}:{election}")));
             }
             let name = format!("zookeeper-{index}");
-            servers.push(ZooKeeper::new(scratch, &name, version, sessions, (index + 1, peers))?);
+            servers.push(ZooKeeper::new(scratch, &name, settings, (index + 1, peers))?);
         }
         Ok(Self { servers, links })
     }
@@ -122,8 +111,8 @@ impl Ensemble {
     /// # Errors
     /// [`ClusterError::Server`] with the end of a log if one does not come up.
     pub fn start_missing(&self) -> Result<(), ClusterError> {
-        let missing = self.servers.iter().filter(|server| server.pid().is_none());
-        missing.into_iter().try_for_each(|server| server.kill().and_then(|()| server.launch()))?;
+        let mut missing = self.servers.iter().filter(|server| server.pid().is_none());
+        missing.try_for_each(|server| server.kill().and_then(|()| server.launch(&[])))?;
         self.servers.iter().try_for_each(ZooKeeper::wait_until_up)
     }
 

@@ -73,18 +73,41 @@ impl Client {
         partition: i32,
         offset: i64,
     ) -> Result<(), ClusterError> {
+        self.commit_in((2, -1), group, (topic, partition), offset, "")
+    }
+
+    /// As [`Client::commit_offset`], in a version of the request with the number that only this version has: in 1 the
+    /// commit's time, in 2 how long it is kept in milliseconds, and in 6 the leader epoch. -1 leaves it to the broker.
+    ///
+    /// # Errors
+    /// Those of [`Client::commit_offset`].
+    pub fn commit_in(
+        &self,
+        (version, number): (i16, i32),
+        group: &str,
+        (topic, partition): (&str, i32),
+        offset: i64,
+        metadata: &str,
+    ) -> Result<(), ClusterError> {
         let mut body = Writer::default();
         body.string(group);
         body.i32(-1); // generation
         body.string(""); // member
-        body.i64(-1); // retention time
+        if version == 2 {
+            body.i64(number.into());
+        }
         body.len(1);
         body.string(topic);
         body.len(1);
         body.i32(partition);
         body.i64(offset);
-        body.string(""); // metadata
-        self.order_coordinator(group, Api::OFFSET_COMMIT, &body.0)
+        match version {
+            1 => body.i64(number.into()),
+            6 => body.i32(number),
+            _ => {}
+        }
+        body.string(metadata);
+        self.order_coordinator(group, Api::OFFSET_COMMIT.at(version), &body.0)
     }
 
     /// Deletes what brokers know of a group, which must have no members there; brokers from 1.1 on.

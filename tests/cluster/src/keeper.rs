@@ -100,11 +100,8 @@ impl Keeper {
     /// Sends a signal to the process; an error if it has ended.
     pub(crate) fn signal(&mut self, signal: Signal) -> Result<(), ClusterError> {
         if let Some(status) = self.ended()? {
-            return Err(ClusterError::server(
-                &self.name,
-                format!("exited unexpectedly: {status}"),
-                &self.log,
-            ));
+            let what = format!("exited unexpectedly: {status}");
+            return Err(ClusterError::server(&self.name, what, &self.log));
         }
         kill_process(self.pid, signal)
             .map_err(|e| ClusterError::io(format!("signal {signal:?} to {}", self.name))(e.into()))

@@ -84,9 +84,7 @@ impl Znodes {
     }
 
     pub(crate) fn exists(&mut self, path: &str) -> io::Result<bool> {
-        let mut body = self.request(GET_DATA, path);
-        body.i8(0); // no watch
-        Ok(self.call(&body)?.0 != NO_NODE)
+        Ok(self.text(path)?.is_some())
     }
 
     /// Ids of the brokers that are registered, in order.

@@ -1,7 +1,7 @@
 //! A ZooKeeper server.
 
 use crate::{
-    ClusterError, TransactionLog, ZooKeeperVersion, free_port,
+    ClusterBuilder, ClusterError, TransactionLog, ZooKeeperVersion, free_port,
     jvm::{Jvm, ZOOKEEPER},
     scratch::Scratch,
     server::Server,
@@ -44,12 +44,17 @@ impl ZooKeeper {
     pub(crate) fn new(
         scratch: &Arc<Scratch>,
         name: &str,
-        version: ZooKeeperVersion,
-        sessions: (Duration, Duration),
+        cluster: &ClusterBuilder,
         (number, settings): (usize, Vec<(String, String)>),
     ) -> Result<Self, ClusterError> {
         let server = Server::new(scratch, name)?;
-        let zookeeper = Self { server, version, port: free_port()?, sessions, settings };
+        let zookeeper = Self {
+            server,
+            version: cluster.zookeeper,
+            port: free_port()?,
+            sessions: cluster.sessions,
+            settings,
+        };
         let my_id = zookeeper.data().join("myid");
         fs::create_dir_all(zookeeper.data()).map_err(ClusterError::io("create ZooKeeper's data folder"))?;
         fs::write(&my_id, number.to_string())
@@ -87,7 +92,7 @@ impl ZooKeeper {
     /// As [`ZooKeeper::restart`].
     pub fn restart_with(&self, settings: &[(&str, &str)]) -> Result<(), ClusterError> {
         self.stop()?;
-        self.launch_with(settings)?;
+        self.launch(settings)?;
         self.wait_until_up()
     }
 
@@ -115,11 +120,7 @@ impl ZooKeeper {
         answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
     }
 
-    pub(crate) fn launch(&self) -> Result<(), ClusterError> {
-        self.launch_with(&[])
-    }
-
-    fn launch_with(&self, settings: &[(&str, &str)]) -> Result<(), ClusterError> {
+    pub(crate) fn launch(&self, settings: &[(&str, &str)]) -> Result<(), ClusterError> {
         let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let millis = |duration: Duration| duration.as_millis().to_string();
         let properties = [

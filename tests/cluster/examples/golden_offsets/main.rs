@@ -9,12 +9,9 @@
 //! `Formatter.java`; separated by tabs. Needs a JDK and the jars of each release, which it fetches. Times, and names of
 //! members, differ from run to run. Takes minutes; releases as arguments after `records` limit it to them.
 
-mod requests;
-
-use requests::{Commit, Form, commit, delete_group};
 use std::io::{self, BufRead, BufReader, Write};
 use std::sync::mpsc::{self, Receiver};
-use std::{env, fmt::Write as _, fs, path::Path, thread, time::Duration};
+use std::{env, fs, path::Path, thread, time::Duration};
 use troupe_cluster::KafkaVersion::{self, *};
 use troupe_cluster::{Cluster, ClusterError, JavaChild, JavaRecord, ProduceRecord};
 
@@ -75,7 +72,7 @@ impl Generation {
     }
 
     fn write_all(&self) -> Result {
-        self.commit_as_outsider();
+        self.commit_as_outsider()?;
         if self.version >= V0_9_0_1 {
             self.two_members("java")?;
         }
@@ -96,36 +93,26 @@ impl Generation {
     }
 
     /// What the old consumer commits, and others that are no members.
-    fn commit_as_outsider(&self) {
-        let now = if self.version >= V4_4_0 { Form::Kept(-1) } else { Form::Now };
+    fn commit_as_outsider(&self) -> Result {
+        let client = self.cluster.client();
+        let commit =
+            |form, group, offset, metadata| client.commit_in(form, group, (TOPIC, 0), offset, metadata);
+        let now = if self.version >= V4_4_0 { (2, -1) } else { (1, -1) };
         // of a hash below 0
-        let old = Commit { group: "lcsnew", topic: TOPIC, offset: 5, metadata: "" };
-        self.commit(&old, &now);
-        self.commit(&Commit { offset: 1 << 53, metadata: "seen, größer €", ..old }, &now);
-        self.commit(&Commit { group: "grüße-𝄞", ..old }, &now);
+        commit(now, "lcsnew", 5, "")?;
+        commit(now, "lcsnew", 1 << 53, "seen, größer €")?;
+        commit(now, "grüße-𝄞", 5, "")?;
         if self.version >= V0_9_0_1 {
-            self.commit(&Commit { group: "expiring", ..old }, &Form::Kept(1));
+            commit((2, 1), "expiring", 5, "")?;
         }
         if self.version >= V2_8_2 {
-            self.commit(&Commit { group: "epoch", offset: 55, ..old }, &Form::Epoch(7));
+            commit((6, 7), "epoch", 55, "")?;
         }
         if self.version >= V1_1_1 {
-            self.commit(&Commit { group: "deleted", ..old }, &now);
-            assert_eq!(delete_group(&self.cluster.broker(0).address(), "deleted"), 0);
+            commit(now, "deleted", 5, "")?;
+            client.delete_group("deleted")?;
         }
-    }
-
-    /// Until the coordinator is there and has taken it.
-    fn commit(&self, it: &Commit, form: &Form) {
-        let mut code = 0;
-        for _ in 0..ATTEMPTS {
-            code = commit(&self.cluster.broker(0).address(), it, form);
-            if code == 0 {
-                return;
-            }
-            thread::sleep(Duration::from_millis(100));
-        }
-        panic!("{} takes no offset of {}: error code {code}", self.version, it.group);
+        Ok(())
     }
 
     /// One comes, another comes, and both leave.
@@ -251,10 +238,5 @@ impl Member {
 }
 
 fn hex(bytes: Option<&[u8]>) -> String {
-    let Some(bytes) = bytes else { return "-".to_owned() };
-    let mut text = String::new();
-    for byte in bytes {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    bytes.map_or("-".to_owned(), |bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }

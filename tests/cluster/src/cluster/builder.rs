@@ -5,21 +5,21 @@ use super::*;
 /// What to start; see [`Cluster::builder`].
 #[derive(Debug, Clone)]
 pub struct ClusterBuilder {
-    pub(super) kafka: KafkaVersion,
-    pub(super) zookeeper: ZooKeeperVersion,
-    pub(super) zookeepers: usize,
-    pub(super) zookeeper_properties: Vec<(String, String)>,
-    pub(super) brokers: usize,
-    pub(super) sessions: (Duration, Duration),
-    pub(super) properties: Vec<(String, String)>,
-    pub(super) own_properties: Vec<(i32, String, String)>,
-    pub(super) listeners: Vec<String>,
-    pub(super) proxied: bool,
-    pub(super) proxied_listeners: bool,
-    pub(super) forwarded_listeners: bool,
-    pub(super) two_log_directories: bool,
-    pub(super) proxied_control: Option<i32>,
-    pub(super) chroot: String,
+    pub(crate) kafka: KafkaVersion,
+    pub(crate) zookeeper: ZooKeeperVersion,
+    pub(crate) zookeepers: usize,
+    pub(crate) zookeeper_properties: Vec<(String, String)>,
+    pub(crate) brokers: usize,
+    pub(crate) sessions: (Duration, Duration),
+    pub(crate) properties: Vec<(String, String)>,
+    pub(crate) own_properties: Vec<(i32, String, String)>,
+    pub(crate) listeners: Vec<String>,
+    pub(crate) proxied: bool,
+    pub(crate) proxied_listeners: bool,
+    pub(crate) forwarded_listeners: bool,
+    pub(crate) two_log_directories: bool,
+    pub(crate) proxied_control: Option<i32>,
+    pub(crate) chroot: String,
 }
 
 impl ClusterBuilder {
@@ -153,35 +153,13 @@ impl ClusterBuilder {
             Jvm::new(self.kafka, BROKER)?.build_archive();
         }
         let scratch = Arc::new(Scratch::create()?);
-        let ensemble = Ensemble::start(
-            &scratch,
-            self.zookeeper,
-            self.zookeepers,
-            self.sessions,
-            &self.zookeeper_properties,
-        )?;
-        let ensemble = Arc::new(ensemble);
+        let ensemble = Arc::new(Ensemble::start(&scratch, &self)?);
         let ids: Vec<i32> = (0..).take(self.brokers).collect();
         let controller_port = if self.kafka.is_kraft() { free_port()? } else { 0 };
         let control_proxy = self.start_control_proxy(&ensemble, controller_port)?;
-        let shared = Shared {
-            scratch: &scratch,
-            ensemble: &ensemble,
-            version: self.kafka,
-            chroot: &self.chroot,
-            overrides: &self.properties,
-            own: &self.own_properties,
-            listeners: &self.listeners,
-            controller: Listener {
-                name: CONTROLLER.to_owned(),
-                port: controller_port,
-                advertised: control_proxy.as_ref().map_or(controller_port, Proxy::port),
-            },
-            proxied: self.proxied,
-            proxied_listeners: self.proxied_listeners,
-            forwarded_listeners: self.forwarded_listeners,
-            two_log_directories: self.two_log_directories,
-        };
+        let advertised = control_proxy.as_ref().map_or(controller_port, Proxy::port);
+        let controller = Listener { name: CONTROLLER.to_owned(), port: controller_port, advertised };
+        let shared = Shared { settings: &self, scratch: &scratch, ensemble: &ensemble, controller };
         let brokers = ids.iter().map(|&id| Broker::launch_new(id, &shared)).collect::<Result<Vec<_>, _>>()?;
         brokers.iter().try_for_each(|broker| broker.wait_until_up(&ids))?;
         let chroot = self.chroot;

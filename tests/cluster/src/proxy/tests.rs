@@ -27,11 +27,17 @@ fn ask(mut stream: &TcpStream) -> io::Result<[u8; 6]> {
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-#[test]
-fn frames_pass_and_may_be_delayed() -> Result {
+/// A proxy in front of an [`echo`] server, and a client that has had one reply through it.
+fn connected() -> Result<(Proxy, TcpStream)> {
     let proxy = Proxy::start(echo()?)?;
     let client = connect(&proxy)?;
     assert_eq!(ask(&client)?, [0, 0, 0, 2, 7, 9]);
+    Ok((proxy, client))
+}
+
+#[test]
+fn frames_pass_and_may_be_delayed() -> Result {
+    let (proxy, client) = connected()?;
     assert_eq!(proxy.connections(), 1);
     proxy.delay(Duration::from_millis(50));
     let begun = Instant::now();
@@ -42,9 +48,7 @@ fn frames_pass_and_may_be_delayed() -> Result {
 
 #[test]
 fn a_cut_closes_what_is_open_and_what_opens_until_healed() -> Result {
-    let proxy = Proxy::start(echo()?)?;
-    let client = connect(&proxy)?;
-    ask(&client)?;
+    let (proxy, client) = connected()?;
     proxy.cut();
     assert!(ask(&client).is_err());
     assert!(ask(&connect(&proxy)?).is_err());
@@ -55,9 +59,7 @@ fn a_cut_closes_what_is_open_and_what_opens_until_healed() -> Result {
 
 #[test]
 fn a_reset_leaves_new_connections_alone() -> Result {
-    let proxy = Proxy::start(echo()?)?;
-    let client = connect(&proxy)?;
-    ask(&client)?;
+    let (proxy, client) = connected()?;
     proxy.reset();
     assert!(ask(&client).is_err());
     ask(&connect(&proxy)?)?;
@@ -66,9 +68,7 @@ fn a_reset_leaves_new_connections_alone() -> Result {
 
 #[test]
 fn what_was_frozen_flows_on() -> Result {
-    let proxy = Proxy::start(echo()?)?;
-    let client = connect(&proxy)?;
-    ask(&client)?;
+    let (proxy, client) = connected()?;
     proxy.freeze();
     assert_eq!(ask(&client).map_err(|error| error.kind()), Err(io::ErrorKind::WouldBlock));
     proxy.heal();
@@ -80,8 +80,7 @@ fn what_was_frozen_flows_on() -> Result {
 
 #[test]
 fn only_the_chosen_reply_is_lost() -> Result {
-    let proxy = Proxy::start(echo()?)?;
-    let client = connect(&proxy)?;
+    let (proxy, client) = connected()?;
     proxy.lose_matching_reply(|reply| reply[4] != 7);
     ask(&client)?;
     assert!(proxy.will_lose_reply());
@@ -94,8 +93,7 @@ fn only_the_chosen_reply_is_lost() -> Result {
 
 #[test]
 fn a_held_request_is_delivered_only_after_its_client_has_hung_up() -> Result {
-    let proxy = Proxy::start(echo()?)?;
-    let client = connect(&proxy)?;
+    let (proxy, client) = connected()?;
     proxy.hold_request(|request| request[4] == 7);
     assert_eq!(ask(&client).map_err(|error| error.kind()), Err(io::ErrorKind::WouldBlock));
     assert!(proxy.deliver_abandoned_request().is_err());
@@ -109,10 +107,8 @@ fn a_held_request_is_delivered_only_after_its_client_has_hung_up() -> Result {
 
 #[test]
 fn nothing_listens_after_the_drop() -> Result {
-    let proxy = Proxy::start(echo()?)?;
+    let (proxy, client) = connected()?;
     let address = proxy.address();
-    let client = connect(&proxy)?;
-    ask(&client)?;
     drop(proxy);
     assert!(ask(&client).is_err());
     while TcpStream::connect(&address).is_ok() {
