@@ -44,20 +44,10 @@ pub struct Audit {
 
 impl Default for Audit {
     fn default() -> Self {
-        let (records, inputs, last_handled, unsettled, lines, skipped, late, panics) = Default::default();
+        let (records, inputs, last_handled, unsettled, unread, lines, skipped, late, panics) =
+            Default::default();
         let readers = Readers::with_reported_claims();
-        Self {
-            records,
-            readers,
-            unread: BTreeSet::new(),
-            inputs,
-            last_handled,
-            unsettled,
-            lines,
-            skipped,
-            late,
-            panics,
-        }
+        Self { records, readers, inputs, last_handled, unsettled, unread, lines, skipped, late, panics }
     }
 }
 

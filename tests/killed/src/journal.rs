@@ -139,25 +139,20 @@ pub fn parse(line: &str) -> (String, Entry) {
     let fields: Vec<&str> = line.splitn(3, ' ').collect();
     let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("odd line: {line:?}"));
     let rest: Vec<&str> = fields.get(2).map(|rest| rest.split(' ').collect()).unwrap_or_default();
+    let partition = || number(rest[0]) as i32;
     let entry = match (fields[1], rest.as_slice()) {
-        ("handled", [partition, offset, key]) => Entry::Handled {
-            partition: number(partition) as i32,
-            offset: number(offset),
-            key: (*key).to_owned(),
-        },
-        ("started", [partition]) => Entry::Started { partition: number(partition) as i32 },
-        ("delivered", [partition, offset]) => {
-            Entry::Delivered { partition: number(partition) as i32, offset: number(offset) }
+        ("handled", &[_, at, key]) => {
+            Entry::Handled { partition: partition(), offset: number(at), key: key.into() }
         }
-        ("skipped", [partition, first, end]) => {
-            Entry::Skipped { partition: number(partition) as i32, offsets: number(first)..number(end) }
+        ("started", [_]) => Entry::Started { partition: partition() },
+        ("delivered", [_, offset]) => Entry::Delivered { partition: partition(), offset: number(offset) },
+        ("skipped", [_, first, end]) => {
+            Entry::Skipped { partition: partition(), offsets: number(first)..number(end) }
         }
         ("other", []) => Entry::HandledOther,
         ("panicked", []) => Entry::Panicked,
         ("committing", []) => Entry::Committing,
-        ("committed", [partition, offset]) => {
-            Entry::Committed { partition: number(partition) as i32, offset: number(offset) }
-        }
+        ("committed", [_, offset]) => Entry::Committed { partition: partition(), offset: number(offset) },
         ("failed", why) => Entry::Failed(why.join(" ")),
         _ => panic!("odd line: {line:?}"),
     };

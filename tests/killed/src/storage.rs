@@ -1,7 +1,6 @@
 //! The offset stores, and the commits that they have applied.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use troupe_cluster::{Change, Cluster, ClusterError};
 
@@ -31,16 +30,6 @@ impl Storage {
             Self::Kafka => &[Store::Kafka],
             Self::Both => &[Store::ZooKeeper, Store::Kafka],
         }
-    }
-}
-
-impl fmt::Display for Storage {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::ZooKeeper => "zookeeper",
-            Self::Kafka => "kafka",
-            Self::Both => "both",
-        })
     }
 }
 

@@ -8,7 +8,7 @@ use troupe_cluster::secure::Resource;
 use troupe_killed::audit::Excuse;
 use troupe_killed::storage::Storage;
 
-use crate::faults::{deny, restart, wait_for_takeover};
+use crate::faults::{deny, peer_link, restart, wait_for_takeover};
 use crate::servers::{LEADER, create_topic};
 use crate::verdict::end_era;
 use crate::world::{World, now};
@@ -125,7 +125,7 @@ fn write_without_followers(world: &World<'_>) -> Result {
         restart(world, broker)?;
         world.wait("the brokers to recover", || servers.check_replicas())?;
     }
-    broker.proxy().ok_or("the broker has no proxy")?.cut();
+    peer_link(broker)?.cut();
     (0..BURST / 2).try_for_each(|_| world.append(&servers.client_of_member(0)))?;
     let ends = lock(&world.ends).clone();
     world.wait("the unreplicated records", || world.check(|_, audit| audit.check_reached(&ends)))?;
@@ -138,7 +138,7 @@ fn write_without_followers(world: &World<'_>) -> Result {
 fn elect_followers(world: &World<'_>, replicated: &[i64]) -> Result {
     let (cluster, broker) = (&world.servers.cluster, world.servers.cluster.broker(LEADER));
     broker.kill()?;
-    broker.proxy().ok_or("the broker has no proxy")?.heal();
+    peer_link(broker)?.heal();
     let partitions = cluster.client().partitions(TOPIC)?.into_iter().enumerate();
     for (partition, _) in partitions.filter(|(_, it)| it.replicas.first() == Some(&broker.id())) {
         cut(world, partition, replicated[partition], (Storage::ZooKeeper, Excuse::HandOver))?;

@@ -110,12 +110,7 @@ impl Fault {
             }
             Self::CutBrokerFromPeers => {
                 world.log(format_args!("  broker {broker}"));
-                cut(
-                    world,
-                    &[cluster.broker(broker).proxy().ok_or("the broker has no proxy")?],
-                    true,
-                    PAST_SESSION,
-                )
+                cut(world, &[peer_link(cluster.broker(broker))?], true, PAST_SESSION)
             }
             Self::CutZookeeperFollower => with_backlog(world, &everyone, || {
                 let follower = (ensemble.leader()? + random.usize(1..3)) % 3;
@@ -232,6 +227,11 @@ fn cut(world: &World<'_>, links: &[&Proxy], silently: bool, duration: Duration) 
     links.iter().copied().for_each(Proxy::reset);
     links.iter().copied().for_each(Proxy::heal);
     held
+}
+
+/// The link through which the other brokers reach this one.
+pub fn peer_link(broker: &Broker) -> Result<&Proxy> {
+    Ok(broker.proxy().ok_or("the broker has no proxy")?)
 }
 
 pub fn restart(world: &World<'_>, broker: &Broker) -> Result {

@@ -47,10 +47,8 @@ impl Servers {
             let common = [Operation::Read, Operation::Describe, Operation::DescribeConfigs];
             common.iter().chain(operations).try_for_each(|it| client.set_acl(resource, *it, true))
         };
-        allow(
-            Resource::Topic(TOPIC),
-            &[Operation::Write, Operation::Alter, Operation::Create, Operation::Delete],
-        )?;
+        let changes = [Operation::Write, Operation::Alter, Operation::Create, Operation::Delete];
+        allow(Resource::Topic(TOPIC), &changes)?;
         let mut groups = Vec::new();
         for &(prefix, storage, settings) in groups_of(mode) {
             let mut names = (0..10).map(|number| format!("{prefix}-{number}"));
@@ -58,12 +56,8 @@ impl Servers {
             let name = name.ok_or_else(|| format!("broker {COORDINATOR} coordinates no group"))?;
             allow(Resource::Group(&name), &[])?;
             // without unclean elections, so that no fault destroys acknowledged output
-            cluster.create_topic_with(
-                &output_topic(&name),
-                3,
-                3,
-                &[("message.timestamp.type", "LogAppendTime")],
-            )?;
+            let configs = [("message.timestamp.type", "LogAppendTime")];
+            cluster.create_topic_with(&output_topic(&name), 3, 3, &configs)?;
             groups.push(Group { name, storage, settings });
         }
         let links =
@@ -170,12 +164,8 @@ impl Servers {
 }
 
 pub fn create_topic(cluster: &Cluster, partitions: usize) -> Result {
-    Ok(cluster.create_topic_with(
-        TOPIC,
-        partitions.try_into()?,
-        3,
-        &[("unclean.leader.election.enable", "true")],
-    )?)
+    let configs = [("unclean.leader.election.enable", "true")];
+    Ok(cluster.create_topic_with(TOPIC, partitions.try_into()?, 3, &configs)?)
 }
 
 fn groups_of(mode: Mode) -> &'static [(&'static str, Storage, &'static str)] {

@@ -18,32 +18,24 @@ pub struct Journal {
 impl Journal {
     /// An empty one.
     pub fn create(path: &Path) -> Self {
-        Self {
-            reader: Reader::create(path).expect("a file can be made"),
-            entries: Vec::new(),
-            audit: Audit::default(),
-            handled: BTreeMap::new(),
-            commits: BTreeMap::new(),
-        }
+        let reader = Reader::create(path).expect("a file can be made");
+        let (handled, commits) = Default::default();
+        Self { reader, entries: Vec::new(), audit: Audit::default(), handled, commits }
     }
 
     /// Reads and audits the new lines.
     pub fn read_on(&mut self) -> &Self {
-        for line in self.reader.more().expect("the journal can be read") {
-            self.add(line);
+        for (member, entry) in self.reader.more().expect("the journal can be read") {
+            self.audit.add(&member, &entry).unwrap();
+            match &entry {
+                Entry::Handled { .. } => *self.handled.entry(member.clone()).or_default() += 1,
+                Entry::Failed(why) => panic!("a commit of {member} failed: {why}"),
+                Entry::Committing => *self.commits.entry(member.clone()).or_default() += 1,
+                _ => {}
+            }
+            self.entries.push((member, entry));
         }
         self
-    }
-
-    fn add(&mut self, (member, entry): (String, Entry)) {
-        self.audit.add(&member, &entry).unwrap();
-        match &entry {
-            Entry::Handled { .. } => *self.handled.entry(member.clone()).or_default() += 1,
-            Entry::Failed(why) => panic!("a commit of {member} failed: {why}"),
-            Entry::Committing => *self.commits.entry(member.clone()).or_default() += 1,
-            _ => {}
-        }
-        self.entries.push((member, entry));
     }
 
     /// How many records a member has handled.

@@ -59,7 +59,7 @@ fn rounds(storage: Storage, kafka: KafkaVersion, first: u64, count: u64) {
     });
     assert_eq!(names.len() as u64, count);
     storage.stores().iter().for_each(|store| check_stored(cluster, *store, &names));
-    println!("{storage}: {count} rounds in {:.1?}", begun.elapsed());
+    println!("{storage:?}: {count} rounds in {:.1?}", begun.elapsed());
 }
 
 /// What is stored has never gone down, and is the end of the log now.

@@ -44,7 +44,7 @@ pub struct Round<'a> {
 
 impl<'a> Round<'a> {
     pub fn new(cluster: &'a Cluster, storage: Storage, seed: u64) -> Self {
-        let name = format!("{storage}-{seed}");
+        let name = format!("{storage:?}-{seed}");
         cluster.create_topic(&name, PARTITIONS, 1).expect("a topic can be made");
         let folder = cluster.folder().join(&name);
         std::fs::create_dir_all(&folder).expect("a folder can be made");
