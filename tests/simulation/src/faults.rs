@@ -5,13 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::chance::Chance;
-use crate::group_faults;
-use crate::handling;
-use crate::letters;
-use crate::load;
-use crate::offsets_faults;
 use crate::plan::Plan;
 use crate::world::{State, World};
+use crate::{group_faults, handling, letters, load, offsets_faults};
 
 /// The actors of a member that can be made to panic.
 const CHILDREN: [&str; 7] = [
@@ -134,17 +130,15 @@ fn join(world: &Rc<World>) {
 }
 
 fn leave(world: &Rc<World>) {
-    if let Some(member) = world.chance.one_of(&world.running()) {
-        world.history.count("leaves");
-        world.leave(&member);
-    }
+    let Some(member) = world.chance.one_of(&world.running()) else { return };
+    world.history.count("leaves");
+    world.leave(&member);
 }
 
 fn kill(world: &Rc<World>) {
-    if let Some(member) = world.chance.one_of(&world.running()) {
-        world.history.count("kills");
-        world.kill(&member);
-    }
+    let Some(member) = world.chance.one_of(&world.running()) else { return };
+    world.history.count("kills");
+    world.kill(&member);
 }
 
 /// Picks a session of a running member.
@@ -161,9 +155,7 @@ fn suspend(world: &Rc<World>) {
     world.history.count("disconnects");
     world.zookeeper.suspend(id);
     world.after(time, move |world| {
-        if !world.zookeeper.sessions().contains(&id) {
-            world.history.count("expiries");
-        }
+        world.history.add("expiries", (!world.zookeeper.sessions().contains(&id)).into());
         world.log(format_args!("session {id} is connected again"));
         world.zookeeper.reconnect(id);
     });
@@ -200,9 +192,7 @@ fn cut_off(world: &Rc<World>) {
     world.zookeeper.cut_off(id);
     let drops = world.chance.once_in(2);
     world.after(time, move |world| {
-        if !world.zookeeper.sessions().contains(&id) {
-            world.history.count("expiries");
-        }
+        world.history.add("expiries", (!world.zookeeper.sessions().contains(&id)).into());
         world.log(format_args!("session {id} is no longer cut off (dropped: {drops})"));
         if drops {
             world.zookeeper.suspend(id);
@@ -273,11 +263,10 @@ fn no_leader(world: &Rc<World>) {
 }
 
 fn cut_connections(world: &Rc<World>) {
-    if let Some(member) = world.chance.one_of(&world.running()) {
-        world.log(format_args!("{} loses its brokers' connections", member.name));
-        world.history.count("cut connections");
-        world.brokers.cut(&member.name);
-    }
+    let Some(member) = world.chance.one_of(&world.running()) else { return };
+    world.log(format_args!("{} loses its brokers' connections", member.name));
+    world.history.count("cut connections");
+    world.brokers.cut(&member.name);
 }
 
 fn add_partitions(world: &Rc<World>) {
@@ -317,7 +306,6 @@ fn delete_records(world: &Rc<World>) {
 fn crash(world: &Rc<World>) {
     let member = world.chance.one_of(&world.running());
     if let (Some(member), Some(child)) = (member, a_child(world)) {
-        world.history.count("panics of actors");
         world.crash(&member, child);
     }
 }
@@ -327,7 +315,6 @@ fn crash_two(world: &Rc<World>) {
     let Some(member) = world.chance.one_of(&world.running()) else { return };
     for _ in 0..2 {
         if let Some(child) = a_child(world) {
-            world.history.count("panics of actors");
             world.crash(&member, child);
         }
     }

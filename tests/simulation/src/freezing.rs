@@ -98,11 +98,8 @@ pub fn freeze(world: &Rc<World>) {
         // lets the sessions' expiry timers start before the clock jumps
         tokio::task::yield_now().await;
         let outlasts = time > Duration::from_millis(timeout) * 2 / 3;
-        world.history.count(if outlasts {
-            "process pauses beyond the lease"
-        } else {
-            "short process pauses"
-        });
+        let what = if outlasts { "process pauses beyond the lease" } else { "short process pauses" };
+        world.history.count(what);
         *world.freezes.last() = Some(Freeze { until, fenced: outlasts.then(|| sessions.clone()) });
         advance(time).await;
         sleep(unheard).await;

@@ -89,8 +89,6 @@ fn move_leader(world: &Rc<World>) {
 }
 
 fn end_writer(world: &Rc<World>) {
-    if let Some(member) = world.chance.one_of(&world.running()) {
-        world.history.count("panics of actors");
-        world.crash(&member, "dead-letter-writer");
-    }
+    let Some(member) = world.chance.one_of(&world.running()) else { return };
+    world.crash(&member, "dead-letter-writer");
 }

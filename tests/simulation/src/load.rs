@@ -64,10 +64,9 @@ pub fn add_backlog(world: &World, partition: &TopicPartition) {
 }
 
 fn burst(world: &Rc<World>) {
-    if let Some(partition) = world.chance.one_of(&world.partitions()) {
-        world.log(format_args!("{partition} gets a backlog"));
-        add_backlog(world, &partition);
-    }
+    let Some(partition) = world.chance.one_of(&world.partitions()) else { return };
+    world.log(format_args!("{partition} gets a backlog"));
+    add_backlog(world, &partition);
 }
 
 /// The records of one partition fail for a while, and their dead letters are refused.

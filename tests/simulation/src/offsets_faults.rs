@@ -90,11 +90,8 @@ fn leave_unanswered(world: &Rc<World>) {
 }
 
 fn commit_late(world: &Rc<World>) {
-    spoil(
-        world,
-        "late commits",
-        OffsetsFault::CommitLate(world.chance.millis(10, LATEST.as_millis() as u64)),
-    );
+    let delay = world.chance.millis(10, LATEST.as_millis() as u64);
+    spoil(world, "late commits", OffsetsFault::CommitLate(delay));
 }
 
 fn refuse_commit(world: &Rc<World>) {

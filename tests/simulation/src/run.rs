@@ -28,7 +28,7 @@ const MIGRATION_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(500);
 
 /// The result of a run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Report {
     /// The seed of the run.
@@ -61,14 +61,7 @@ fn in_a_thread(seed: u64, traced: bool) -> Report {
     let running = thread.spawn(move || from_seed_to_verdict(seed, traced));
     match running.map(std::thread::JoinHandle::join) {
         Ok(Ok(report)) => report,
-        _ => Report {
-            seed,
-            wrong: Some("the simulation itself panicked".to_owned()),
-            counts: Counts::new(),
-            lasted: Duration::ZERO,
-            fingerprint: 0,
-            trace: Vec::new(),
-        },
+        _ => Report { seed, wrong: Some("the simulation itself panicked".to_owned()), ..Report::default() },
     }
 }
 
@@ -106,7 +99,7 @@ fn from_seed_to_verdict(seed: u64, traced: bool) -> Report {
         let began = Instant::now();
         let world = World::new(seed, trace.clone());
         let _log = read_logs(&world, traced.then(|| trace.clone()));
-        let wrong = whole_run(&world).await;
+        let wrong = whole_run(&world).await.err();
         let panics = PANICS.take().unwrap_or_default();
         let panicked = panics.first().map(|what| format!("an actor panicked: {what}"));
         Report {
@@ -133,7 +126,7 @@ fn read_logs(world: &Rc<World>, trace: Option<Trace>) -> tracing::subscriber::De
 }
 
 /// Injects faults, waits for recovery and shuts all members down. Returns the first failure.
-async fn whole_run(world: &Rc<World>) -> Option<String> {
+async fn whole_run(world: &Rc<World>) -> Result<(), String> {
     if world.plan.per_record.is_some() {
         world.partitions().iter().for_each(|partition| load::add_backlog(world, partition));
         actix::spawn(progress::watch(Rc::clone(world)));
@@ -162,22 +155,14 @@ async fn whole_run(world: &Rc<World>) -> Option<String> {
     if !world.plan.auto_commit {
         commit_by_hand(world);
     }
-    if let Some(wrong) =
-        until_empty(world, "the offset migration is incomplete", MIGRATION_TIMEOUT, not_migrated).await
-    {
-        return Some(wrong);
-    }
-    if let Some(wrong) =
-        until_empty(world, "the group has not recovered", RECOVERY_TIMEOUT, verdict::missing).await
-    {
-        return Some(wrong);
-    }
+    until_empty(world, "the offset migration is incomplete", MIGRATION_TIMEOUT, not_migrated).await?;
+    until_empty(world, "the group has not recovered", RECOVERY_TIMEOUT, verdict::missing).await?;
     let again = world.history.counted("redelivered");
     // by key, a revocation discards records that wait for their key, so later finished ones are redelivered
     let in_order = !world.plan.in_flight.is_by_key();
     let times_out = world.plan.by_brokers.is_some_and(|it| it.can_time_out_rebalances(&world.plan));
     if world.plan.calm && !times_out && world.plan.auto_commit && in_order && again > 0 {
-        return Some(format!("{again} records were handled again although nothing had failed"));
+        return Err(format!("{again} records were handled again although nothing had failed"));
     }
     count_rebalances(world).await;
     for member in world.running() {
@@ -251,7 +236,9 @@ async fn trouble(world: &Rc<World>) {
     let producing = Rc::clone(world);
     actix::spawn(async move {
         while Instant::now() < end {
-            produce(&producing);
+            if let Some(partition) = producing.chance.one_of(&producing.partitions()) {
+                load::produce_to(&producing, &partition, producing.chance.draw(|rng| rng.usize(1..=5)));
+            }
             sleep(producing.chance.millis(10, 400)).await;
         }
     });
@@ -261,27 +248,21 @@ async fn trouble(world: &Rc<World>) {
     }
 }
 
-fn produce(world: &World) {
-    if let Some(partition) = world.chance.one_of(&world.partitions()) {
-        load::produce_to(world, &partition, world.chance.draw(|rng| rng.usize(1..=5)));
-    }
-}
-
 /// Waits until `missing` is empty. On timeout, returns a message that lists its items.
 async fn until_empty(
     world: &Rc<World>,
     what: &str,
     patience: Duration,
     missing: impl Fn(&World) -> Vec<String>,
-) -> Option<String> {
+) -> Result<(), String> {
     let end = Instant::now() + patience;
     loop {
         let missing = missing(world);
         if missing.is_empty() || world.history.violation().is_some() {
-            return None;
+            return Ok(());
         }
         if Instant::now() >= end {
-            return Some(format!("{what} after {patience:?}: {}", missing.join("; ")));
+            return Err(format!("{what} after {patience:?}: {}", missing.join("; ")));
         }
         sleep(POLL).await;
     }

@@ -35,7 +35,7 @@ impl Handler<Gathered> for Sink {
             shared.take(record, if is_first { InFlight::one() } else { InFlight::window(2) });
         }
         shared.history.add("batches of several partitions", (seen.len() > 1).into());
-        let may_fail = !shared.steady.load(Ordering::SeqCst) && shared.on_failure != OnFailure::Unset;
+        let may_fail = !shared.steady.load(Ordering::SeqCst) && shared.plan.on_failure != OnFailure::Unset;
         if let Some(bad) = batch.iter().find(|it| may_fail && (it.offset() + 1) % BAD_EVERY == 0) {
             let (mut error, is_named) = (HandlerError::permanent("a bad record"), shared.chance.once_in(4));
             if is_named {

@@ -13,6 +13,7 @@ use tracing_subscriber::fmt::time::FormatTime;
 #[derive(Clone)]
 pub struct Trace {
     began: Instant,
+    keeps: bool,
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -20,14 +21,12 @@ pub struct Trace {
 struct Inner {
     fingerprint: DefaultHasher,
     lines: Vec<String>,
-    keeps: bool,
 }
 
 impl Trace {
     /// Starts a log. Events are always hashed, but stored only if `keeps` is set.
     pub fn new(keeps: bool) -> Self {
-        let inner = Inner { keeps, ..Inner::default() };
-        Self { began: Instant::now(), inner: Arc::new(Mutex::new(inner)) }
+        Self { began: Instant::now(), keeps, inner: Arc::default() }
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -43,7 +42,7 @@ impl Trace {
         let line = format!("{:9.3} {event}", self.seconds());
         let mut inner = self.inner();
         line.hash(&mut inner.fingerprint);
-        if inner.keeps {
+        if self.keeps {
             inner.lines.push(line);
         }
     }

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::zk::paths::GroupPaths;
 
 use crate::history::GROUP;
 use crate::world::{Member, State, World};
@@ -25,8 +24,8 @@ pub fn missing(world: &World) -> Vec<String> {
         missing.push(format!("registered members: {registered:?}, running members: {there:?}"));
     }
     for partition in world.partitions() {
-        let takers = running.iter().filter(|member| member.takes(&partition.topic));
-        let takers: Vec<_> = takers.cloned().collect();
+        let takers: Vec<_> =
+            running.iter().filter(|member| member.takes(&partition.topic)).cloned().collect();
         if !takers.is_empty() {
             missing.extend(wrong_owner(world, &partition, &takers));
             missing.extend(not_handled(world, &partition));
@@ -37,22 +36,15 @@ pub fn missing(world: &World) -> Vec<String> {
 
 /// The sorted registrations in ZooKeeper, or the process of each member of the broker group.
 fn registered(world: &World) -> Vec<String> {
-    let mut all = world.zookeeper.children(&paths().ids());
+    let mut all = world.zookeeper.children(&world.history.paths.ids());
     all.extend(world.brokers.group(GROUP).members.iter().map(|it| it.process.to_string()));
     all.sort();
     all
 }
 
-fn paths() -> GroupPaths {
-    GroupPaths::new(GROUP)
-}
-
 fn wrong_owner(world: &World, partition: &TopicPartition, takers: &[Rc<Member>]) -> Option<String> {
-    if takers.iter().any(|member| world.history.owns(&member.name, member.process(), partition)) {
-        return None;
-    }
-    let owner = world.history.owners(partition);
-    Some(format!("{partition} is owned by {owner:?}"))
+    let is_owned = takers.iter().any(|it| world.history.owns(&it.name, it.process(), partition));
+    (!is_owned).then(|| format!("{partition} is owned by {:?}", world.history.owners(partition)))
 }
 
 fn not_handled(world: &World, partition: &TopicPartition) -> Option<String> {
@@ -77,12 +69,9 @@ fn not_handled(world: &World, partition: &TopicPartition) -> Option<String> {
 
 /// Lists the owner nodes and registrations that still exist.
 pub fn left_behind(world: &World) -> Vec<String> {
-    let mut left = Vec::new();
-    for partition in world.partitions() {
-        if world.zookeeper.node(&paths().owner(&partition)).is_some() {
-            left.push(format!("{partition} is still owned"));
-        }
-    }
+    let mut owned = world.partitions();
+    owned.retain(|partition| world.zookeeper.node(&world.history.paths.owner(partition)).is_some());
+    let mut left: Vec<_> = owned.iter().map(|partition| format!("{partition} is still owned")).collect();
     let ids = registered(world);
     if !ids.is_empty() {
         left.push(format!("still registered: {ids:?}"));

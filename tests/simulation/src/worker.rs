@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep};
 use crate::chance::Chance;
 use crate::freezing::Freezes;
 use crate::handling::OnFailure;
-use crate::history::{History, Taker};
+use crate::history::History;
 use crate::letters;
 use crate::load::Load;
-use crate::service::Service;
+use crate::plan::Plan;
 use crate::storage::Storage;
 
 /// The message of a deliberate handler panic.
@@ -35,15 +35,9 @@ pub struct HandlerState {
     pub chance: Chance,
     /// While set, handlers do not fail.
     pub steady: Arc<AtomicBool>,
-    /// Handlers occasionally take seconds.
-    pub slow: bool,
-    /// In a loaded run, the time for every record until the faults are over.
-    pub per_record: Option<Duration>,
+    pub plan: Plan,
     pub load: Arc<Load>,
     pub freezes: Arc<Freezes>,
-    pub in_flight: InFlight,
-    pub on_failure: OnFailure,
-    pub service: Option<Service>,
     /// Set in a pipeline.
     pub output: OnceLock<Output>,
 }
@@ -66,17 +60,17 @@ impl HandlerState {
 
     fn draw(&self, partition: &TopicPartition) -> Action {
         let steady = self.steady.load(Ordering::SeqCst);
-        match self.per_record {
+        match self.plan.per_record {
             Some(_) if steady => return Action::AtOnce,
             Some(_) if self.load.targets().poisoned.as_ref() == Some(partition) => return Action::Fail,
             Some(time) => return Action::After(time),
             None => {}
         }
-        let is_unset = self.on_failure == OnFailure::Unset;
-        if self.service.iter().flat_map(|it| &it.outage).any(|outage| outage.contains(&Instant::now())) {
+        let is_unset = self.plan.on_failure == OnFailure::Unset;
+        if self.plan.service.iter().flat_map(|it| &it.outage).any(|it| it.contains(&Instant::now())) {
             return if is_unset { Action::Fail } else { Action::Transient };
         }
-        let service = self.service.as_ref().filter(|_| !steady);
+        let service = self.plan.service.as_ref().filter(|_| !steady);
         match self.chance.draw(|rng| rng.u32(..400)) {
             40..46 if service.is_some() => Action::Transient,
             // without a policy, a permanent error needs an operator
@@ -84,7 +78,9 @@ impl HandlerState {
             49..52 if service.is_some_and(|it| it.timeout.is_some()) => Action::Hang,
             0 if !steady => Action::Panic,
             1..5 if !steady => Action::Fail,
-            5..8 if self.slow => Action::After(self.chance.millis(1_000, 8_000)),
+            5..8 if self.plan.slow_handlers && !self.plan.calm => {
+                Action::After(self.chance.millis(1_000, 8_000))
+            }
             8..40 => Action::After(self.chance.millis(1, 300)),
             _ => Action::AtOnce,
         }
@@ -112,7 +108,7 @@ impl HandlerState {
     /// An asynchronous call, up to the point where its records are stored. It never ends in a killed process.
     pub fn work(self: &Arc<Self>, records: Vec<Record>) -> impl Future<Output = HandlerResult> + use<> {
         let (shared, is_alive) = (Arc::clone(self), self.is_alive());
-        let limit = self.service.as_ref().and_then(|it| Some(Instant::now() + it.timeout?));
+        let limit = self.plan.service.as_ref().and_then(|it| Some(Instant::now() + it.timeout?));
         async move {
             let action = if is_alive { shared.draw(&partition_of(&records[0])) } else { Action::Hang };
             shared.outcome(&action, &records)?;
@@ -130,7 +126,7 @@ impl HandlerState {
     /// Waits for the application's store, which sometimes fails or panics. It never answers a killed process.
     pub async fn use_store(&self, failures: &'static str) -> HandlerResult {
         sleep(self.chance.millis(0, 200)).await;
-        let may_fail = !self.steady.load(Ordering::SeqCst) && self.per_record.is_none();
+        let may_fail = !self.steady.load(Ordering::SeqCst) && self.plan.per_record.is_none();
         match self.chance.draw(|rng| rng.u32(..30)) {
             _ if !self.is_alive() => std::future::pending().await,
             0 if may_fail => panic!("{INJECTED_PANIC}"),
@@ -152,9 +148,8 @@ impl HandlerState {
         let partition = partition_of(record);
         // the output of earlier records may not be stored yet
         let in_flight = self.output.get().map_or(in_flight, |_| InFlight::window(2));
-        let taker = Taker { member: &self.member, process: &self.process, storage: self.storage, in_flight };
         self.freezes.check(format_args!("{} got {partition}@{}", self.member, record.offset()));
-        self.history.delivered(taker, &partition, record.offset(), &record.text());
+        self.history.delivered(self, in_flight, &partition, record);
         partition
     }
 
@@ -169,7 +164,7 @@ impl HandlerState {
     /// Notes a handler's error or panic. A skipped record counts as handled.
     pub fn fail(&self, record: &Record) {
         self.history.failed(&partition_of(record), record.offset());
-        if self.on_failure == OnFailure::Skips {
+        if self.plan.on_failure == OnFailure::Skips {
             self.history.count("skipped");
             self.note_done(record);
         }
@@ -217,7 +212,7 @@ impl Handler<Record> for Quick {
         if !shared.is_alive() {
             return Ok(());
         }
-        let partition = shared.take(&record, shared.in_flight);
+        let partition = shared.take(&record, shared.plan.in_flight);
         shared.outcome(&shared.draw(&partition), std::slice::from_ref(&record))?;
         shared.done(&record);
         Ok(())
@@ -230,7 +225,7 @@ impl Handler<Record> for Patient {
     fn handle(&mut self, record: Record, _: &mut Self::Context) -> Self::Result {
         let shared = Arc::clone(&self.0);
         if shared.is_alive() {
-            shared.take(&record, shared.in_flight);
+            shared.take(&record, shared.plan.in_flight);
         }
         let call = shared.work(vec![record.clone()]);
         Box::pin(async move { call.await.map(|()| shared.done(&record)) })

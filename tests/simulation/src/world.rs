@@ -12,7 +12,7 @@ use kafka_troupe_actors::consumer_system::Builder;
 use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper};
 use kafka_troupe_actors::{ConsumerHandle, ConsumerSystem, Subscription};
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::zk::topic_filter::{TopicFilter, TopicFilterError};
+use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
 use crate::chance::Chance;
 use crate::faults::{self, Fault};
@@ -51,7 +51,6 @@ pub struct World {
     /// The current maximum network latency, in milliseconds.
     pub pace: Arc<AtomicU64>,
     members: RefCell<Vec<Rc<Member>>>,
-    started: Cell<usize>,
 }
 
 /// One start in this many reuses the name of a killed member.
@@ -136,7 +135,6 @@ impl World {
             steady: Arc::new(AtomicBool::new(plan.calm)),
             pace,
             members: RefCell::default(),
-            started: Cell::new(0),
             plan,
         };
         if world.plan.changes {
@@ -179,9 +177,8 @@ impl World {
 
     /// Starts a member that subscribes to all planned topics if `whole`, or else to a random selection.
     pub fn join(self: &Rc<Self>, whole: bool) {
-        let killed = self.killed();
-        let back = killed.filter(|_| self.chance.once_in(COMES_BACK));
-        let name = back.unwrap_or_else(|| format!("m{}", self.started.get() + 1));
+        let back = self.killed().filter(|_| self.chance.once_in(COMES_BACK));
+        let name = back.unwrap_or_else(|| format!("m{}", self.members.borrow().len() + 1));
         self.join_as(name, self.draw_subscription(whole));
     }
 
@@ -191,8 +188,7 @@ impl World {
     }
 
     fn join_as(self: &Rc<Self>, name: String, subscribed: Subscribed) {
-        let number = self.started.get() + 1;
-        self.started.set(number);
+        let number = self.members.borrow().len() + 1;
         let member = Rc::new(Member {
             state: Cell::new(State::Starting),
             subscribed,
@@ -205,13 +201,9 @@ impl World {
                 history: self.history.clone(),
                 chance: self.handling.clone(),
                 steady: Arc::clone(&self.steady),
-                slow: self.plan.slow_handlers && !self.plan.calm,
-                per_record: self.plan.per_record,
+                plan: self.plan.clone(),
                 load: Arc::clone(&self.load),
                 freezes: Arc::clone(&self.freezes),
-                in_flight: self.plan.in_flight,
-                on_failure: self.plan.on_failure,
-                service: self.plan.service.clone(),
                 output: std::sync::OnceLock::new(),
             }),
             name,
@@ -225,12 +217,9 @@ impl World {
     /// Picks the name of a killed member that has not restarted.
     fn killed(&self) -> Option<String> {
         let members = self.members.borrow();
-        let is_there = |name: &str| {
-            members.iter().any(|member| member.name == name && member.state.get() != State::Gone)
-        };
-        let killed = members.iter().filter(|member| !member.shared.alive.load(Ordering::SeqCst));
+        let killed = members.iter().filter(|member| !member.shared.is_alive());
         let mut names: Vec<_> = killed.map(|member| member.name.clone()).collect();
-        names.retain(|name| !is_there(name));
+        names.retain(|name| members.iter().all(|it| it.name != *name || it.state.get() == State::Gone));
         self.chance.one_of(&names)
     }
 
@@ -283,13 +272,10 @@ impl World {
                 (None, shared) => subscription.handle(move || Patient(Arc::clone(&shared))),
             };
         match &member.subscribed {
-            Subscribed::All(streams) => match self.all_topics() {
-                Ok(all) => {
-                    let subscription = self.as_planned(Subscription::matching(all), *streams);
-                    builder.subscription(handle(subscription, false))
-                }
-                Err(error) => unreachable!("invalid topic filter: {error}"),
-            },
+            Subscribed::All(streams) => {
+                let subscription = self.as_planned(Subscription::matching(self.all_topics()), *streams);
+                builder.subscription(handle(subscription, false))
+            }
             Subscribed::Topics { topics, pulls } => {
                 let last = topics.len() - 1;
                 topics.iter().enumerate().fold(builder, |builder, (index, (topic, streams))| {
@@ -303,11 +289,12 @@ impl World {
         }
     }
 
-    fn all_topics(&self) -> Result<TopicFilter, TopicFilterError> {
-        match self.plan.writes_letters() {
+    fn all_topics(&self) -> TopicFilter {
+        let filter = match self.plan.writes_letters() {
             true => TopicFilter::black_list(letters::TOPIC),
             false => TopicFilter::white_list(".*"),
-        }
+        };
+        filter.unwrap_or_else(|error| unreachable!("invalid topic filter: {error}"))
     }
 
     fn as_planned(&self, subscription: Subscription, streams: u32) -> Subscription {
@@ -341,6 +328,7 @@ impl World {
 
     /// Makes one of the member's actors panic.
     pub fn crash(&self, member: &Member, child: &str) {
+        self.history.count("panics of actors");
         if let Some(handle) = &*member.handle.borrow() {
             self.log(format_args!("{}: {child} panics", member.name));
             handle.address().do_send(CrashChild(child.to_owned()));

@@ -13,11 +13,8 @@ fn check(seed: u64) -> Report {
     let report = run(seed);
     if report.wrong.is_some() {
         let replayed = replay(seed);
-        let tail = replayed.trace.len().saturating_sub(200);
-        panic!(
-            "{}\n{replayed}\nfor the full log, run: cargo sim --seeds 1 --from {seed}",
-            replayed.trace[tail..].join("\n")
-        );
+        let tail = replayed.trace[replayed.trace.len().saturating_sub(200)..].join("\n");
+        panic!("{tail}\n{replayed}\nfor the full log, run: cargo sim --seeds 1 --from {seed}");
     }
     report
 }
@@ -30,92 +27,44 @@ fn sum(reports: impl IntoIterator<Item = Report>) -> Counts {
     sum
 }
 
-#[test]
-fn fixed_seeds_pass_and_cover_every_kind_of_event() {
-    let counts = sum(FIXED.map(check));
-    for what in [
-        "calm runs",
-        "troubled runs",
-        "records",
-        "redelivered",
-        "moved",
-        "commits",
-        "kept",
-        "moved between threads",
-        "waits for another",
-        "restarts",
-        "handler restarts",
-        "starts",
-        "kills",
-        "leaves",
-        "disconnects",
-        "expiries",
-        "cut off",
-        "lags",
-        "lost replies",
-        "slow networks",
-        "brokers down",
-        "leader moves",
-        "leaderless",
-        "cut connections",
-        "deleted records",
-        "foreign deletions",
-        "ensemble away",
-        "partitions added",
-        "topics created",
-        "own commits",
-        "panics of actors",
-        "one in flight",
-        "windows",
-        "by key",
-        "skipped",
-        "dead letters",
-        "refusals of dead letters",
-        "stopped partitions",
-        "pauses",
-        "backlogs",
-        "poisoned partitions",
-        "checks of stalls",
-        "process pauses beyond the lease",
-        "commits in kafka",
-        "storages changed",
-        "coordinator moves",
-        "without coordinator",
-        "coordinator refuses",
-        "commits whose answer is lost",
-        "unanswered commits",
-        "late commits",
-        "refused commits",
-        "refused fetches of offsets",
-        "unfenced commits that went back",
-    ] {
+#[track_caller]
+fn assert_occurred(counts: &Counts, events: &[&str]) {
+    for what in events {
         assert!(counts.get(what).is_some_and(|count| *count > 0), "no {what} in {counts:?}");
     }
 }
 
 #[test]
+fn fixed_seeds_pass_and_cover_every_kind_of_event() {
+    let counts = sum(FIXED.map(check));
+    let runs = ["calm runs", "troubled runs", "one in flight", "windows", "by key", "storages changed"];
+    let records = ["records", "redelivered", "skipped", "dead letters", "refusals of dead letters"];
+    let commits = ["commits", "own commits", "commits in kafka", "unfenced commits that went back"];
+    let rebalances = ["moved", "kept", "moved between threads", "waits for another"];
+    let members = ["starts", "kills", "leaves", "process pauses beyond the lease"];
+    let actors = ["restarts", "handler restarts", "panics of actors"];
+    let partitions = ["stopped partitions", "pauses", "backlogs", "poisoned partitions", "checks of stalls"];
+    let sessions = ["disconnects", "expiries", "cut off", "lags", "lost replies"];
+    let ensemble = ["foreign deletions", "ensemble away"];
+    let brokers = ["slow networks", "brokers down", "leader moves", "leaderless", "cut connections"];
+    let topics = ["deleted records", "partitions added", "topics created"];
+    let coordinator = ["coordinator moves", "without coordinator", "coordinator refuses"];
+    let lost = ["commits whose answer is lost", "unanswered commits", "late commits"];
+    let refused = ["refused commits", "refused fetches of offsets"];
+    assert_occurred(&counts, &[&runs[..], &records, &commits, &rebalances, &members, &actors].concat());
+    assert_occurred(&counts, &[&partitions[..], &sessions, &ensemble, &brokers, &topics].concat());
+    assert_occurred(&counts, &[&coordinator[..], &lost, &refused].concat());
+}
+
+#[test]
 fn fixed_seeds_of_broker_groups_pass_and_cover_every_protocol_and_coordinator_fault() {
     let counts = sum([4, 10, 17, 51, 52, 54].map(|seed| check(BROKER_SEEDS + seed)));
-    for what in [
-        "eager groups",
-        "cooperative groups",
-        "KIP-848 groups",
-        "static classic groups",
-        "static KIP-848 groups",
-        "calm runs",
-        "moved",
-        "kills",
-        "member restarts",
-        "panics of actors",
-        "process pauses beyond the lease",
-        "coordinator moves",
-        "isolated coordinators",
-        "cut off from the coordinator",
-        "faulty group requests",
-        "evictions",
-    ] {
-        assert!(counts.get(what).is_some_and(|count| *count > 0), "no {what} in {counts:?}");
-    }
+    let dynamic = ["eager groups", "cooperative groups", "KIP-848 groups"];
+    let runs = ["static classic groups", "static KIP-848 groups", "calm runs", "moved"];
+    let members = ["kills", "member restarts", "panics of actors", "process pauses beyond the lease"];
+    let coordinator = ["coordinator moves", "isolated coordinators", "evictions"];
+    let requests = ["cut off from the coordinator", "faulty group requests"];
+    assert_occurred(&counts, &[&dynamic[..], &runs, &members, &coordinator, &requests].concat());
 }
 
 #[test]
@@ -141,46 +90,21 @@ fn no_record_is_skipped_silently_when_topics_change_together_with_their_owners()
         CHANGE_SEEDS + BROKER_SEEDS + 28,
     ];
     let counts = sum(seeds.map(check));
-    for what in [
-        "partitions added",
-        "topics recreated",
-        "truncations",
-        "withdrawn ACLs",
-        "changes with a start",
-        "changes with a clean stop",
-        "changes with a kill",
-        "changes with a restart",
-        "changes with a rebalance",
-        "changes with all members replaced",
-        "reported skips",
-    ] {
-        assert!(counts.get(what).is_some_and(|count| *count > 0), "no {what} in {counts:?}");
-    }
+    let topics = ["partitions added", "topics recreated", "truncations", "withdrawn ACLs", "reported skips"];
+    let one_owner = ["changes with a start", "changes with a clean stop", "changes with a kill"];
+    let group = ["changes with a restart", "changes with a rebalance", "changes with all members replaced"];
+    assert_occurred(&counts, &[&topics[..], &one_owner, &group].concat());
 }
 
 #[test]
 fn fixed_seeds_of_services_pass_and_cover_every_kind_of_handler_and_failure() {
     let counts =
         sum([BROKER_SEEDS + 14, CHANGE_SEEDS + 1, CHANGE_SEEDS + 13].map(|seed| check(SERVICE_SEEDS + seed)));
-    for what in [
-        "transient errors",
-        "permanent errors",
-        "timeouts",
-        "stops without an operator",
-        "flushes",
-        "final flushes",
-        "failed flushes",
-        "failed loads",
-        "receipts",
-        "chosen start offsets",
-        "answers",
-        "questions to others than the owner",
-        "batches of several partitions",
-        "split batches",
-        "dead letters",
-    ] {
-        assert!(counts.get(what).is_some_and(|count| *count > 0), "no {what} in {counts:?}");
-    }
+    let failures = ["transient errors", "permanent errors", "timeouts", "stops without an operator"];
+    let state = ["flushes", "final flushes", "failed flushes", "failed loads", "chosen start offsets"];
+    let questions = ["answers", "questions to others than the owner"];
+    let handling = ["batches of several partitions", "split batches", "receipts", "dead letters"];
+    assert_occurred(&counts, &[&failures[..], &state, &questions, &handling].concat());
 }
 
 #[test]

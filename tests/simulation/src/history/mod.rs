@@ -17,6 +17,7 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kafka_troupe_actors::Record;
 use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper, OffsetStored, Znode};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::InFlight;
@@ -31,6 +32,7 @@ use crate::offsets_faults::LATEST;
 use crate::plan::Plan;
 use crate::storage::Storage;
 use crate::trace::Trace;
+use crate::worker::HandlerState;
 
 /// The group of every run.
 pub const GROUP: &str = "sim";
@@ -45,7 +47,7 @@ pub struct History {
     pub trace: Trace,
     zookeeper: MemoryZooKeeper,
     brokers: MemoryBrokers,
-    paths: GroupPaths,
+    pub paths: GroupPaths,
     /// With `auto.offset.reset=largest`, the first stored position defines where a partition starts.
     largest: bool,
     /// KIP-848 assigns topics by id, so a recreation ends their ownership.
@@ -75,15 +77,6 @@ struct Past {
     /// The records that have met the failure policy. A transient error does not count.
     failed: BTreeSet<i64>,
     log: Log,
-}
-
-/// The receiver of a record.
-#[derive(Clone, Copy)]
-pub struct Taker<'a> {
-    pub member: &'a str,
-    pub process: &'a str,
-    pub storage: Storage,
-    pub in_flight: InFlight,
 }
 
 impl Past {
@@ -234,8 +227,15 @@ impl History {
     }
 
     /// Records a delivery, and checks that the receiver owns the partition (INV-1) and skipped nothing (INV-6).
-    pub fn delivered(&self, taker: Taker<'_>, partition: &TopicPartition, offset: i64, value: &str) {
-        let Taker { member, process, storage, in_flight } = taker;
+    pub fn delivered(
+        &self,
+        to: &HandlerState,
+        in_flight: InFlight,
+        partition: &TopicPartition,
+        record: &Record,
+    ) {
+        let (member, process, storage) = (&*to.member, &to.process, to.storage);
+        let (offset, value) = (record.offset(), &record.text());
         if self.is_destroyed(partition, offset, value) {
             return self.trace.log(format_args!("{member} gets the destroyed {partition}@{offset}"));
         }
