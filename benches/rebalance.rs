@@ -160,7 +160,7 @@ fn measure(arguments: &Arguments, partitions: usize) -> Result<Outcomes> {
     let (cluster, load) = set_up(Cluster::builder().kafka(KafkaVersion::V1_1_1), arguments, partitions)?;
     let mut outcomes = Outcomes::new();
     for round in 0..arguments.rounds {
-        for kind in Kind::ALL {
+        for &kind in Kind::value_variants() {
             if arguments.only.is_empty() || arguments.only.contains(&kind) {
                 let group =
                     Group::new(&cluster, &load, arguments, kind, format!("{kind}-{round}"), partitions)?;

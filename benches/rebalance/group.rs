@@ -66,7 +66,7 @@ impl<'a> Group<'a> {
         partitions: usize,
     ) -> Result<Self> {
         let ownership = Ownership::of(cluster, &name);
-        let members = BTreeMap::new();
+        let (members, past, begun, requests) = Default::default();
         let mut group = Self {
             cluster,
             load,
@@ -75,9 +75,9 @@ impl<'a> Group<'a> {
             name,
             partitions,
             members,
-            past: Vec::new(),
-            begun: 0,
-            requests: 0,
+            past,
+            begun,
+            requests,
             ownership,
         };
         for member in ["m1", "m2"] {
@@ -123,28 +123,17 @@ impl<'a> Group<'a> {
         self.requests = requests_so_far(self.cluster)?;
         self.begun = now();
         let begun = self.begun;
-        match event {
-            Event::Join => {
-                self.start(THIRD)?;
-                self.settle(|ownership| ownership.registered(THIRD))
-            }
-            Event::Leave => {
-                let leaving = self.members.remove(THIRD).ok_or("nobody to leave")?;
-                leaving.process.terminate()?;
-                self.past.push(leaving);
-                let outcome = self.settle(|ownership| ownership.gone(THIRD).map(|_| begun))?;
-                let gone = self.ownership.gone(THIRD).map(|at| millis(at - begun));
-                Ok(Outcome { gone, ..outcome })
-            }
-            Event::Kill => {
-                let mut killed = self.members.remove(THIRD).ok_or("nobody to kill")?;
-                killed.process.kill()?;
-                self.past.push(killed);
-                let outcome = self.settle(|ownership| ownership.gone(THIRD))?;
-                let gone = self.ownership.gone(THIRD).map(|at| millis(at - begun));
-                Ok(Outcome { gone, ..outcome })
-            }
+        if event == Event::Join {
+            self.start(THIRD)?;
+            return self.settle(|ownership| ownership.registered(THIRD));
         }
+        let mut third = self.members.remove(THIRD).ok_or("nobody to leave")?;
+        let is_killed = event == Event::Kill;
+        if is_killed { third.process.kill() } else { third.process.terminate() }?;
+        self.past.push(third);
+        let outcome =
+            self.settle(|ownership| ownership.gone(THIRD).map(|at| if is_killed { at } else { begun }))?;
+        Ok(Outcome { gone: self.ownership.gone(THIRD).map(|at| millis(at - begun)), ..outcome })
     }
 
     /// Waits until time zero has come, all partitions are owned evenly and flow, and nothing changes any more.

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::fs;
 use std::process::{Command, Stdio};
-use std::str::FromStr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -12,14 +11,10 @@ use troupe_cluster::{Cluster, KafkaVersion, Process, cache_root};
 
 use crate::{Arguments, Result, TOPIC};
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
 pub enum Kind {
     Troupe,
     Scala,
-}
-
-impl Kind {
-    pub const ALL: [Self; 2] = [Self::Troupe, Self::Scala];
 }
 
 impl fmt::Display for Kind {
@@ -28,15 +23,6 @@ impl fmt::Display for Kind {
             Self::Troupe => "troupe",
             Self::Scala => "scala",
         })
-    }
-}
-
-impl FromStr for Kind {
-    type Err = String;
-
-    fn from_str(text: &str) -> std::result::Result<Self, String> {
-        let found = Self::ALL.into_iter().find(|kind| kind.to_string() == text);
-        found.ok_or_else(|| "one of troupe, scala".to_owned())
     }
 }
 
@@ -88,12 +74,10 @@ impl Member {
         name: &str,
     ) -> Result<Self> {
         let command = match kind {
-            Kind::Troupe => troupe(
-                arguments,
-                ["--zookeeper", &cluster.zookeeper_connect()],
-                group,
-                &[format!("consumer.id={name}")],
-            ),
+            Kind::Troupe => {
+                let servers = ["--zookeeper", &cluster.zookeeper_connect()];
+                troupe(arguments, servers, group, &[format!("consumer.id={name}")])
+            }
             Kind::Scala => scala(cluster, group, name)?,
         };
         Self::spawn(command, arguments)

@@ -37,15 +37,11 @@ pub struct Ownership {
 
 impl Ownership {
     pub fn of(cluster: &Cluster, group: &str) -> Self {
-        let mut this = Self {
-            log: cluster.zookeeper().transaction_log(),
-            owners_path: format!("/consumers/{group}/owners/{TOPIC}/"),
-            ids_path: format!("/consumers/{group}/ids/{group}_"),
-            owners: BTreeMap::new(),
-            ids: BTreeMap::new(),
-            gone: BTreeMap::new(),
-            course: Vec::new(),
-        };
+        let log = cluster.zookeeper().transaction_log();
+        let owners_path = format!("/consumers/{group}/owners/{TOPIC}/");
+        let ids_path = format!("/consumers/{group}/ids/{group}_");
+        let (owners, ids, gone, course) = Default::default();
+        let mut this = Self { log, owners_path, ids_path, owners, ids, gone, course };
         this.read();
         this
     }

@@ -31,10 +31,10 @@ pub fn print(results: &[(usize, Outcomes)]) {
             let flowing = Spread::of(its, |outcome| Some(outcome.flowing));
             let scala = outcomes.get(&(*event, Kind::Scala));
             let scala = scala.and_then(|its| Spread::of(its, |outcome| Some(outcome.flowing)));
-            let ratio = match (&flowing, scala) {
-                (Some(ours), Some(scala)) => format!("{:.2}", ours.0 / scala.0),
-                _ => String::new(),
-            };
+            let ratio = flowing
+                .as_ref()
+                .zip(scala)
+                .map_or_else(String::new, |(ours, scala)| format!("{:.2}", ours.0 / scala.0));
             let let_go = its.iter().map(|outcome| outcome.let_go).max().unwrap_or_default();
             println!(
                 "| {partitions} partitions, {} | {} | {} | {} | {} | {ratio} | {} | {let_go} | {} | {} |",
