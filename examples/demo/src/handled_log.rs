@@ -51,13 +51,14 @@ pub fn read(folder: &Path, member: &str) -> io::Result<Vec<Entry>> {
 }
 
 fn parse(bytes: &[u8; ENTRY]) -> Entry {
-    let number = |at: usize| {
-        let mut number = [0; 8];
-        number.copy_from_slice(&bytes[at..at + 8]);
-        i64::from_le_bytes(number)
-    };
-    let partition = i32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
-    Entry { partition, offset: number(8), sequence: number(16), micros: number(24) }
+    let (words, _) = bytes.as_chunks::<8>();
+    let [offset, sequence, micros] = [1, 2, 3].map(|at| i64::from_le_bytes(words[at]));
+    Entry {
+        partition: i32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]),
+        offset,
+        sequence,
+        micros,
+    }
 }
 
 /// Microseconds since the Unix epoch, which can be compared between processes.

@@ -40,16 +40,8 @@ struct Screen {
 impl Live {
     pub fn new(board: Arc<Board>, records: u64) -> Self {
         let screen = io::stderr().is_terminal().then(|| Screen::new(records));
-        let now = Instant::now();
-        Self {
-            board,
-            screen,
-            records,
-            began: now,
-            last_line: now,
-            past: Vec::new(),
-            printed: BTreeMap::new(),
-        }
+        let (began, past, printed) = (Instant::now(), Vec::new(), BTreeMap::new());
+        Self { board, screen, records, began, last_line: began, past, printed }
     }
 
     /// Prints an event with the elapsed time.

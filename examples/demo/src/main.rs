@@ -115,7 +115,7 @@ async fn run(servers: &Servers, records: u64, keep: bool) -> Result<bool> {
         error = exit_on_interrupt(servers) => error?,
     };
     let failures = report.failures();
-    let mut text = format!("\n{}\n", report.text());
+    let mut text = format!("\n{report}\n");
     for failure in &failures {
         text += &format!("FAILED: {failure}\n");
     }

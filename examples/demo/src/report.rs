@@ -1,6 +1,6 @@
 //! The final report and its verdict.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Formatter};
 use std::time::Duration;
 
 use indicatif::HumanCount;
@@ -36,6 +36,15 @@ pub struct Report {
     pub members: Vec<Member>,
 }
 
+impl fmt::Display for Report {
+    fn fmt(&self, text: &mut Formatter<'_>) -> fmt::Result {
+        self.write_records(text)?;
+        self.write_times(text)?;
+        self.write_partitions(text)?;
+        self.write_rebalances(text)
+    }
+}
+
 impl Report {
     /// Describes each failed check. The list is empty if the demo succeeded.
     pub fn failures(&self) -> Vec<String> {
@@ -59,21 +68,7 @@ impl Report {
         failures
     }
 
-    pub fn text(&self) -> String {
-        let mut text = String::new();
-        // writing to a string cannot fail
-        let _ = self.write(&mut text);
-        text
-    }
-
-    fn write(&self, text: &mut String) -> std::fmt::Result {
-        self.write_records(text)?;
-        self.write_times(text)?;
-        self.write_partitions(text)?;
-        self.write_rebalances(text)
-    }
-
-    fn write_records(&self, text: &mut String) -> std::fmt::Result {
+    fn write_records(&self, text: &mut Formatter<'_>) -> fmt::Result {
         let sum = |what: fn(&PartitionAudit) -> u64| self.audit.sum(what);
         let [missing, duplicates, bound] =
             [sum(|of| of.missing), sum(|of| of.duplicates), sum(|of| of.bound)];
@@ -98,7 +93,7 @@ impl Report {
         )
     }
 
-    fn write_times(&self, text: &mut String) -> std::fmt::Result {
+    fn write_times(&self, text: &mut Formatter<'_>) -> fmt::Result {
         let Audit { micros, best_second, resumed_micros, .. } = &self.audit;
         let rate = HumanCount((self.records as f64 / (*micros as f64 / 1e6)) as u64);
         let best = HumanCount(*best_second);
@@ -114,7 +109,7 @@ impl Report {
         writeln!(text, "            delivery resumed after {resumed} ms; the session timeout is {timeout} ms")
     }
 
-    fn write_partitions(&self, text: &mut String) -> std::fmt::Result {
+    fn write_partitions(&self, text: &mut Formatter<'_>) -> fmt::Result {
         writeln!(text, "\npartition   log end  committed  owner  duplicates  bound  missing  handled by")?;
         for (commits, audit) in self.commits.iter().zip(&self.audit.partitions) {
             let committed = commits.committed.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
@@ -133,7 +128,7 @@ impl Report {
         Ok(())
     }
 
-    fn write_rebalances(&self, text: &mut String) -> std::fmt::Result {
+    fn write_rebalances(&self, text: &mut Formatter<'_>) -> fmt::Result {
         let mut all: Vec<(&str, &RebalanceTrace)> = self
             .members
             .iter()

@@ -28,12 +28,8 @@ fn kill() -> Kill {
 }
 
 fn sums(audit: &Audit) -> [u64; 4] {
-    [
-        audit.sum(|of| of.missing),
-        audit.sum(|of| of.duplicates),
-        audit.sum(|of| of.bound),
-        audit.sum(|of| of.wrong),
-    ]
+    let sum = |what: fn(&PartitionAudit) -> u64| audit.sum(what);
+    [sum(|of| of.missing), sum(|of| of.duplicates), sum(|of| of.bound), sum(|of| of.wrong)]
 }
 
 #[test]

@@ -2,13 +2,13 @@
 
 mod moving;
 
-use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kafka_troupe::ConsumerHandle;
 use tokio::time::sleep;
 
+use crate::Result;
 use crate::audit::{Audit, Kill, TakenOver};
 use crate::board::{Board, State};
 use crate::dashboard::DashboardServer;
@@ -26,8 +26,6 @@ const C_JOINS: f64 = 0.75;
 /// The timeout of each wait.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// The running demo.
 pub struct Scenario<'a> {
