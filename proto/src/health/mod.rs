@@ -202,6 +202,9 @@ fn stuck(stuck: &StuckHandler, now_ms: i64) -> String {
 fn retried(retried: &RetriedRecord, now_ms: i64) -> String {
     let RetriedRecord { topic, partition, offset, attempts, since_ms, why, .. } = retried;
     let lasted = now_ms.saturating_sub(*since_ms) / 1000;
+    if *attempts == 0 {
+        return format!("{topic}-{partition} has waited at offset {offset} for {lasted} s: {why}");
+    }
     format!(
         "{topic}-{partition} is still retrying offset {offset}, which failed {attempts} times in {lasted} s: {why}"
     )

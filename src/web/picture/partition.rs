@@ -155,9 +155,9 @@ pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot) {
         note(&it.topic, it.partition, "stuck", "", Some((it.offset, it.since_ms)));
     }
     for it in &status.retried {
-        // the snapshot reports unstored output as a retry, although the handler has succeeded
+        // the snapshot also reports unstored output and a wait for the decoder as retries
         let state = match it.is_stuck {
-            true if it.why.starts_with("its output is not stored") => "blocked",
+            true if it.attempts == 0 || it.why.starts_with("its output is not stored") => "blocked",
             true => "stuck",
             false => "retrying",
         };

@@ -16,7 +16,7 @@ use crate::data::record::{ConsumeError, Record};
 ///
 /// A record that cannot be decoded is never acknowledged. It blocks its partition like an unreadable one: the error
 /// repeats with a backoff until a seek skips the record. To receive such records and continue, use
-/// [`Decoder::as_value`].
+/// [`Decoder::as_value`]. While the decoder is [not ready](crate::decoder::NotReady), the partition waits without an error.
 pub struct DecodedStream<T> {
     pub(crate) stream: KafkaStream,
     pub(crate) decoder: Arc<dyn Decoder<Output = T>>,
@@ -34,10 +34,14 @@ impl<T: 'static> Stream for DecodedStream<T> {
 
     fn poll_next(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Self { stream, decoder } = self.get_mut();
-        let item = ready!(stream.poll_next_unpin(task));
-        Poll::Ready(
-            item.map(|record| record?.decode_with(&**decoder).map_err(|error| stream.undecodable(error))),
-        )
+        while let Some(record) = ready!(stream.poll_next_unpin(task)?) {
+            match record.decode_with(&**decoder).map_err(|error| stream.undecodable(error)) {
+                Ok(record) => return Poll::Ready(Some(Ok(record))),
+                Err(Some(error)) => return Poll::Ready(Some(Err(error))),
+                Err(None) => {}
+            }
+        }
+        Poll::Ready(None)
     }
 }
 

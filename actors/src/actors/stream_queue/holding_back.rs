@@ -56,7 +56,7 @@ impl StreamQueue {
     }
 
     /// Gives the chunk's partition no turn until `event`. A pause or a revocation ends the wait early.
-    fn hold_back(
+    pub(super) fn hold_back(
         &mut self,
         chunk: &FetchedChunk,
         event: impl Future<Output = ()> + 'static,

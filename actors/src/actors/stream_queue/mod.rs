@@ -7,7 +7,7 @@
 //! (`partition_actors`), each of them is a consumer of its own queue.
 //!
 //! - *Mailbox*: requests [`NextChunk`], [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
-//!   [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`; decisions of the failure policy ([`PartitionFailed`],
+//!   [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`; decisions of the failure policy ([`PartitionFailed`],
 //!   [`StreamFailed`], [`Skipped`], [`DeadLettered`]).
 //! - *State*: the queues, the consumer's pending request, the partitions with their gaps and read errors, the handler
 //!   factory, failures that survive handler restarts, and the failure that stopped the stream. The status is shared
@@ -23,7 +23,8 @@
 //! - **Turns.** Partitions take turns, round-robin. A turn ends with its chunk, or before the first record or batch that
 //!   would begin after 100 ms. The consumer returns an unfinished chunk, and the next turn resumes at the partition's
 //!   position. Between turns the thread runs its other tasks. Records that have waited for their key take turns too.
-//! - **Waits.** A partition that waits for a retry, a dead letter or its output gets no turn and is not fetched.
+//! - **Waits.** A partition that waits for a retry, a dead letter, its decoder or its output gets no turn and is not
+//!   fetched.
 //! - **Memory.** Each partition queues up to `queued.max.message.chunks`, and all share `troupe.queued.max.bytes`. When
 //!   slow or waiting partitions hold all those bytes while another has nothing, the stream lowers the fetch size to a
 //!   share per partition and evicts the largest queue, which is fetched again. Eviction averages at most 1 MiB a
@@ -44,6 +45,7 @@ mod in_flight;
 mod known_failures;
 mod messaging;
 mod meter;
+mod not_ready;
 mod partition_actors;
 mod policy;
 mod pull;

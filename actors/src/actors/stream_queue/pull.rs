@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
 use super::hold::{Delay, while_fenced};
+use super::not_ready::AwaitDecoder;
 use super::reader::{ChunkReader, Step};
 use super::scheduling::TurnEnded;
 use super::{ChunkFailed, FetchedChunk, NextChunk, ReadOptions, StreamQueue, Tally};
@@ -149,16 +150,22 @@ impl KafkaStream {
         }
     }
 
-    /// Takes back the last record returned, and blocks its partition there.
+    /// Takes back the last record returned. Its partition waits for a decoder that is not ready, and is otherwise blocked
+    /// with the returned error.
     #[cold]
-    pub(super) fn undecodable(&mut self, error: DecodeError) -> ConsumeError {
+    pub(super) fn undecodable(&mut self, error: DecodeError) -> Option<ConsumeError> {
+        if let Some(not_ready) = error.not_ready().cloned() {
+            let chunk = self.reader.take()?.chunk().for_next_turn();
+            self.queue.do_send(AwaitDecoder { chunk, offset: error.offset, not_ready });
+            return None;
+        }
         if let Some(reader) = &self.reader {
             // the status counts a delivered record as readable
             reader.partition().positions.rewind();
         }
-        let DecodeError { topic, partition, offset, why } = error;
+        let DecodeError { topic, partition, offset, why, .. } = error;
         let why = format!("cannot decode the value: {why}");
-        self.failed(ConsumeError { topic, partition, offset, resume_at: offset + 1, why })
+        Some(self.failed(ConsumeError { topic, partition, offset, resume_at: offset + 1, why }))
     }
 
     fn failed(&mut self, error: ConsumeError) -> ConsumeError {

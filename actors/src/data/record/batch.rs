@@ -89,6 +89,21 @@ impl<T: 'static> RecordBatch<T> {
         Self { partition, portion, decoder }
     }
 
+    /// Fails if the decoder is not ready for the first record. If that record is invalid, the batch ends after it, because
+    /// it could otherwise not end before a later record for which the decoder is not ready.
+    pub(crate) fn when_ready(mut self) -> Result<Self, DecodeError> {
+        match self.walk().next().and_then(|record| record.decode_with(&*self.decoder).err()) {
+            Some(error) if error.not_ready().is_some() => return Err(error),
+            Some(error) => {
+                self.portion.segments.truncate(1);
+                self.portion.segments.iter_mut().for_each(|segment| segment.records = 1);
+                self.portion.findings.keep_one(error.offset);
+            }
+            None => {}
+        }
+        Ok(self)
+    }
+
     /// The topic's name.
     pub fn topic(&self) -> &str {
         &self.partition.topic_partition.topic
@@ -310,9 +325,12 @@ impl<I: Iterator<Item = Segment>> Walk<I> {
     /// Returns the error to yield, or ends the walk if the record belongs to the next batch.
     #[cold]
     fn undecodable(&mut self, error: DecodeError) -> Option<DecodeError> {
-        if self.findings.ends_before(&error, self.decoded) {
+        let is_next_batch = self.findings.ends_before(&error, self.decoded);
+        if is_next_batch || error.not_ready().is_some() {
             self.segments.by_ref().for_each(drop);
             self.current = None;
+        }
+        if is_next_batch {
             return None;
         }
         self.is_at_error = true;

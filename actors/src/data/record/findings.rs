@@ -19,6 +19,8 @@ pub(crate) struct Findings {
     cut: OnceLock<Option<End>>,
     /// The last item of an iterator that the handler has not advanced since.
     stopped_at: Mutex<Option<DecodeError>>,
+    /// The error of a decoder that was not ready, if the handler has received one. No result acknowledges that record.
+    pub(crate) not_ready: OnceLock<DecodeError>,
 }
 
 /// Where a batch ends.
@@ -38,6 +40,11 @@ impl Findings {
         *self.cut.get_or_init(|| None)
     }
 
+    /// Ends the batch after its first record, which is at `offset`.
+    pub(super) fn keep_one(&self, offset: i64) {
+        self.cut.get_or_init(|| Some(End { next: offset + 1, records: 1 }));
+    }
+
     /// Whether the batch ends before an undecodable record, which follows this many decoded `records`.
     #[cold]
     pub(super) fn ends_before(&self, error: &DecodeError, records: u32) -> bool {
@@ -47,11 +54,14 @@ impl Findings {
 
     #[cold]
     pub(super) fn set_stopped_at(&self, error: Option<DecodeError>) {
+        if let Some(error) = error.as_ref().filter(|error| error.not_ready().is_some()) {
+            self.not_ready.get_or_init(|| error.clone());
+        }
         *lock(&self.stopped_at) = error;
     }
 
     /// The decode error at which the handler left its loop. It is known whatever error type the handler returns.
     pub(crate) fn stopped_at(&self) -> Option<DecodeError> {
-        lock(&self.stopped_at).clone()
+        self.not_ready.get().cloned().or_else(|| lock(&self.stopped_at).clone())
     }
 }

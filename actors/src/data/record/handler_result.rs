@@ -5,7 +5,7 @@ use std::fmt;
 
 use kafka_troupe_proto::TopicPartition;
 
-use crate::data::record::decoder::{DecodeError, with_causes};
+use crate::data::record::decoder::{DecodeError, NotReady, with_causes};
 use crate::data::record::{ErrorKind, MarkedError, Record};
 
 /// The result of a handler. `Ok` acknowledges the record or batch, and `Err` applies the subscription's [failure
@@ -41,6 +41,11 @@ impl HandlerError {
     /// The error's mark, if it has one.
     pub(crate) fn kind(&self) -> Option<ErrorKind> {
         ErrorKind::of(&*self.0)
+    }
+
+    /// What a decoder waits for, if that is the error's cause.
+    pub(crate) fn not_ready(&self) -> Option<NotReady> {
+        NotReady::of(&*self.0)
     }
 
     /// Attributes an error to one record of a batch. Earlier records are acknowledged, the failure policy applies to

@@ -25,7 +25,9 @@ pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
 use partition::SkippedByReset;
-pub(crate) use partition::{ActorStep, Binding, Delayed, DeliveryGate, LetterInFlight, Taken, Unanswered};
+pub(crate) use partition::{
+    ActorStep, Binding, DecoderWait, Delayed, DeliveryGate, LetterInFlight, Taken, Unanswered,
+};
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
 };

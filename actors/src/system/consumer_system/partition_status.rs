@@ -1,5 +1,6 @@
 //! Describes the owned partitions, from the registry alone.
 
+use kafka_troupe_proto::health::GRACE;
 use kafka_troupe_proto::schemas::status::v1::{self as status, StatusSnapshot};
 
 use super::Parts;
@@ -49,7 +50,8 @@ pub(super) fn describe_retried(parts: &Parts, partition: &OwnedPartition) -> Opt
     let limit = parts.config.handler_stuck;
     let of_handler = partition.retried().map(|it| (!limit.is_zero() && it.began.elapsed() >= limit, it));
     let of_output = partition.outbox().report().map(|(it, is_stuck)| (is_stuck, it));
-    of_handler.into_iter().chain(of_output).max_by_key(|(is_stuck, _)| *is_stuck).map(
+    let of_decoder = partition.problems.first_wait().map(|it| (it.began.elapsed() >= GRACE, it));
+    of_decoder.into_iter().chain(of_handler).chain(of_output).max_by_key(|(is_stuck, _)| *is_stuck).map(
         |(is_stuck, retried)| status::RetriedRecord {
             topic: partition.topic_partition.topic.to_string(),
             partition: partition.topic_partition.partition,

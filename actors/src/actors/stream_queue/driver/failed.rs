@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::Driver;
 use super::feed::Feed;
 use crate::actors::stream_queue::known_failures::FailedWith;
+use crate::actors::stream_queue::not_ready::AwaitDecoder;
 use crate::actors::stream_queue::policy::{Action, HANDLER_ENDED};
 use crate::actors::stream_queue::{Failure, PartitionFailed, StreamFailed};
 use crate::data::record::{Detached, HandlerError};
@@ -32,10 +33,15 @@ impl<H: Actor, F: Feed> Driver<H, F> {
             let (handled, _) = reader.records_between(&mut self.decompressor, first, offset);
             self.tally.add_all(u32::try_from(handled.len()).unwrap_or(u32::MAX));
         }
-        let failed = FailedWith::new(partition, offset, next, records);
-        let failed = failed.after(self.failing.as_ref());
         // the handler's error type may have dropped the decode error
         let cause = stopped_at.filter(|it| it.offset == offset).map(HandlerError::from);
+        if let Some(not_ready) = cause.as_ref().unwrap_or(error).not_ready() {
+            self.queue.do_send(AwaitDecoder { chunk: reader.chunk().for_next_turn(), offset, not_ready });
+            self.resume_at(offset);
+            return self.ask();
+        }
+        let failed = FailedWith::new(partition, offset, next, records);
+        let failed = failed.after(self.failing.as_ref());
         self.carry_out(cause.as_ref().or(Some(error)), failed, (format!("{error:#}"), Instant::now()));
     }
 

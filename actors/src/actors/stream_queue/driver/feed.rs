@@ -26,8 +26,8 @@ pub(in super::super) trait Feed: Clone + Unpin + 'static {
         deliver: impl FnOnce(Self::Message) -> T,
     ) -> Step<Result<T, DecodeError>>;
 
-    /// Acknowledges the last delivery.
-    fn handled(reader: &mut ChunkReader, tally: &mut Tally);
+    /// Acknowledges the last delivery, unless the handler has ignored a decoder that was not ready.
+    fn handled(reader: &mut ChunkReader, tally: &mut Tally) -> Option<DecodeError>;
 
     /// Returns the half-open offset range that failed. If `place` names a record of the last delivery, the records
     /// before it are acknowledged.
@@ -66,10 +66,11 @@ impl<D: Decoder> Feed for OneByOne<D> {
     }
 
     #[inline(always)]
-    fn handled(reader: &mut ChunkReader, tally: &mut Tally) {
+    fn handled(reader: &mut ChunkReader, tally: &mut Tally) -> Option<DecodeError> {
         if reader.handled() {
             tally.add();
         }
+        None
     }
 
     fn failed(reader: &mut ChunkReader, _: Option<i64>) -> Option<(i64, i64)> {
@@ -120,12 +121,17 @@ impl<O: 'static> Feed for InBatches<O> {
         let partition = Arc::clone(reader.partition());
         reader.step_portion(decompressor, self.most, |portion| {
             let portion = if self.is_undecoded { portion.undecoded() } else { portion };
-            Ok(deliver(RecordBatch::new(partition, portion, Arc::clone(&self.decoder))))
+            let batch = RecordBatch::new(partition, portion, Arc::clone(&self.decoder));
+            Ok(deliver(if self.decoder.may_wait() { batch.when_ready()? } else { batch }))
         })
     }
 
-    fn handled(reader: &mut ChunkReader, tally: &mut Tally) {
-        tally.add_all(reader.portion_handled());
+    fn handled(reader: &mut ChunkReader, tally: &mut Tally) -> Option<DecodeError> {
+        let not_ready = reader.not_ready();
+        if not_ready.is_none() {
+            tally.add_all(reader.portion_handled());
+        }
+        not_ready
     }
 
     fn failed(reader: &mut ChunkReader, place: Option<i64>) -> Option<(i64, i64)> {

@@ -136,8 +136,10 @@ impl<H: Actor, F: Feed> Driver<H, F> {
     fn answered(&mut self, result: HandlerResult) {
         match result {
             Ok(()) => {
-                if let Some(reader) = &mut self.reader {
-                    F::handled(reader, &mut self.tally);
+                if let Some(reader) = &mut self.reader
+                    && let Some(not_ready) = F::handled(reader, &mut self.tally)
+                {
+                    return self.failed(&not_ready.into());
                 }
                 if self.failing.is_some() {
                     self.forget_failure();

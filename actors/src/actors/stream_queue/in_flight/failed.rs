@@ -9,6 +9,7 @@ use super::InFlightDriver;
 use super::taken::{Awaited, Taken};
 use crate::actors::stream_queue::failing::stopped_with;
 use crate::actors::stream_queue::known_failures::FailedWith;
+use crate::actors::stream_queue::not_ready::until_ready;
 use crate::actors::stream_queue::policy::{Action, HANDLER_ENDED};
 use crate::actors::stream_queue::{Failure, PartitionFailed, Skipped, StreamFailed};
 use crate::data::record::HandlerError;
@@ -20,6 +21,16 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
     /// Applies the policy to a handler error. Returns the record that can start next, if any.
     #[cold]
     pub(super) fn failed(&mut self, mut taken: Taken, error: &HandlerError) -> Option<Taken> {
+        if let Some(not_ready) = error.not_ready() {
+            let (claim, round) = (&taken.claim, taken.origin.round);
+            // a drain does not wait for the decoder
+            if !claim.gate.is_current(round) {
+                return self.retire(taken);
+            }
+            let ready = until_ready(not_ready, claim, round, taken.record.offset(), self.queue.clone());
+            self.wait(taken, Awaited::Time(Box::pin(ready)));
+            return None;
+        }
         taken.failures = taken.failures.saturating_add(1);
         self.carry_out(Some(error), taken, format!("{error:#}"))
     }

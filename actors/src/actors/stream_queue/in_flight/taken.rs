@@ -103,8 +103,8 @@ pub(super) struct Pending<H: Actor> {
 pub(super) enum Awaited<H: Actor> {
     /// The handler's result.
     Answer(Later<H>),
-    /// A backoff after a failure or an expired lease. A pause or a revocation ends it early, because the record
-    /// occupies its window while it waits.
+    /// A backoff after a failure, or the wait for the lease or the decoder. A pause or a revocation ends it early, because
+    /// the record occupies its window while it waits.
     Time(Pin<Box<dyn Future<Output = ()>>>),
     /// The write of the record's dead letter.
     Letter(Pin<Box<dyn Future<Output = Result<Written, DeadLetterError>>>>),

@@ -189,6 +189,11 @@ impl ChunkReader {
         self.held_portion.as_ref()?.findings.stopped_at()
     }
 
+    /// The error of a decoder that was not ready, if the handler has met one in the delivered portion.
+    pub(in super::super) fn not_ready(&self) -> Option<DecodeError> {
+        self.held_portion.as_ref()?.findings.not_ready.get().cloned()
+    }
+
     /// Acknowledges the records before `offset`, and redelivers from there.
     pub(in super::super) fn resume_at(&mut self, offset: i64) {
         self.held_portion = None;

@@ -7,7 +7,9 @@
 //! | [`Json<T>`](Json) (feature `json`) | a `T: serde::Deserialize` |
 //! | [`Protobuf<M>`](Protobuf) | an `M: prost::Message` |
 //! | either of those two with [`.framed()`](Framed) | a [`WithSchema`], from the wire format of a schema registry |
+//! | `avro::Avro<T>` (feature `avro`) | a `T: serde::Deserialize` or a generic value, with schemas from a registry |
 //! | a closure, or a type of your own | any type |
+//! | a pair of decoders, such as one for the key and one for the value | a pair |
 //! | [`decoder.as_value()`](Decoder::as_value) | a `Result`, so that the handler sees each [`DecodeError`] |
 //!
 //! ```
@@ -36,7 +38,9 @@
 mod framed;
 #[cfg(feature = "json")]
 mod json;
+mod not_ready;
 mod protobuf;
+pub(crate) mod schema_id;
 mod utf8;
 
 use std::error::Error;
@@ -46,6 +50,7 @@ use kafka_troupe_proto::TopicPartition;
 pub use framed::{Framed, WithSchema};
 #[cfg(feature = "json")]
 pub use json::Json;
+pub use not_ready::NotReady;
 pub use protobuf::Protobuf;
 pub use utf8::Utf8;
 
@@ -61,7 +66,14 @@ pub trait Decoder: Send + Sync + 'static {
     /// # Errors
     /// Return an error if the record is invalid. It becomes a [`DecodeError`], the handler does not receive the record,
     /// and the failure policy's [`undecodable`](kafka_troupe_proto::group::FailurePolicy::undecodable) action applies.
+    /// Return [`NotReady`] if the decoder must first wait for something else.
     fn decode(&self, record: &Record) -> Result<Self::Output, Box<dyn Error + Send + Sync>>;
+
+    /// Whether [`decode`](Self::decode) can return [`NotReady`] (default `false`). The stream then decodes the first record
+    /// of each [`RecordBatch`](crate::RecordBatch) in advance, so that the batch's handler does not see that error.
+    fn may_wait(&self) -> bool {
+        false
+    }
 
     /// Wraps this decoder so that the handler receives a `Result` for every record and handles errors itself.
     #[expect(clippy::wrong_self_convention, reason = "the name reads well in a subscription chain")]
@@ -86,6 +98,18 @@ where
     }
 }
 
+impl<A: Decoder, B: Decoder> Decoder for (A, B) {
+    type Output = (A::Output, B::Output);
+
+    fn decode(&self, record: &Record) -> Result<Self::Output, Box<dyn Error + Send + Sync>> {
+        Ok((self.0.decode(record)?, self.1.decode(record)?))
+    }
+
+    fn may_wait(&self) -> bool {
+        self.0.may_wait() || self.1.may_wait()
+    }
+}
+
 /// The default decoder, which leaves records as bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Undecoded;
@@ -99,7 +123,7 @@ impl Decoder for Undecoded {
     }
 }
 
-/// A decoder that passes its errors to the handler. Created by [`Decoder::as_value`].
+/// A decoder that passes its errors to the handler, except for [`NotReady`]. Created by [`Decoder::as_value`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AsValue<D>(D);
 
@@ -107,7 +131,14 @@ impl<D: Decoder> Decoder for AsValue<D> {
     type Output = Result<D::Output, DecodeError>;
 
     fn decode(&self, record: &Record) -> Result<Self::Output, Box<dyn Error + Send + Sync>> {
-        Ok(self.0.decode(record).map_err(|error| DecodeError::new(record, &*error)))
+        match self.0.decode(record) {
+            Err(error) if NotReady::of(&*error).is_some() => Err(error),
+            decoded => Ok(decoded.map_err(|error| DecodeError::new(record, &*error))),
+        }
+    }
+
+    fn may_wait(&self) -> bool {
+        self.0.may_wait()
     }
 }
 
@@ -124,13 +155,20 @@ pub struct DecodeError {
     pub offset: i64,
     /// The decoder's error, with its causes.
     pub why: String,
+    #[source]
+    not_ready: Option<NotReady>,
 }
 
 impl DecodeError {
+    /// Returns what the decoder waits for, if the record is not at fault.
+    pub fn not_ready(&self) -> Option<&NotReady> {
+        self.not_ready.as_ref()
+    }
+
     #[cold]
     pub(crate) fn new<T>(record: &Record<T>, why: &dyn Error) -> Self {
         let (topic, partition, offset) = (record.topic().to_owned(), record.partition(), record.offset());
-        Self { topic, partition, offset, why: with_causes(why) }
+        Self { topic, partition, offset, why: with_causes(why), not_ready: NotReady::of(why) }
     }
 
     /// The offset of the partition's record whose decode error is the root cause of `error`. It is read from the

@@ -44,7 +44,7 @@ pub(crate) use outbox::{Binding, Outbox, Taken};
 pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;
-pub(crate) use problems::{Delayed, LetterInFlight, Problems, Retried, SkippedByReset};
+pub(crate) use problems::{DecoderWait, Delayed, LetterInFlight, Problems, Retried, SkippedByReset};
 
 use super::{Claim, Credit, QueueLoad, Recalled};
 use crate::base::clock;

@@ -1,6 +1,7 @@
 //! What keeps a partition from advancing, for status, metrics and health.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::SystemTime;
@@ -22,9 +23,13 @@ pub(crate) struct Problems {
     retries: Mutex<BTreeMap<i64, Retried>>,
     letters: Mutex<BTreeMap<i64, UnwrittenLetter>>,
     delayed: Mutex<Option<Delayed>>,
+    /// The records whose decoder is not ready, with the causes.
+    waits: Mutex<BTreeMap<i64, (Retried, Cause)>>,
     /// The member's counters, set when the claim enters the registry.
     pub(in crate::data::registry) skipped: OnceLock<Arc<SkippedByReset>>,
 }
+
+type Cause = Arc<dyn Display + Send + Sync>;
 
 /// A failed record that will be retried.
 #[derive(Clone, Debug)]
@@ -214,6 +219,12 @@ impl Problems {
         retries.values().next().cloned()
     }
 
+    /// The first record whose decoder is not ready. It has no attempts.
+    pub(crate) fn first_wait(&self) -> Option<Retried> {
+        let (wait, why) = lock(&self.waits).values().next().cloned()?;
+        Some(Retried { attempts: 0, why: why.to_string(), ..wait })
+    }
+
     /// The unwritten dead letters, without those whose round ended between two attempts.
     pub(super) fn letters(
         &self,
@@ -227,6 +238,27 @@ impl Problems {
     /// Whether a dead letter is being written, in which case a held gate does not imply a busy handler.
     pub(crate) fn has_letter_in_flight(&self) -> bool {
         lock(&self.letters).values().any(|letter| letter.is_in_flight)
+    }
+}
+
+/// Shows in the status that a record waits for its decoder, until it is dropped.
+pub(crate) struct DecoderWait<'p>(&'p Problems, i64);
+
+impl<'p> DecoderWait<'p> {
+    pub(crate) fn begin(
+        partition: &'p OwnedPartition,
+        offset: i64,
+        why: impl Display + Send + Sync + 'static,
+    ) -> Self {
+        let wait = Retried::after(None, offset, String::new());
+        lock(&partition.problems.waits).insert(offset, (wait, Arc::new(why)));
+        Self(&partition.problems, offset)
+    }
+}
+
+impl Drop for DecoderWait<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.waits).remove(&self.1);
     }
 }
 
