@@ -33,6 +33,7 @@ macro_rules! declare {
             /// Whether `partition.assignment.strategy` applies to a broker-coordinated group, and was not set.
             pub(super) has_default_assignors: bool,
             pub(super) unreported: Unreported,
+            pub(super) registry: Result<RegistryConfig, ConfigError>,
         }
 
         /// Builds a [`ConsumerConfig`] from typed values or properties. `build` reports any errors.
@@ -92,7 +93,8 @@ macro_rules! declare {
                 )+
                 let (assignors, has_default_assignors) = (self.assignors, self.has_default_assignors);
                 let unreported = Unreported::default();
-                (ConsumerConfig { $($field,)+ security, assignors, has_default_assignors, unreported }, problems)
+                let registry = self.security.registry(&self.providers, &security);
+                (ConsumerConfig { $($field,)+ security, assignors, has_default_assignors, unreported, registry }, problems)
             }
         }
 

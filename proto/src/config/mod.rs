@@ -62,6 +62,8 @@ pub use security::{
     StoreSource, TlsConfig, TlsVersion, TokenCallback, TokenEndpoint, TokenSource, ZooKeeperSasl,
     ZooKeeperSecurity, security_properties,
 };
+#[doc(hidden)]
+pub use security::{RegistryConfig, RegistryLogin, registry_properties};
 pub use table::{ConsumerConfig, ConsumerConfigBuilder};
 
 use std::time::Duration;
@@ -99,6 +101,12 @@ impl ConsumerConfig {
     #[doc(hidden)]
     pub fn unreported(&self) -> &[PropertyNotice] {
         &self.unreported.0
+    }
+
+    /// The settings of the schema registry. Their errors fail no configuration, because only some programs use a registry.
+    #[doc(hidden)]
+    pub fn registry(&self) -> Result<&RegistryConfig, &ConfigError> {
+        self.registry.as_ref()
     }
 
     /// Starts a configuration. It needs `group_id`, and `bootstrap_servers` or `zookeeper_connect`.

@@ -88,7 +88,8 @@ pub(super) const JAVA_AUTO_COMMIT: &str = "enable.auto.commit";
 /// The keys that Troupe applies or explains under some coordination.
 pub(super) fn keys<'a>() -> impl Iterator<Item = &'a str> {
     let of_other_clients = ALIASES.iter().copied().chain(ignored()).map(|(key, _)| -> &'a str { key });
-    properties().map(|property| -> &'a str { property.key }).chain(of_other_clients).chain(security::names())
+    let secured = security::names().chain(security::registry_names());
+    properties().map(|property| -> &'a str { property.key }).chain(of_other_clients).chain(secured)
 }
 
 /// Advice for an unknown key: what replaces it, or the nearest known key.

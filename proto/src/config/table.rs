@@ -15,7 +15,7 @@ use super::errors::{ConfigError, PropertyNotice, Unreported};
 use super::offset_reset::OffsetReset;
 use super::property::{Effect, Property, PropertyValue, REQUIRED, given, parse_default};
 use super::providers::Providers;
-use super::security::{Secret, SecurityBuilder, SecurityConfig};
+use super::security::{RegistryConfig, Secret, SecurityBuilder, SecurityConfig};
 use super::strays::Previous;
 use crate::servers::BootstrapServers;
 use crate::zk::connect_string::ConnectString;

@@ -1,6 +1,6 @@
 //! The parts of the manual that must agree with the code.
 
-use kafka_troupe::proto::config::{Effect, properties, security_properties};
+use kafka_troupe::proto::config::{Effect, properties, registry_properties, security_properties};
 
 #[test]
 fn the_configuration_page_lists_the_property_table() {
@@ -12,6 +12,7 @@ fn the_configuration_page_lists_the_property_table() {
     for (rows, title) in [
         (applied, "Properties"),
         (security_properties().collect(), "Security"),
+        (registry_properties().collect(), "Schema registry"),
         (ignored, "Accepted and ignored"),
     ] {
         expected +=

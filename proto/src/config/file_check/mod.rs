@@ -135,7 +135,7 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
 fn with_defaults(property: CheckedProperty, coordination: Coordination) -> CheckedProperty {
     let key = property.key.as_str();
     let ours = |key: &str| {
-        let mut known = properties().chain(security_properties());
+        let mut known = properties().chain(security_properties()).chain(super::registry_properties());
         known.find(|it| it.key == key && it.effect == Effect::Full).map(|it| it.default)
     };
     let (default, old_default) = match coordination {
@@ -161,6 +161,12 @@ fn property(
         }
         _ => treated(key, parsed.config.coordination),
     };
+    // only a program that uses the registry fails
+    if let Err(error @ ConfigError::Invalid { property, .. }) = parsed.config.registry()
+        && (key == property || key.strip_prefix("schema.registry.") == Some(property))
+    {
+        return (unless_refused.0, format!("the schema registry cannot be used: {error}"));
+    }
     let refused: Vec<&str> = problems
         .iter()
         .filter_map(|problem| match problem {
@@ -225,7 +231,7 @@ fn checked(line: usize, key: &str, value: &str, treatment: Treatment, note: Stri
     let is_known = key == "config.providers"
         || matches!(Known::of(key), Known::Renamed(..))
         || keys().any(|it| it == key);
-    let value = if is_secret(key) || !is_known {
+    let value = if is_secret(key) || !is_known || (key == "schema.registry.url" && value.contains('@')) {
         HIDDEN.to_owned()
     } else {
         without_credentials(value.trim()).into_owned()

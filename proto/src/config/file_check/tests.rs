@@ -213,6 +213,14 @@ fn unknown_keys_beside_a_secret_keep_their_names() {
 }
 
 #[test]
+fn an_invalid_setting_of_the_registry_is_noted_but_does_not_stop_a_consumer() {
+    let url =
+        found(&format!("{BASE}schema.registry.url=https://me:hunter2,@registry"), "schema.registry.url");
+    assert!(url.treatment.starts() && url.note.contains("expected URLs such as"), "{url:?}");
+    assert!(!format!("{url:?}").contains("hunter2"));
+}
+
+#[test]
 fn both_defaults_are_reported() {
     let text = format!("{BASE}fetch.max.bytes=1\nclient.rack=a\nfetch.min.bytes=1\nno=1");
     let defaults = |key| {

@@ -254,9 +254,9 @@ pub(in crate::config) fn names<'a>() -> impl Iterator<Item = &'a str> {
     NAMES.iter().copied()
 }
 
-/// Whether a key is a security property, or another spelling of a switch.
+/// Whether a key is a property of security or the schema registry, or another spelling of a switch.
 pub(in crate::config) fn is_known(key: &str) -> bool {
-    names().any(|name| name == key) || switch(key).is_some()
+    names().chain(super::registry_names()).any(|name| name == key) || switch(key).is_some()
 }
 
 /// A property's name in librdkafka or ZooKeeper.

@@ -5,6 +5,7 @@
 
 mod login;
 mod oauth;
+mod registry;
 mod tls;
 mod zookeeper;
 
@@ -23,6 +24,8 @@ type Read<T> = Result<T, ConfigError>;
 pub(in crate::config) struct SecurityBuilder {
     pub(super) typed: SecurityConfig,
     values: BTreeMap<&'static str, Secret>,
+    /// The properties of the schema registry.
+    registry: BTreeMap<&'static str, Secret>,
     /// For each key that only resembles a switch for TLS or SASL: that switch, and the value.
     lookalikes: BTreeMap<String, (&'static str, Secret)>,
 }
@@ -37,6 +40,8 @@ impl SecurityBuilder {
         };
         if let Some(key) = keys::names().find(|name| *name == key) {
             self.values.insert(key, value.into());
+        } else if let Some(key) = super::registry_names().find(|name| *name == key) {
+            self.registry.insert(key, value.into());
         } else if let Some(switch) = keys::switch(key).or_else(misspelled) {
             self.lookalikes.insert(key.to_owned(), (switch, value.into()));
         }

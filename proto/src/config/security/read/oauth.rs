@@ -76,7 +76,7 @@ impl Reader<'_> {
     }
 
     /// As in Java, a timeout of zero is no timeout.
-    fn millis(&mut self, key: &str) -> Read<Option<Duration>> {
+    pub(super) fn millis(&mut self, key: &str) -> Read<Option<Duration>> {
         let time = self.get(key)?.map(|value| value.parse::<Duration>("milliseconds")).transpose()?;
         Ok(time.filter(|time| !time.is_zero()))
     }
