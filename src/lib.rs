@@ -47,6 +47,7 @@
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
 //! | Keep state per partition, and query it | [`Subscription::handle_partitions`], and `docs/state.md` in the package |
 //! | Produce records, and use retry topics | [`Output`], and `docs/producing.md` in the package |
+//! | Read and write Avro with a schema registry | The module `avro`, and `docs/avro.md` in the package |
 //! | Run without ZooKeeper | [`broker_groups`] |
 //! | Retry, skip or dead-letter records | [`FailurePolicy`] |
 //! | Commit, seek, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
@@ -59,6 +60,7 @@
 //! | Feature | Adds |
 //! |---|---|
 //! | `json` (default) | The `Json` decoder |
+//! | `avro` | The module `avro`: Avro keys and values, with a schema registry |
 //! | `tls` (default) | TLS for brokers |
 //! | `tls-ring` | TLS by ring, for processors that the default provider does not support |
 //! | `sasl` (default) | SASL for brokers: PLAIN, SCRAM and OAUTHBEARER |
@@ -68,7 +70,7 @@
 //! | `opentelemetry` | A record's trace headers become the parent of its handler's span |
 //! | `web` | The module `web`: health, metrics, status and a dashboard for an actix-web app |
 //! | `axum` | The module `web` for an axum app, without actix-web |
-//! | `cli` | The program `troupe`; nothing in the library |
+//! | `cli` | The program `troupe`; in the library only `avro` |
 //! | `testkit` | The module `testkit`: in-memory servers for your application's tests |
 //!
 //! # Design and stability
@@ -108,6 +110,10 @@ struct StatePage;
 struct ProducingPage;
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/avro.md")]
+struct AvroPage;
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/security.md")]
 struct SecurityPage;
 
@@ -115,6 +121,8 @@ pub use kafka_troupe_actors as actors;
 pub use kafka_troupe_proto as proto;
 
 pub use kafka_troupe_actors::admin;
+#[cfg(feature = "avro")]
+pub use kafka_troupe_actors::avro;
 pub use kafka_troupe_actors::consumer_system::{
     Ask, AskError, Builder, Commit, Group, GroupMembership, HandlerStatus, Offsets, Pause, PauseError,
     PauseTopic, Resume, ResumeTopic, Seek, SeekError, Shutdown, Status, Subscribed,

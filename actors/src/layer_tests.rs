@@ -7,8 +7,10 @@ use std::path::Path;
 const ORDER: &str = "
     base::sync base::clock base::deadline base::retry base::supervise
     data::lease data::membership data::registry data::record
-    clients::routes clients::tls clients::sasl clients::broker_connection clients::brokers clients::zookeeper
+    clients::routes clients::tls clients::http clients::sasl clients::broker_connection clients::brokers clients::zookeeper
+    clients::schema_registry
     services::topic_metadata services::writer services::dead_letters services::rebalance_listener services::admin
+    services::avro
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator
     system::subscription system::group_view system::consumer_system
@@ -67,7 +69,7 @@ fn modules_import_only_downwards() {
 
 #[test]
 fn one_module_configures_and_opens_broker_connections() {
-    assert_eq!(users_of("TcpStream"), "routes sasl broker_connection zookeeper");
+    assert_eq!(users_of("TcpStream"), "routes http broker_connection zookeeper");
     // the security check probes a port without any of the settings
     assert_eq!(users_of("ConnectOptions::new"), "brokers");
 }

@@ -36,6 +36,8 @@ pub mod zookeeper {
 }
 
 pub use data::record::{batch as record_batch, decoder};
+#[cfg(feature = "avro")]
+pub use services::avro;
 pub use services::{admin, rebalance_listener};
 pub use system::{consumer_system, subscription};
 

@@ -121,6 +121,7 @@
 //! | a broker is lost and returns | [`TestCluster::stop_broker`], [`TestCluster::start_broker`] |
 //! | fetches fail | [`TestCluster::fail_fetches`] |
 //! | writes fail | [`MemoryBrokers::refuse_produce`] |
+//! | the schema registry fails (feature `avro`) | `MemoryRegistry::fail_with`; `docs/avro.md` has an example |
 //! | a transaction of `troupe.exactly.once` is aborted | [`MemoryBrokers::abort_transactions`], while one is open |
 //! | offsets of an earlier run | [`TestGroup::commit`], before the start |
 //! | a topic is created, grown or deleted | [`TestCluster::create_topic`], [`TestCluster::delete_topic`] |
@@ -164,6 +165,8 @@ mod waiting;
 
 pub use cluster::TestCluster;
 pub use group::TestGroup;
+#[cfg(feature = "avro")]
+pub use kafka_troupe_actors::testkit::MemoryRegistry;
 pub use kafka_troupe_actors::testkit::clock::on_paused_clock as run;
 pub use kafka_troupe_actors::testkit::{
     BrokerGroup, BrokerGroupMember, Generation, MemoryBrokers, MemoryZooKeeper, StoredRecord,

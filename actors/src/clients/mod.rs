@@ -1,10 +1,14 @@
-//! Connections to brokers and to ZooKeeper. No other layer opens a socket.
+//! Connections to brokers, ZooKeeper, token endpoints and schema registries. No other layer opens a socket.
 
 pub mod broker_connection;
 pub(crate) mod brokers;
+#[cfg(feature = "sasl")]
+mod http;
 mod routes;
 #[cfg(feature = "sasl")]
 pub(crate) mod sasl;
+#[cfg(feature = "avro")]
+pub(crate) mod schema_registry;
 #[cfg(feature = "tls")]
 pub(crate) mod tls;
 pub(crate) mod zookeeper;

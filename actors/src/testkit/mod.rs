@@ -8,6 +8,8 @@
 pub mod clock;
 
 mod brokers;
+#[cfg(feature = "avro")]
+mod registry;
 mod zookeeper;
 
 use std::sync::Arc;
@@ -18,6 +20,8 @@ pub use brokers::{
     RequestWatch, ScriptedRequest, Spoilt, StoredRecord, TopicAccess,
 };
 use kafka_troupe_proto::config::ConsumerConfig;
+#[cfg(feature = "avro")]
+pub use registry::MemoryRegistry;
 pub use zookeeper::{MemoryConnector, MemoryZooKeeper, Znode};
 
 use crate::actors::broker_fetcher::FetchSettings;

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::base::sync::lock;
 use mechanisms::{Login, ScramKeys};
-use tokens::Tokens;
+pub(crate) use tokens::Tokens;
 
 /// The bounds of the pause after a failed login or token request. Directories lock accounts that fail too often.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
@@ -101,7 +101,9 @@ impl SaslClient {
             SaslConfig::Plain(user) | SaslConfig::ScramSha256(user) | SaslConfig::ScramSha512(user) => {
                 Source::Password(user.clone(), Arc::default())
             }
-            SaslConfig::OAuthBearer(oauth) => Source::Tokens(Arc::new(Tokens::new(oauth)?)),
+            SaslConfig::OAuthBearer(oauth) => {
+                Source::Tokens(Arc::new(Tokens::new(oauth, token_endpoint::URL)?))
+            }
             #[cfg(feature = "kerberos")]
             SaslConfig::Gssapi(config) => Source::Tickets(Arc::new(kerberos::Tickets::new(config)?)),
             #[cfg(not(feature = "kerberos"))]

@@ -79,7 +79,7 @@ fn numbered_tokens(delay: Duration, fails: fn(usize) -> bool) -> OAuthConfig {
 }
 
 fn tokens(config: &OAuthConfig) -> Arc<Tokens> {
-    Arc::new(Tokens::new(config).unwrap())
+    Arc::new(Tokens::new(config, token_endpoint::URL).unwrap())
 }
 
 /// The token, or the error in its debug form.

@@ -1,28 +1,19 @@
 //! Requests OAuth tokens with the client credentials grant (RFC 6749, section 4.4).
 //!
-//! The secret goes only to the configured URL: hyper's connection API follows no redirect, uses no proxy and logs no
-//! header. Errors never quote a response, which could contain the secret or a token.
+//! Errors never quote a response, which could contain the secret or a token.
 
 use std::fmt::Display;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
-use http_body_util::{BodyExt, LengthLimitError, Limited};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
-use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use hyper::{Request, Uri};
 use kafka_troupe_proto::config::{Secret, TokenEndpoint};
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 use super::LoginError;
-use crate::clients::routes::Routes;
-#[cfg(feature = "tls")]
-use crate::clients::tls::TlsClient;
+use crate::clients::http::{HttpError, HttpServer, Limits};
 
 pub(super) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
@@ -46,45 +37,35 @@ const ERRORS: [&str; 7] = [
 pub(super) struct Endpoint {
     config: TokenEndpoint,
     request: Request<String>,
-    host: String,
-    port: u16,
-    #[cfg(feature = "tls")]
-    tls: Option<TlsClient>,
+    server: HttpServer,
+    /// The property that names the endpoint.
+    pub(super) setting: &'static str,
 }
 
 impl Endpoint {
-    pub(super) fn new(config: &TokenEndpoint) -> Result<Self, String> {
-        let invalid = || format!("{URL}: the URL is invalid");
-        let uri: Uri = config.url.parse().map_err(|_| invalid())?;
-        let is_https = uri.scheme_str() != Some("http");
-        if is_https && !cfg!(feature = "tls") {
-            return Err(format!("{URL}: an https: URL needs the `tls` feature of kafka-troupe"));
-        }
-        let authority = uri.authority().ok_or_else(invalid)?;
-        let default_port =
-            (authority.as_str() == authority.host()).then_some(if is_https { 443 } else { 80 });
-        Ok(Self {
-            config: config.clone(),
-            request: build_request(config, &uri).ok_or_else(invalid)?,
-            host: authority.host().trim_matches(['[', ']']).to_owned(),
-            port: authority.port_u16().or(default_port).ok_or_else(invalid)?,
-            #[cfg(feature = "tls")]
-            tls: is_https.then(|| TlsClient::new(&config.tls)),
-        })
+    pub(super) fn new(config: &TokenEndpoint, setting: &'static str) -> Result<Self, String> {
+        let (connect, read) = match setting {
+            URL => ("sasl.login.connect.timeout.ms", "sasl.login.read.timeout.ms"),
+            _ => ("http.connect.timeout.ms", "http.read.timeout.ms"),
+        };
+        let limits = Limits {
+            connect: (config.connect_timeout.unwrap_or(TIMEOUT), connect),
+            read: (config.read_timeout.unwrap_or(TIMEOUT), read),
+            max_bytes: MAX_BYTES,
+        };
+        let server =
+            HttpServer::new(&config.url, &config.tls, limits).map_err(|why| format!("{setting}: {why}"))?;
+        let request =
+            build_request(config, &server.uri).ok_or_else(|| format!("{setting}: the URL is invalid"))?;
+        Ok(Self { config: config.clone(), request, server, setting })
     }
 
     /// Returns a new token, and its lifetime if the response states one.
     pub(super) async fn request(&self) -> Result<(Secret, Option<Duration>), LoginError> {
-        let routes = Routes::default();
-        let connecting = routes.connect(&self.host, self.port);
-        let stream = timeout(self.config.connect_timeout.unwrap_or(TIMEOUT), connecting)
-            .await
-            .map_err(|_| self.unavailable("connecting timed out (sasl.login.connect.timeout.ms)"))?
-            .map_err(|error| self.unavailable(error))?;
-        let (status, body) =
-            timeout(self.config.read_timeout.unwrap_or(TIMEOUT), self.post(stream))
-                .await
-                .map_err(|_| self.unavailable("the request timed out (sasl.login.read.timeout.ms)"))??;
+        let (status, body) = self.server.send(self.request.clone()).await.map_err(|error| match error {
+            HttpError::Rejected(why) => self.rejected(why),
+            HttpError::Unavailable(why) => LoginError::Unavailable(self.describe(why)),
+        })?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         match (status.as_u16(), body["access_token"].as_str()) {
             (200..300, Some(token)) => {
@@ -94,10 +75,6 @@ impl Endpoint {
                 Ok((token.trim().into(), seconds.map(Duration::from_secs)))
             }
             (200..300, None) => Err(self.rejected("the response has no access_token; check the URL")),
-            (300..400, _) => {
-                Err(self.rejected(format!("HTTP {status}; redirects are not followed, so use the final URL")))
-            }
-            (408 | 429 | 500.., _) => Err(self.unavailable(format!("HTTP {status}"))),
             _ => {
                 let code = ERRORS.into_iter().find(|code| body["error"] == *code);
                 let code = code.map(|code| format!(" ({code})")).unwrap_or_default();
@@ -108,61 +85,14 @@ impl Endpoint {
         }
     }
 
-    async fn post(&self, stream: TcpStream) -> Result<(StatusCode, Bytes), LoginError> {
-        #[cfg(feature = "tls")]
-        if let Some(tls) = &self.tls {
-            let failed = |error| {
-                tls.explain(&error).map_or_else(|| self.unavailable(&error), |why| self.rejected(why))
-            };
-            return self.exchange(tls.connect(&self.host, stream).await.map_err(failed)?).await;
-        }
-        self.exchange(stream).await
-    }
-
-    async fn exchange(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin,
-    ) -> Result<(StatusCode, Bytes), LoginError> {
-        let failed = |error: hyper::Error| match std::error::Error::source(&error) {
-            _ if error.is_parse() => self.rejected("the response is not HTTP; check the scheme and the port"),
-            Some(cause) => self.unavailable(cause),
-            None => self.unavailable(&error),
-        };
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
-        let response = async {
-            let (head, body) = sender.send_request(self.request.clone()).await.map_err(failed)?.into_parts();
-            match Limited::new(body, MAX_BYTES).collect().await {
-                Ok(body) => Ok((head.status, body.to_bytes())),
-                Err(error) if error.is::<LengthLimitError>() => {
-                    Err(self.rejected(format!("the response exceeds {MAX_BYTES} bytes; check the URL")))
-                }
-                Err(error) => Err(self.unavailable(error)),
-            }
-        };
-        let connection = async {
-            // a failure of the connection also fails the response
-            let _ = connection.await;
-            std::future::pending().await
-        };
-        tokio::select! {
-            response = response => response,
-            never = connection => never,
-        }
-    }
-
     fn rejected(&self, why: impl Display) -> LoginError {
         LoginError::Rejected(self.describe(why))
-    }
-
-    fn unavailable(&self, why: impl Display) -> LoginError {
-        LoginError::Unavailable(self.describe(why))
     }
 
     fn describe(&self, why: impl Display) -> String {
         // the query may hold an API key
         let url = self.config.url.split('?').next().unwrap_or_default();
-        format!("cannot obtain a token from {url} ({URL}): {why}")
+        format!("cannot obtain a token from {url} ({}): {why}", self.setting)
     }
 }
 
@@ -177,11 +107,9 @@ fn build_request(config: &TokenEndpoint, uri: &Uri) -> Option<Request<String>> {
     };
     let (scope, audience) = (field("scope", &config.scope), field("audience", &config.audience));
     Request::post(uri.path_and_query()?.to_string())
-        .header(HOST, uri.authority()?.as_str())
         .header(AUTHORIZATION, authorization)
         .header(ACCEPT, "application/json")
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-        .header(USER_AGENT, "kafka-troupe")
         .body(format!("grant_type=client_credentials{scope}{audience}"))
         .ok()
 }

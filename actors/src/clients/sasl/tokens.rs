@@ -46,7 +46,7 @@ struct Cache {
     backoff: Duration,
 }
 
-pub(super) struct Tokens {
+pub(crate) struct Tokens {
     pub(super) extensions: BTreeMap<String, String>,
     source: Source,
     cache: Mutex<Cache>,
@@ -55,10 +55,11 @@ pub(super) struct Tokens {
 }
 
 impl Tokens {
-    pub(super) fn new(config: &OAuthConfig) -> Result<Self, String> {
+    /// `setting` is the property that names an endpoint.
+    pub(crate) fn new(config: &OAuthConfig, setting: &'static str) -> Result<Self, String> {
         let source = match &config.source {
             TokenSource::Callback(callback) => Source::Callback(callback.clone()),
-            TokenSource::Endpoint(endpoint) => Source::Endpoint(Box::new(Endpoint::new(endpoint)?)),
+            TokenSource::Endpoint(endpoint) => Source::Endpoint(Box::new(Endpoint::new(endpoint, setting)?)),
             TokenSource::File(path) => Source::File(path.clone()),
             TokenSource::Unsecured { claims, lifetime, .. } => {
                 let claims =
@@ -75,14 +76,15 @@ impl Tokens {
 
     /// The setting that names the source, for errors.
     pub(super) fn setting(&self) -> &'static str {
-        match self.source {
+        match &self.source {
             Source::Callback(_) => "OAuthConfig::callback",
-            Source::Endpoint(_) | Source::File(_) => URL,
+            Source::Endpoint(endpoint) => endpoint.setting,
+            Source::File(_) => URL,
             Source::Unsecured(..) => "sasl.jaas.config",
         }
     }
 
-    pub(super) async fn get(self: &Arc<Self>) -> Result<Secret, LoginError> {
+    pub(crate) async fn get(self: &Arc<Self>) -> Result<Secret, LoginError> {
         let is_valid = Instant::now() < lock(&self.cache).expires_at;
         match is_valid {
             true => timeout(PATIENCE, self.refresh_if_due()).await.unwrap_or_default(),
@@ -92,7 +94,7 @@ impl Tokens {
     }
 
     /// Makes the next login request a token, unless requests are backing off.
-    pub(super) fn refresh_soon(&self) {
+    pub(crate) fn refresh_soon(&self) {
         let mut cache = lock(&self.cache);
         if cache.backoff.is_zero() {
             cache.refresh_at = Instant::now();

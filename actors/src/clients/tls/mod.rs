@@ -1,4 +1,4 @@
-//! TLS clients on rustls, for brokers, ZooKeeper and token endpoints.
+//! TLS clients on rustls, for brokers, ZooKeeper and HTTP servers.
 //!
 //! Every new connection rereads the configured files on the blocking pool, so renewed certificates need no restart.
 //! The files are decrypted and parsed only when their content has changed. If changed files are unusable, the last

@@ -1,0 +1,140 @@
+//! Sends HTTP requests to token endpoints and schema registries, one per connection.
+//!
+//! Credentials go only to the configured URL: hyper's connection API follows no redirect, uses no proxy and logs no header.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::header::{HOST, HeaderValue, USER_AGENT};
+use hyper::{Request, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use kafka_troupe_proto::config::TlsConfig;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::clients::routes::Routes;
+#[cfg(feature = "tls")]
+use crate::clients::tls::TlsClient;
+use HttpError::{Rejected, Unavailable};
+
+/// Why a request got no usable response.
+pub(super) enum HttpError {
+    /// The settings are at fault.
+    Rejected(String),
+    /// The server may recover.
+    Unavailable(String),
+}
+
+/// The limits of a request. Each timeout has the name of its property.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) connect: (Duration, &'static str),
+    pub(super) read: (Duration, &'static str),
+    pub(super) max_bytes: usize,
+}
+
+pub(super) struct HttpServer {
+    pub(super) uri: Uri,
+    authority: HeaderValue,
+    host: String,
+    port: u16,
+    limits: Limits,
+    #[cfg(feature = "tls")]
+    tls: Option<TlsClient>,
+}
+
+impl HttpServer {
+    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "an https: URL is refused"))]
+    pub(super) fn new(url: &str, tls: &TlsConfig, limits: Limits) -> Result<Self, &'static str> {
+        let invalid = "the URL is invalid";
+        let uri: Uri = url.parse().map_err(|_| invalid)?;
+        let is_https = uri.scheme_str() != Some("http");
+        if is_https && !cfg!(feature = "tls") {
+            return Err("an https: URL needs the `tls` feature of kafka-troupe");
+        }
+        let authority = uri.authority().ok_or(invalid)?;
+        let default_port =
+            (authority.as_str() == authority.host()).then_some(if is_https { 443 } else { 80 });
+        Ok(Self {
+            authority: authority.as_str().try_into().map_err(|_| invalid)?,
+            host: authority.host().trim_matches(['[', ']']).to_owned(),
+            port: authority.port_u16().or(default_port).ok_or(invalid)?,
+            limits,
+            #[cfg(feature = "tls")]
+            tls: is_https.then(|| TlsClient::new(tls)),
+            uri,
+        })
+    }
+
+    /// Returns the response, unless it is a redirect or a status that asks for another attempt.
+    pub(super) async fn send(&self, mut request: Request<String>) -> Result<(StatusCode, Bytes), HttpError> {
+        request.headers_mut().insert(HOST, self.authority.clone());
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("kafka-troupe"));
+        let (Limits { connect, read, .. }, routes) = (self.limits, Routes::default());
+        let stream = timeout(connect.0, routes.connect(&self.host, self.port))
+            .await
+            .map_err(|_| Unavailable(format!("connecting timed out ({})", connect.1)))?
+            .map_err(|error| Unavailable(error.to_string()))?;
+        let (status, body) = timeout(read.0, self.secure(stream, request))
+            .await
+            .map_err(|_| Unavailable(format!("the request timed out ({})", read.1)))??;
+        match status.as_u16() {
+            300..400 => {
+                Err(Rejected(format!("HTTP {status}; redirects are not followed, so use the final URL")))
+            }
+            408 | 429 | 500.. => Err(Unavailable(format!("HTTP {status}"))),
+            _ => Ok((status, body)),
+        }
+    }
+
+    async fn secure(
+        &self,
+        stream: TcpStream,
+        request: Request<String>,
+    ) -> Result<(StatusCode, Bytes), HttpError> {
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            let failed = |error| tls.explain(&error).map_or_else(|| Unavailable(error.to_string()), Rejected);
+            return self.exchange(tls.connect(&self.host, stream).await.map_err(failed)?, request).await;
+        }
+        self.exchange(stream, request).await
+    }
+
+    async fn exchange(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        request: Request<String>,
+    ) -> Result<(StatusCode, Bytes), HttpError> {
+        let failed = |error: hyper::Error| match std::error::Error::source(&error) {
+            _ if error.is_parse() => {
+                Rejected("the response is not HTTP; check the scheme and the port".to_owned())
+            }
+            Some(cause) => Unavailable(cause.to_string()),
+            None => Unavailable(error.to_string()),
+        };
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
+        let response = async {
+            let (head, body) = sender.send_request(request).await.map_err(failed)?.into_parts();
+            let max_bytes = self.limits.max_bytes;
+            match Limited::new(body, max_bytes).collect().await {
+                Ok(body) => Ok((head.status, body.to_bytes())),
+                Err(error) if error.is::<LengthLimitError>() => {
+                    Err(Rejected(format!("the response exceeds {max_bytes} bytes; check the URL")))
+                }
+                Err(error) => Err(Unavailable(error.to_string())),
+            }
+        };
+        let connection = async {
+            // a failure of the connection also fails the response
+            let _ = connection.await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            response = response => response,
+            never = connection => never,
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! The decoder of Avro keys and values.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use serde::de::DeserializeOwned;
+use thread_local::ThreadLocal;
+
+use super::layout::put_long;
+use super::resolution::Resolution;
+use super::schema::Parsed;
+use super::{AvroError, Generic, Registry, brief};
+use crate::data::record::Record;
+use crate::data::record::decoder::Decoder;
+use crate::data::record::decoder::schema_id::{SchemaId, VALUE_HEADER};
+
+type Decoded<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// Decodes Avro values, or [keys](Self::key), with the writer's schema from a [`Registry`]. The schema id may be in the
+/// prefix or in a header, where it may also be a GUID.
+///
+/// A record's partition waits while its schema is being fetched, even through an outage of the registry, and stops if the
+/// registry does not know the id. Only a record that does not match its schema, the reader's or `T` is undecodable.
+pub struct Avro<T> {
+    registry: Registry,
+    reader: Option<Arc<Parsed>>,
+    is_key: bool,
+    blames_record: bool,
+    convert: fn(&Arc<Reading>, &[u8]) -> Result<T, String>,
+    /// The schemas that each stream has used, which it reads without a lock.
+    seen: ThreadLocal<RefCell<BTreeMap<SchemaId, Arc<Reading>>>>,
+}
+
+/// How one stream reads the records of one writer's schema.
+pub(super) struct Reading {
+    pub(super) id: SchemaId,
+    writer: Arc<Parsed>,
+    /// The reader's schema, or else the writer's.
+    pub(super) schema: Arc<Parsed>,
+    resolution: Option<Resolution>,
+    /// The last record reached its type through a generic value.
+    is_indirect: AtomicBool,
+}
+
+impl<T: DeserializeOwned + 'static> Avro<T> {
+    /// Creates a decoder of values into `T`. Fields are matched by name: `T` may omit any, and one that a writer lacks must be
+    /// an `Option`, have `#[serde(default)]`, or have a default in the [reader's schema](Self::reader_schema).
+    pub fn new(registry: &Registry) -> Self {
+        Self::with(registry, deserialize)
+    }
+}
+
+impl Avro<Generic> {
+    /// Creates a decoder of values of any schema.
+    pub fn generic(registry: &Registry) -> Self {
+        Self::with(registry, Generic::read)
+    }
+}
+
+impl<T> Avro<T> {
+    fn with(registry: &Registry, convert: fn(&Arc<Reading>, &[u8]) -> Result<T, String>) -> Self {
+        let (registry, seen) = (registry.clone(), ThreadLocal::new());
+        Self { registry, reader: None, is_key: false, blames_record: false, convert, seen }
+    }
+
+    /// Decodes the key instead of the value. A pair of decoders gives the handler both.
+    pub fn key(self) -> Self {
+        Self { is_key: true, ..self }
+    }
+
+    /// Resolves each record to this schema, with its defaults, aliases and promotions.
+    ///
+    /// # Errors
+    /// [`AvroError::Schema`] if the text is not a valid schema.
+    pub fn reader_schema(self, schema: &str) -> Result<Self, AvroError> {
+        self.reader_schemas(&[schema])
+    }
+
+    /// Like [`reader_schema`](Self::reader_schema), for the last of `schemas`. Each may use the named types of those before it.
+    ///
+    /// # Errors
+    /// [`AvroError::Schema`] if a text is not a valid schema, or uses a type that is not yet defined.
+    pub fn reader_schemas(self, schemas: &[&str]) -> Result<Self, AvroError> {
+        let invalid = |why| AvroError::Schema(format!("the reader's schema is not valid Avro: {why}"));
+        let reader = Some(Arc::new(Parsed::parse(schemas).map_err(invalid)?));
+        Ok(Self { reader, seen: ThreadLocal::new(), ..self })
+    }
+
+    /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its partition. With a wrong
+    /// `schema.registry.url`, the failure policy may then skip or dead-letter the whole topic.
+    pub fn unknown_schemas_are_undecodable(self) -> Self {
+        Self { blames_record: true, ..self }
+    }
+
+    /// Gives `None` for a null key or a tombstone, which is otherwise undecodable.
+    pub fn optional(self) -> Optional<T> {
+        Optional(self)
+    }
+
+    fn decode_unless_null(&self, record: &Record) -> Decoded<Option<T>> {
+        let (bytes, header) =
+            if self.is_key { (record.key(), "__key_schema_id") } else { (record.value(), VALUE_HEADER) };
+        let Some(mut payload) = bytes else { return Ok(None) };
+        let id =
+            SchemaId::in_header(record, header)?.map(|(id, _)| id).or_else(|| SchemaId::take(&mut payload));
+        // a registry's ids are positive 32-bit numbers
+        let Some(id) = id.filter(|id| !matches!(id, SchemaId::Number(0 | 0x8000_0000..))) else {
+            let (part, start) = (self.part(), bytes.map(|it| &it[..it.len().min(5)]).unwrap_or_default());
+            let why = format!(
+                "no schema id is in the header {header}, or at the start of the {part}, {start:02x?}"
+            );
+            return Err(format!("{why}; does the producer use a schema registry?").into());
+        };
+        let read = |reading: &Arc<Reading>| {
+            let data = reading.resolved(payload)?;
+            (self.convert)(reading, &data)
+        };
+        let seen = self.seen.get_or_default();
+        let known = seen.borrow().get(&id).map(read);
+        let decoded = match known {
+            Some(decoded) => decoded,
+            None => read(&self.learn(id, seen)?),
+        };
+        Ok(Some(decoded.map_err(|why| format!("{} with {id}: {why}", self.part()))?))
+    }
+
+    #[cold]
+    fn learn(&self, id: SchemaId, seen: &RefCell<BTreeMap<SchemaId, Arc<Reading>>>) -> Decoded<Arc<Reading>> {
+        let writer = self.registry.schema(id, self.blames_record)?;
+        let reading = Arc::new(Reading::new(id, writer, self.reader.as_ref()));
+        let mut seen = seen.borrow_mut();
+        if seen.len() >= self.registry.0.capacity {
+            seen.pop_first();
+        }
+        seen.insert(id, Arc::clone(&reading));
+        Ok(reading)
+    }
+
+    fn part(&self) -> &'static str {
+        if self.is_key { "key" } else { "value" }
+    }
+}
+
+impl Reading {
+    pub(super) fn new(id: SchemaId, writer: Arc<Parsed>, reader: Option<&Arc<Parsed>>) -> Self {
+        let schema = Arc::clone(reader.unwrap_or(&writer));
+        let differs = schema.parts().text != writer.parts().text;
+        let resolution = differs.then(|| Resolution::new(writer.parts(), schema.parts()));
+        Self { id, writer, schema, resolution, is_indirect: AtomicBool::new(false) }
+    }
+
+    /// Checks a payload, and returns it in the encoding of [`schema`](Self::schema).
+    #[inline]
+    pub(super) fn resolved<'p>(&self, payload: &'p [u8]) -> Result<Cow<'p, [u8]>, String> {
+        let (writer, mut data) = (self.writer.parts(), Cow::Borrowed(payload));
+        if writer.is_raw() {
+            let mut sized = Vec::with_capacity(payload.len() + 5);
+            put_long(&mut sized, payload.len() as i64);
+            sized.extend_from_slice(payload);
+            data = sized.into();
+        }
+        writer
+            .layout
+            .check(&data)
+            .map_err(|flaw| format!("the data does not match the writer's schema: {flaw}"))?;
+        if let Some(resolution) = &self.resolution {
+            data = resolution.apply(&writer.layout, &data).map_err(|why| why.to_string())?.into();
+            self.schema.parts().layout.check(&data).map_err(|flaw| flaw.to_string())?;
+        }
+        Ok(data)
+    }
+}
+
+/// The library reads bytes straight into a type only if that mirrors the schema, down to the names of its records. Any
+/// other type takes the slower way through a generic value. The way that succeeded last is tried first.
+pub(super) fn deserialize<T: DeserializeOwned>(reading: &Arc<Reading>, data: &[u8]) -> Result<T, String> {
+    let reader = &reading.schema.parts().reader;
+    let direct = || {
+        let mut rest = data;
+        reader.read_deser(&mut rest).ok().filter(|_| rest.is_empty())
+    };
+    let is_indirect = reading.is_indirect.load(Relaxed);
+    if !is_indirect && let Some(value) = direct() {
+        return Ok(value);
+    }
+    let indirect = reader.read_value(&mut &*data).and_then(|value| apache_avro::from_value(&value));
+    reading.is_indirect.store(indirect.is_ok(), Relaxed);
+    indirect.or_else(|error| is_indirect.then(direct).flatten().ok_or_else(|| brief(error)))
+}
+
+impl<T: 'static> Decoder for Avro<T> {
+    type Output = T;
+
+    fn decode(&self, record: &Record) -> Decoded<T> {
+        let null =
+            || format!("the {} is null; to receive such records, add `.optional()`", self.part()).into();
+        self.decode_unless_null(record)?.ok_or_else(null)
+    }
+
+    fn may_wait(&self) -> bool {
+        true
+    }
+}
+
+impl<T> fmt::Debug for Avro<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Avro<{}>({}, {:?})", std::any::type_name::<T>(), self.part(), self.registry)
+    }
+}
+
+/// An [`Avro`] decoder that gives `None` for a null key or a tombstone. Created by [`Avro::optional`].
+#[derive(Debug)]
+pub struct Optional<T>(Avro<T>);
+
+impl<T: 'static> Decoder for Optional<T> {
+    type Output = Option<T>;
+
+    fn decode(&self, record: &Record) -> Decoded<Option<T>> {
+        self.0.decode_unless_null(record)
+    }
+
+    fn may_wait(&self) -> bool {
+        true
+    }
+}

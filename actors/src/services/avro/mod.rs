@@ -1,0 +1,86 @@
+//! Avro keys and values whose schemas are in a schema registry. Requires the `avro` feature. `docs/avro.md` in the package
+//! of `kafka-troupe` is the manual.
+//!
+//! | To | Use |
+//! |---|---|
+//! | Connect to a registry | [`Registry::from_config`] |
+//! | Read records into a serde type or a [`Generic`] value | [`Avro`] |
+//! | Write records | [`Registry::subject`], which gives an [`Encoder`] |
+//!
+//! ```no_run
+//! # use kafka_troupe_actors::Subscription;
+//! use kafka_troupe_actors::avro::{Avro, Registry};
+//!
+//! #[derive(serde::Deserialize)]
+//! struct Order {
+//!     id: i64,
+//! }
+//!
+//! # fn subscribe(config: &kafka_troupe_proto::config::ConsumerConfig) -> anyhow::Result<()> {
+//! let registry = Registry::from_config(config)?; // schema.registry.url
+//! let orders = Subscription::topic("orders").decoder(Avro::<Order>::new(&registry)).handle_async(async |order| {
+//!     println!("order {}", order.decoded().id);
+//!     anyhow::Ok(())
+//! });
+//! # Ok(())
+//! # }
+//! ```
+
+mod decoder;
+mod encoder;
+mod generic;
+mod layout;
+mod references;
+mod registry;
+mod resolution;
+mod schema;
+
+/// The Avro library, for its generic values, its schemas and its serde helpers.
+pub use apache_avro;
+pub use decoder::{Avro, Optional};
+pub use encoder::{Encoder, Subject};
+pub use generic::Generic;
+pub use registry::Registry;
+
+use crate::clients::schema_registry::Problem;
+
+/// The error of a registry's settings, a schema or an encoder. The text contains no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AvroError {
+    /// A property of the registry is missing or invalid.
+    #[error("{0}")]
+    Config(String),
+    /// The registry is down or overloaded, refuses the client's credentials, or is not at the URL. A later attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The registry lacks the subject or the schema.
+    #[error("{0}")]
+    NotFound(String),
+    /// A schema is invalid or past a limit, or the registry finds it incompatible with its subject.
+    #[error("{0}")]
+    Schema(String),
+    /// A value does not match the encoder's schema.
+    #[error("{0}")]
+    Value(String),
+}
+
+impl AvroError {
+    fn of(problem: Problem, context: &str) -> Self {
+        match problem {
+            Problem::Unavailable(why) => Self::Unavailable(format!("{context}: {why}")),
+            Problem::NotFound(why) => Self::NotFound(format!("{context}: {why}")),
+            Problem::Refused(why) => Self::Schema(format!("{context}: {why}")),
+        }
+    }
+}
+
+/// The start of an error of the Avro library, which may quote a whole value or schema.
+fn brief(error: impl std::error::Error) -> String {
+    const MOST: usize = 400;
+    let text = crate::data::record::decoder::with_causes(&error);
+    text.char_indices().nth(MOST).map_or_else(|| text.clone(), |(end, _)| format!("{}...", &text[..end]))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,255 @@
+//! The cache of a registry's schemas, and the lookups that fill it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::error::Error;
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use kafka_troupe_proto::config::ConsumerConfig;
+use tokio::runtime::{self, Handle};
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use super::schema::Parsed;
+use super::{AvroError, references};
+use crate::base::retry::backoff;
+use crate::base::sync::lock;
+use crate::clients::schema_registry::{Problem, RegistryClient};
+use crate::data::record::decoder::NotReady;
+use crate::data::record::decoder::schema_id::SchemaId;
+
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// How often in a row the registry must deny an id. This takes 3 s, in which a replica can catch up.
+const DENIALS: u32 = 6;
+/// How long a denial is remembered after its first use, and until then. A slow handler can delay a partition's next turn.
+const DENIAL_LIFETIME: Duration = Duration::from_secs(10);
+const UNUSED_DENIAL_LIFETIME: Duration = Duration::from_secs(600);
+const CONCURRENT_LOOKUPS: usize = 8;
+
+/// A client of a schema registry, with a cache of its schemas. Clones are cheap and share both.
+///
+/// Concurrent lookups of one schema are merged. They run on a thread of their own, so a handler that blocks its stream
+/// delays no other stream's schema. The thread ends when the last clone and the last decoder are dropped.
+#[derive(Clone)]
+pub struct Registry(pub(super) Arc<Shared>);
+
+pub(super) struct Shared {
+    pub(super) client: RegistryClient,
+    pub(super) capacity: usize,
+    cache: Mutex<Cache>,
+    permits: Semaphore,
+    /// The thread's runtime, and the sender whose drop ends it. Without a thread, lookups use the caller's runtime.
+    thread: Option<(Handle, oneshot::Sender<()>)>,
+}
+
+#[derive(Default)]
+struct Cache {
+    entries: BTreeMap<SchemaId, Entry>,
+    /// The keys of `entries`, oldest first.
+    order: VecDeque<SchemaId>,
+    lookups: BTreeMap<SchemaId, Weak<watch::Sender<Progress>>>,
+}
+
+enum Entry {
+    Avro(Arc<Parsed>),
+    /// A schema of another format.
+    Foreign(String),
+    /// The registry has denied the id.
+    Unknown {
+        why: String,
+        expires: Instant,
+    },
+}
+
+/// The state of a lookup, with its latest problem.
+#[derive(Clone)]
+struct Progress {
+    state: State,
+    why: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Trying,
+    Cached,
+    Unknown,
+    Refused,
+}
+
+impl Registry {
+    /// Creates a client from `schema.registry.url` and the other properties of Confluent's clients. It sends no request yet.
+    ///
+    /// # Errors
+    /// [`AvroError::Config`] if the URL is missing, or if one of the registry's properties is invalid.
+    pub fn from_config(config: &ConsumerConfig) -> Result<Self, AvroError> {
+        let config = config.registry().map_err(|error| AvroError::Config(error.to_string()))?;
+        let client = RegistryClient::new(config).map_err(AvroError::Config)?;
+        let failed =
+            |error| AvroError::Unavailable(format!("cannot start the schema registry's thread: {error}"));
+        let ((started, handle), (stop, stopped)) = (std::sync::mpsc::channel(), oneshot::channel());
+        // an async caller must not drop a runtime, so the thread creates its own
+        let run = move || match runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => _ = (started.send(Ok(runtime.handle().clone())), runtime.block_on(stopped)),
+            Err(error) => _ = started.send(Err(error)),
+        };
+        std::thread::Builder::new().name("troupe-schemas".to_owned()).spawn(run).map_err(failed)?;
+        let handle = handle.recv().map_err(std::io::Error::other).flatten().map_err(failed)?;
+        Ok(Self::new(client, config.capacity, Some((handle, stop))))
+    }
+
+    pub(crate) fn new(
+        client: RegistryClient,
+        capacity: usize,
+        thread: Option<(Handle, oneshot::Sender<()>)>,
+    ) -> Self {
+        let (cache, permits) = (Mutex::default(), Semaphore::new(CONCURRENT_LOOKUPS));
+        Self(Arc::new(Shared { client, capacity, cache, permits, thread }))
+    }
+
+    pub(super) fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.0.thread.as_ref().map_or_else(Handle::current, |(handle, _)| handle.clone()).spawn(task)
+    }
+
+    /// Returns a cached schema, or starts or joins its lookup and returns [`NotReady`]. An id that the registry denies stops
+    /// the partition, unless `blames_record` is set.
+    pub(super) fn schema(
+        &self,
+        id: SchemaId,
+        blames_record: bool,
+    ) -> Result<Arc<Parsed>, Box<dyn Error + Send + Sync>> {
+        let mut cache = lock(&self.0.cache);
+        match cache.entries.get_mut(&id) {
+            Some(Entry::Avro(schema)) => return Ok(Arc::clone(schema)),
+            Some(Entry::Foreign(why)) => return Err(why.as_str().into()),
+            Some(Entry::Unknown { why, expires }) if blames_record => {
+                let now = Instant::now();
+                *expires = (now + DENIAL_LIFETIME).min(*expires);
+                if now < *expires {
+                    return Err(why.as_str().into());
+                }
+            }
+            _ => {}
+        }
+        let mut progress = match cache.lookups.get(&id).and_then(Weak::upgrade) {
+            Some(lookup) => lookup.subscribe(),
+            None => {
+                let why = self.0.cannot_fetch(id, "no response yet");
+                let (lookup, progress) = watch::channel(Progress { state: State::Trying, why });
+                let lookup = Arc::new(lookup);
+                cache.lookups.insert(id, Arc::downgrade(&lookup));
+                self.spawn(Arc::clone(&self.0).look_up(id, lookup));
+                progress
+            }
+        };
+        let why = Latest(progress.clone());
+        Err(Box::new(NotReady::until(why, async move {
+            match progress.wait_for(|it| it.state != State::Trying).await.as_deref() {
+                Ok(Progress { state: State::Unknown, .. }) if blames_record => Ok(()),
+                Ok(Progress { state: State::Unknown | State::Refused, why }) => Err(why.clone()),
+                _ => Ok(()),
+            }
+        })))
+    }
+}
+
+impl Shared {
+    /// Asks for a schema until the registry gives a verdict, or until nobody waits.
+    async fn look_up(self: Arc<Self>, id: SchemaId, lookup: Arc<watch::Sender<Progress>>) {
+        let mut denials = 0;
+        for failures in 1_u32.. {
+            let fetched = AssertUnwindSafe(self.fetch(id)).catch_unwind().await;
+            let fetched =
+                fetched.unwrap_or_else(|_| Err(Problem::Refused("the Avro library panicked".to_owned())));
+            denials = if matches!(fetched, Err(Problem::NotFound(_))) { denials + 1 } else { 0 };
+            let (state, why, entry) = match fetched {
+                Ok(entry) => (State::Cached, format!("{id} has arrived"), Some(entry)),
+                Err(Problem::NotFound(_)) if denials >= DENIALS => {
+                    let why = format!(
+                        "{id} is unknown to the registry at {}; check that schema.registry.url names the producer's registry",
+                        self.client
+                    );
+                    (
+                        State::Unknown,
+                        why.clone(),
+                        Some(Entry::Unknown { why, expires: Instant::now() + UNUSED_DENIAL_LIFETIME }),
+                    )
+                }
+                Err(Problem::Refused(why)) => {
+                    (State::Refused, format!("cannot use {id} from {}: {why}", self.client), None)
+                }
+                Err(problem) => (State::Trying, self.cannot_fetch(id, problem), None),
+            };
+            if state == State::Trying && denials == 0 && lookup.borrow().why != why {
+                tracing::warn!(
+                    why,
+                    "a schema is unavailable; its partitions wait, and the lookup is retried"
+                );
+            } else if state == State::Cached && failures > 1 {
+                tracing::info!(%id, failures = failures - 1, "the schema is available again");
+            }
+            {
+                let mut cache = lock(&self.cache);
+                entry.into_iter().for_each(|entry| cache.insert(id, entry, self.capacity));
+                lookup.send_replace(Progress { state, why });
+                if state != State::Trying || lookup.is_closed() {
+                    cache.lookups.remove(&id);
+                    return;
+                }
+            }
+            sleep(backoff(FIRST_BACKOFF, failures, MAX_BACKOFF)).await;
+        }
+    }
+
+    async fn fetch(&self, id: SchemaId) -> Result<Entry, Problem> {
+        let _permit = self.permits.acquire().await;
+        let path = match id {
+            SchemaId::Number(id) => format!("/schemas/ids/{id}"),
+            SchemaId::Guid(guid) => format!("/schemas/guids/{}", apache_avro::Uuid::from_bytes(guid)),
+        };
+        let schema = self.client.request(&path, None).await?;
+        Ok(match schema["schemaType"].as_str() {
+            None | Some("AVRO") => Entry::Avro(Arc::new(references::parse(&self.client, &schema).await?)),
+            Some(other) => {
+                Entry::Foreign(format!("{id} in the registry at {} is {other:.20?}, not Avro", self.client))
+            }
+        })
+    }
+
+    fn cannot_fetch(&self, id: SchemaId, why: impl fmt::Display) -> String {
+        format!("cannot fetch {id} from {}: {why}", self.client)
+    }
+}
+
+impl Cache {
+    fn insert(&mut self, id: SchemaId, entry: Entry, capacity: usize) {
+        if self.entries.insert(id, entry).is_none() {
+            self.order.push_back(id);
+        }
+        if self.order.len() > capacity {
+            self.order.pop_front().and_then(|oldest| self.entries.remove(&oldest));
+        }
+    }
+}
+
+/// Shows the latest problem of a lookup.
+struct Latest(watch::Receiver<Progress>);
+
+impl fmt::Display for Latest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.borrow().why)
+    }
+}
+
+impl fmt::Debug for Registry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Registry({})", self.0.client)
+    }
+}
