@@ -36,8 +36,9 @@ pub async fn run(mut args: Args, output: Output) -> Outcome {
     }
     // install the handlers first, so that no signal is lost
     let ends = Ends::new()?;
-    let (formatter, rest) = formatter::chosen(&args).map_err(Failure::usage)?;
+    let (mut formatter, rest) = formatter::chosen(&args).map_err(Failure::usage)?;
     let settings = Settings::gather(&args, rest)?;
+    formatter.connect(&settings)?;
     let printing = Printing::new(formatter, &args, output);
     if args.simple.partition.is_some() || (args.group.is_none() && settings.is_groupless()) {
         simple::run(&args, &settings, printing, ends).await

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::Duration;
 
+use kafka_troupe::decoder::NotReady;
 use kafka_troupe::{ConsumeError, Record};
 use tokio::runtime;
 use tokio::sync::oneshot;
@@ -112,20 +113,21 @@ impl Printing {
 
     async fn print_until(mut self, source: &mut impl Source, stopped: oneshot::Receiver<()>) -> Outcome {
         let mut printed = self.print_all(source, stopped).await;
-        source.ack(printed.is_ok());
+        source.ack(matches!(printed, Ok(true)));
         if let Err(Failure::PipeClosed) = printed {
             say!("Unable to write to standard out, closing consumer.");
-            printed = Ok(());
+            printed = Ok(false);
         }
         say!("Processed a total of {} messages", self.processed);
-        printed.map(|()| Answer::Yes)
+        printed.map(|_| Answer::Yes)
     }
 
+    /// Returns whether the last record that the source gave is done with.
     async fn print_all(
         &mut self,
         source: &mut impl Source,
         mut stop: oneshot::Receiver<()>,
-    ) -> Result<(), Failure> {
+    ) -> Result<bool, Failure> {
         while self.limit.is_none_or(|limit| self.processed < limit) {
             // yield, so that a backlog does not delay a signal
             tokio::task::consume_budget().await;
@@ -135,7 +137,15 @@ impl Printing {
                 record = timeout(self.idle_timeout, source.next()) => record,
             };
             match record {
-                Ok(Some(Ok(record))) => self.print_one(&record)?,
+                Ok(Some(Ok(record))) => {
+                    while let Some(not_ready) = self.print_one(&record)? {
+                        tokio::select! {
+                            biased;
+                            _ = &mut stop => return Ok(false),
+                            ready = until_ready(&record, &not_ready, self.idle_timeout) => ready?,
+                        }
+                    }
+                }
                 Ok(Some(Err(unread))) if self.skip_on_error => {
                     say!("{unread}; skipping it");
                     source.skip(&unread).await?;
@@ -149,16 +159,23 @@ impl Printing {
                 }
             }
         }
-        Ok(())
+        Ok(true)
     }
 
-    fn print_one(&mut self, record: &Record) -> Result<(), Failure> {
+    /// Prints a record, or returns what its decoder must wait for.
+    fn print_one(&mut self, record: &Record) -> Result<Option<NotReady>, Failure> {
         self.line.clear();
         let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
-        if self.print_offsets {
-            remark(&format!("next offset = {}", offset + 1), self.is_json, &mut self.line)?;
+        let written = self.formatter.write(record, &mut self.line);
+        if let Some(not_ready) = written.as_ref().err().and_then(|error| error.downcast_ref::<NotReady>()) {
+            return Ok(Some(not_ready.clone()));
         }
-        match self.formatter.write(record, &mut self.line) {
+        if self.print_offsets {
+            let mut before = Vec::new();
+            remark(&format!("next offset = {}", offset + 1), self.is_json, &mut before)?;
+            self.line.splice(..0, before);
+        }
+        match written {
             Ok(()) => write_through(&self.line)?,
             Err(why) if self.skip_on_error => {
                 say!("cannot decode {topic}-{partition} at offset {offset}: {why}; skipping it");
@@ -172,8 +189,25 @@ impl Printing {
         }
         // Kafka's tool counts skipped records too
         self.processed += 1;
-        Ok(())
+        Ok(None)
     }
+}
+
+/// Waits for a record's schema for at most `limit`, and says why if that takes long.
+async fn until_ready(record: &Record, not_ready: &NotReady, limit: Duration) -> Result<(), Failure> {
+    let place = format!("{}-{} at offset {}", record.topic(), record.partition(), record.offset());
+    let waiting = async {
+        let mut patience = Duration::from_secs(1);
+        loop {
+            match timeout(patience, not_ready.wait()).await {
+                Ok(result) => return result,
+                Err(_) => say!("waiting to decode {place}: {not_ready}"),
+            }
+            patience = Duration::from_secs(30);
+        }
+    };
+    let result = timeout(limit, waiting).await.unwrap_or_else(|_| Err(not_ready.to_string()));
+    result.map_err(|why| Failure::work(format!("cannot decode {place}: {why}")))
 }
 
 /// Flushes the line, so that it is written before its record is acknowledged.

@@ -5,7 +5,10 @@ mod java_numbers;
 mod protobuf;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
+use kafka_troupe::avro::{Avro, Generic};
+use kafka_troupe::{Decoder as _, Record};
 use serde::de::IgnoredAny;
 
 pub use binary::base64;
@@ -31,7 +34,12 @@ pub enum Decoder {
     Double,
     Uuid,
     Protobuf(Protobuf),
+    /// Avro with a schema id. The decoder is set once the registry's properties are known.
+    Avro(Option<Arc<Avro<Generic>>>),
 }
+
+/// Why a record cannot be printed. It may be a [`NotReady`](kafka_troupe::decoder::NotReady).
+pub type Undecoded = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decoded<'a> {
@@ -58,6 +66,7 @@ const NAMES: &[(&str, &str, Decoder)] = &[
     ("float", "Float", Decoder::Float),
     ("double", "Double", Decoder::Double),
     ("uuid", "UUID", Decoder::Uuid),
+    ("avro", "KafkaAvro", Decoder::Avro(None)),
 ];
 
 impl Decoder {
@@ -81,6 +90,19 @@ impl Decoder {
         })
     }
 
+    /// Decodes the key, the value or a header value of `record`. An error names that `part`.
+    pub fn decode_in<'a>(
+        &self,
+        record: &Record,
+        part: &str,
+        bytes: &'a [u8],
+    ) -> Result<Decoded<'a>, Undecoded> {
+        match self {
+            Self::Avro(Some(avro)) => Ok(Decoded::Json(serde_json::to_string(&avro.decode(record)?)?)),
+            _ => Ok(self.decode(bytes).map_err(|why| format!("{part}: {why}"))?),
+        }
+    }
+
     /// Decodes the bytes. The error names the expected type.
     pub fn decode<'a>(&self, bytes: &'a [u8]) -> Result<Decoded<'a>, String> {
         Ok(match self {
@@ -98,6 +120,7 @@ impl Decoder {
             Self::Double => number(java_numbers::double(f64::from_be_bytes(sized(bytes, "a double")?))),
             Self::Uuid => Decoded::Text(uuid(bytes)?.into()),
             Self::Protobuf(message) => Decoded::Json(message.decode(bytes)?),
+            Self::Avro(_) => return Err("only a key or a value can be Avro".to_owned()),
         })
     }
 }
@@ -132,6 +155,7 @@ pub fn quoted(text: &str) -> String {
 /// The type in the name of a Java deserializer or Scala decoder class, such as `Long`.
 fn java_name(class: &str) -> Option<&str> {
     let java = class.strip_prefix("org.apache.kafka.common.serialization.");
+    let java = java.or(class.strip_prefix("io.confluent.kafka.serializers."));
     let scala = class.strip_prefix("kafka.serializer.");
     java.and_then(|name| name.strip_suffix("Deserializer"))
         .or_else(|| scala.and_then(|name| name.strip_suffix("Decoder")))

@@ -3,11 +3,11 @@
 use kafka_troupe::Record;
 
 use super::layout::{Layout, timestamp};
-use crate::consume::decoder::{Decoded, Decoder};
+use crate::consume::decoder::{Decoded, Decoder, Undecoded};
 
 /// Prints timestamp, partition, offset, headers, key and value, in the order of Kafka 2.7 and later. Earlier releases
 /// print a subset in the same order, except 2.5 and 2.6, which put the partition number after the value.
-pub fn write(layout: &Layout, record: &Record, out: &mut Vec<u8>) -> Result<(), String> {
+pub fn write(layout: &Layout, record: &Record, out: &mut Vec<u8>) -> Result<(), Undecoded> {
     let mut line = Line { out, separator: &layout.separator, begun: false };
     if layout.timestamp {
         line.field(timestamp(record).as_deref().unwrap_or("NO_TIMESTAMP").as_bytes());
@@ -22,12 +22,10 @@ pub fn write(layout: &Layout, record: &Record, out: &mut Vec<u8>) -> Result<(), 
         line.field(&headers(layout, record)?);
     }
     if layout.key {
-        let key = decoded(layout, &layout.key_decoder, record.key());
-        line.field(key.map_err(|why| format!("key: {why}"))?.as_bytes());
+        line.field(decoded(layout, &layout.key_decoder, record, "key", record.key())?.as_bytes());
     }
     if layout.value {
-        let value = decoded(layout, &layout.value_decoder, record.value());
-        line.field(value.map_err(|why| format!("value: {why}"))?.as_bytes());
+        line.field(decoded(layout, &layout.value_decoder, record, "value", record.value())?.as_bytes());
     }
     // without any field, no line separator is printed either
     if line.begun {
@@ -36,14 +34,15 @@ pub fn write(layout: &Layout, record: &Record, out: &mut Vec<u8>) -> Result<(), 
     Ok(())
 }
 
-fn headers(layout: &Layout, record: &Record) -> Result<Vec<u8>, String> {
+fn headers(layout: &Layout, record: &Record) -> Result<Vec<u8>, Undecoded> {
     let mut text = Vec::new();
     let mut line = Line { out: &mut text, separator: &layout.between_headers, begun: false };
     for header in record.headers() {
         let name = header.name();
         line.field(format!("{name}:").as_bytes());
-        let value = decoded(layout, &layout.headers_decoder, header.value);
-        line.out.extend_from_slice(value.map_err(|why| format!("header {name}: {why}"))?.as_bytes());
+        let value =
+            decoded(layout, &layout.headers_decoder, record, &format!("header {name}"), header.value)?;
+        line.out.extend_from_slice(value.as_bytes());
     }
     if !line.begun {
         line.field(b"NO_HEADERS");
@@ -55,9 +54,11 @@ fn headers(layout: &Layout, record: &Record) -> Result<Vec<u8>, String> {
 fn decoded<'a>(
     layout: &'a Layout,
     decoder: &Decoder,
+    record: &Record,
+    part: &str,
     bytes: Option<&'a [u8]>,
-) -> Result<Decoded<'a>, String> {
-    bytes.map_or(Ok(Decoded::Bytes(layout.null.as_bytes())), |bytes| decoder.decode(bytes))
+) -> Result<Decoded<'a>, Undecoded> {
+    bytes.map_or(Ok(Decoded::Bytes(layout.null.as_bytes())), |bytes| decoder.decode_in(record, part, bytes))
 }
 
 /// Joins fields with a separator.

@@ -7,10 +7,16 @@ mod layout;
 mod logging;
 mod offsets_json;
 
+use std::sync::Arc;
+
 use kafka_troupe::Record;
+use kafka_troupe::avro::{Avro, Registry};
 use kafka_troupe::proto::kafka::offsets_topic::{OFFSETS_TOPIC, OffsetsFormatter, OffsetsRecord, decode};
 
 use super::args::Args;
+use super::decoder::{Decoder, Undecoded};
+use super::settings::Settings;
+use crate::exit::Failure;
 use crate::input_file;
 use crate::output::joined;
 pub use layout::KEYS;
@@ -41,7 +47,7 @@ enum Format {
 
 impl Formatter {
     /// Appends the record's text and line separator to `out`. After a decode error, `out` may hold partial output.
-    pub fn write(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), String> {
+    pub fn write(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), Undecoded> {
         if matches!(self.format, Format::Offsets(_) | Format::OffsetsJson(_)) && !self.has_noted {
             self.has_noted = note_if_foreign(record);
         }
@@ -57,6 +63,24 @@ impl Formatter {
         if let Some(line) = line {
             out.extend_from_slice(line.as_bytes());
             out.push(b'\n');
+        }
+        Ok(())
+    }
+
+    /// Gives the Avro decoders their registry, if there are any.
+    pub fn connect(&mut self, settings: &Settings) -> Result<(), Failure> {
+        let Layout { key_decoder, value_decoder, .. } = &mut self.layout;
+        if !matches!((&key_decoder, &value_decoder), (Decoder::Avro(_), _) | (_, Decoder::Avro(_))) {
+            return Ok(());
+        }
+        let registry = Registry::from_config(&settings.config_without_servers()?)
+            .map_err(|error| Failure::usage(format!("the decoder avro: {error}; set it with --property")))?;
+        // an unknown id then fails like any record, and --skip-message-on-error applies
+        let avro = || Avro::generic(&registry).unknown_schemas_are_undecodable();
+        for (decoder, avro) in [(key_decoder, avro().key()), (value_decoder, avro())] {
+            if let Decoder::Avro(unset) = decoder {
+                *unset = Some(Arc::new(avro));
+            }
         }
         Ok(())
     }
