@@ -6,6 +6,7 @@
 //! Tests that leave the servers alone share one cluster per version, so their topic and group names must be unique.
 //! Each module is an area of the long run.
 
+mod avro;
 mod broker_groups;
 mod brokers;
 mod consuming;

@@ -1,4 +1,4 @@
-//! Downloads the jars of a Kafka release with Maven, and caches them under the target folder.
+//! Downloads the jars of a Kafka release and other programs, and caches them under the target folder.
 
 use crate::debian::{debian_program, queue, report, run};
 use crate::{ClusterError, KafkaVersion};
@@ -14,6 +14,8 @@ const JDK: &str = "default-jdk-headless";
 
 /// Spring Kafka, which brings its own Kafka client.
 const SPRING: &str = "org.springframework.kafka:spring-kafka:4.2.0";
+
+const APICURIO: &str = "io.apicurio:apicurio-registry-app:2.3.1.Final:tar.gz:all";
 
 /// The folder of the jars: `TROUPE_CLUSTER_CACHE`, else `cluster` in `CARGO_TARGET_DIR`, else in the workspace's
 /// `target`.
@@ -40,21 +42,49 @@ pub(crate) fn spring() -> Result<PathBuf, ClusterError> {
     cached("Spring Kafka", "spring", &[SPRING])
 }
 
+/// Like [`jars`], for Apicurio Registry. Its archive contains its dependencies.
+pub(crate) fn apicurio() -> Result<PathBuf, ClusterError> {
+    debian_program("java", JDK)?;
+    let artifact = format!("-Dartifact={APICURIO}");
+    downloaded("Apicurio Registry with Maven", "apicurio", ("artifact", APICURIO), || {
+        maven(&["dependency:unpack", &artifact])
+    })
+}
+
 fn cached(what: &str, folder: &str, artifacts: &[&str]) -> Result<PathBuf, ClusterError> {
+    debian_program("java", JDK)?;
+    let command = || maven(&["dependency:copy-dependencies"]);
+    downloaded(&format!("{what} with Maven"), folder, ("pom.xml", &pom(artifacts)), command)
+}
+
+fn maven(arguments: &[&str]) -> Result<Command, ClusterError> {
+    debian_program("mvn", "maven")?;
+    let mut maven = Command::new("mvn");
+    maven.args(["-B", "-DoutputDirectory=."]).args(arguments);
+    // the run is too short for the JVM's optimizing compiler to pay off
+    let options = env::var("MAVEN_OPTS").unwrap_or_default();
+    maven.env("MAVEN_OPTS", format!("-XX:TieredStopAtLevel=1 {options}"));
+    Ok(maven)
+}
+
+/// Returns a folder of the cache, in which `command` has run beside the file `list`. A changed list is downloaded again.
+pub(crate) fn downloaded(
+    what: &str,
+    folder: &str,
+    list: (&str, &str),
+    command: impl FnOnce() -> Result<Command, ClusterError>,
+) -> Result<PathBuf, ClusterError> {
     let root = cache_root();
     let folder = root.join(folder);
-    let pom = pom(artifacts);
-    // a release whose dependencies have changed is downloaded again
-    let complete = || fs::read_to_string(folder.join("pom.xml")).is_ok_and(|fetched| fetched == pom);
-    debian_program("java", JDK)?;
+    let complete = || fs::read_to_string(folder.join(list.0)).is_ok_and(|fetched| fetched == list.1);
     if complete() {
         return Ok(folder);
     }
-    debian_program("mvn", "maven")?;
+    let command = command()?;
     let _lock = lock(&root)?;
     if !complete() {
-        report(&format!("downloading {what} with Maven into {}", folder.display()));
-        fetch(&pom, &folder)?;
+        report(&format!("downloading {what} into {}", folder.display()));
+        fetch(command, list, &folder)?;
     }
     Ok(folder)
 }
@@ -71,7 +101,7 @@ fn lock(root: &Path) -> Result<File, ClusterError> {
 }
 
 /// Downloads the release into a temporary folder and renames it, so that an existing folder is always complete.
-fn fetch(pom: &str, folder: &Path) -> Result<(), ClusterError> {
+fn fetch(mut command: Command, (name, list): (&str, &str), folder: &Path) -> Result<(), ClusterError> {
     let mut work = folder.as_os_str().to_owned();
     work.push(".fetching");
     let work = PathBuf::from(work);
@@ -82,13 +112,8 @@ fn fetch(pom: &str, folder: &Path) -> Result<(), ClusterError> {
     }
     let failed = |what: &'static str| ClusterError::io(format!("{what} {}", work.display()));
     fs::create_dir_all(&work).map_err(failed("create"))?;
-    fs::write(work.join("pom.xml"), pom).map_err(failed("write pom.xml in"))?;
-    let mut maven = Command::new("mvn");
-    maven.args(["-B", "dependency:copy-dependencies", "-DoutputDirectory=."]).current_dir(&work);
-    // the run is too short for the JVM's optimizing compiler to pay off
-    let options = env::var("MAVEN_OPTS").unwrap_or_default();
-    maven.env("MAVEN_OPTS", format!("-XX:TieredStopAtLevel=1 {options}"));
-    run(&mut maven)?;
+    fs::write(work.join(name), list).map_err(failed("write a file in"))?;
+    run(command.current_dir(&work))?;
     fs::rename(&work, folder).map_err(failed("rename"))
 }
 

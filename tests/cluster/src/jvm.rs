@@ -21,7 +21,7 @@ pub(crate) const BROKER: &str = "kafka.Kafka";
 pub(crate) const ZOOKEEPER: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
 /// These flags favour a fast start and little memory over peak speed.
-const FLAGS: &[&str] = &[
+pub(crate) const FLAGS: &[&str] = &[
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
     "-XX:-UsePerfData",

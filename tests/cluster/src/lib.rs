@@ -24,6 +24,7 @@
 //! - [`Process`]: any other child process, such as a member. [`audit`]: the checks of what members deliver.
 //! - [`Ensemble`]: one ZooKeeper, or several with a leader, and the links between them.
 //! - [`Postgres`]: a database for the tests of sinks.
+//! - [`SchemaRegistry`]: Apicurio Registry. [`confluent_client`]: Confluent's serializers, by the program in `python/`.
 //! - [`Proxy`]: a network between a client and a server that fails on purpose.
 //! - `golden/regenerate` (a script): asks the real assignors of three generations, for proto's tests of ours.
 //! - `wire`, `batch`, [`Client`]: the few Kafka requests that tests need: topics, produce, end offsets.
@@ -77,6 +78,7 @@ mod process;
 mod produce;
 mod properties;
 mod proxy;
+mod registry;
 mod running;
 mod samples;
 mod scratch;
@@ -109,6 +111,7 @@ pub use postgres::Postgres;
 pub use process::Process;
 pub use produce::ProduceRecord;
 pub use proxy::Proxy;
+pub use registry::{SchemaRegistry, confluent_client};
 pub use running::Running;
 pub use rustix::process::Signal;
 pub use seed::seed;

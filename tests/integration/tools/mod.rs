@@ -18,6 +18,6 @@ mod offsets_get;
 mod partition_reader;
 mod read_only;
 mod reset;
-mod support;
+pub mod support;
 mod verify;
 mod watch;
