@@ -20,6 +20,8 @@ pub enum Case {
     Pipeline,
     /// The same in transactions of 100 ms
     Transactions,
+    /// CPU time per Avro record, against the Avro library alone
+    Avro,
     /// The age of records, and CPU time, at 1,000 records/s
     Latency,
     /// Memory with a backlog and a handler that has stopped
@@ -53,13 +55,20 @@ pub struct Topic {
     pub size: usize,
     pub codec: Codec,
     pub is_keyed: bool,
+    pub is_avro: bool,
     /// The records that it is filled with; with none, it is fed while it is read.
     pub records: i64,
 }
 
 impl Topic {
     pub fn name(&self) -> String {
-        let keyed = if self.is_keyed { "-keyed" } else { "" };
+        let keyed = if self.is_keyed {
+            "-keyed"
+        } else if self.is_avro {
+            "-avro"
+        } else {
+            ""
+        };
         format!("{}-{}x{}-p{}{keyed}", self.codec.compression(), self.records, self.size, self.partitions)
     }
 
@@ -92,6 +101,8 @@ pub struct Workload {
     pub latest: bool,
     pub millis: u64,
     pub streams: u32,
+    /// What Avro values become.
+    pub decoding: &'static str,
 }
 
 impl Workload {
@@ -116,6 +127,7 @@ impl Workload {
                 format!("{size} B, {distance}, {partitions}")
             }
             Case::Memory => format!("{partitions}, {}", if self.latest { "no records" } else { "backlog" }),
+            Case::Avro => self.decoding.to_owned(),
             Case::Latency | Case::Idle => partitions,
         }
     }
@@ -151,7 +163,7 @@ fn or<T: Clone>(given: &[T], default: &[T]) -> Vec<T> {
 
 fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let default: &[i32] = match case {
-        Case::Cost | Case::Groups | Case::Tls | Case::Pipeline | Case::Transactions => &[8],
+        Case::Cost | Case::Groups | Case::Tls | Case::Pipeline | Case::Transactions | Case::Avro => &[8],
         Case::Distance => &[1, 8, 64],
         Case::Latency => &[8, 1000],
         Case::Memory => &[100, 1000],
@@ -165,12 +177,20 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 kafka: if case == Case::Groups { KafkaVersion::V4_1_1 } else { KafkaVersion::V3_9_1 },
                 brokers: 1,
             },
-            topic: Topic { partitions, size, codec: Codec::None, is_keyed: case.copies(), records },
+            topic: Topic {
+                partitions,
+                size,
+                codec: Codec::None,
+                is_keyed: case.copies(),
+                is_avro: case == Case::Avro,
+                records,
+            },
             contenders: contenders.to_vec(),
             delay: None,
             latest: case == Case::Latency,
             millis,
             streams: if case == Case::Latency { 4 } else { 1 },
+            decoding: "",
         };
         match case {
             Case::Cost => cost(&new(0, 0, 3000, &[Floor, Batches, Handler, Pull]), arguments),
@@ -181,6 +201,10 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
             Case::Pipeline => pipeline(&new(0, 0, 0, &[Emit, Rdkafka, Krafka, FranzGo]), arguments),
             Case::Transactions => {
                 pipeline(&new(0, 0, 0, &[ExactlyOnce, Classic, FranzGo, JavaPipeline]), arguments)
+            }
+            Case::Avro => {
+                let base = new(100, 10_000_000, 3000, &[AvroLibrary, Avro, Converter]);
+                ["typed", "resolved", "generic"].map(|decoding| Workload { decoding, ..base.clone() }).into()
             }
             Case::Latency => vec![new(100, 0, 4000, &[Handler, Rdkafka])],
             Case::Memory => {

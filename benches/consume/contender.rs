@@ -29,6 +29,9 @@ pub enum Contender {
     Kip848,
     Emit,
     ExactlyOnce,
+    Avro,
+    AvroLibrary,
+    Converter,
     Rdkafka,
     Rskafka,
     Krafka,
@@ -51,6 +54,9 @@ impl Contender {
             Self::Kip848 => "Troupe, handler, KIP-848",
             Self::Emit => "Troupe, `emit`",
             Self::ExactlyOnce => "Troupe, handler, classic protocol, exactly once",
+            Self::Avro => "Troupe, handler",
+            Self::AvroLibrary => "floor and apache-avro",
+            Self::Converter => "rdkafka and schema_registry_converter",
             Self::Rdkafka => "rdkafka",
             Self::Rskafka => "rskafka",
             Self::Krafka => "krafka",
@@ -63,6 +69,7 @@ impl Contender {
 
     pub fn program(self) -> Program {
         match self {
+            Self::Avro | Self::AvroLibrary | Self::Converter => Program::Rust("avro"),
             Self::Rdkafka => Program::Rust("rdkafka"),
             Self::Rskafka => Program::Rust("rskafka"),
             Self::Krafka => Program::Rust("krafka"),
@@ -75,7 +82,7 @@ impl Contender {
     }
 
     pub fn is_peer(self) -> bool {
-        self.program() != Self::Handler.program()
+        self != Self::Avro && self.program() != Self::Handler.program()
     }
 
     /// Returns the words of the command that runs the workload once. `properties` are for Troupe.
@@ -111,6 +118,10 @@ impl Contender {
             words.push(format!("bootstrap={}", servers.bootstrap(delay)));
         }
         words.extend(servers.security());
+        if let Some(registry) = servers.registry.as_ref().filter(|_| topic.is_avro) {
+            words.push(format!("schema.registry.url={}", registry.url));
+            words.push(format!("bench.decoding={}", workload.decoding));
+        }
         if !self.is_peer() {
             words.extend_from_slice(properties);
         }
@@ -138,7 +149,7 @@ impl Program {
     pub fn build(self) -> Result {
         let (tool, arguments, needs) = match self {
             Self::Rust(name) => {
-                if name == "rdkafka" {
+                if name == "rdkafka" || name == "avro" {
                     debian_program("make", "make")?;
                     debian_program("g++", "g++")?;
                     debian_program("pkg-config", "pkg-config")?;

@@ -7,12 +7,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use troupe_cluster::secure::{Keys, Listener, SecureCluster};
-use troupe_cluster::{Cluster, ClusterBuilder};
+use troupe_cluster::{Cluster, ClusterBuilder, SchemaRegistry};
 
-use crate::Result;
 use crate::cases::{Setup, Topic, Workload};
 use crate::contender::Program;
 use crate::produce::{self, Trickle};
+use crate::{Result, batches};
 
 const PROXY: Program = Program::Rust("proxy");
 
@@ -21,6 +21,7 @@ pub struct Servers {
     _proxy: Option<Child>,
     cluster: Kind,
     topics: Vec<Topic>,
+    pub registry: Option<SchemaRegistry>,
 }
 
 enum Kind {
@@ -52,7 +53,7 @@ impl Servers {
             let builder = Cluster::builder().kafka(kafka).brokers(brokers).listeners(listeners);
             Kind::Plain(tune(builder.forwarded_listeners()).start()?)
         };
-        let mut servers = Self { _proxy: None, cluster, topics: Vec::new() };
+        let mut servers = Self { _proxy: None, cluster, topics: Vec::new(), registry: None };
         if !delays.is_empty() {
             servers._proxy = Some(start_proxy(&servers, &delays)?);
         }
@@ -68,7 +69,9 @@ impl Servers {
             self.log_end_offsets(&name)?;
             // creates the offsets topic, for which the first contender would otherwise wait
             self.client().coordinator("bench")?;
-            produce::fill(self, topic)?;
+            let registry = topic.is_avro.then(|| self.registry.get_or_insert_with(SchemaRegistry::start));
+            let encoder = registry.map(|registry| batches::register(&registry.url)).transpose()?;
+            produce::fill(self, topic, encoder.as_ref())?;
             // or the kernel would write the records to disk during a measurement
             Command::new("sync").arg("--file-system").arg(self.folder()).status()?;
             eprintln!("prepared topic {name} in {:.0?}", began.elapsed());

@@ -76,6 +76,7 @@ pub fn print(results: &[Measured]) {
         println!("\n## {case:?}, Kafka {}", results[0].workload.setup.kafka);
         match case {
             Case::Cost | Case::Groups => cost(&results, Contender::Floor),
+            Case::Avro => cost(&results, Contender::AvroLibrary),
             Case::Tls => cost(&results, Contender::Rdkafka),
             Case::Distance => distance(&results),
             Case::Pipeline => pipeline(&results),

@@ -18,8 +18,8 @@ const VERSION: i16 = 10;
 const PARTITION_BYTES: i32 = 1 << 20;
 const RESPONSE_BYTES: i32 = 8 << 20;
 
-/// Reads the whole topic from a cluster of one broker.
-pub fn consume(course: &'static Course) -> Result {
+/// Reads the whole topic from a cluster of one broker, and passes each value to `look`.
+pub fn consume(course: &'static Course, look: impl Fn(&[u8]) -> Result) -> Result {
     let job = &course.job;
     let topic = Arc::from(job.topic.as_str());
     let mut link = Link::connect(job.bootstrap.rsplit(':').next().unwrap_or_default().parse()?)?;
@@ -48,7 +48,7 @@ pub fn consume(course: &'static Course) -> Result {
         }
         for set in sets {
             let index = set.partition as usize;
-            walk(set, from[index], &mut decompressor, &mut counter)?;
+            walk(set, from[index], &mut decompressor, &mut counter, &look)?;
         }
         buffer = Vec::from(frame);
     }
@@ -78,7 +78,13 @@ fn request(topic: &Arc<str>, order: &[usize], offsets: &[i64]) -> FetchRequest {
     }
 }
 
-fn walk(set: FetchedPartition, from: i64, decompressor: &mut Decompressor, counter: &mut Counter) -> Result {
+fn walk(
+    set: FetchedPartition,
+    from: i64,
+    decompressor: &mut Decompressor,
+    counter: &mut Counter,
+    look: impl Fn(&[u8]) -> Result,
+) -> Result {
     set.error.ok()?;
     let mut batches = RecordBatches::new(set.records, from, DecodeOptions::default());
     while let Some(batch) = batches.next_batch(decompressor) {
@@ -86,7 +92,9 @@ fn walk(set: FetchedPartition, from: i64, decompressor: &mut Decompressor, count
         let mut cursor = batch.records();
         while let Some(record) = cursor.next() {
             let record = record?;
-            counter.add(record.offset, record.value(&batch.payload));
+            let value = record.value(&batch.payload);
+            value.map_or(Ok(()), &look)?;
+            counter.add(record.offset, value);
         }
     }
     Ok(())

@@ -20,7 +20,7 @@ const BATCH: usize = 500;
 fn main() -> Result {
     let course = Course::from_arguments().map_err(|error| error.to_string())?;
     match course.job.mode.as_str() {
-        "floor" => floor::consume(course),
+        "floor" => floor::consume(course, |_| Ok(())),
         _ if course.job.task == Task::Copy => System::new().block_on(emit::copy(course)),
         _ => System::new().block_on(consume(course)),
     }
