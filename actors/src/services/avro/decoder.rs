@@ -19,7 +19,7 @@ use crate::data::record::Record;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::decoder::schema_id::{SchemaId, VALUE_HEADER};
 
-type Decoded<T> = Result<T, Box<dyn Error + Send + Sync>>;
+pub(super) type Decoded<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Decodes Avro values, or [keys](Self::key), with the writer's schema from a [`Registry`]. The schema id may be in the
 /// prefix or in a header, where it may also be a GUID.
@@ -31,7 +31,7 @@ pub struct Avro<T> {
     reader: Option<Arc<Parsed>>,
     is_key: bool,
     blames_record: bool,
-    convert: fn(&Arc<Reading>, &[u8]) -> Result<T, String>,
+    convert: fn(&Arc<Reading>, &[u8]) -> Decoded<T>,
     /// The schemas that each stream has used, which it reads without a lock.
     seen: ThreadLocal<RefCell<BTreeMap<SchemaId, Arc<Reading>>>>,
 }
@@ -39,6 +39,8 @@ pub struct Avro<T> {
 /// How one stream reads the records of one writer's schema.
 pub(super) struct Reading {
     pub(super) id: SchemaId,
+    /// `key` or `value`, for errors.
+    part: &'static str,
     writer: Arc<Parsed>,
     /// The reader's schema, or else the writer's.
     pub(super) schema: Arc<Parsed>,
@@ -63,7 +65,7 @@ impl Avro<Generic> {
 }
 
 impl<T> Avro<T> {
-    fn with(registry: &Registry, convert: fn(&Arc<Reading>, &[u8]) -> Result<T, String>) -> Self {
+    fn with(registry: &Registry, convert: fn(&Arc<Reading>, &[u8]) -> Decoded<T>) -> Self {
         let (registry, seen) = (registry.clone(), ThreadLocal::new());
         Self { registry, reader: None, is_key: false, blames_record: false, convert, seen }
     }
@@ -102,61 +104,67 @@ impl<T> Avro<T> {
         Optional(self)
     }
 
-    fn decode_unless_null(&self, record: &Record) -> Decoded<Option<T>> {
-        let (bytes, header) =
-            if self.is_key { (record.key(), "__key_schema_id") } else { (record.value(), VALUE_HEADER) };
-        let Some(mut payload) = bytes else { return Ok(None) };
+    #[inline]
+    fn bytes<'r>(&self, record: &'r Record) -> Option<&'r [u8]> {
+        if self.is_key { record.key() } else { record.value() }
+    }
+
+    /// Finds the schema id of a record, and its Avro data.
+    #[inline]
+    fn locate<'r>(&self, record: &'r Record) -> Decoded<(SchemaId, &'r [u8])> {
+        let (part, header) = self.part();
+        let null = || format!("the {part} is null; to receive such records, add `.optional()`");
+        let bytes = self.bytes(record).ok_or_else(null)?;
+        let mut payload = bytes;
         let id =
             SchemaId::in_header(record, header)?.map(|(id, _)| id).or_else(|| SchemaId::take(&mut payload));
         // a registry's ids are positive 32-bit numbers
         let Some(id) = id.filter(|id| !matches!(id, SchemaId::Number(0 | 0x8000_0000..))) else {
-            let (part, start) = (self.part(), bytes.map(|it| &it[..it.len().min(5)]).unwrap_or_default());
+            let start = &bytes[..bytes.len().min(5)];
             let why = format!(
                 "no schema id is in the header {header}, or at the start of the {part}, {start:02x?}"
             );
             return Err(format!("{why}; does the producer use a schema registry?").into());
         };
-        let read = |reading: &Arc<Reading>| {
-            let data = reading.resolved(payload)?;
-            (self.convert)(reading, &data)
-        };
-        let seen = self.seen.get_or_default();
-        let known = seen.borrow().get(&id).map(read);
-        let decoded = match known {
-            Some(decoded) => decoded,
-            None => read(&self.learn(id, seen)?),
-        };
-        Ok(Some(decoded.map_err(|why| format!("{} with {id}: {why}", self.part()))?))
+        Ok((id, payload))
     }
 
+    /// Adds a schema to those that this stream has seen, and then decodes the record.
     #[cold]
-    fn learn(&self, id: SchemaId, seen: &RefCell<BTreeMap<SchemaId, Arc<Reading>>>) -> Decoded<Arc<Reading>> {
-        let writer = self.registry.schema(id, self.blames_record)?;
-        let reading = Arc::new(Reading::new(id, writer, self.reader.as_ref()));
-        let mut seen = seen.borrow_mut();
+    fn learn(&self, id: SchemaId, payload: &[u8]) -> Decoded<T> {
+        let (writer, part) = (self.registry.schema(id, self.blames_record)?, self.part().0);
+        let reading = Arc::new(Reading::new(id, part, writer, self.reader.as_ref()));
+        let mut seen = self.seen.get_or_default().borrow_mut();
         if seen.len() >= self.registry.0.capacity {
             seen.pop_first();
         }
         seen.insert(id, Arc::clone(&reading));
-        Ok(reading)
+        (self.convert)(&reading, &reading.resolved(payload)?)
     }
 
-    fn part(&self) -> &'static str {
-        if self.is_key { "key" } else { "value" }
+    /// What the decoder reads, and the header that may have its schema id.
+    #[inline]
+    fn part(&self) -> (&'static str, &'static str) {
+        if self.is_key { ("key", "__key_schema_id") } else { ("value", VALUE_HEADER) }
     }
 }
 
 impl Reading {
-    pub(super) fn new(id: SchemaId, writer: Arc<Parsed>, reader: Option<&Arc<Parsed>>) -> Self {
+    pub(super) fn new(
+        id: SchemaId,
+        part: &'static str,
+        writer: Arc<Parsed>,
+        reader: Option<&Arc<Parsed>>,
+    ) -> Self {
         let schema = Arc::clone(reader.unwrap_or(&writer));
         let differs = schema.parts().text != writer.parts().text;
         let resolution = differs.then(|| Resolution::new(writer.parts(), schema.parts()));
-        Self { id, writer, schema, resolution, is_indirect: AtomicBool::new(false) }
+        Self { id, part, writer, schema, resolution, is_indirect: AtomicBool::new(false) }
     }
 
     /// Checks a payload, and returns it in the encoding of [`schema`](Self::schema).
     #[inline]
-    pub(super) fn resolved<'p>(&self, payload: &'p [u8]) -> Result<Cow<'p, [u8]>, String> {
+    pub(super) fn resolved<'p>(&self, payload: &'p [u8]) -> Decoded<Cow<'p, [u8]>> {
         let (writer, mut data) = (self.writer.parts(), Cow::Borrowed(payload));
         if writer.is_raw() {
             let mut sized = Vec::with_capacity(payload.len() + 5);
@@ -164,42 +172,49 @@ impl Reading {
             sized.extend_from_slice(payload);
             data = sized.into();
         }
-        writer
-            .layout
-            .check(&data)
-            .map_err(|flaw| format!("the data does not match the writer's schema: {flaw}"))?;
+        let mismatch = |flaw| self.error(format_args!("the data does not match the writer's schema: {flaw}"));
+        writer.layout.check(&data).map_err(mismatch)?;
         if let Some(resolution) = &self.resolution {
-            data = resolution.apply(&writer.layout, &data).map_err(|why| why.to_string())?.into();
-            self.schema.parts().layout.check(&data).map_err(|flaw| flaw.to_string())?;
+            data = resolution.apply(&writer.layout, &data).map_err(|why| self.error(why))?.into();
+            self.schema.parts().layout.check(&data).map_err(|flaw| self.error(flaw))?;
         }
         Ok(data)
+    }
+
+    #[cold]
+    pub(super) fn error(&self, why: impl fmt::Display) -> Box<dyn Error + Send + Sync> {
+        format!("{} with {}: {why}", self.part, self.id).into()
     }
 }
 
 /// The library reads bytes straight into a type only if that mirrors the schema, down to the names of its records. Any
 /// other type takes the slower way through a generic value. The way that succeeded last is tried first.
-pub(super) fn deserialize<T: DeserializeOwned>(reading: &Arc<Reading>, data: &[u8]) -> Result<T, String> {
-    let reader = &reading.schema.parts().reader;
-    let direct = || {
-        let mut rest = data;
-        reader.read_deser(&mut rest).ok().filter(|_| rest.is_empty())
-    };
+pub(super) fn deserialize<T: DeserializeOwned>(reading: &Arc<Reading>, data: &[u8]) -> Decoded<T> {
+    let (reader, mut rest) = (&reading.schema.parts().reader, data);
     let is_indirect = reading.is_indirect.load(Relaxed);
-    if !is_indirect && let Some(value) = direct() {
+    if !is_indirect
+        && let Ok(value) = reader.read_deser(&mut rest)
+        && rest.is_empty()
+    {
         return Ok(value);
     }
     let indirect = reader.read_value(&mut &*data).and_then(|value| apache_avro::from_value(&value));
     reading.is_indirect.store(indirect.is_ok(), Relaxed);
-    indirect.or_else(|error| is_indirect.then(direct).flatten().ok_or_else(|| brief(error)))
+    indirect.or_else(
+        |error| if is_indirect { deserialize(reading, data) } else { Err(reading.error(brief(error))) },
+    )
 }
 
 impl<T: 'static> Decoder for Avro<T> {
     type Output = T;
 
+    #[inline]
     fn decode(&self, record: &Record) -> Decoded<T> {
-        let null =
-            || format!("the {} is null; to receive such records, add `.optional()`", self.part()).into();
-        self.decode_unless_null(record)?.ok_or_else(null)
+        let (id, payload) = self.locate(record)?;
+        if let Some(reading) = self.seen.get_or_default().borrow().get(&id) {
+            return (self.convert)(reading, &reading.resolved(payload)?);
+        }
+        self.learn(id, payload)
     }
 
     fn may_wait(&self) -> bool {
@@ -209,7 +224,7 @@ impl<T: 'static> Decoder for Avro<T> {
 
 impl<T> fmt::Debug for Avro<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Avro<{}>({}, {:?})", std::any::type_name::<T>(), self.part(), self.registry)
+        write!(f, "Avro<{}>({:?})", std::any::type_name::<T>(), self.registry)
     }
 }
 
@@ -221,7 +236,7 @@ impl<T: 'static> Decoder for Optional<T> {
     type Output = Option<T>;
 
     fn decode(&self, record: &Record) -> Decoded<Option<T>> {
-        self.0.decode_unless_null(record)
+        self.0.bytes(record).map(|_| self.0.decode(record)).transpose()
     }
 
     fn may_wait(&self) -> bool {

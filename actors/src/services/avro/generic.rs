@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::ser::{Error, Serialize, Serializer};
 
 use super::brief;
-use super::decoder::Reading;
+use super::decoder::{Decoded, Reading};
 use super::layout::{MAX_DECIMAL, Node};
 use super::schema::Parts;
 
@@ -27,8 +27,13 @@ pub struct Generic {
 }
 
 impl Generic {
-    pub(super) fn read(reading: &Arc<Reading>, mut data: &[u8]) -> Result<Self, String> {
-        let value = reading.schema.parts().reader.read_value(&mut data).map_err(brief)?;
+    pub(super) fn read(reading: &Arc<Reading>, mut data: &[u8]) -> Decoded<Self> {
+        let value = reading
+            .schema
+            .parts()
+            .reader
+            .read_value(&mut data)
+            .map_err(|error| reading.error(brief(error)))?;
         Ok(Self { value, reading: Arc::clone(reading) })
     }
 

@@ -73,21 +73,39 @@ impl Layout {
     #[inline(always)]
     pub(super) fn skip(&self, node: usize, input: &mut Input<'_>, depth: usize) -> Result<(), Flaw> {
         match &self.nodes[node] {
-            Node::Int | Node::Long | Node::Enum => input.long().map(drop),
+            Node::Int | Node::Long | Node::Enum => input.skip_long(),
             Node::String | Node::Bytes(Content::Any) => input.sized().map(drop),
             Node::Null | Node::Fixed(0) => input.empty(),
             Node::Boolean => input.take(1).map(drop),
             Node::Float => input.take(4).map(drop),
             Node::Double => input.take(8).map(drop),
             Node::Fixed(size) => input.take(*size).map(drop),
-            other => self.skip_complex(other, input, depth.checked_sub(1).ok_or(Flaw::Deep)?),
+            other => {
+                // passing `input` itself would keep it out of the caller's registers
+                let mut nested = *input;
+                self.skip_nested(other, &mut nested, depth.checked_sub(1).ok_or(Flaw::Deep)?)?;
+                *input = nested;
+                Ok(())
+            }
         }
     }
 
+    #[inline(never)]
+    fn skip_nested(&self, node: &Node, input: &mut Input<'_>, depth: usize) -> Result<(), Flaw> {
+        let mut local = *input;
+        self.skip_complex(node, &mut local, depth)?;
+        *input = local;
+        Ok(())
+    }
+
+    #[inline(always)]
     fn skip_complex(&self, node: &Node, input: &mut Input<'_>, depth: usize) -> Result<(), Flaw> {
         match node {
             Node::Record(fields) if !fields.is_empty() => {
-                fields.iter().try_for_each(|field| self.skip(*field, input, depth))
+                for field in fields {
+                    self.skip(*field, input, depth)?;
+                }
+                Ok(())
             }
             Node::Union(branches) => self.skip(*input.choose(branches)?, input, depth),
             Node::Array(item) | Node::Map(item) => {
@@ -142,6 +160,15 @@ impl<'a> Input<'a> {
             }
         }
         Err(Flaw::Invalid)
+    }
+
+    /// Passes a number without a branch for each of its bytes.
+    #[inline(always)]
+    fn skip_long(&mut self) -> Result<(), Flaw> {
+        match self.rest.first_chunk().map(|word| !u64::from_le_bytes(*word) & 0x8080_8080_8080_8080) {
+            Some(ends @ 1..) => self.take(ends.trailing_zeros() as usize / 8 + 1).map(drop),
+            _ => self.long().map(drop),
+        }
     }
 
     /// Reads a length and that many bytes.

@@ -26,7 +26,7 @@ fn logical(base: &str, name: &str) -> String {
 fn reading(writer: &str, reader: Option<&str>) -> Arc<Reading> {
     let writer = Arc::new(Parsed::parse_written(&[quoted(writer)]).unwrap());
     let reader = reader.map(|it| Arc::new(Parsed::parse(&[quoted(it)]).unwrap()));
-    Arc::new(Reading::new(SchemaId::Number(1), writer, reader.as_ref()))
+    Arc::new(Reading::new(SchemaId::Number(1), "value", writer, reader.as_ref()))
 }
 
 fn bytes(hex: &str) -> Vec<u8> {
@@ -37,7 +37,8 @@ fn bytes(hex: &str) -> Vec<u8> {
 /// The data as JSON with single quotes, or the error.
 fn json(reading: &Arc<Reading>, data: &[u8]) -> String {
     let value = reading.resolved(data).and_then(|data| Generic::read(reading, &data));
-    value.map_or_else(|why| why, |value| value.to_string().replace('"', "'"))
+    let why = |error: &dyn ToString| error.to_string().replace("value with schema id 1: ", "");
+    value.map_or_else(|error| why(&error), |value| value.to_string().replace('"', "'"))
 }
 
 #[test]
@@ -205,10 +206,10 @@ fn a_type_need_not_mirror_the_schema() {
     );
     let reading = reading(&schema, None);
     for _ in 0..2 {
-        assert_eq!(deserialize(&reading, &[14, 0]), Ok(Order { id: 7, state: State::Open }));
-        assert_eq!(deserialize(&reading, &[14, 2]), Ok(Summary { id: 7, note: None }));
+        assert_eq!(deserialize(&reading, &[14, 0]).ok(), Some(Order { id: 7, state: State::Open }));
+        assert_eq!(deserialize(&reading, &[14, 2]).ok(), Some(Summary { id: 7, note: None }));
         // only the direct way reads a record as a tuple
-        assert_eq!(deserialize(&reading, &[14, 2]), Ok((7_i64, State::Paid)));
+        assert_eq!(deserialize(&reading, &[14, 2]).ok(), Some((7_i64, State::Paid)));
     }
     assert!(deserialize::<Summary>(&reading, &[1, 0]).is_err());
 }
