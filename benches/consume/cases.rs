@@ -203,7 +203,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 pipeline(&new(0, 0, 0, &[ExactlyOnce, Classic, FranzGo, JavaPipeline]), arguments)
             }
             Case::Avro => {
-                let base = new(100, 10_000_000, 3000, &[AvroLibrary, Avro, Converter]);
+                let base = new(100, 3_000_000, 20_000, &[AvroLibrary, Avro, Converter]);
                 ["typed", "resolved", "generic"].map(|decoding| Workload { decoding, ..base.clone() }).into()
             }
             Case::Latency => vec![new(100, 0, 4000, &[Handler, Rdkafka])],

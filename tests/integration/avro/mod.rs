@@ -5,7 +5,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use kafka_troupe::avro::apache_avro::{Decimal, Uuid};
+use kafka_troupe::avro::apache_avro::{Decimal, Uuid, types::Value};
 use kafka_troupe::avro::{Avro, AvroError, Registry};
 use kafka_troupe::testkit::{self, MemoryRegistry};
 use kafka_troupe::{
@@ -242,12 +242,13 @@ async fn an_outage_of_a_minute_loses_nothing() {
     let config = config(topic, &format!("schema.registry.url={}", server.url));
     let registry = Registry::from_config(&config).unwrap();
     let mut encoders = Vec::new();
-    for schema in ["\"int\"", "\"long\""] {
-        let schema = format!(r#"{{"type":"record","name":"N","fields":[{{"name":"n","type":{schema}}}]}}"#);
+    for name in ["First", "Second"] {
+        let schema = format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"n","type":"int"}}]}}"#);
         encoders.push(registry.subject(topic).register(&schema).await.unwrap());
     }
     let produce = |partition, numbers: std::ops::Range<i32>, version: usize| {
-        let value = |number| ProduceRecord::value(encoders[version].encode(&(number,)).unwrap());
+        let value = |n| Value::Record(vec![("n".to_owned(), Value::Int(n))]);
+        let value = |n| ProduceRecord::value(encoders[version].encode_generic(&value(n)).unwrap());
         cluster
             .produce(topic, numbers.map(|it| ProduceRecord { partition: Some(partition), ..value(it) }))
             .unwrap();

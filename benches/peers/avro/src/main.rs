@@ -57,7 +57,12 @@ fn main() -> Result {
     let reader = WRITER.replace("\"coupon\"", "\"voucher\"");
     let reader = (decoding == "resolved").then_some(reader.as_str());
     match course.job.mode.as_str() {
-        "avro-library" => library(course, decoding, reader),
+        // the allocator has shortcuts for a process's only thread, which no service's consumer is
+        "avro-library" => std::thread::scope(|scope| {
+            let library =
+                scope.spawn(|| library(course, decoding, reader).map_err(|error| error.to_string()));
+            Ok(library.join().map_err(|_| "the library panicked")??)
+        }),
         "converter" => converter(course, url, decoding, reader),
         _ => troupe(course, url, decoding, reader),
     }
