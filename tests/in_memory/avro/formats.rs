@@ -122,6 +122,11 @@ fn keys_and_values_are_encoded_and_read_back() {
             panic!("it was encoded")
         };
         assert_mentions(&why, &["cannot encode the value with schema id 3", "id"]);
+        let longer =
+            register("longer", &schema(2).replace("}]", r#"},{"name":"n","type":"int","default":1}]"#)).await;
+        assert_eq!(longer.encode(&Order { id: 7 }), Ok([framed(5, 7), vec![2]].concat()));
+        memory.insert("json", &json!({ "schema": r#"{"type":"string"}"#, "schemaType": "JSON" }));
+        assert!(matches!(registry.subject("json").latest().await, Err(AvroError::Schema(_))));
         let records = [
             TestRecord::value(framed(3, 7)).key(keys.encode(&uuid).unwrap()),
             TestRecord::tombstone(&short_keys.encode(&uuid).unwrap()[5..])

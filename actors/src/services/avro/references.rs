@@ -41,6 +41,9 @@ struct Walk<'c> {
 impl Walk<'_> {
     async fn visit(&mut self, schema: &Value) -> Result<(), Problem> {
         let refused = |why: String| Err(Problem::Refused(why));
+        if let Some(other) = schema["schemaType"].as_str().filter(|it| *it != "AVRO") {
+            return refused(format!("the schema is {other:.20?}, not Avro"));
+        }
         let text = schema["schema"].as_str().unwrap_or_default();
         self.bytes += text.len();
         if self.bytes > MAX_BYTES {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use apache_avro::{Decimal, Duration, Uuid};
 use proptest::prelude::*;
 use serde::Deserialize;
 
@@ -212,6 +213,35 @@ fn a_type_need_not_mirror_the_schema() {
         assert_eq!(deserialize(&reading, &[14, 2]).ok(), Some((7_i64, State::Paid)));
     }
     assert!(deserialize::<Summary>(&reading, &[1, 0]).is_err());
+}
+
+#[test]
+fn logical_types_have_the_rust_types_that_the_manual_names() {
+    #[derive(Debug, Deserialize, PartialEq)]
+    struct All {
+        #[serde(with = "apache_avro::serde::bytes")]
+        b: Vec<u8>,
+        #[serde(with = "apache_avro::serde::bytes")]
+        f: Vec<u8>,
+        d: Decimal,
+        u: Uuid,
+        t: Duration,
+    }
+    let fields = [
+        ("b", "'bytes'".to_owned()),
+        ("f", "{'type':'fixed','name':'F','size':1}".to_owned()),
+        ("d", logical("bytes", "'decimal','precision':4,'scale':2")),
+        ("u", logical("string", "'uuid'")),
+        ("t", "{'type':'fixed','name':'T','size':12,'logicalType':'duration'}".to_owned()),
+    ];
+    let fields = fields.map(|(name, its)| format!("{{'name':'{name}','type':{its}}}")).join(",");
+    let data = [bytes("0201 02 0203 48"), Uuid::max().to_string().into_bytes(), vec![4; 12]].concat();
+    let all =
+        All { b: vec![1], f: vec![2], d: Decimal::new([3]).unwrap(), u: Uuid::max(), t: [4; 12].into() };
+    // the second name makes the value take the indirect way
+    for name in ["All", "Other"] {
+        assert_eq!(deserialize::<All>(&reading(&record(name, &fields), None), &data).unwrap(), all);
+    }
 }
 
 proptest! {
