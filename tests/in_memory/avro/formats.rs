@@ -55,6 +55,7 @@ fn the_id_of_an_avro_value_is_in_its_last_header_or_its_prefix() {
             // the payload itself starts with a zero byte
             with_header([0], &[&[0, 0, 0, 0, 9]]).header("__value_schema_id", [0, 0, 0, 0, 1]),
             with_header([6], &[&[1], &guid]),
+            // only a header holds a GUID, so junk that starts like one stops no partition
             TestRecord::value([&[1][..], &guid, &[8]].concat()),
             with_header([6], &[&[1], &[0xab; 16]]),
             with_header([6], &[&[1], &guid[..15]]),
@@ -68,7 +69,7 @@ fn the_id_of_an_avro_value_is_in_its_last_header_or_its_prefix() {
             "Order { id: 1 }",
             "Order { id: 0 }",
             "Order { id: 3 }",
-            "Order { id: 4 }",
+            "no schema id is in the header",
             "stopped: schema GUID abababab-abab-abab-abab-abababababab is unknown",
             "the header __value_schema_id holds no schema id",
             "no schema id is in the header __value_schema_id, or at the start of the value, [7b, 7d]",

@@ -197,8 +197,8 @@ fn an_unknown_id_stops_its_partition_until_it_is_resumed() {
 fn a_batch_that_begins_with_an_invalid_record_hides_no_missing_schema() {
     run(async |cluster| {
         let (registry, (seen, sink)) = (registry_with(2), Recorder::pair());
-        // no schema has the id 0
-        produce_orders(cluster, 0, &[(0, 0), (1, 1), (2, 2)]);
+        produce(cluster, &["junk"]);
+        produce_orders(cluster, 0, &[(1, 1), (2, 2)]);
         let subscribed = topic().decoder(Avro::<Order>::new(&registry.client())).handle_batches_async(
             10,
             async move |batch| {

@@ -29,7 +29,7 @@ pub(crate) enum Problem {
     /// The registry gave no verdict: it is down or overloaded, refuses the client, or is not at this URL.
     #[error("{0}")]
     Unavailable(String),
-    /// The registry lacks the subject, the version or the schema.
+    /// The registry lacks the subject, the version, the schema or the whole path.
     #[error("{0}")]
     NotFound(String),
     /// The schema is invalid, incompatible or past a limit.
@@ -153,8 +153,8 @@ impl Remote {
     }
 }
 
-/// Returns the registry's verdict, or why the response is none. Only a registry's own error codes count, because a proxy
-/// without a backend may answer 404 too.
+/// Returns the registry's verdict, or why the response is none. A 404 counts only with an error code, because a proxy
+/// without a backend may answer 404 too. Any code counts, or a GUID would wait forever for a registry that has none.
 fn verdict(status: StatusCode, body: Value) -> Result<Result<Value, Problem>, String> {
     let message = || {
         let text = body["message"].as_str().unwrap_or_default().chars().take(500);
@@ -162,7 +162,7 @@ fn verdict(status: StatusCode, body: Value) -> Result<Result<Value, Problem>, St
     };
     match (status.as_u16(), body["error_code"].as_u64()) {
         (200..300, _) if body["schema"].is_string() || body["id"].is_u64() => Ok(Ok(body)),
-        (404, Some(40401..=40403)) => Ok(Err(NotFound(message()))),
+        (404, Some(_)) => Ok(Err(NotFound(message()))),
         (409 | 422, Some(_)) => Ok(Err(Refused(message()))),
         (401 | 403, _) => {
             Err(format!("HTTP {status}; check basic.auth.* or bearer.auth.*, and their permissions"))

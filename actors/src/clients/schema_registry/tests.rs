@@ -88,6 +88,7 @@ async fn only_a_registry_can_say_that_a_schema_is_missing() {
             "409 x\r\n\r\n{\"error_code\":409,\"message\":\"incompatible\"}",
             "Refused(\"HTTP 409 Conflict: incompatible",
         ),
+        ("404 x\r\n\r\n{\"error_code\":0,\"message\":\"no such path\"}", "NotFound("),
         ("404 x\r\n\r\ndefault backend", "Unavailable(\"HTTP 404 Not Found, but no schema or error code"),
         ("200 x\r\n\r\n<html>", "Unavailable(\"HTTP 200 OK, but no schema"),
         (

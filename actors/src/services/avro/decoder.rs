@@ -118,8 +118,8 @@ impl<T> Avro<T> {
         let mut payload = bytes;
         let id =
             SchemaId::in_header(record, header)?.map(|(id, _)| id).or_else(|| SchemaId::take(&mut payload));
-        // a registry's ids are positive 32-bit numbers
-        let Some(id) = id.filter(|id| !matches!(id, SchemaId::Number(0 | 0x8000_0000..))) else {
+        // a registry's ids are signed 32-bit numbers, and none is negative
+        let Some(id) = id.filter(|id| !matches!(id, SchemaId::Number(0x8000_0000..))) else {
             let start = &bytes[..bytes.len().min(5)];
             let why = format!(
                 "no schema id is in the header {header}, or at the start of the {part}, {start:02x?}"

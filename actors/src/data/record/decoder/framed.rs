@@ -97,7 +97,7 @@ pub(super) fn explained(
     value: &[u8],
     error: impl Error + Send + Sync + 'static,
 ) -> Box<dyn Error + Send + Sync> {
-    let Some(id @ SchemaId::Number(_)) = SchemaId::take(&mut &*value) else { return error.into() };
+    let Some(id) = SchemaId::take(&mut &*value) else { return error.into() };
     let start = &value[..5];
     format!(
         "{error}; the value starts with {start:02x?}, like the framing of a schema registry ({id}): \

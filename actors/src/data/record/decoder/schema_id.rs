@@ -1,5 +1,5 @@
-//! Finds a record's schema id, which Confluent's serializers put in a header or before the payload. Both places hold a
-//! zero byte and a 32-bit id, or a byte 1 and a 16-byte GUID.
+//! Finds a record's schema id, which Confluent's serializers put in a header or before the payload: a zero byte and a
+//! 32-bit id. A header may instead hold a byte 1 and a 16-byte GUID.
 
 use std::fmt;
 
@@ -15,18 +15,12 @@ pub(crate) enum SchemaId {
 }
 
 impl SchemaId {
-    /// Removes an id from the start of `bytes`.
+    /// Removes a number with its zero byte from the start of `bytes`.
     #[inline]
     pub(crate) fn take(bytes: &mut &[u8]) -> Option<Self> {
-        let (id, rest) = match bytes.split_first()? {
-            (0, rest) => {
-                rest.split_first_chunk().map(|(id, rest)| (Self::Number(u32::from_be_bytes(*id)), rest))
-            }
-            (1, rest) => rest.split_first_chunk().map(|(guid, rest)| (Self::Guid(*guid), rest)),
-            _ => None,
-        }?;
+        let (id, rest) = bytes.strip_prefix(&[0])?.split_first_chunk()?;
         *bytes = rest;
-        Some(id)
+        Some(Self::Number(u32::from_be_bytes(*id)))
     }
 
     /// Reads the id in the last header called `name`, as Confluent's Java deserializers do. Also returns the rest of that
@@ -35,6 +29,9 @@ impl SchemaId {
     pub(crate) fn in_header<'r>(record: &'r Record, name: &str) -> Result<Option<(Self, &'r [u8])>, String> {
         let header = record.headers().filter(|header| header.key == name.as_bytes()).last();
         let Some(mut bytes) = header.and_then(|header| header.value) else { return Ok(None) };
+        if let Some((guid, rest)) = bytes.strip_prefix(&[1]).and_then(<[u8]>::split_first_chunk) {
+            return Ok(Some((Self::Guid(*guid), rest)));
+        }
         let id =
             Self::take(&mut bytes).ok_or_else(|| format!("the header {name} holds no schema id or GUID"))?;
         Ok(Some((id, bytes)))
