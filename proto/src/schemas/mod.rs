@@ -15,7 +15,7 @@ mod words;
 pub mod status {
     /// Package `troupe.status.v1`.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/troupe.status.v1.rs"));
+        include!("generated/troupe.status.v1.rs");
     }
 }
 
@@ -23,7 +23,7 @@ pub mod status {
 pub mod rebalance {
     /// Package `troupe.rebalance.v1`.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/troupe.rebalance.v1.rs"));
+        include!("generated/troupe.rebalance.v1.rs");
     }
 }
 
@@ -33,7 +33,7 @@ pub mod group {
 
     /// Package `troupe.group.v1`.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/troupe.group.v1.rs"));
+        include!("generated/troupe.group.v1.rs");
     }
 }
 
@@ -41,7 +41,7 @@ pub mod group {
 pub mod dead_letter {
     /// Package `troupe.dead_letter.v1`.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/troupe.dead_letter.v1.rs"));
+        include!("generated/troupe.dead_letter.v1.rs");
     }
 }
 

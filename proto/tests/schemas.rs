@@ -1,6 +1,7 @@
-//! Compiles the Protobuf schemas, without protoc.
+//! Generates the code of the Protobuf schemas, which is checked in so that no application builds a compiler for it.
 
-use std::error::Error;
+use std::path::Path;
+use std::{env, fs};
 
 const SCHEMAS: [&str; 4] = ["status.proto", "rebalance.proto", "dead_letter.proto", "group.proto"];
 
@@ -12,9 +13,9 @@ const IN_JSON: [(&str, &str); 4] = [
     (".troupe.rebalance.v1.RebalanceTrace.outcome", "outcome"),
 ];
 
-fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=schemas");
-    let descriptors = protox::compile(SCHEMAS, ["schemas"])?;
+#[test]
+fn the_generated_code_matches_the_schemas() {
+    let descriptors = protox::compile(SCHEMAS, ["schemas"]).unwrap();
     let mut config = prost_build::Config::new();
     // Records are slices of a fetch response; `Bytes` holds them without a copy.
     config.bytes(["."]).message_attribute(".", if_serde("derive(serde::Serialize)"));
@@ -22,8 +23,16 @@ fn main() -> Result<(), Box<dyn Error>> {
         let attribute = format!("serde(serialize_with = \"crate::schemas::json::{writer}\")");
         config.field_attribute(field, if_serde(&attribute));
     }
-    config.compile_fds(descriptors)?;
-    Ok(())
+    let (kept, fresh) = (Path::new("src/schemas/generated"), tempfile::tempdir().unwrap());
+    config.out_dir(fresh.path()).compile_fds(descriptors).unwrap();
+    for name in SCHEMAS.map(|schema| format!("troupe.{}", schema.replace(".proto", ".v1.rs"))) {
+        let code = fs::read_to_string(fresh.path().join(&name)).unwrap();
+        if env::var_os("TROUPE_UPDATE_SCHEMAS").is_some() {
+            fs::write(kept.join(&name), &code).unwrap();
+        }
+        let is_current = fs::read_to_string(kept.join(&name)).unwrap() == code;
+        assert!(is_current, "{name} is outdated; run this test with TROUPE_UPDATE_SCHEMAS=1");
+    }
 }
 
 fn if_serde(attribute: &str) -> String {
