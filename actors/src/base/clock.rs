@@ -15,7 +15,7 @@ pub(crate) fn boot_time() -> Timespec {
 }
 
 /// Reads the kernel's coarse clock, which advances every 1 to 10 ms and is much cheaper than a precise clock.
-#[inline]
+#[inline(always)]
 pub(crate) fn tick() -> Timespec {
     #[cfg(feature = "testkit")]
     if let Some(time) = paused::now() {

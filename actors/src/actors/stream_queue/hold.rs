@@ -47,10 +47,13 @@ impl Hold {
     /// Checks whether the next record may be delivered. The previous record must have finished.
     #[inline(always)]
     pub(super) fn open(&mut self) -> Gate {
-        if self.held && self.partition.gate.is_unchanged(self.round, &self.checked) {
-            return Gate::Open;
-        }
-        self.check()
+        if self.is_unchanged() { Gate::Open } else { self.check() }
+    }
+
+    /// Whether the gate is still open, and [`opened_at`](Self::opened_at) is still the time.
+    #[inline(always)]
+    pub(super) fn is_unchanged(&self) -> bool {
+        self.held && self.partition.gate.is_unchanged(self.round, &self.checked)
     }
 
     #[inline(never)]

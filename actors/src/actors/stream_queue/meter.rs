@@ -139,6 +139,12 @@ impl Stopwatch {
         self.calls += 1;
     }
 
+    /// Notes a call that began at the same coarse time as the previous one.
+    #[inline(always)]
+    pub(super) fn called_again(&mut self) {
+        self.calls += 1;
+    }
+
     /// Notes that a call has answered through its [`Later`].
     #[inline]
     pub(super) fn answered(&mut self) {

@@ -105,6 +105,11 @@ impl KafkaStream {
     /// Returns the next record if it is available without waiting. Needs no runtime.
     #[inline]
     pub(super) fn next_ready(&mut self) -> Option<Result<Record, ConsumeError>> {
+        self.next_usual().map(Ok).or_else(|| self.step_ready())
+    }
+
+    #[inline(never)]
+    fn step_ready(&mut self) -> Option<Result<Record, ConsumeError>> {
         self.handled();
         if self.paused.is_some() {
             return None;
@@ -200,6 +205,21 @@ impl KafkaStream {
         .await
     }
 
+    /// Acknowledges the previous record, and returns the next one if it follows on the fast path.
+    #[inline(always)]
+    fn next_usual(&mut self) -> Option<Record> {
+        let reader = self.reader.as_mut()?;
+        reader.handled().then(|| self.tally.add())?;
+        reader.next_usual()
+    }
+
+    #[inline(never)]
+    fn poll_record(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
+        self.poll_with(task, |reader, decompressor| {
+            reader.step(decompressor, |record| Poll::Ready(Some(Ok(record))))
+        })
+    }
+
     /// Acknowledges the previous item, then polls for the next one.
     #[inline(always)]
     fn poll_with<T>(
@@ -247,11 +267,12 @@ type PollItem<T> = Poll<Option<Result<T, ConsumeError>>>;
 impl Stream for KafkaStream {
     type Item = Result<Record, ConsumeError>;
 
-    #[inline]
+    #[inline(always)]
     fn poll_next(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_with(task, |reader, decompressor| {
-            reader.step(decompressor, |record| Poll::Ready(Some(Ok(record))))
-        })
+        match self.next_usual() {
+            Some(record) => Poll::Ready(Some(Ok(record))),
+            None => self.poll_record(task),
+        }
     }
 }
 

@@ -60,6 +60,11 @@ impl Queues {
         if is_ready { queue.pop_front() } else { None }
     }
 
+    /// Whether no partition has a queue. A queue may outlast its chunks.
+    pub(super) fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
     /// The first chunk of each queue.
     pub(super) fn heads(&self) -> impl Iterator<Item = &FetchedChunk> {
         self.queues.values().filter_map(VecDeque::front)

@@ -21,9 +21,21 @@ const YIELD_EVERY: Duration = Duration::from_millis(10);
 pub(super) type Request = oneshot::Sender<Option<FetchedChunk>>;
 
 /// Like [`NextChunk`]. The actor of one partition names that partition and its own instance.
-#[derive(Message, Clone)]
-#[rtype(result = "Option<FetchedChunk>")]
-pub(super) struct NextTurn(pub(super) Option<(TopicPartition, u64)>);
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct NextTurn(Option<(TopicPartition, u64)>, Request);
+
+impl NextTurn {
+    /// Asks for a turn. The message brings its own channel, because a reply that waits would cost a task.
+    pub(super) fn ask(
+        queue: &Addr<StreamQueue>,
+        of: Option<(TopicPartition, u64)>,
+    ) -> oneshot::Receiver<Option<FetchedChunk>> {
+        let (request, chunk) = oneshot::channel();
+        queue.do_send(Self(of, request));
+        chunk
+    }
+}
 
 /// The consumer returns a chunk that it has not finished.
 #[derive(Message)]
@@ -122,28 +134,63 @@ impl Handler<NextChunk> for StreamQueue {
     type Result = ResponseFuture<Option<FetchedChunk>>;
 
     fn handle(&mut self, _: NextChunk, ctx: &mut Self::Context) -> Self::Result {
-        self.handle(NextTurn(None), ctx)
+        Box::pin(self.next_turn(None, ctx))
     }
 }
 
 impl Handler<NextTurn> for StreamQueue {
-    type Result = ResponseFuture<Option<FetchedChunk>>;
+    type Result = ();
 
-    fn handle(&mut self, NextTurn(of): NextTurn, ctx: &mut Self::Context) -> Self::Result {
-        self.report.count_message();
-        if self.stopped {
-            return Box::pin(async { None });
+    fn handle(&mut self, NextTurn(of, request): NextTurn, ctx: &mut Self::Context) {
+        if self.queues.is_empty() {
+            self.enqueue(of, request, ctx);
+        } else {
+            let chunk = self.next_turn(of, ctx);
+            // the consumer may already be gone
+            actix::spawn(async move { drop(request.send(chunk.await)) });
         }
-        let (answer, chunk) = oneshot::channel();
+    }
+}
+
+impl StreamQueue {
+    /// Waits for the consumer's next turn. With a backlog, the thread's other tasks sometimes run first.
+    fn next_turn(
+        &mut self,
+        of: Option<(TopicPartition, u64)>,
+        ctx: &mut Context<Self>,
+    ) -> impl Future<Output = Option<FetchedChunk>> + use<> {
+        let (request, chunk) = oneshot::channel();
+        // tasks that wake each other run dozens of times in a row before tokio looks at anything else
+        let yields = self.enqueue(of, request, ctx) && self.yielded.elapsed() >= YIELD_EVERY;
+        if yields {
+            self.yielded = Instant::now();
+        }
+        async move {
+            if yields {
+                tokio::task::yield_now().await;
+            }
+            chunk.await.ok().flatten()
+        }
+    }
+
+    /// Grants a request or keeps it. Returns whether it was granted at once.
+    fn enqueue(
+        &mut self,
+        of: Option<(TopicPartition, u64)>,
+        request: Request,
+        ctx: &mut Context<Self>,
+    ) -> bool {
+        self.report.count_message();
         let has_backlog = match of {
+            _ if self.stopped => return false,
             None => {
-                self.waiting = Some(answer);
+                self.waiting = Some(request);
                 self.offer(ctx);
                 self.waiting.is_none()
             }
             Some((partition, life)) => {
                 if let Some(place) = self.places.get_mut(&partition).filter(|it| it.life == life) {
-                    place.waiting = Some(answer);
+                    place.waiting = Some(request);
                 }
                 self.offer_to(&partition, ctx);
                 self.places.get(&partition).is_some_and(|it| it.waiting.is_none())
@@ -152,17 +199,7 @@ impl Handler<NextTurn> for StreamQueue {
         if !has_backlog && !self.has_partition_actors() {
             self.parts.credit.widen_share();
         }
-        // tasks that wake each other run dozens of times in a row before tokio looks at anything else
-        let yields = has_backlog && self.yielded.elapsed() >= YIELD_EVERY;
-        if yields {
-            self.yielded = Instant::now();
-        }
-        Box::pin(async move {
-            if yields {
-                tokio::task::yield_now().await;
-            }
-            chunk.await.ok().flatten()
-        })
+        has_backlog
     }
 }
 

@@ -1,5 +1,6 @@
 //! Records of one partition, delivered together and parsed lazily.
 
+use std::any::Any;
 use std::fmt;
 use std::iter::Cloned;
 use std::slice;
@@ -62,13 +63,14 @@ pub(crate) struct Portion {
     pub(crate) next: i64,
     pub(crate) records: u32,
     pub(crate) findings: Arc<Findings>,
+    pub(crate) is_undecoded: bool,
 }
 
 impl Portion {
     /// Marks the portion as one without a decoder, which keeps all its records.
     pub(crate) fn undecoded(self) -> Self {
         self.findings.settle();
-        self
+        Self { is_undecoded: true, ..self }
     }
 }
 
@@ -199,14 +201,25 @@ impl<T: 'static> RecordBatch<T> {
                         Err(Unreadable) => return Ok(()),
                     },
                 };
-                let record = match Record::new(batch, raw).decode_with(&*self.decoder) {
-                    Ok(record) => record,
-                    Err(error) if findings.ends_before(&error, decoded) => return Ok(()),
-                    Err(error) => {
-                        findings.set_stopped_at(Some(error.clone()));
-                        return Err(error.into());
+                let mut unit = self.portion.is_undecoded.then_some(());
+                let value = match (&mut unit as &mut dyn Any).downcast_mut().and_then(Option::take) {
+                    Some(unit) => unit,
+                    None => {
+                        let plain = Record::new(batch, raw);
+                        let value = self.decoder.decode(&plain).map_err(|it| DecodeError::new(&plain, &*it));
+                        batch = plain.batch;
+                        match value {
+                            Ok(value) => value,
+                            Err(error) if findings.ends_before(&error, decoded) => return Ok(()),
+                            Err(error) => {
+                                findings.set_stopped_at(Some(error.clone()));
+                                return Err(error.into());
+                            }
+                        }
                     }
                 };
+                // built from its fields, because a copy of freshly written memory stalls the processor
+                let record = Record { batch, raw, decoded: value };
                 each(&record).map_err(|error| error.at_record(&record))?;
                 (batch, decoded) = (record.batch, decoded + 1);
             }

@@ -1,14 +1,7 @@
 //! Subscriptions: which topics to read, and how to handle their records.
 //!
-//! | delivery | to | CPU time per record, on top of 12 ns for parsing |
-//! |---|---|---|
-//! | [one by one](Subscription::handle) | actors from a factory, called directly | about 25 ns; 45 ns with a ready future, 550 ns with a pending one, 350 ns with 16 pending |
-//! | [in batches](Subscription::handle_batches) | actors from a factory | about 25 ns; 18 ns with `try_for_each` |
-//! | [one by one](Subscription::send_to) | an existing actor's mailbox | 0.4 us on one thread, 10 to 40 us across threads, 1 us with 64 in flight |
-//! | [in batches](Subscription::send_batches_to) | an existing actor's mailbox | 60 to 130 ns across threads |
-//! | [pulled](Subscription::pull) | a [`KafkaStream`](crate::KafkaStream) | about 40 ns; 13 ns in batches |
-//!
-//! The figures are for 100-byte records in batches of 500, and are meant for comparison; see `benches/RESULTS.md`.
+//! Actors from a factory and closures are called directly. [Batches](Subscription::handle_batches) cost the least per
+//! record, and [single records through a mailbox](Subscription::send_to) the most; `benches/RESULTS.md` has the figures.
 //!
 //! A partition's records are delivered in order, each after the previous one is acknowledged, unless you set
 //! [`Subscription::in_flight`]. Automatic commits cover only acknowledged records. The partitions of a stream take

@@ -1,6 +1,6 @@
 use super::raw_record::{Range32, RawRecord, header};
 use super::{RecordsError, RecordsProblem, legacy};
-use crate::kafka::wire::varint::{varint, varlong};
+use crate::kafka::wire::varint::{small, varint, varlong, zigzag64};
 use bytes::Bytes;
 
 /// The layout of the records in the payload.
@@ -77,28 +77,30 @@ impl RecordCursor {
         }
     }
 
-    /// The fast path of [`Self::next`], for a well-formed record of magic 2 that is not skipped. In any other case it
-    /// returns `None` without advancing; call [`Self::next`] then.
+    /// The fast path of [`Self::next`], for a well-formed record of magic 2 that is not skipped, and whose lengths and
+    /// deltas are below 2^20. In any other case it returns `None` without advancing; call [`Self::next`] then.
     ///
     /// Without an error case, the record stays in registers until the caller stores it.
     #[inline(always)]
     pub fn next_usual(&mut self) -> Option<RawRecord> {
         let Form::Batch { base_timestamp, log_append_time } = self.form else { return None };
         let left = self.left.checked_sub(1)?;
-        let bytes: &[u8] = &self.payload;
-        let (start, end) = bounds(bytes, self.at)?;
-        let bytes = &bytes[..end];
-        let (timestamp_delta, at) = varlong(bytes, start + 1)?;
-        let (offset_delta, at) = varint(bytes, at)?;
-        let offset = self.base_offset.wrapping_add(offset_delta.into());
-        if offset < self.base_offset.max(self.from) || offset >= self.next_offset {
+        // these numbers are in zigzag form: twice the value, and odd if it is negative
+        let (length, start) = small(&self.payload, self.at)?;
+        let end = start + length / 2;
+        let bytes = self.payload.get(..end).filter(|_| u32::try_from(end).is_ok())?;
+        let (time, at) = small(bytes, start + 1)?;
+        let (delta, at) = small(bytes, at)?;
+        let (key, at) = usual_field(bytes, at)?;
+        let (value, at) = usual_field(bytes, at)?;
+        let (headers, header_count) =
+            if matches!(bytes.get(at..)?, [0]) { (None, 0) } else { headers(bytes, at)? };
+        let offset = self.base_offset.checked_add(delta as i64 / 2)?;
+        if (length | delta) & 1 != 0 || offset < self.from || offset >= self.next_offset {
             return None;
         }
-        let (key, at) = field(bytes, at)?;
-        let (value, at) = field(bytes, at)?;
-        let (headers, header_count) = headers(bytes, at)?;
-        (self.left, self.at, self.position) = (left, end, offset.wrapping_add(1));
-        let timestamp = log_append_time.unwrap_or(base_timestamp.wrapping_add(timestamp_delta));
+        (self.left, self.at, self.position) = (left, end, offset + 1);
+        let timestamp = log_append_time.unwrap_or(base_timestamp.wrapping_add(zigzag64(time as u64)));
         Some(RawRecord { offset, timestamp, key, value, headers, header_count })
     }
 
@@ -207,6 +209,19 @@ fn field(bytes: &[u8], at: usize) -> Option<(Option<Range32>, usize)> {
         return None;
     }
     Some((Some(Range32::new(start, end)?), end))
+}
+
+/// Like [`field`], for a short field. The caller must check that the field ends within `bytes`, and those within 4 GiB.
+#[inline(always)]
+fn usual_field(bytes: &[u8], at: usize) -> Option<(Option<Range32>, usize)> {
+    match small(bytes, at)? {
+        (1, start) => Some((None, start)),
+        (length, start) if length & 1 == 0 => {
+            let end = start + length / 2;
+            Some((Some(Range32::new(start as u32 as usize, end as u32 as usize)?), end))
+        }
+        _ => None,
+    }
 }
 
 /// Checks that the headers end exactly where the record does. Returns their range and count.

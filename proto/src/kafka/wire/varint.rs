@@ -2,11 +2,11 @@
 
 /// Returns the varint at `at` and the position after it, or `None` if it is truncated or overflows.
 ///
-/// One and two bytes are the common case (lengths and deltas of small records) and stay inline.
+/// Up to three bytes are the common case (the lengths and deltas of records) and stay inline.
 #[inline(always)]
 pub(crate) fn varint(bytes: &[u8], at: usize) -> Option<(i32, usize)> {
-    if let Some((value, after)) = short(bytes, at) {
-        return Some((zigzag32(value), after));
+    if let Some((value, after)) = small(bytes, at) {
+        return Some((zigzag32(value as u32), after));
     }
     let (value, after) = long(bytes, at)?;
     Some((zigzag32(u32::try_from(value).ok()?), after))
@@ -15,8 +15,8 @@ pub(crate) fn varint(bytes: &[u8], at: usize) -> Option<(i32, usize)> {
 /// Reads a varlong at `at`, like [`varint`] but of 64 bits.
 #[inline(always)]
 pub(crate) fn varlong(bytes: &[u8], at: usize) -> Option<(i64, usize)> {
-    if let Some((value, after)) = short(bytes, at) {
-        return Some((zigzag32(value).into(), after));
+    if let Some((value, after)) = small(bytes, at) {
+        return Some((zigzag64(value as u64), after));
     }
     let (value, after) = long(bytes, at)?;
     Some((zigzag64(value), after))
@@ -28,14 +28,19 @@ pub(crate) fn unsigned(bytes: &[u8], at: usize) -> Option<(u32, usize)> {
     Some((u32::try_from(value).ok()?, after))
 }
 
+/// Reads an unsigned varint of at most three bytes at `at`. Returns `None` for a longer one.
 #[inline(always)]
-fn short(bytes: &[u8], at: usize) -> Option<(u32, usize)> {
-    let first = u32::from(*bytes.get(at)?);
+pub(crate) fn small(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
+    let first = usize::from(*bytes.get(at)?);
     if first < 0x80 {
         return Some((first, at + 1));
     }
-    let second = u32::from(*bytes.get(at + 1)?);
-    (second < 0x80).then_some((second << 7 | first & 0x7f, at + 2))
+    let second = usize::from(*bytes.get(at + 1)?);
+    if second < 0x80 {
+        return Some((second << 7 | first & 0x7f, at + 2));
+    }
+    let third = usize::from(*bytes.get(at + 2)?);
+    (third < 0x80).then_some((third << 14 | (second & 0x7f) << 7 | first & 0x7f, at + 3))
 }
 
 #[inline(never)]
@@ -61,7 +66,7 @@ fn zigzag32(raw: u32) -> i32 {
 }
 
 #[inline(always)]
-fn zigzag64(raw: u64) -> i64 {
+pub(crate) fn zigzag64(raw: u64) -> i64 {
     (raw >> 1) as i64 ^ -((raw & 1) as i64)
 }
 

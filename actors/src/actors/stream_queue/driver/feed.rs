@@ -26,6 +26,11 @@ pub(in super::super) trait Feed: Clone + Unpin + 'static {
         deliver: impl FnOnce(Self::Message) -> T,
     ) -> Step<Result<T, DecodeError>>;
 
+    /// Returns the next delivery if it needs none of the rarer work of [`step`](Self::step).
+    fn next_usual(&self, _: &mut ChunkReader) -> Option<Result<Self::Message, DecodeError>> {
+        None
+    }
+
     /// Acknowledges the last delivery, unless the handler has ignored a decoder that was not ready.
     fn handled(reader: &mut ChunkReader, tally: &mut Tally) -> Option<DecodeError>;
 
@@ -63,6 +68,11 @@ impl<D: Decoder> Feed for OneByOne<D> {
         deliver: impl FnOnce(Self::Message) -> T,
     ) -> Step<Result<T, DecodeError>> {
         reader.step(decompressor, |record| record.decode_with(&*self.0).map(deliver))
+    }
+
+    #[inline(always)]
+    fn next_usual(&self, reader: &mut ChunkReader) -> Option<Result<Self::Message, DecodeError>> {
+        Some(reader.next_usual()?.decode_with(&*self.0))
     }
 
     #[inline(always)]

@@ -15,12 +15,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
 
-use actix::dev::Request;
 use actix::fut::ActorFuture;
 use actix::prelude::*;
 use futures_util::stream::FuturesUnordered;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::compression::Decompressor;
+use tokio::sync::oneshot;
 
 use super::answer::{Answer, Later};
 use super::hold::{Delay, FENCED_RETRY, while_fenced};
@@ -33,7 +33,6 @@ use super::{
     ChunkFailed, FetchedChunk, HandlerGone, KnownFailures, ReadOptions, StreamQueue, Tally, handler_span,
 };
 use crate::data::record::HandlerResult;
-use crate::data::record::decoder::DecodeError;
 use crate::services::dead_letters::DeadLetters;
 pub use attach::Attach;
 pub(super) use factory::DriverParts;
@@ -47,7 +46,7 @@ const RECORDS_PER_POLL: u32 = 256;
 
 enum State<H: Actor> {
     /// Waiting for the next chunk.
-    Asking(Pin<Box<Request<StreamQueue, NextTurn>>>),
+    Asking(oneshot::Receiver<Option<FetchedChunk>>),
     /// Ready to deliver the next record of the chunk.
     Reading,
     /// Waiting for the handler's result.
@@ -59,7 +58,8 @@ enum State<H: Actor> {
 struct Driver<H: Actor, F: Feed> {
     queue: Addr<StreamQueue>,
     life: u64,
-    request: NextTurn,
+    /// The partition and the instance, if the handler is the actor of one partition.
+    place: Option<(TopicPartition, u64)>,
     options: ReadOptions,
     handling: Arc<Handling>,
     feed: F,
@@ -85,12 +85,12 @@ struct Driver<H: Actor, F: Feed> {
 impl<H: Actor, F: Feed> Driver<H, F> {
     fn new(parts: DriverParts, feed: F) -> Self {
         let DriverParts { queue, options, tally, life, known, letters, handling, claim, .. } = parts;
-        let request = NextTurn(claim.map(|it| (it.topic_partition.clone(), life)));
-        let state = State::Asking(Box::pin(queue.send(request.clone())));
+        let place = claim.map(|it| (it.topic_partition.clone(), life));
+        let state = State::Asking(NextTurn::ask(&queue, place.clone()));
         Self {
             queue,
             life,
-            request,
+            place,
             options,
             stopwatch: Stopwatch::new(&handling.meter),
             handling,
@@ -119,7 +119,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
     fn ask(&mut self) {
         self.set_failure_aside();
         self.reader = None;
-        self.state = State::Asking(Box::pin(self.queue.send(self.request.clone())));
+        self.state = State::Asking(NextTurn::ask(&self.queue, self.place.clone()));
     }
 
     fn begin(&mut self, chunk: FetchedChunk) {
@@ -132,21 +132,18 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         self.resume_failure();
     }
 
+    /// Acknowledges the delivery or applies the failure policy. Returns whether the delivery has succeeded.
     #[inline(always)]
-    fn answered(&mut self, result: HandlerResult) {
-        match result {
-            Ok(()) => {
-                if let Some(reader) = &mut self.reader
-                    && let Some(not_ready) = F::handled(reader, &mut self.tally)
-                {
-                    return self.failed(&not_ready.into());
-                }
-                if self.failing.is_some() {
-                    self.forget_failure();
-                }
+    fn answered(&mut self, result: HandlerResult) -> bool {
+        let not_ready = || Some(F::handled(self.reader.as_mut()?, &mut self.tally)?.into());
+        let Some(error) = result.err().or_else(not_ready) else {
+            if self.failing.is_some() {
+                self.forget_failure();
             }
-            Err(error) => self.failed(&error),
-        }
+            return true;
+        };
+        self.failed(&error);
+        false
     }
 
     #[cold]
@@ -160,39 +157,25 @@ where
     H: Actor<Context = Context<H>> + Handler<F::Message>,
     <H as Handler<F::Message>>::Result: 'static,
 {
-    /// Delivers the next record of the chunk, or requests another chunk.
-    #[inline]
-    fn read(&mut self, act: &mut H, ctx: &mut Context<H>) {
-        if handler_span::is_wanted() {
-            return self.read_in_span(act, ctx);
-        }
-        let Some(reader) = &mut self.reader else { return self.ask() };
-        let deliver = |given| Answer::of(act.handle(given, ctx), ctx);
-        let step = self.feed.step(reader, &mut self.decompressor, deliver);
-        self.stepped(step);
-    }
-
-    /// Separate from `read`, because branching after a record is built spills it to memory, at half the cost of
-    /// parsing.
-    #[cold]
+    /// Delivers the next record of the chunk, or requests another chunk. Returns whether a record has succeeded.
     #[inline(never)]
-    fn read_in_span(&mut self, act: &mut H, ctx: &mut Context<H>) {
-        let Some(reader) = &mut self.reader else { return self.ask() };
-        let deliver = |given| handler_span::in_span(act, given, ctx, &self.handling);
-        let step = self.feed.step(reader, &mut self.decompressor, deliver);
-        self.stepped(step);
-    }
-
-    #[inline(always)]
-    fn stepped(&mut self, step: Step<Result<Answer<H>, DecodeError>>) {
-        if let (Step::Delivered(Ok(_)), Some(reader)) = (&step, &self.reader) {
+    fn read(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<bool> {
+        let Some(reader) = &mut self.reader else {
+            self.ask();
+            return Poll::Ready(false);
+        };
+        let is_traced = handler_span::is_wanted();
+        let step = self.feed.step(reader, &mut self.decompressor, |given| match is_traced {
+            true => handler_span::in_span(act, given, ctx, &self.handling),
+            false => Answer::of(act.handle(given, ctx), ctx),
+        });
+        if let Step::Delivered(Ok(answer)) = step {
             self.stopwatch.called(reader.delivered_at());
+            let result = ready!(self.result_of(answer, act, ctx, task));
+            return Poll::Ready(self.answered(result) && !is_traced);
         }
         match step {
-            Step::Delivered(Ok(Answer::Now(result))) => self.answered(result),
-            Step::Delivered(Ok(Answer::Later(later))) => {
-                self.state = State::Handling(later.within(self.handling.timeout));
-            }
+            Step::Delivered(Ok(_)) => {}
             Step::Delivered(Err(error)) => self.failed(&error.into()),
             Step::FailedBefore => self.failed_before(),
             Step::Fenced => match &self.reader {
@@ -209,15 +192,87 @@ where
             }
             Step::End | Step::Closed => self.ask(),
         }
+        Poll::Ready(false)
     }
 
-    /// Runs one step of the state machine.
+    /// Continues after a record that has succeeded, while records succeed at once and `left` is above zero. Most records
+    /// take this path, which checks the gate and nothing that the previous record has already decided.
+    #[inline(never)]
+    fn read_on(
+        &mut self,
+        left: &mut u32,
+        act: &mut H,
+        ctx: &mut Context<H>,
+        task: &mut Task<'_>,
+    ) -> Poll<()> {
+        while *left > 0
+            && !ctx.waiting()
+            && let Some(reader) = &mut self.reader
+            && let Some(given) = self.feed.next_usual(reader)
+        {
+            *left -= 1;
+            let result = match given {
+                Ok(given) => {
+                    let answer = Answer::of(act.handle(given, ctx), ctx);
+                    self.stopwatch.called_again();
+                    ready!(self.result_of(answer, act, ctx, task))
+                }
+                Err(error) => Err(error.into()),
+            };
+            if !self.answered(result) {
+                break;
+            }
+        }
+        Poll::Ready(())
+    }
+
+    /// Polls a call's future for the first time, and keeps it if it is pending.
     #[inline(always)]
-    fn advance(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
+    fn result_of(
+        &mut self,
+        answer: Answer<H>,
+        act: &mut H,
+        ctx: &mut Context<H>,
+        task: &mut Task<'_>,
+    ) -> Poll<HandlerResult> {
+        let (later, result) = match (answer, self.handling.timeout) {
+            (Answer::Now(result), _) => return Poll::Ready(result),
+            // nothing of the handler runs while it is in `ctx.wait` or is stopping
+            (Answer::Later(later), timeout) if ctx.waiting() => {
+                task.waker().wake_by_ref();
+                (later.within(timeout), Poll::Pending)
+            }
+            (Answer::Later(Later::Future(mut future)), None) => match future.as_mut().poll(task) {
+                Poll::Pending => (Later::Future(future), Poll::Pending),
+                Poll::Ready(result) => return Poll::Ready(result),
+            },
+            (Answer::Later(later), timeout) => {
+                let mut later = later.within(timeout);
+                let result = later.poll(act, ctx, task);
+                (later, result)
+            }
+        };
+        if result.is_pending() {
+            self.state = State::Handling(later);
+        }
+        result
+    }
+
+    /// Runs one step of the state machine, and the records that follow it directly.
+    fn advance(
+        &mut self,
+        left: &mut u32,
+        act: &mut H,
+        ctx: &mut Context<H>,
+        task: &mut Task<'_>,
+    ) -> Poll<Flow> {
+        *left -= 1;
         if !matches!(self.state, State::Reading) {
             return self.wait(act, ctx, task);
         }
-        self.read(act, ctx);
+        if ready!(self.read(act, ctx, task)) {
+            ready!(self.read_on(left, act, ctx, task));
+        }
         Poll::Ready(Flow::GoOn)
     }
 
@@ -225,7 +280,7 @@ where
     fn wait(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
         match &mut self.state {
             State::Reading => {}
-            State::Asking(request) => match ready!(request.as_mut().poll(task)) {
+            State::Asking(request) => match ready!(Pin::new(request).poll(task)) {
                 Ok(Some(chunk)) => self.begin(chunk),
                 _ => return Poll::Ready(Flow::End),
             },
@@ -272,8 +327,9 @@ where
 
     fn poll(mut self: Pin<&mut Self>, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
         let this = &mut *self;
-        for _ in 0..RECORDS_PER_POLL {
-            match this.advance(act, ctx, task) {
+        let mut left = RECORDS_PER_POLL;
+        while left > 0 {
+            match this.advance(&mut left, act, ctx, task) {
                 Poll::Ready(Flow::GoOn) => {}
                 Poll::Ready(Flow::End) => {
                     this.ended = true;

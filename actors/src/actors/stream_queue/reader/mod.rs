@@ -178,6 +178,23 @@ impl ChunkReader {
         }
     }
 
+    /// The fast path of [`step`](Self::step), after a record that has been acknowledged. Returns `None` unless the next
+    /// record is a usual one of the same batch, and neither the gate nor the clock has changed; call `step` then.
+    #[inline(always)]
+    pub(super) fn next_usual(&mut self) -> Option<Record> {
+        let partition = &*self.chunk.partition;
+        if !self.hold.is_unchanged() || partition.outbox().is_full() || self.known != NO_OFFSET {
+            return None;
+        }
+        let (batch, cursor) = self.current.as_mut()?;
+        // first, because an atomic operation waits for all earlier writes
+        let batch = Arc::clone(batch);
+        let raw = cursor.next_usual()?;
+        self.held = Some(InHand { offset: raw.offset, size: raw.size() });
+        partition.positions.advance_delivered(raw.offset + 1);
+        Some(Record::new(batch, raw))
+    }
+
     #[inline(always)]
     fn is_turn_over(&self) -> bool {
         self.turn.is_over_at(self.hold.opened_at()) || self.chunk.partition.outbox().is_full()

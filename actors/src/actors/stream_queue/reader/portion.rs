@@ -75,7 +75,7 @@ impl ChunkReader {
             self.known = NO_OFFSET;
             return Step::FailedBefore;
         }
-        Step::Delivered(deliver(Portion { segments, first, next, records, findings }))
+        Step::Delivered(deliver(Portion { segments, first, next, records, findings, is_undecoded: false }))
     }
 
     /// Takes whole producer batches while they fit. Splits a batch only if it exceeds the limit by itself.

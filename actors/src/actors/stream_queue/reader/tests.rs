@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kafka_troupe_proto::kafka::compression::Compression;
@@ -11,7 +12,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::actors::broker_fetcher::test_claims::live_claim;
-use crate::data::registry::Credit;
+use crate::base::clock::paused::FollowTokio;
+use crate::data::registry::{Credit, Halt, HaltReason};
 
 /// An append to the log.
 #[derive(Clone, Copy, Debug)]
@@ -189,6 +191,34 @@ fn an_abort_marker_before_the_position_ends_its_transaction() {
     let options = ReadOptions { read_committed: true, ..ReadOptions::default() };
     assert_eq!(read(&log, chunk, &options), [3, 4]);
     assert_eq!(partition.positions.acked(), 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_fast_path_leaves_every_change_to_the_checked_step() {
+    let (_clock, options) = (FollowTokio::start(), ReadOptions::default());
+    for change in ["none", "revoked", "paused", "released", "time", "failed before"] {
+        let (partition, (records, next, aborted)) = (claim(0), Log::of(&[Event::Plain(3)]).fetch(0, 1));
+        let chunk = FetchedChunk::new(Arc::clone(&partition), 0, next, records, aborted);
+        let mut reader = ChunkReader::new(chunk, &options);
+        assert!(
+            matches!(reader.step(&mut options.decompressor(), drop), Step::Delivered(())) && reader.handled()
+        );
+        match change {
+            "revoked" => partition.gate.begin_drain(),
+            "paused" => partition.gate.halt(HaltReason::Paused, Halt::now("paused")),
+            "released" => reader.release(),
+            "time" => tokio::time::advance(Duration::from_millis(1)).await,
+            "failed before" => reader.stop_before(1, 1),
+            _ => {}
+        }
+        let expected = (change == "none").then_some(1);
+        assert_eq!(
+            (reader.next_usual().map(|it| it.offset()), reader.first_held()),
+            (expected, expected),
+            "{change}"
+        );
+        assert_eq!(partition.positions.delivered(), 1 + expected.unwrap_or(0), "{change}");
+    }
 }
 
 fn single(batch: Bytes, next_offset: i64, options: &ReadOptions) -> Step<i64> {
