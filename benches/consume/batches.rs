@@ -24,8 +24,6 @@ pub const KEY_BYTES: usize = 16;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Codec {
     None,
-    Gzip,
-    Snappy,
     Lz4,
     Zstd,
 }
@@ -34,8 +32,6 @@ impl Codec {
     pub fn compression(self) -> Compression {
         match self {
             Self::None => Compression::None,
-            Self::Gzip => Compression::Gzip,
-            Self::Snappy => Compression::Snappy,
             Self::Lz4 => Compression::Lz4,
             Self::Zstd => Compression::Zstd,
         }
@@ -45,16 +41,6 @@ impl Codec {
     fn compress(self, plain: &[u8]) -> Result<Vec<u8>> {
         Ok(match self {
             Self::None => plain.to_vec(),
-            Self::Gzip => {
-                let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
-                encoder.write_all(plain)?;
-                encoder.finish()?
-            }
-            Self::Snappy => {
-                let block = snap::raw::Encoder::new().compress_vec(plain)?;
-                [&b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01"[..], &(block.len() as u32).to_be_bytes(), &block]
-                    .concat()
-            }
             Self::Lz4 => {
                 let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
                 encoder.write_all(plain)?;

@@ -1,6 +1,8 @@
 //! The cases, and the workloads of each: which contenders read which topic from which servers.
 
 use std::fmt;
+use std::num::ParseIntError;
+use std::str::FromStr;
 
 use clap::ValueEnum;
 use troupe_cluster::KafkaVersion;
@@ -8,6 +10,20 @@ use troupe_cluster::KafkaVersion;
 use crate::Arguments;
 use crate::batches::{self, Codec};
 use crate::contender::Contender::{self, *};
+
+/// The clients that are compared at every distance, tuned and with their defaults.
+const PEERS: [Contender; 10] = [
+    Rdkafka,
+    RdkafkaDefaults,
+    Rskafka,
+    RskafkaDefaults,
+    Krafka,
+    KrafkaDefaults,
+    FranzGo,
+    FranzGoDefaults,
+    Java,
+    JavaDefaults,
+];
 
 /// In the order of running: the later cases burden their broker with many partitions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
@@ -28,8 +44,6 @@ pub enum Case {
     Memory,
     /// CPU time without records
     Idle,
-    /// CPU time per record in each kind of group
-    Groups,
     /// CPU time per record over TLS
     Tls,
 }
@@ -37,6 +51,34 @@ pub enum Case {
 impl Case {
     pub fn copies(self) -> bool {
         matches!(self, Self::Pipeline | Self::Transactions)
+    }
+}
+
+/// The link to the brokers. The default is loopback, without the proxy.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Distance {
+    /// The bandwidth towards the client; 0 is unlimited.
+    pub mbit: u16,
+    /// The round trip.
+    pub millis: u16,
+}
+
+const LOOPBACK: Distance = Distance { mbit: 0, millis: 0 };
+const FAR: Distance = Distance { mbit: 0, millis: 20 };
+
+impl Distance {
+    /// Returns the name of the brokers' listener, unless this is loopback.
+    pub fn listener(self) -> Option<String> {
+        (self != LOOPBACK).then(|| format!("AT{}MS{}", self.millis, self.mbit))
+    }
+}
+
+impl FromStr for Distance {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (millis, mbit) = text.split_once('@').unwrap_or((text, "0"));
+        Ok(Self { mbit: mbit.parse()?, millis: millis.parse()? })
     }
 }
 
@@ -95,8 +137,7 @@ pub struct Workload {
     pub setup: Setup,
     pub topic: Topic,
     pub contenders: Vec<Contender>,
-    /// The round trip to the brokers in ms, through the proxy.
-    pub delay: Option<u16>,
+    pub link: Distance,
     /// Whether contenders start at the end of the topic.
     pub latest: bool,
     pub millis: u64,
@@ -108,24 +149,18 @@ pub struct Workload {
 impl Workload {
     /// Returns what distinguishes the workload within its case.
     pub fn label(&self) -> String {
-        let count = |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
         let Topic { size, codec, partitions, .. } = self.topic;
-        let partitions = count(partitions as usize, "partition");
+        let partitions = format!("{partitions} partition{}", if partitions == 1 { "" } else { "s" });
+        let link = match self.link {
+            LOOPBACK => "loopback".to_owned(),
+            Distance { mbit: 0, millis } => format!("{millis} ms"),
+            Distance { mbit, millis } => format!("{millis} ms, {mbit} Mbit/s"),
+        };
         match self.case {
-            Case::Cost | Case::Groups | Case::Tls if codec == Codec::None => {
-                format!("{size} B, {partitions}")
-            }
-            Case::Cost | Case::Groups | Case::Tls => {
-                format!("{size} B, {}, {partitions}", codec.compression())
-            }
-            Case::Distance => {
-                let delay = self.delay.unwrap_or_default();
-                format!("{delay} ms, {}, {partitions}", count(self.setup.brokers, "broker"))
-            }
-            Case::Pipeline | Case::Transactions => {
-                let distance = self.delay.map_or("loopback".to_owned(), |delay| format!("{delay} ms"));
-                format!("{size} B, {distance}, {partitions}")
-            }
+            Case::Cost | Case::Tls if codec == Codec::None => format!("{size} B"),
+            Case::Cost | Case::Tls => format!("{size} B, {}", codec.compression()),
+            Case::Distance => format!("{link}, {partitions}"),
+            Case::Pipeline | Case::Transactions => format!("{size} B, {link}"),
             Case::Memory => format!("{partitions}, {}", if self.latest { "no records" } else { "backlog" }),
             Case::Avro => self.decoding.to_owned(),
             Case::Latency | Case::Idle => partitions,
@@ -145,7 +180,6 @@ pub fn plan(arguments: &Arguments) -> Vec<Workload> {
     let mut all: Vec<_> = cases.into_iter().flat_map(|case| workloads(case, arguments)).collect();
     for workload in &mut all {
         workload.contenders.retain(|it| arguments.only.is_empty() || arguments.only.contains(it));
-        workload.setup.kafka = arguments.kafka.unwrap_or(workload.setup.kafka);
         workload.millis = arguments.millis.unwrap_or(workload.millis);
         workload.streams = arguments.streams.unwrap_or(workload.streams);
         if !matches!(workload.case, Case::Latency | Case::Idle) {
@@ -163,7 +197,7 @@ fn or<T: Clone>(given: &[T], default: &[T]) -> Vec<T> {
 
 fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let default: &[i32] = match case {
-        Case::Cost | Case::Groups | Case::Tls | Case::Pipeline | Case::Transactions | Case::Avro => &[8],
+        Case::Cost | Case::Tls | Case::Pipeline | Case::Transactions | Case::Avro => &[8],
         Case::Distance => &[1, 8, 64],
         Case::Latency => &[8, 1000],
         Case::Memory => &[100, 1000],
@@ -172,11 +206,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let of_partitions = |partitions: i32| {
         let new = |size, records, millis, contenders: &[Contender]| Workload {
             case,
-            setup: Setup {
-                tls: case == Case::Tls,
-                kafka: if case == Case::Groups { KafkaVersion::V4_1_1 } else { KafkaVersion::V3_9_1 },
-                brokers: 1,
-            },
+            setup: Setup { tls: case == Case::Tls, kafka: arguments.kafka, brokers: arguments.brokers },
             topic: Topic {
                 partitions,
                 size,
@@ -186,17 +216,19 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 records,
             },
             contenders: contenders.to_vec(),
-            delay: None,
+            link: LOOPBACK,
             latest: case == Case::Latency,
             millis,
             streams: if case == Case::Latency { 4 } else { 1 },
             decoding: "",
         };
         match case {
-            Case::Cost => cost(&new(0, 0, 3000, &[Floor, Batches, Handler, Pull]), arguments),
+            Case::Cost => cost(&new(0, 0, 3000, &[Floor, Handler]), arguments),
             Case::Distance => {
-                let contenders = [Handler, Rdkafka, Rskafka, Krafka, FranzGo, Java];
-                distance(&new(1000, 2_000_000, 1500, &contenders), arguments)
+                let base = new(1000, 2_000_000, 1500, &[&[Handler], &PEERS[..]].concat());
+                let all = [Distance { millis: 2, ..FAR }, FAR, Distance { mbit: 1000, ..FAR }];
+                let links = or(&arguments.link, if partitions == 8 { &all } else { &[FAR] });
+                links.into_iter().map(|link| Workload { link, ..base.clone() }).collect()
             }
             Case::Pipeline => pipeline(&new(0, 0, 0, &[Emit, Rdkafka, Krafka, FranzGo]), arguments),
             Case::Transactions => {
@@ -206,7 +238,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 let base = new(100, 3_000_000, 20_000, &[AvroLibrary, Avro, Converter]);
                 ["typed", "resolved", "generic"].map(|decoding| Workload { decoding, ..base.clone() }).into()
             }
-            Case::Latency => vec![new(100, 0, 4000, &[Handler, Rdkafka])],
+            Case::Latency => vec![new(100, 0, 4000, &[Handler, Async, Rdkafka, RdkafkaDefaults])],
             Case::Memory => {
                 let backlog =
                     new(1000, if partitions < 1000 { 1_000_000 } else { 2_000_000 }, 2000, &[Handler]);
@@ -214,8 +246,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
             }
             // one record in each partition shows when the start is over
             Case::Idle => vec![new(100, partitions.into(), 5000, &[Handler, Classic, Rdkafka])],
-            Case::Groups => vec![new(100, 20_000_000, 3000, &[Floor, Handler, Classic, Kip848])],
-            Case::Tls => vec![new(100, 5_000_000, 3000, &[Handler, Pull, Rdkafka])],
+            Case::Tls => vec![new(100, 5_000_000, 3000, &[Handler, Rdkafka])],
         }
     };
     or(&arguments.partitions, default).into_iter().flat_map(of_partitions).collect()
@@ -227,31 +258,21 @@ fn cost(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
         // enough bytes of values that a process's start is a few percent of the floor
         let (sizes, bytes): (&[usize], usize) = match codec {
             Codec::None => (&[100, 1000], 2_000_000_000),
-            Codec::Snappy | Codec::Lz4 => (&[100], 600_000_000),
-            Codec::Gzip | Codec::Zstd => (&[1000], 500_000_000),
+            Codec::Lz4 => (&[100], 1_000_000_000),
+            Codec::Zstd => (&[1000], 500_000_000),
         };
         for size in or(&arguments.size, sizes) {
             let mut workload = base.clone();
             workload.topic = Topic { size, codec, records: (bytes / size.max(100)) as i64, ..base.topic };
-            if codec == Codec::None {
-                workload
-                    .contenders
-                    .extend([AttachTo, SendTo, Rdkafka, Rskafka, Krafka, FranzGo, Java, Scala]);
-            }
+            workload.contenders.extend(match codec {
+                Codec::None if size < 1000 => {
+                    [&[Async, Batches, Pull, SendTo], &PEERS[..], &[Scala, ScalaDefaults]].concat()
+                }
+                Codec::None => [&[Async], &PEERS[..]].concat(),
+                Codec::Lz4 => vec![Rdkafka, Rskafka, FranzGo, Java],
+                Codec::Zstd => vec![FranzGo, Java],
+            });
             all.push(workload);
-        }
-    }
-    all
-}
-
-fn distance(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
-    let mut all = Vec::new();
-    for brokers in or(&arguments.brokers, &[1, 3]) {
-        // a single partition has one leader however many brokers there are
-        if brokers == 1 || base.topic.partitions > 1 {
-            let setup = Setup { brokers, ..base.setup };
-            let at = |delay| Workload { setup, delay: Some(delay), ..base.clone() };
-            all.extend(or(&arguments.delay, &[2, 20]).into_iter().map(at));
         }
     }
     all
@@ -261,8 +282,8 @@ fn pipeline(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
     let mut all = Vec::new();
     for size in or(&arguments.size, &[100, 1000]) {
         let topic = Topic { size, records: (750_000_000 / size.max(250)) as i64, ..base.topic };
-        let at = |delay| Workload { topic, delay: (delay > 0).then_some(delay), ..base.clone() };
-        all.extend(or(&arguments.delay, &[0, 20]).into_iter().map(at));
+        let at = |link| Workload { topic, link, ..base.clone() };
+        all.extend(or(&arguments.link, &[LOOPBACK, FAR]).into_iter().map(at));
     }
     all
 }

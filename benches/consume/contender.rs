@@ -7,9 +7,9 @@ use std::process::{Command, Stdio};
 use clap::ValueEnum;
 use troupe_cluster::{KafkaVersion, debian_program, jars};
 
-use crate::Result;
 use crate::cases::{Case, Workload};
 use crate::servers::Servers;
+use crate::{Arguments, Result};
 
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers");
 /// Seconds after which a run counts as failed, beyond the time that it measures.
@@ -21,62 +21,72 @@ pub enum Contender {
     Batches,
     Handler,
     Pull,
-    #[value(name = "attach_to")]
-    AttachTo,
+    Async,
     #[value(name = "send_to")]
     SendTo,
     Classic,
-    Kip848,
     Emit,
     ExactlyOnce,
     Avro,
     AvroLibrary,
     Converter,
     Rdkafka,
+    RdkafkaDefaults,
     Rskafka,
+    RskafkaDefaults,
     Krafka,
+    KrafkaDefaults,
     FranzGo,
+    FranzGoDefaults,
     Java,
+    JavaDefaults,
     JavaPipeline,
     Scala,
+    ScalaDefaults,
 }
 
 impl Contender {
-    pub fn title(self) -> &'static str {
-        match self {
-            Self::Floor => "floor: fetch, walk, checksum",
+    pub fn title(self) -> String {
+        let name = match self {
+            Self::Floor => "floor",
             Self::Batches => "Troupe, batches",
             Self::Handler => "Troupe, handler",
             Self::Pull => "Troupe, pulled",
-            Self::AttachTo => "Troupe, `attach_to` another thread",
+            Self::Async => "Troupe, `handle_async`",
             Self::SendTo => "Troupe, `send_to` another thread",
-            Self::Classic => "Troupe, handler, classic protocol",
-            Self::Kip848 => "Troupe, handler, KIP-848",
+            Self::Classic => "Troupe, classic protocol",
             Self::Emit => "Troupe, `emit`",
-            Self::ExactlyOnce => "Troupe, handler, classic protocol, exactly once",
+            Self::ExactlyOnce => "Troupe, exactly once",
             Self::Avro => "Troupe, handler",
             Self::AvroLibrary => "floor and apache-avro",
             Self::Converter => "rdkafka and schema_registry_converter",
-            Self::Rdkafka => "rdkafka",
-            Self::Rskafka => "rskafka",
-            Self::Krafka => "krafka",
-            Self::FranzGo => "franz-go",
-            Self::Java => "Java consumer",
+            Self::Rdkafka | Self::RdkafkaDefaults => "rdkafka",
+            Self::Rskafka | Self::RskafkaDefaults => "rskafka",
+            Self::Krafka | Self::KrafkaDefaults => "krafka",
+            Self::FranzGo | Self::FranzGoDefaults => "franz-go",
+            Self::Java | Self::JavaDefaults => "Java consumer",
             Self::JavaPipeline => "Java consumer and producer",
-            Self::Scala => "Scala consumer",
-        }
+            Self::Scala | Self::ScalaDefaults => "Scala consumer",
+        };
+        format!("{name}{}", if self.has_defaults() { ", defaults" } else { "" })
+    }
+
+    /// Whether this is a peer without an expert's settings.
+    fn has_defaults(self) -> bool {
+        self.to_string().ends_with("-defaults")
     }
 
     pub fn program(self) -> Program {
         match self {
+            Self::Floor => Program::Rust("floor"),
             Self::Avro | Self::AvroLibrary | Self::Converter => Program::Rust("avro"),
-            Self::Rdkafka => Program::Rust("rdkafka"),
-            Self::Rskafka => Program::Rust("rskafka"),
-            Self::Krafka => Program::Rust("krafka"),
-            Self::FranzGo => Program::Go,
-            Self::Java => Program::Java("JavaConsumer", KafkaVersion::V3_9_1),
+            Self::Rdkafka | Self::RdkafkaDefaults => Program::Rust("rdkafka"),
+            Self::Rskafka | Self::RskafkaDefaults => Program::Rust("rskafka"),
+            Self::Krafka | Self::KrafkaDefaults => Program::Rust("krafka"),
+            Self::FranzGo | Self::FranzGoDefaults => Program::Go,
+            Self::Java | Self::JavaDefaults => Program::Java("JavaConsumer", KafkaVersion::V3_9_1),
             Self::JavaPipeline => Program::Java("JavaPipeline", KafkaVersion::V3_9_1),
-            Self::Scala => Program::Java("ScalaConsumer", KafkaVersion::V1_1_1),
+            Self::Scala | Self::ScalaDefaults => Program::Java("ScalaConsumer", KafkaVersion::V1_1_1),
             _ => Program::Rust("troupe"),
         }
     }
@@ -85,14 +95,14 @@ impl Contender {
         self != Self::Avro && self.program() != Self::Handler.program()
     }
 
-    /// Returns the words of the command that runs the workload once. `properties` are for Troupe.
+    /// Returns the words of the command that runs the workload once.
     pub fn command(
         self,
         workload: &Workload,
         servers: &Servers,
-        properties: &[String],
+        arguments: &Arguments,
     ) -> Result<Vec<String>> {
-        let Workload { case, setup, topic, delay, latest, millis, streams, .. } = *workload;
+        let Workload { case, setup, topic, link, latest, millis, streams, .. } = *workload;
         // a JVM is measured after its compiler has warmed up
         let compiling = if matches!(self.program(), Program::Java(..)) { 1500 } else { 0 };
         let (task, warmup) = match case {
@@ -111,11 +121,18 @@ impl Contender {
             servers.zookeeper_connect()
         );
         words.extend(job.split(' ').map(str::to_owned));
+        if self.is_peer() && !self.has_defaults() {
+            let bytes = match case {
+                Case::Distance => ((arguments.fetch_mib << 20) / partitions).max(1 << 20),
+                Case::Pipeline | Case::Transactions => 2 << 20,
+                _ => 1 << 20,
+            };
+            words.push(format!("fetch={bytes}"));
+        }
         // as documented, a ZooKeeper group finds its brokers in ZooKeeper if it can
-        let uses_zookeeper = !self.is_peer()
-            && !matches!(self, Self::Floor | Self::Classic | Self::Kip848 | Self::ExactlyOnce);
-        if !uses_zookeeper || delay.is_some() || setup.kafka.is_kraft() {
-            words.push(format!("bootstrap={}", servers.bootstrap(delay)));
+        let uses_zookeeper = !self.is_peer() && !matches!(self, Self::Classic | Self::ExactlyOnce);
+        if !uses_zookeeper || link.listener().is_some() || setup.kafka.is_kraft() {
+            words.push(format!("bootstrap={}", servers.bootstrap(link)));
         }
         words.extend(servers.security());
         if let Some(registry) = servers.registry.as_ref().filter(|_| topic.is_avro) {
@@ -123,7 +140,7 @@ impl Contender {
             words.push(format!("bench.decoding={}", workload.decoding));
         }
         if !self.is_peer() {
-            words.extend_from_slice(properties);
+            words.extend_from_slice(&arguments.property);
         }
         Ok(words)
     }

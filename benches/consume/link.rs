@@ -1,9 +1,8 @@
-//! The least that speaks to a broker: a blocking socket, and one buffer that is used again.
+//! The least that speaks to a broker: a blocking socket.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use bytes::Bytes;
 use kafka_troupe::proto::kafka::frame::{Request, Response, encode_request, response_size, split_response};
 
 use crate::Result;
@@ -27,21 +26,16 @@ impl Link {
         Ok(())
     }
 
-    /// Reads a response into `buffer`, and answers it with the whole of it, to take the buffer back from.
-    pub fn receive<R: Response>(&mut self, version: i16, mut buffer: Vec<u8>) -> Result<(R, Bytes)> {
+    pub fn receive<R: Response>(&mut self, version: i16) -> Result<R> {
         let mut prefix = [0; 4];
         self.stream.read_exact(&mut prefix)?;
-        let size = response_size(prefix, 128 << 20)?;
-        buffer.clear();
-        // into spare capacity, which is not zeroed
-        buffer.reserve(size);
-        (&mut self.stream).take(size as u64).read_to_end(&mut buffer)?;
-        let frame = Bytes::from(buffer);
-        let (id, body) = split_response(frame.clone())?;
+        let mut frame = vec![0; response_size(prefix, 128 << 20)?];
+        self.stream.read_exact(&mut frame)?;
+        let (id, body) = split_response(frame.into())?;
         if id != self.received {
             return Err(format!("response {id} instead of {}", self.received).into());
         }
         self.received += 1;
-        Ok((R::decode(version, body)?, frame))
+        Ok(R::decode(version, body)?)
     }
 }

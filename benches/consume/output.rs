@@ -55,7 +55,10 @@ fn count(name: &str, workload: &Workload, servers: &Servers) -> Result<Vec<i64>>
         return Ok(servers.log_end_offsets(name)?);
     }
     let words = COUNTER.command()?;
-    let output = Command::new(&words[0]).args(&words[1..]).args([&servers.bootstrap(None), name]).output()?;
+    let output = Command::new(&words[0])
+        .args(&words[1..])
+        .args([&servers.bootstrap(Default::default()), name])
+        .output()?;
     if !output.status.success() {
         return Err(format!("counting the output failed: {}", String::from_utf8_lossy(&output.stderr)).into());
     }

@@ -16,7 +16,7 @@ pub fn send(link: &mut Link, topic: &str, partitions: Vec<(i32, Bytes)>, version
 
 /// Reads the next response, and fails if the broker has refused a batch.
 pub fn confirm(link: &mut Link, version: i16) -> Result {
-    let (ProduceResponse { topics, .. }, _) = link.receive(version, Vec::new())?;
+    let ProduceResponse { topics, .. } = link.receive(version)?;
     let refused = topics.iter().flat_map(|it| &it.partitions).find(|it| !it.error.is_ok());
     refused.map_or(Ok(()), |it| Err(format!("the broker refuses a batch with error {}", it.error).into()))
 }

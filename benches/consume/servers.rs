@@ -1,6 +1,6 @@
 //! A running cluster, its topics, and the proxy that puts it at a distance.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::ops::Deref;
 use std::process::{Child, Command, Stdio};
@@ -9,7 +9,7 @@ use std::time::Instant;
 use troupe_cluster::secure::{Keys, Listener, SecureCluster};
 use troupe_cluster::{Cluster, ClusterBuilder, SchemaRegistry};
 
-use crate::cases::{Setup, Topic, Workload};
+use crate::cases::{Distance, Setup, Topic, Workload};
 use crate::contender::Program;
 use crate::produce::{self, Trickle};
 use crate::{Result, batches};
@@ -41,21 +41,22 @@ impl Deref for Servers {
 }
 
 impl Servers {
-    /// Starts the setup that the workloads share, with a listener for each of their delays.
+    /// Starts the setup that the workloads share, with a listener for each of their links.
     pub fn start(workloads: &[Workload]) -> Result<Self> {
         let Setup { tls, kafka, brokers } = workloads[0].setup;
         eprintln!("starting Kafka {kafka}, brokers: {brokers}");
-        let delays: BTreeSet<u16> = workloads.iter().filter_map(|workload| workload.delay).collect();
+        let links = workloads.iter().filter_map(|it| Some((it.link.listener()?, it.link)));
+        let links: BTreeMap<_, _> = links.collect();
         let cluster = if tls {
             Kind::Tls(SecureCluster::start(kafka, tune)?)
         } else {
-            let listeners = ["PLAINTEXT".to_owned()].into_iter().chain(delays.iter().copied().map(listener));
+            let listeners = ["PLAINTEXT".to_owned()].into_iter().chain(links.keys().cloned());
             let builder = Cluster::builder().kafka(kafka).brokers(brokers).listeners(listeners);
             Kind::Plain(tune(builder.forwarded_listeners()).start()?)
         };
         let mut servers = Self { _proxy: None, cluster, topics: Vec::new(), registry: None };
-        if !delays.is_empty() {
-            servers._proxy = Some(start_proxy(&servers, &delays)?);
+        if !links.is_empty() {
+            servers._proxy = Some(start_proxy(&servers, &links)?);
         }
         Ok(servers)
     }
@@ -81,12 +82,12 @@ impl Servers {
     }
 
     /// Returns the brokers' addresses at this distance.
-    pub fn bootstrap(&self, delay: Option<u16>) -> String {
-        match (&self.cluster, delay) {
+    pub fn bootstrap(&self, link: Distance) -> String {
+        match (&self.cluster, link.listener()) {
             (Kind::Tls(cluster), _) => cluster.address(Listener::Ssl),
             (Kind::Plain(cluster), None) => cluster.bootstrap(),
-            (Kind::Plain(cluster), Some(delay)) => {
-                let addresses = cluster.brokers().iter().filter_map(|it| it.listener(&listener(delay)));
+            (Kind::Plain(cluster), Some(name)) => {
+                let addresses = cluster.brokers().iter().filter_map(|it| it.listener(&name));
                 addresses.collect::<Vec<_>>().join(",")
             }
         }
@@ -97,10 +98,6 @@ impl Servers {
         let Kind::Tls(_) = self.cluster else { return Vec::new() };
         vec!["security.protocol=SSL".to_owned(), format!("ssl.ca.location={}", Keys::shared().path("ca.pem"))]
     }
-}
-
-fn listener(delay: u16) -> String {
-    format!("AT{delay}MS")
 }
 
 fn tune(builder: ClusterBuilder) -> ClusterBuilder {
@@ -118,14 +115,13 @@ fn tune(builder: ClusterBuilder) -> ClusterBuilder {
         .zookeeper_property("forceSync", "no")
 }
 
-fn start_proxy(cluster: &Cluster, delays: &BTreeSet<u16>) -> Result<Child> {
+fn start_proxy(cluster: &Cluster, links: &BTreeMap<String, Distance>) -> Result<Child> {
     PROXY.build()?;
     let mut command = Command::new(&PROXY.command()?[0]);
     for broker in cluster.brokers() {
-        for delay in delays {
-            let (advertised, own) =
-                broker.listener_ports(&listener(*delay)).ok_or("a listener is missing")?;
-            command.arg(format!("{delay}:{advertised}:{own}"));
+        for (name, Distance { millis, mbit }) in links {
+            let (advertised, own) = broker.listener_ports(name).ok_or("a listener is missing")?;
+            command.arg(format!("{millis}:{mbit}:{advertised}:{own}"));
         }
     }
     let mut proxy = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;

@@ -37,45 +37,30 @@ impl Measured<'_> {
     fn best_peer(&self, key: &str) -> Option<Contender> {
         let peers = self.workload.contenders.iter().filter(|it| it.is_peer());
         let sign = if key == "rate" { 1.0 } else { -1.0 };
-        let scores =
-            peers.filter_map(|peer| Some((*peer, sign * Spread::of(self.values(*peer, key))?.median)));
+        let scores = peers.filter_map(|peer| Some((*peer, sign * spread(self.values(*peer, key))?[0])));
         scores.max_by(|one, other| one.1.total_cmp(&other.1)).map(|(peer, _)| peer)
     }
 }
 
-pub struct Spread {
-    pub median: f64,
-    pub least: f64,
-    pub most: f64,
-}
-
-impl Spread {
-    pub fn of(mut all: Vec<f64>) -> Option<Self> {
-        all.sort_by(f64::total_cmp);
-        let (least, most) = (*all.first()?, *all.last()?);
-        Some(Self { median: all[(all.len() - 1) / 2].midpoint(all[all.len() / 2]), least, most })
-    }
+/// Returns the median, the least and the most.
+fn spread(mut all: Vec<f64>) -> Option<[f64; 3]> {
+    all.sort_by(f64::total_cmp);
+    let (least, most) = (*all.first()?, *all.last()?);
+    Some([all[(all.len() - 1) / 2].midpoint(all[all.len() / 2]), least, most])
 }
 
 fn show(values: Vec<f64>, digits: usize) -> String {
     let show =
-        |Spread { median, least, most }| format!("{median:.digits$} ({least:.digits$}-{most:.digits$})");
-    Spread::of(values).map(show).unwrap_or_default()
-}
-
-/// Returns the results of a case, ordered by distance.
-pub fn of_case<'a>(results: &'a [Measured<'a>], case: Case) -> Vec<&'a Measured<'a>> {
-    let mut results: Vec<_> = results.iter().filter(|it| it.workload.case == case).collect();
-    results.sort_by_key(|it| it.workload.delay);
-    results
+        |[median, least, most]: [f64; 3]| format!("{median:.digits$} ({least:.digits$}-{most:.digits$})");
+    spread(values).map(show).unwrap_or_default()
 }
 
 pub fn print(results: &[Measured]) {
     for case in results.iter().map(|it| it.workload.case).collect::<BTreeSet<_>>() {
-        let results = of_case(results, case);
+        let results: Vec<_> = results.iter().filter(|it| it.workload.case == case).collect();
         println!("\n## {case:?}, Kafka {}", results[0].workload.setup.kafka);
         match case {
-            Case::Cost | Case::Groups => cost(&results, Contender::Floor),
+            Case::Cost => cost(&results, Contender::Floor),
             Case::Avro => cost(&results, Contender::AvroLibrary),
             Case::Tls => cost(&results, Contender::Rdkafka),
             Case::Distance => distance(&results),
@@ -122,19 +107,18 @@ fn pipeline(results: &[&Measured]) {
 }
 
 fn distance(results: &[&Measured]) {
-    let contenders = &results[0].workload.contenders;
-    let titles = || contenders.iter().map(|it| it.title());
-    head(["1,000 records/s"].into_iter().chain(titles()).chain(["Troupe x fastest peer"]));
-    for it in results {
-        let rates = contenders.iter().map(|contender| it.show(*contender, "rate", 1e-3, 0));
-        let lead = it.best_peer("rate").map(|peer| it.ratio(Contender::Handler, peer, "rate"));
-        row([it.workload.label()].into_iter().chain(rates).chain([lead.unwrap_or_default()]));
-    }
-    head(["peak RSS MB"].into_iter().chain(titles()));
-    for it in results {
-        let sizes = contenders.iter().map(|contender| it.show(*contender, "rss", 1.0, 0));
-        row([it.workload.label()].into_iter().chain(sizes));
-    }
+    let labels: Vec<_> = results.iter().map(|it| it.workload.label()).collect();
+    let table = |title, key, scale| {
+        head([title].into_iter().chain(labels.iter().map(String::as_str)));
+        for contender in &results[0].workload.contenders {
+            let cells = results.iter().map(|it| it.show(*contender, key, scale, 0));
+            row([contender.title()].into_iter().chain(cells));
+        }
+    };
+    table("1,000 records/s", "rate", 1e-3);
+    let lead = |it: &&Measured| it.best_peer("rate").map(|peer| it.ratio(Contender::Handler, peer, "rate"));
+    row(["Troupe x fastest peer".to_owned()].into_iter().chain(results.iter().filter_map(lead)));
+    table("peak RSS MB", "rss", 1.0);
 }
 
 /// Prints a table with a row for each contender of each workload.
@@ -147,7 +131,7 @@ fn by_contender<const N: usize>(
     for it in results {
         for (index, contender) in it.workload.contenders.iter().enumerate() {
             let label = if index == 0 { it.workload.label() } else { String::new() };
-            row([label, contender.title().to_owned()].into_iter().chain(cells(it, *contender)));
+            row([label, contender.title()].into_iter().chain(cells(it, *contender)));
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::ownership::Ownership;
 use crate::{Arguments, Event, Result};
 
 /// Nothing has changed for so long: the rebalance is over.
-pub const QUIET: Duration = Duration::from_secs(1);
+const QUIET: Duration = Duration::from_secs(1);
 /// How often the log is read: it takes no time that counts, for what counts is in the log.
 const LOOK: Duration = Duration::from_millis(50);
 pub const LIMIT: Duration = Duration::from_secs(90);
@@ -29,14 +29,6 @@ pub struct Outcome {
     /// The longest that a broker that was busy with other things kept the producer waiting: above some 100 ms that is
     /// what was measured.
     pub held_up: f64,
-    /// In which some partition had no owner.
-    pub without_owner: f64,
-    /// The most partitions without an owner at one time.
-    pub let_go: usize,
-    /// Requests that ZooKeeper got meanwhile, pings and the broker's few among them.
-    pub requests: u64,
-    /// From the signal until the registration was gone; none for a join.
-    pub gone: Option<f64>,
 }
 
 pub struct Group<'a> {
@@ -49,9 +41,8 @@ pub struct Group<'a> {
     members: BTreeMap<&'static str, Member>,
     /// Those that have left or were killed, for what they have delivered.
     past: Vec<Member>,
-    /// When the present event began, and how many requests ZooKeeper had got by then.
+    /// When the present event began.
     begun: i64,
-    requests: u64,
     ownership: Ownership,
 }
 
@@ -66,20 +57,9 @@ impl<'a> Group<'a> {
         partitions: usize,
     ) -> Result<Self> {
         let ownership = Ownership::of(cluster, &name);
-        let (members, past, begun, requests) = Default::default();
-        let mut group = Self {
-            cluster,
-            load,
-            arguments,
-            kind,
-            name,
-            partitions,
-            members,
-            past,
-            begun,
-            requests,
-            ownership,
-        };
+        let (members, past, begun) = Default::default();
+        let mut group =
+            Self { cluster, load, arguments, kind, name, partitions, members, past, begun, ownership };
         for member in ["m1", "m2"] {
             group.start(member)?;
         }
@@ -120,20 +100,19 @@ impl<'a> Group<'a> {
     fn go_through(&mut self, event: Event) -> Result<Outcome> {
         self.ownership.begin();
         self.load.begin();
-        self.requests = requests_so_far(self.cluster)?;
         self.begun = now();
         let begun = self.begun;
         if event == Event::Join {
             self.start(THIRD)?;
+            // a JVM's warm-up is over, and must not count
+            self.load.begin();
             return self.settle(|ownership| ownership.registered(THIRD));
         }
         let mut third = self.members.remove(THIRD).ok_or("nobody to leave")?;
         let is_killed = event == Event::Kill;
         if is_killed { third.process.kill() } else { third.process.terminate() }?;
         self.past.push(third);
-        let outcome =
-            self.settle(|ownership| ownership.gone(THIRD).map(|at| if is_killed { at } else { begun }))?;
-        Ok(Outcome { gone: self.ownership.gone(THIRD).map(|at| millis(at - begun)), ..outcome })
+        self.settle(|ownership| ownership.gone(THIRD).map(|at| if is_killed { at } else { begun }))
     }
 
     /// Waits until time zero has come, all partitions are owned evenly and flow, and nothing changes any more.
@@ -175,24 +154,12 @@ impl<'a> Group<'a> {
             owned = owned.max(from);
             flowing = flowing.max(at - (produced - from).max(0));
         }
-        let (without_owner, let_go) = self.ownership.without_owner(self.partitions);
         Some(Outcome {
             owned: millis(owned - zero),
             flowing: millis(flowing - zero),
             held_up: self.load.longest().as_secs_f64() * 1000.0,
-            without_owner: millis(without_owner),
-            let_go,
-            requests: requests_so_far(self.cluster).unwrap_or_default().saturating_sub(self.requests),
-            gone: None,
         })
     }
-}
-
-/// The number of requests that ZooKeeper has received, including reads, which its log omits.
-pub fn requests_so_far(cluster: &Cluster) -> Result<u64> {
-    let status = cluster.zookeeper().command("srvr")?;
-    let count = status.lines().find_map(|line| line.strip_prefix("Received: "));
-    Ok(count.ok_or("ZooKeeper's status has no count of requests")?.parse()?)
 }
 
 /// By partition, of each record when it came and when it was produced, the last first.

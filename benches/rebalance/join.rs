@@ -1,6 +1,6 @@
 //! A third member joins a group that a broker coordinates: Troupe against the Java consumer, with equal settings.
 //!
-//! Time zero is the new member's first connection, so the start of its process or JVM does not count. The time ends when
+//! Time zero is the new member's first connection, so neither its start nor a JVM's warm-up counts. The time ends when
 //! every partition has delivered a record to its final reader, less the time for which the partition had no record.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use crate::flow::{Readers, longest_wait, settle};
 use crate::group::LIMIT;
 use crate::member::{Member, java, lost, millis, now, troupe};
 use crate::table::{Spread, show};
-use crate::{Arguments, Result, TOPIC, set_up};
+use crate::{Arguments, Result, set_up};
 
 const KAFKA: KafkaVersion = KafkaVersion::V4_1_1;
 
@@ -46,10 +46,10 @@ pub fn measure(arguments: &Arguments, partitions: usize) -> Result<Outcomes> {
         .kafka(KAFKA)
         .broker_property("group.consumer.min.heartbeat.interval.ms", "1")
         .broker_property("group.consumer.heartbeat.interval.ms", arguments.heartbeat_ms.to_string());
-    let (cluster, load) = set_up(builder, arguments, partitions)?;
+    let (cluster, load) = set_up(builder, partitions)?;
     let mut outcomes = Outcomes::new();
     for kind in arguments.protocols.iter().flat_map(|it| [(*it, Client::Troupe), (*it, Client::Java)]) {
-        let start = |servers: String| start(arguments, kind, &servers);
+        let start = |servers: String| start(arguments, kind, &servers, &cluster);
         let (mut members, mut past) =
             (vec![start(cluster.bootstrap())?, start(cluster.bootstrap())?], Vec::new());
         for round in 0..arguments.rounds {
@@ -81,8 +81,13 @@ pub fn measure(arguments: &Arguments, partitions: usize) -> Result<Outcomes> {
     Ok(outcomes)
 }
 
-fn start(arguments: &Arguments, (protocol, client): (Protocol, Client), servers: &str) -> Result<Member> {
-    let (group, servers) = (format!("{protocol:?}-{client:?}"), ["--bootstrap-server", servers]);
+fn start(
+    arguments: &Arguments,
+    (protocol, client): (Protocol, Client),
+    servers: &str,
+    cluster: &Cluster,
+) -> Result<Member> {
+    let group = format!("{protocol:?}-{client:?}");
     let properties = match protocol {
         Protocol::Consumer => vec!["group.protocol=consumer".to_owned()],
         Protocol::Range | Protocol::CooperativeSticky => vec![
@@ -91,11 +96,14 @@ fn start(arguments: &Arguments, (protocol, client): (Protocol, Client), servers:
         ],
     };
     if client == Client::Troupe {
-        return Member::spawn(troupe(arguments, servers, &group, &properties), arguments);
+        return Member::spawn(
+            troupe(arguments, ["--bootstrap-server", servers], &group, &properties),
+            arguments,
+        );
     }
-    let mut command = java(KAFKA);
-    command.args(["org.apache.kafka.tools.consumer.ConsoleConsumer", "--group", &group, "--topic", TOPIC]);
-    command.args(servers).args(properties.iter().flat_map(|property| ["--consumer-property", property]));
+    let mut command = java("JavaMember", KAFKA)?;
+    command.args(properties).args([format!("group.id={group}"), format!("bootstrap.servers={servers}")]);
+    command.arg(format!("warm.bootstrap.servers={}", cluster.bootstrap()));
     Member::spawn(command, arguments)
 }
 
@@ -128,14 +136,14 @@ pub fn print(results: &[(usize, Outcomes)]) {
     );
     for (partitions, outcomes) in results {
         for ((protocol, client), joins) in outcomes {
-            let flowing = |client| Spread::of(&outcomes[&(*protocol, client)], |it| Some(it.flowing));
+            let flowing = |client| Spread::of(&outcomes[&(*protocol, client)], |it| it.flowing);
             let ratio =
                 flowing(*client).zip(flowing(Client::Java)).map_or(f64::NAN, |(it, java)| it.0 / java.0);
             println!(
                 "| {partitions} partitions, {protocol:?} | {client:?} | {} | {ratio:.2} | {} | {} |",
                 show(flowing(*client)),
-                show(Spread::of(joins, |it| Some(it.longest_wait))),
-                show(Spread::of(joins, |it| Some(it.held_up))),
+                show(Spread::of(joins, |it| it.longest_wait)),
+                show(Spread::of(joins, |it| it.held_up)),
             );
         }
     }

@@ -1,29 +1,19 @@
 //! A member as a process of its own, and when it delivered what.
 
-use std::fmt;
-use std::fs;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use troupe_cluster::audit::Audit;
-use troupe_cluster::{Cluster, KafkaVersion, Process, cache_root};
+use troupe_cluster::{Cluster, KafkaVersion, Process, debian_program, jars};
 
+use crate::group::LIMIT;
 use crate::{Arguments, Result, TOPIC};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
 pub enum Kind {
     Troupe,
     Scala,
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Troupe => "troupe",
-            Self::Scala => "scala",
-        })
-    }
 }
 
 /// Microseconds since the epoch: the clock that ZooKeeper's log goes by.
@@ -78,22 +68,37 @@ impl Member {
                 let servers = ["--zookeeper", &cluster.zookeeper_connect()];
                 troupe(arguments, servers, group, &[format!("consumer.id={name}")])
             }
-            Kind::Scala => scala(cluster, group, name)?,
+            // on a busy machine its default of 4 attempts would end it for good; this changes no time before that
+            Kind::Scala => {
+                let own = format!("group.id={group} consumer.id={name} rebalance.max.retries=20");
+                let mut command = java("ScalaMember", KafkaVersion::V1_1_1)?;
+                command
+                    .args(own.split(' '))
+                    .arg(format!("zookeeper.connect={}", cluster.zookeeper_connect()));
+                // conflicts would otherwise make the warm-up last for minutes
+                command.args(["warm.rebalance.backoff.ms=100", "warm.rebalance.max.retries=1000"]);
+                command
+            }
         };
         Self::spawn(command, arguments)
     }
 
-    /// Starts a consumer that prints the value of each record.
+    /// Starts a consumer that prints the value of each record. For a JVM, waits for the end of its warm-up.
     pub fn spawn(mut command: Command, arguments: &Arguments) -> Result<Self> {
         let errors = if arguments.log.is_some() { Stdio::inherit() } else { Stdio::null() };
         let delivered = Arc::default();
         let all = Arc::clone(&delivered);
-        // a tool's other output is not a record
-        let note = move |line: String| {
-            let delivery = parse(&line, now());
-            lock(&all).extend(delivery);
+        let (warm, warmed) = mpsc::channel();
+        let note = move |line: String| match parse(&line, now()) {
+            Some(delivery) => lock(&all).push(delivery),
+            None if line == "warm" => warm.send(()).unwrap_or_default(),
+            None => {}
         };
-        Ok(Self { process: Process::on_each_line(command.stderr(errors), note)?, delivered })
+        let process = Process::on_each_line(command.stderr(errors), note)?;
+        if command.get_program() == "java" {
+            warmed.recv_timeout(LIMIT).map_err(|_| "a JVM has not warmed up; run with --log warn")?;
+        }
+        Ok(Self { process, delivered })
     }
 
     /// All that has come out of it, in order.
@@ -119,7 +124,7 @@ fn parse(line: &str, at: i64) -> Option<Delivery> {
 
 /// `troupe consume`. `servers` is a flag and its address.
 pub fn troupe(arguments: &Arguments, servers: [&str; 2], group: &str, properties: &[String]) -> Command {
-    let mut command = Command::new(&arguments.troupe);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_troupe"));
     command.arg("consume").args(servers).args(["--group", group, "--topic", TOPIC]);
     for property in properties.iter().chain(&arguments.property) {
         command.args(["--property", property]);
@@ -128,20 +133,17 @@ pub fn troupe(arguments: &Arguments, servers: [&str; 2], group: &str, properties
     command
 }
 
-/// A JVM with the flags of Kafka's own scripts.
-pub fn java(version: KafkaVersion) -> Command {
+/// Compiles a member of `peers/java`, and returns a JVM for it with the flags of Kafka's own scripts.
+pub fn java(class: &str, version: KafkaVersion) -> Result<Command> {
+    let peers = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers");
+    let path = format!("{peers}/target/java:{}/*", jars(version)?.display());
+    debian_program("javac", "default-jdk-headless")?;
+    let mut javac = Command::new("javac");
+    javac.current_dir(peers).args(["-proc:none", "-d", "target/java", "-cp", &path, "java/Warm.java"]);
+    if !javac.arg(format!("java/{class}.java")).status()?.success() {
+        return Err(format!("{javac:?} failed").into());
+    }
     let mut command = Command::new("java");
-    command.args(["-server", "-Xmx512m", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-cp"]);
-    command.arg(cache_root().join(version.to_string()).join("*"));
-    command
-}
-
-fn scala(cluster: &Cluster, group: &str, name: &str) -> Result<Command> {
-    let file = cluster.folder().join(format!("{group}-{name}.properties"));
-    // on a busy machine its default of 4 attempts would end it for good; this changes no time before that
-    fs::write(&file, format!("group.id={group}\nconsumer.id={name}\nrebalance.max.retries=20\n"))?;
-    let mut command = java(KafkaVersion::V1_1_1);
-    command.args(["kafka.tools.ConsoleConsumer", "--zookeeper", &cluster.zookeeper_connect()]);
-    command.args(["--topic", TOPIC, "--consumer.config"]).arg(file);
+    command.args(["-Xmx512m", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-cp", &path, class, TOPIC]);
     Ok(command)
 }

@@ -20,7 +20,7 @@ struct Registered {
     since: i64,
 }
 
-/// What a group's nodes are now, and how that came since a moment.
+/// The owner nodes and registrations of a group.
 pub struct Ownership {
     log: TransactionLog,
     /// `/consumers/<group>/owners/<topic>/`
@@ -31,8 +31,8 @@ pub struct Ownership {
     ids: BTreeMap<String, Registered>,
     /// When registrations went away.
     gone: BTreeMap<String, i64>,
-    /// Each change of the number of owned partitions: when, and to which.
-    course: Vec<(i64, usize)>,
+    /// Whether an owner node has changed since the last read.
+    has_changed: bool,
 }
 
 impl Ownership {
@@ -40,25 +40,23 @@ impl Ownership {
         let log = cluster.zookeeper().transaction_log();
         let owners_path = format!("/consumers/{group}/owners/{TOPIC}/");
         let ids_path = format!("/consumers/{group}/ids/{group}_");
-        let (owners, ids, gone, course) = Default::default();
-        let mut this = Self { log, owners_path, ids_path, owners, ids, gone, course };
+        let (owners, ids, gone, has_changed) = Default::default();
+        let mut this = Self { log, owners_path, ids_path, owners, ids, gone, has_changed };
         this.read();
         this
     }
 
     /// Takes in what was written to the log; whether anybody's ownership changed.
     pub fn read(&mut self) -> bool {
-        let before = self.course.len();
         for transaction in self.log.more().expect("ZooKeeper has a log") {
             self.apply(transaction);
         }
-        self.course.len() > before
+        std::mem::take(&mut self.has_changed)
     }
 
-    /// Forgets how it came, up to now.
+    /// Forgets the registrations that have ended so far.
     pub fn begin(&mut self) {
         self.read();
-        self.course.clear();
         self.gone.clear();
     }
 
@@ -82,7 +80,7 @@ impl Ownership {
             let consumer = thread.rsplit_once('-').map_or(thread.as_str(), |(consumer, _)| consumer);
             let member = consumer.rsplit_once('_').map_or(consumer, |(_, member)| member).to_owned();
             self.owners.insert(partition, Owned { member, session, since });
-            self.course.push((since, self.owners.len()));
+            self.has_changed = true;
         } else if let Some(member) = path.strip_prefix(&self.ids_path) {
             self.ids.insert(member.to_owned(), Registered { session, since });
         }
@@ -91,7 +89,7 @@ impl Ownership {
     fn delete(&mut self, path: &str, at: i64) {
         if let Some(partition) = self.partition(path) {
             self.owners.remove(&partition);
-            self.course.push((at, self.owners.len()));
+            self.has_changed = true;
         } else if let Some(member) = path.strip_prefix(&self.ids_path) {
             self.ids.remove(member);
             self.gone.insert(member.to_owned(), at);
@@ -104,7 +102,7 @@ impl Ownership {
         }
         self.ids.retain(|_, its| its.session != session);
         self.owners.retain(|_, owned| owned.session != session);
-        self.course.push((at, self.owners.len()));
+        self.has_changed = true;
     }
 
     fn partition(&self, path: &str) -> Option<i32> {
@@ -132,13 +130,5 @@ impl Ownership {
     /// Each partition with its owner and since when.
     pub fn owners(&self) -> impl Iterator<Item = (i32, &str, i64)> {
         self.owners.iter().map(|(partition, owned)| (*partition, owned.member.as_str(), owned.since))
-    }
-
-    /// Since [`Ownership::begin`]: the time in which some partition had no owner, and the most that had none at once.
-    pub fn without_owner(&self, partitions: usize) -> (i64, usize) {
-        let times = self.course.windows(2).filter(|pair| pair[0].1 < partitions);
-        let time = times.map(|pair| pair[1].0 - pair[0].0).sum();
-        let least = self.course.iter().map(|(_, owned)| *owned).min().unwrap_or(partitions);
-        (time, partitions - least)
     }
 }

@@ -1,5 +1,5 @@
-// Command franz-go follows the arguments and the report of ../tally. The tasks "read" (with franz-go's defaults) and
-// "copy" use assigned partitions and no commits. The task "transact" copies in a group, in transactions of 100 ms.
+// Command franz-go follows the arguments and the report of ../tally. The tasks "read" and "copy" use assigned
+// partitions and no commits. The task "transact" copies in a group, in transactions of 100 ms.
 package main
 
 import (
@@ -36,15 +36,17 @@ func main() {
 		kgo.ConsumeTopics(job["topic"]),
 	}
 	copies := job["task"] != "read"
-	if copies {
+	if fetch, isTuned := job["fetch"]; isTuned {
 		debug.SetGCPercent(400)
+		options = append(options, kgo.FetchMaxPartitionBytes(int32(must(strconv.Atoi(fetch)))))
+	}
+	if copies {
 		// idempotence and Java's partitioner for keys are the defaults
 		options = append(options,
 			kgo.RequiredAcks(kgo.AllISRAcks()),
 			kgo.ProducerBatchCompression(kgo.NoCompression()),
 			kgo.MaxBufferedRecords(1_000_000),
 			kgo.MaxBufferedBytes(64<<20),
-			kgo.FetchMaxPartitionBytes(2<<20),
 		)
 	}
 	output := job["output"]

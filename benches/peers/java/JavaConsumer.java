@@ -1,5 +1,6 @@
 import java.io.IOException;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
@@ -12,11 +13,14 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 final class JavaConsumer {
     public static void main(String[] arguments) throws IOException {
         Tally tally = new Tally(arguments);
-        Map<String, Object> properties = Map.of(
-            "bootstrap.servers", tally.text("bootstrap"),
-            "auto.offset.reset", "earliest",
+        Map<String, Object> properties = new HashMap<>(
+            Map.of("bootstrap.servers", tally.text("bootstrap"), "auto.offset.reset", "earliest"));
+        if (tally.text("fetch") != null) {
+            properties.put("max.partition.fetch.bytes", tally.text("fetch"));
+            properties.put("max.poll.records", "10000");
             // lets the kernel size the socket's buffer, as the other clients do; the default is 64 KiB
-            "receive.buffer.bytes", "-1");
+            properties.put("receive.buffer.bytes", "-1");
+        }
         ByteArrayDeserializer bytes = new ByteArrayDeserializer();
         KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(properties, bytes, bytes);
         consumer.assign(IntStream.range(0, (int) tally.number("partitions"))

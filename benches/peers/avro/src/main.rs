@@ -1,10 +1,5 @@
 //! Decodes Avro orders. The property `bench.decoding` selects what they become.
 
-#[path = "../../troupe/src/floor.rs"]
-mod floor;
-#[path = "../../../consume/link.rs"]
-mod link;
-
 use std::hint::black_box;
 use std::time::Duration;
 
@@ -16,9 +11,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use schema_registry_converter::blocking::{avro::AvroDecoder, schema_registry::SrSettings};
 use serde::Deserialize;
-use tally::Course;
-
-type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+use tally::{Course, Result};
 
 const WRITER: &str = include_str!("../order.avsc");
 
@@ -49,7 +42,7 @@ struct Line {
 }
 
 fn main() -> Result {
-    let course = Course::from_arguments().map_err(|error| error.to_string())?;
+    let course = Course::from_arguments()?;
     let property =
         |key| course.job.properties.iter().find(|it| it.0 == key).map(|it| it.1.as_str()).ok_or(key);
     let (url, decoding) = (property("schema.registry.url")?, property("bench.decoding")?);
@@ -59,9 +52,7 @@ fn main() -> Result {
     match course.job.mode.as_str() {
         // the allocator has shortcuts for a process's only thread, which no service's consumer is
         "avro-library" => std::thread::scope(|scope| {
-            let library =
-                scope.spawn(|| library(course, decoding, reader).map_err(|error| error.to_string()));
-            Ok(library.join().map_err(|_| "the library panicked")??)
+            scope.spawn(|| library(course, decoding, reader)).join().map_err(|_| "the library panicked")?
         }),
         "converter" => converter(course, url, decoding, reader),
         _ => troupe(course, url, decoding, reader),
@@ -72,7 +63,7 @@ fn main() -> Result {
 fn library(course: &'static Course, decoding: &str, reader: Option<&str>) -> Result {
     let (writer, reader) = (Schema::parse_str(WRITER)?, reader.map(Schema::parse_str).transpose()?);
     let avro = GenericDatumReader::builder(&writer).maybe_reader_schema(reader.as_ref()).build()?;
-    floor::consume(course, |value| {
+    bench_floor::consume(course, |value| {
         let data = &mut &value[5..];
         match decoding {
             "typed" => drop(black_box(avro.read_deser::<Order>(data)?)),

@@ -12,16 +12,13 @@ async fn main() -> Result {
     let course = Course::from_arguments()?;
     let job = &course.job;
     let kafka = Kafka::builder(&job.bootstrap).connect().await?;
-    let consumer = kafka
-        .consumer_without_group()
-        .auto_offset_reset(AutoOffsetReset::Earliest)
-        .enable_auto_commit(false)
+    let mut consumer =
+        kafka.consumer_without_group().auto_offset_reset(AutoOffsetReset::Earliest).enable_auto_commit(false);
+    if let Some(bytes) = job.fetch {
         // with the default of 500 for both, most of each response is dropped and fetched again
-        .max_poll_records(-1)
-        .max_buffered_records(0)
-        .max_partition_fetch_bytes(if job.task == Task::Copy { 2 << 20 } else { 1 << 20 })
-        .build()
-        .await?;
+        consumer = consumer.max_poll_records(-1).max_buffered_records(0).max_partition_fetch_bytes(bytes);
+    }
+    let consumer = consumer.build().await?;
     consumer.assign(&job.topic, (0..job.partitions).collect()).await?;
     if job.task == Task::Copy {
         return tokio::spawn(copy(course, consumer)).await?;

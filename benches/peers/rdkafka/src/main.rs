@@ -9,12 +9,11 @@ use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use tally::{Course, Result, Task};
 
 /// With the defaults, fetching stops for a second whenever 100,000 records or 64 MiB are queued.
-const TUNING: [(&str, &str); 5] = [
+const TUNING: [(&str, &str); 4] = [
     ("queued.min.messages", "1000000"),
     ("queued.max.messages.kbytes", "262144"),
     ("fetch.queue.backoff.ms", "10"),
     ("check.crcs", "true"),
-    ("enable.auto.commit", "false"),
 ];
 
 fn main() -> Result {
@@ -23,7 +22,11 @@ fn main() -> Result {
     let mut config = ClientConfig::new();
     // `assign` needs a group id, but does not join the group
     config.set("bootstrap.servers", &job.bootstrap).set("group.id", job.fresh_group());
-    config.extend(TUNING.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    config.set("enable.auto.commit", "false");
+    if let Some(bytes) = job.fetch {
+        config.extend(TUNING.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        config.set("fetch.message.max.bytes", bytes.to_string());
+    }
     if job.task == Task::Copy {
         // the producer is the slower side, so a long queue would only cost memory
         config.set("queued.min.messages", "100000").set("queued.max.messages.kbytes", "65536");

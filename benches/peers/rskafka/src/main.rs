@@ -27,8 +27,9 @@ async fn main() -> Result {
 
 async fn read(partition: PartitionClient, course: &'static Course) -> Result {
     let (mut counter, mut offset) = (course.counter(), 0);
+    let bytes = course.job.fetch.unwrap_or(PARTITION_BYTES);
     while offset < course.job.end {
-        let (records, _) = partition.fetch_records(offset, 1..PARTITION_BYTES, WAIT_MS).await?;
+        let (records, _) = partition.fetch_records(offset, 1..bytes, WAIT_MS).await?;
         for record in records {
             counter.add(record.offset, record.record.value.as_deref());
             offset = record.offset + 1;

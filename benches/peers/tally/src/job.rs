@@ -36,6 +36,8 @@ pub struct Job {
     pub millis: Duration,
     pub warmup: Duration,
     pub streams: u32,
+    /// The bytes that a tuned peer fetches per partition. A peer without them keeps all its defaults.
+    pub fetch: Option<i32>,
     pub bootstrap: String,
     pub zookeeper: String,
     pub properties: Vec<(String, String)>,
@@ -63,6 +65,7 @@ impl Job {
             "millis" => self.millis = Duration::from_millis(value.parse()?),
             "warmup" => self.warmup = Duration::from_millis(value.parse()?),
             "streams" => self.streams = value.parse()?,
+            "fetch" => self.fetch = Some(value.parse()?),
             "bootstrap" => self.bootstrap = value.to_owned(),
             "zookeeper" => self.zookeeper = value.to_owned(),
             _ if key.contains('.') => self.properties.push((key.to_owned(), value.to_owned())),

@@ -1,14 +1,13 @@
-//! Troupe with its default settings, in a group that commits; and the floor, which is built with the same codecs.
+//! Troupe with its default settings, in a group that commits.
 
 mod emit;
-mod floor;
-#[path = "../../../consume/link.rs"]
-mod link;
+
+use std::cell::RefCell;
 
 use actix::prelude::*;
 use futures_util::StreamExt;
 use kafka_troupe::{
-    Attach, ConsumerConfig, ConsumerSystem, HandlerResult, KafkaStream, Record, RecordBatch, Subscription,
+    ConsumerConfig, ConsumerSystem, HandlerResult, KafkaStream, Record, RecordBatch, Subscription,
 };
 use tally::{Counter, Course, Job, Task};
 
@@ -19,9 +18,8 @@ const BATCH: usize = 500;
 
 fn main() -> Result {
     let course = Course::from_arguments().map_err(|error| error.to_string())?;
-    match course.job.mode.as_str() {
-        "floor" => floor::consume(course, |_| Ok(())),
-        _ if course.job.task == Task::Copy => System::new().block_on(emit::copy(course)),
+    match course.job.task {
+        Task::Copy => System::new().block_on(emit::copy(course)),
         _ => System::new().block_on(consume(course)),
     }
 }
@@ -32,11 +30,16 @@ async fn consume(course: &'static Course) -> Result {
     let subscription = Subscription::topic(&job.topic).streams(job.streams);
     let subscription = match job.mode.as_str() {
         "batches" => subscription.handle_batches(BATCH, make),
-        "handler" | "classic" | "kip848" => subscription.handle(make),
+        "handler" | "classic" => subscription.handle(make),
+        "async" => subscription.handle_async(async move |record| {
+            // all streams share the closure
+            thread_local!(static COUNTER: RefCell<Option<Counter>> = const { RefCell::new(None) });
+            COUNTER.with_borrow_mut(|counter| {
+                counter.get_or_insert_with(|| course.counter()).add(record.offset(), record.value());
+            });
+            HandlerResult::Ok(())
+        }),
         "pull" => subscription.pull(),
-        "attach_to" => {
-            subscription.attach_to(Reader::start_in_arbiter(&Arbiter::new().handle(), move |_| make()))
-        }
         "send_to" => {
             let actor = Reader::start_in_arbiter(&Arbiter::new().handle(), move |_| make());
             subscription.send_to(actor.recipient())
@@ -66,7 +69,6 @@ fn config(job: &Job) -> Result<ConsumerConfig> {
         "exactly-once" => {
             config.property("group.protocol", "classic").property("troupe.exactly.once", "true")
         }
-        "kip848" => config.property("group.protocol", "consumer"),
         _ => config.property("zookeeper.connect", &job.zookeeper),
     };
     if !job.bootstrap.is_empty() {
@@ -82,14 +84,6 @@ struct Reader(Counter);
 
 impl Actor for Reader {
     type Context = Context<Self>;
-}
-
-impl Handler<Attach<Self>> for Reader {
-    type Result = ();
-
-    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
-        attach.to(ctx);
-    }
 }
 
 impl Handler<Record> for Reader {

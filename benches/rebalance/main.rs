@@ -3,33 +3,21 @@
 //! `cargo bench --bench rebalance [-- --partitions 64 --rounds 5 ...]` starts a real ZooKeeper and broker for each
 //! number of partitions, and producers that write to all of them. In each round each kind of member has a group of
 //! its own, in turn: of two members that are settled, a third joins, leaves, joins again and is killed. Each member is
-//! a process: `troupe consume`, and Kafka's console consumer. The times come from ZooKeeper's transaction log
-//! and by the members' output. Machines are noisy: only ratios of one run count. Results are in `benches/RESULTS.md`.
+//! a process: `troupe consume`, or a warm JVM (`peers/java/Warm.java`). The times come from ZooKeeper's transaction log
+//! and from the members' output. Machines are noisy: only ratios of one run count. Results are in `benches/RESULTS.md`.
 //!
-//! `--scenario join` and `--scenario switch` measure groups that brokers coordinate; see the modules of those names.
-//! `--scenario scale` measures a large ZooKeeper group.
+//! `--scenario join` measures a group that brokers coordinate.
 
-#[path = "rebalance/flow.rs"]
 mod flow;
-#[path = "rebalance/group.rs"]
 mod group;
-#[path = "rebalance/join.rs"]
 mod join;
-#[path = "consume/link.rs"]
+#[path = "../consume/link.rs"]
 mod link;
-#[path = "rebalance/load.rs"]
 mod load;
-#[path = "rebalance/member.rs"]
 mod member;
-#[path = "rebalance/ownership.rs"]
 mod ownership;
-#[path = "consume/produce_request.rs"]
+#[path = "../consume/produce_request.rs"]
 mod produce_request;
-#[path = "rebalance/scale.rs"]
-mod scale;
-#[path = "rebalance/switch.rs"]
-mod switch;
-#[path = "rebalance/table.rs"]
 mod table;
 
 use std::collections::BTreeMap;
@@ -53,10 +41,6 @@ enum Scenario {
     Zookeeper,
     /// Joins in a group that brokers coordinate, against the Java consumer
     Join,
-    /// The switch of a running group from ZooKeeper to the brokers and back
-    Switch,
-    /// A join in a large ZooKeeper group, and a single member that commits all its partitions to Kafka
-    Scale,
 }
 
 #[derive(Parser)]
@@ -70,27 +54,18 @@ struct Arguments {
     /// The heartbeat interval of the join scenario; with a long one, the phase of the heartbeats decides the result
     #[arg(long, default_value_t = 100)]
     heartbeat_ms: u32,
-    /// Numbers of partitions; 10000 in the scale scenario
-    #[arg(long, value_delimiter = ',', default_values_t = [64, 1000], default_value_if("scenario", "scale", "10000"))]
+    /// Numbers of partitions
+    #[arg(long, value_delimiter = ',', default_values_t = [64, 1000])]
     partitions: Vec<usize>,
-    /// The size of the group before the join in the scale scenario
-    #[arg(long, default_value_t = 100)]
-    members: usize,
     /// How often each kind of group goes through all events
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Only these kinds of members in the zookeeper scenario: troupe, scala
     #[arg(long, value_delimiter = ',')]
     only: Vec<Kind>,
-    /// Records per second to each partition; 20 up to 100 partitions, else 1
-    #[arg(long)]
-    rate: Option<u32>,
     /// A consumer property for Troupe; may be given more than once
     #[arg(long, value_name = "KEY=VALUE")]
     property: Vec<String>,
-    /// Another `troupe` program, to compare builds
-    #[arg(long, default_value = env!("CARGO_BIN_EXE_troupe"))]
-    troupe: String,
     /// Members' logs of this level (RUST_LOG) go to stderr
     #[arg(long)]
     log: Option<String>,
@@ -122,8 +97,6 @@ fn main() -> Result {
     match arguments.scenario {
         Scenario::Zookeeper => table::print(&for_each_size(&arguments, measure)?),
         Scenario::Join => join::print(&for_each_size(&arguments, join::measure)?),
-        Scenario::Switch => switch::print(&for_each_size(&arguments, switch::measure)?),
-        Scenario::Scale => scale::print(arguments.members, &for_each_size(&arguments, scale::measure)?),
     }
     Ok(())
 }
@@ -135,37 +108,31 @@ fn for_each_size<T>(
     arguments.partitions.iter().map(|&partitions| Ok((partitions, measure(arguments, partitions)?))).collect()
 }
 
-/// Starts the servers and creates the topic.
-fn start_cluster(builder: ClusterBuilder, partitions: usize) -> Result<Cluster> {
+/// Starts the servers and the producer.
+fn set_up(builder: ClusterBuilder, partitions: usize) -> Result<(Cluster, Load)> {
     let cluster = builder.start()?;
     match cluster.create_topic(TOPIC, i32::try_from(partitions)?, 1) {
         // so many partitions may take longer than one attempt
         Ok(()) | Err(ClusterError::Kafka { code: EXISTS, .. }) => cluster.wait_for_leaders(TOPIC)?,
         Err(error) => return Err(error.into()),
     }
-    Ok(cluster)
-}
-
-/// Starts the cluster and the producer.
-fn set_up(builder: ClusterBuilder, arguments: &Arguments, partitions: usize) -> Result<(Cluster, Load)> {
-    let cluster = start_cluster(builder, partitions)?;
     // a KRaft broker lists itself as the leader before it accepts records
     cluster.log_end_offsets(TOPIC)?;
-    let rate = arguments.rate.unwrap_or(if partitions <= 100 { 20 } else { 1 });
+    let rate = if partitions <= 100 { 20 } else { 1 };
     let load = Load::start(cluster.broker(0).port(), partitions, rate);
     Ok((cluster, load))
 }
 
 fn measure(arguments: &Arguments, partitions: usize) -> Result<Outcomes> {
-    let (cluster, load) = set_up(Cluster::builder().kafka(KafkaVersion::V1_1_1), arguments, partitions)?;
+    let (cluster, load) = set_up(Cluster::builder().kafka(KafkaVersion::V1_1_1), partitions)?;
     let mut outcomes = Outcomes::new();
     for round in 0..arguments.rounds {
         for &kind in Kind::value_variants() {
             if arguments.only.is_empty() || arguments.only.contains(&kind) {
                 let group =
-                    Group::new(&cluster, &load, arguments, kind, format!("{kind}-{round}"), partitions)?;
+                    Group::new(&cluster, &load, arguments, kind, format!("{kind:?}-{round}"), partitions)?;
                 for (event, outcome) in group.go_through_all()? {
-                    eprintln!("{partitions} partitions, round {round}, {kind}, {event:?}: {outcome:?}");
+                    eprintln!("{partitions} partitions, round {round}, {kind:?}, {event:?}: {outcome:?}");
                     outcomes.entry((event, kind)).or_default().push(outcome);
                 }
             }

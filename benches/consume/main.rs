@@ -7,32 +7,20 @@
 //!
 //! A full run needs about 12 GB of page cache, and as much space in the temporary folder.
 
-#[path = "consume/batches.rs"]
 mod batches;
-#[path = "consume/cases.rs"]
 mod cases;
-#[path = "consume/chart.rs"]
-mod chart;
-#[path = "consume/contender.rs"]
 mod contender;
-#[path = "consume/link.rs"]
 mod link;
-#[path = "consume/output.rs"]
 mod output;
-#[path = "consume/produce.rs"]
 mod produce;
-#[path = "consume/produce_request.rs"]
 mod produce_request;
-#[path = "consume/servers.rs"]
 mod servers;
-#[path = "consume/table.rs"]
 mod table;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use batches::Codec;
-use cases::{Case, Workload};
+use cases::{Case, Distance, Workload};
 use clap::Parser;
 use contender::{Contender, Report};
 use servers::Servers;
@@ -56,12 +44,12 @@ struct Arguments {
     /// Partitions of the topic (all cases)
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Vec<i32>,
-    /// Round trips in ms (distance; pipeline and transactions, where 0 is loopback)
+    /// Links as MILLISECONDS of a round trip, or MILLISECONDS@MBIT; 0 is loopback (distance, pipeline, transactions)
     #[arg(long, value_delimiter = ',')]
-    delay: Vec<u16>,
-    /// Brokers of the cluster (distance)
-    #[arg(long, value_delimiter = ',')]
-    brokers: Vec<usize>,
+    link: Vec<Distance>,
+    /// Brokers of the cluster; the floor needs 1
+    #[arg(long, default_value_t = 1)]
+    brokers: usize,
     /// Codecs of the batches (cost)
     #[arg(long, value_delimiter = ',')]
     codec: Vec<Codec>,
@@ -77,15 +65,15 @@ struct Arguments {
     /// The streams of a Troupe member
     #[arg(long)]
     streams: Option<u32>,
-    /// The brokers' release [default: 3.9.1, and 4.1.1 for groups]
-    #[arg(long)]
-    kafka: Option<KafkaVersion>,
+    /// The brokers' release
+    #[arg(long, default_value = "3.9.1")]
+    kafka: KafkaVersion,
     /// A consumer property for Troupe; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     property: Vec<String>,
-    /// Write an SVG chart of the rates at a distance
-    #[arg(long, value_name = "FILE")]
-    chart: Option<PathBuf>,
+    /// The MiB that a tuned peer fetches from a distant broker, divided among the partitions (distance)
+    #[arg(long, default_value_t = 32)]
+    fetch_mib: i32,
     /// Measure nothing: print each contender's command, and keep the servers running until interrupted
     #[arg(long)]
     keep: bool,
@@ -104,9 +92,6 @@ fn main() -> Result {
     if workloads.is_empty() {
         return Err("these options leave nothing to measure".into());
     }
-    if arguments.chart.is_some() && !workloads.iter().any(|it| it.case == Case::Distance) {
-        return Err("--chart needs the case distance".into());
-    }
     let mut programs: BTreeSet<_> =
         workloads.iter().flat_map(|it| &it.contenders).map(|it| it.program()).collect();
     programs.extend(workloads.iter().any(|it| it.case == Case::Transactions).then_some(output::COUNTER));
@@ -115,14 +100,13 @@ fn main() -> Result {
     for workloads in workloads.chunk_by(|one, other| one.setup == other.setup) {
         let mut servers = Servers::start(workloads)?;
         let mut trickles = Vec::new();
-        for (index, workload) in workloads.iter().enumerate() {
+        for workload in workloads {
             let trickle = servers.prepare(&workload.topic)?;
             if arguments.keep {
                 print_commands(workload, &servers, &arguments)?;
                 trickles.push(trickle);
             } else {
-                let is_cold = index == 0 || workloads[index - 1].case != workload.case;
-                results.push(measure(workload, &servers, &arguments, is_cold)?);
+                results.push(measure(workload, &servers, &arguments)?);
             }
         }
         if arguments.keep {
@@ -136,9 +120,6 @@ fn main() -> Result {
         }
     }
     table::print(&results);
-    if let Some(file) = &arguments.chart {
-        std::fs::write(file, chart::draw(&results))?;
-    }
     match results.iter().map(|it| it.failures).sum() {
         0 => Ok(()),
         failures => Err(format!("{failures} runs failed and are missing from the tables").into()),
@@ -147,7 +128,7 @@ fn main() -> Result {
 
 fn print_commands(workload: &Workload, servers: &Servers, arguments: &Arguments) -> Result {
     for contender in &workload.contenders {
-        let mut words = contender.command(workload, servers, &arguments.property)?;
+        let mut words = contender.command(workload, servers, arguments)?;
         if workload.case.copies() {
             output::create(&mut words, workload, servers)?;
         }
@@ -159,21 +140,16 @@ fn print_commands(workload: &Workload, servers: &Servers, arguments: &Arguments)
     Ok(())
 }
 
-/// Runs the contenders in interleaved rounds. If the broker is cold, a discarded run warms it up.
-fn measure<'a>(
-    workload: &'a Workload,
-    servers: &Servers,
-    arguments: &Arguments,
-    is_cold: bool,
-) -> Result<Measured<'a>> {
-    let command = |contender: &Contender| contender.command(workload, servers, &arguments.property);
+/// Runs the contenders in interleaved rounds. A discarded run warms up the broker and the page cache.
+fn measure<'a>(workload: &'a Workload, servers: &Servers, arguments: &Arguments) -> Result<Measured<'a>> {
+    let command = |contender: &Contender| contender.command(workload, servers, arguments);
     let commands = workload.contenders.iter().map(command).collect::<Result<Vec<_>>>()?;
     let mut first_output = None;
     let mut run = |index: usize| match workload.case.copies() {
         true => output::run(commands[index].clone(), workload, servers, &mut first_output),
         false => Report::of(&commands[index], workload),
     };
-    if is_cold && !matches!(workload.case, Case::Idle | Case::Memory) {
+    if !matches!(workload.case, Case::Idle | Case::Memory) {
         // a failure repeats in the first round, which reports it
         let _ = run(0);
     }

@@ -1,0 +1,3 @@
+fn main() -> tally::Result {
+    bench_floor::consume(tally::Course::from_arguments()?, |_| Ok(()))
+}

@@ -1,0 +1,31 @@
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.common.errors.WakeupException;
+import org.apache.kafka.common.serialization.StringDeserializer;
+
+/** Kafka's Java consumer as a {@link Warm} member. */
+final class JavaMember {
+    public static void main(String[] arguments) throws Exception {
+        Warm.run(arguments, (properties, out) -> {
+            StringDeserializer text = new StringDeserializer();
+            KafkaConsumer<String, String> consumer = new KafkaConsumer<>(properties, text, text);
+            Runnable read = () -> {
+                try (consumer) {
+                    consumer.subscribe(List.of(arguments[0]));
+                    while (true) {
+                        consumer.poll(Duration.ofSeconds(1)).forEach(record -> out.println(record.value()));
+                    }
+                } catch (WakeupException expected) {
+                    // the member has left
+                }
+            };
+            CompletableFuture<Void> left = CompletableFuture.runAsync(read, task -> new Thread(task).start());
+            return () -> {
+                consumer.wakeup();
+                left.join();
+            };
+        });
+    }
+}
