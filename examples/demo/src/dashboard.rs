@@ -3,22 +3,23 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
-use actix_web::dev::ServerHandle;
-use actix_web::{App, HttpServer};
 use kafka_troupe::ConsumerHandle;
-use kafka_troupe::web::{Dashboard, scope};
+use kafka_troupe::web::{Dashboard, router};
+use tokio::sync::oneshot;
 
 /// Serves the dashboard on a free port until the demo exits.
 pub struct DashboardServer {
     listener: TcpListener,
     address: SocketAddr,
-    server: ServerHandle,
+    /// Dropping it ends the server.
+    serving: oneshot::Sender<()>,
 }
 
 impl DashboardServer {
     pub fn start(member: ConsumerHandle) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
-        Ok(Self { address: listener.local_addr()?, server: serve(&listener, member)?, listener })
+        listener.set_nonblocking(true)?;
+        Ok(Self { address: listener.local_addr()?, serving: serve(&listener, member)?, listener })
     }
 
     pub fn url(&self) -> String {
@@ -26,19 +27,16 @@ impl DashboardServer {
     }
 
     /// Shows another member at the same address.
-    pub async fn follow(&mut self, member: ConsumerHandle) -> io::Result<()> {
-        self.server.stop(false).await;
-        self.server = serve(&self.listener, member)?;
+    pub fn follow(&mut self, member: ConsumerHandle) -> io::Result<()> {
+        self.serving = serve(&self.listener, member)?;
         Ok(())
     }
 }
 
-fn serve(listener: &TcpListener, member: ConsumerHandle) -> io::Result<ServerHandle> {
-    let dashboard = Dashboard::new([member]);
-    let app = move || App::new().service(scope("", &dashboard));
-    // Ctrl-C ends the whole demo
-    let server = HttpServer::new(app).workers(1).disable_signals().listen(listener.try_clone()?)?.run();
-    let handle = server.handle();
-    actix::spawn(server);
-    Ok(handle)
+fn serve(listener: &TcpListener, member: ConsumerHandle) -> io::Result<oneshot::Sender<()>> {
+    let routes: axum::Router = router("", &Dashboard::new([member]));
+    let server = axum::serve(tokio::net::TcpListener::from_std(listener.try_clone()?)?, routes);
+    let (serving, ended) = oneshot::channel();
+    actix::spawn(server.with_graceful_shutdown(async { ended.await.unwrap_or_default() }).into_future());
+    Ok(serving)
 }

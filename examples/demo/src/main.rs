@@ -12,6 +12,7 @@
 //! - `scenario` drives the `servers`, the `member`s and the producer (`producing`).
 //! - `board`, `live` and `dashboard` show the running group.
 //! - `handled_log`, `observer`, `audit` and `report` check the result.
+//! - `tour` then runs a short pipeline with Avro, retries, dead letters, transactions and state.
 
 mod audit;
 mod board;
@@ -24,6 +25,7 @@ mod producing;
 mod report;
 mod scenario;
 mod servers;
+mod tour;
 
 use std::error::Error;
 use std::io::{self, Write};
@@ -123,6 +125,7 @@ async fn run(servers: &Servers, records: u64, keep: bool) -> Result<bool> {
         text += "ok: nothing missing, duplicates within the bound, one owner at a time, all committed\n";
     }
     io::stdout().write_all(text.as_bytes())?;
+    io::stdout().write_all(tour::run(servers).await?.as_bytes())?;
     if keep {
         io::stdout().write_all(things_to_try(servers, &report, &scenario.dashboard()).as_bytes())?;
         scenario.keep().await?;

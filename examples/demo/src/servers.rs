@@ -7,7 +7,7 @@ use std::time::Duration;
 use kafka_troupe::actors::{ConnectOptions, Transport};
 use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe::testkit::TestCluster;
-use kafka_troupe::{ConsumerHandle, ConsumerSystem, TopicPartition};
+use kafka_troupe::{Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, TopicPartition};
 use tempfile::TempDir;
 use troupe_cluster::{Cluster, ClusterError, KafkaVersion, ProduceRecord};
 
@@ -16,6 +16,7 @@ use crate::board::{Board, State};
 use crate::member::{self, GROUP, MemberArgs, MemberProcess, TOPIC};
 use crate::observer::Observer;
 use crate::producing::{PARTITIONS, Producing};
+use crate::tour;
 
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -57,7 +58,7 @@ pub enum Kind {
 }
 
 impl Servers {
-    /// Starts real servers, or in-memory ones if Java or Kafka cannot be installed, and creates the topic.
+    /// Starts real servers, or in-memory ones if Java or Kafka cannot be installed, and creates the topics.
     pub fn start(coordination: Coordination) -> Result<Self> {
         let (kafka, has_zookeeper) = (coordination.kafka(), coordination != Coordination::Kafka);
         let kind = match troupe_cluster::jars(kafka) {
@@ -68,6 +69,7 @@ impl Servers {
                 );
                 let cluster = Cluster::builder().kafka(kafka).zookeepers(has_zookeeper.into()).start()?;
                 cluster.create_topic(TOPIC, PARTITIONS, 1)?;
+                tour::TOPICS.iter().try_for_each(|topic| cluster.create_topic(topic, 1, 1))?;
                 Kind::Real(cluster)
             }
             Err(error @ ClusterError::Fetch { .. }) => {
@@ -77,6 +79,7 @@ impl Servers {
                 );
                 let cluster =
                     if has_zookeeper { TestCluster::new() } else { TestCluster::without_zookeeper(1) };
+                tour::TOPICS.iter().for_each(|topic| cluster.create_topic(topic, 1));
                 Kind::InMemory(cluster.topic(TOPIC, PARTITIONS as usize), TempDir::new()?)
             }
             Err(error) => return Err(error.into()),
@@ -170,6 +173,25 @@ impl Servers {
         }
     }
 
+    fn builder(&self, config: ConsumerConfig) -> Builder {
+        match &self.kind {
+            Kind::Real(_) => ConsumerSystem::builder(config),
+            Kind::InMemory(cluster, _) => cluster.builder(config),
+        }
+    }
+
+    /// Returns the builder of a member that uses transactions, in a group that the broker coordinates.
+    pub fn transactional_builder(&self) -> Result<Builder> {
+        let config = ConsumerConfig::builder().bootstrap_servers(self.addresses().1).group_id("pipeline");
+        Ok(self.builder(
+            config
+                .properties(
+                    "auto.offset.reset=earliest\ntroupe.exactly.once=true\nisolation.level=read_committed",
+                )
+                .build()?,
+        ))
+    }
+
     /// Starts a member in this process.
     pub async fn start_member(
         &self,
@@ -177,10 +199,7 @@ impl Servers {
         coordination: Coordination,
         board: &Arc<Board>,
     ) -> Result<ConsumerHandle> {
-        let builder = |config| match &self.kind {
-            Kind::Real(_) => ConsumerSystem::builder(config),
-            Kind::InMemory(cluster, _) => cluster.builder(config),
-        };
+        let builder = |config| self.builder(config);
         board.add(name, std::process::id());
         let consumer = member::join(&self.arguments(name, coordination), builder).await?;
         actix::spawn(member::watch(consumer.clone(), name.to_owned(), Arc::clone(board)));

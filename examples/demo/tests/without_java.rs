@@ -32,6 +32,7 @@ fn demo(flags: &[&str]) -> String {
         "using in-memory servers",
         "the dashboard is at http://",
         "8,000 produced, 8,000 handled",
+        "state       1000 cents",
     ] {
         assert!(text.contains(expected), "{expected:?} is missing from:\n{text}");
     }

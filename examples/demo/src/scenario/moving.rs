@@ -41,7 +41,7 @@ impl Scenario<'_> {
         self.leave().await;
         self.live.say(&format!("member {local} joins"));
         (self.name, self.local) = (local, self.servers.start_member(local, coordination, &self.board).await?);
-        self.dashboard.follow(self.local.clone()).await?;
+        self.dashboard.follow(self.local.clone())?;
         self.until_shared().await
     }
 
