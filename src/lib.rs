@@ -42,6 +42,7 @@
 //!
 //! | To | See |
 //! |---|---|
+//! | Build a first service, and deploy it | `docs/tutorial.md` and `docs/deployment.md` in the package |
 //! | Configure and start a member | [`ConsumerConfig`], [`Builder`], [`Builder::spawn`] |
 //! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
@@ -97,25 +98,18 @@ pub mod testkit;
 #[cfg(any(feature = "web", feature = "axum"))]
 pub mod web;
 
-#[cfg(doctest)]
-#[doc = include_str!("../docs/handlers.md")]
-struct HandlersPage;
+/// Makes the code in these pages of the manual doctests.
+macro_rules! test_pages {
+    ($($page:ident)*) => {$(
+        #[cfg(doctest)]
+        #[doc = include_str!(concat!("../docs/", stringify!($page), ".md"))]
+        mod $page {}
+    )*};
+}
 
-#[cfg(doctest)]
-#[doc = include_str!("../docs/state.md")]
-struct StatePage;
-
-#[cfg(doctest)]
-#[doc = include_str!("../docs/producing.md")]
-struct ProducingPage;
-
-#[cfg(doctest)]
-#[doc = include_str!("../docs/avro.md")]
-struct AvroPage;
-
-#[cfg(doctest)]
-#[doc = include_str!("../docs/security.md")]
-struct SecurityPage;
+mod manual {
+    test_pages!(avro deployment handlers producing rdkafka security state tutorial);
+}
 
 pub use kafka_troupe_actors as actors;
 pub use kafka_troupe_proto as proto;

@@ -5,7 +5,7 @@
 //! - [`rebalance`]: a member joins a group on a real cluster.
 //! - [`browser`], [`fixture`], [`server`]: the driver, the data and the HTTP server.
 //!
-//! Screenshots are saved in `target/dashboard`. `docs/dashboard.png` is the top of `figures.png`.
+//! Screenshots are saved in `target/dashboard`.
 
 mod browser;
 mod fixture;
