@@ -140,7 +140,7 @@ pub struct RetriedRecord {
     /// The record's offset.
     #[prost(int64, tag = "3")]
     pub offset: i64,
-    /// The number of failed attempts.
+    /// The number of failed attempts. It is 0 while the record waits for its decoder.
     #[prost(uint32, tag = "4")]
     pub attempts: u32,
     /// The time of the first failure, in epoch milliseconds.
@@ -149,7 +149,7 @@ pub struct RetriedRecord {
     /// The handler's last error.
     #[prost(string, tag = "6")]
     pub why: ::prost::alloc::string::String,
-    /// Whether the retries have lasted for troupe.handler.stuck.ms.
+    /// Whether the retries have lasted for troupe.handler.stuck.ms, or the wait for the decoder for 15 s.
     #[prost(bool, tag = "7")]
     pub is_stuck: bool,
 }
