@@ -228,7 +228,12 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 let base = new(1000, 2_000_000, 1500, &[&[Handler], &PEERS[..]].concat());
                 let all = [Distance { millis: 2, ..FAR }, FAR, Distance { mbit: 1000, ..FAR }];
                 let links = or(&arguments.link, if partitions == 8 { &all } else { &[FAR] });
-                links.into_iter().map(|link| Workload { link, ..base.clone() }).collect()
+                // on a slow link, what a peer has fetched before its first record would be much of a short run
+                let millis = |link: Distance| if link.mbit > 0 { 6000 } else { base.millis };
+                links
+                    .into_iter()
+                    .map(|link| Workload { link, millis: millis(link), ..base.clone() })
+                    .collect()
             }
             Case::Pipeline => pipeline(&new(0, 0, 0, &[Emit, Rdkafka, Krafka, FranzGo]), arguments),
             Case::Transactions => {
