@@ -91,7 +91,7 @@ impl<'a> Group<'a> {
                 return Err(format!("{} has delivered {lost} records to nobody", self.name).into());
             }
             // it may: it commits what it has not printed, and resolves `largest` anew where nothing was committed
-            (lost, Kind::Scala) => eprintln!("{} has delivered {lost} records to nobody", self.name),
+            (lost, _) => eprintln!("{} has delivered {lost} records to nobody", self.name),
         }
         Ok(outcomes)
     }

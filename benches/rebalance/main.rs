@@ -1,6 +1,6 @@
 //! How long a rebalance takes: a group of Troupe members against one of the old Scala consumer's, in one run.
 //!
-//! `cargo bench --bench rebalance [-- --partitions 64 --rounds 5 ...]` starts a real ZooKeeper and broker for each
+//! `cargo bench --bench rebalance [-- --partitions 1000 --rounds 5 ...]` starts a real ZooKeeper and broker for each
 //! number of partitions, and producers that write to all of them. In each round each kind of member has a group of
 //! its own, in turn: of two members that are settled, a third joins, leaves, joins again and is killed. Each member is
 //! a process: `troupe consume`, or a warm JVM (`peers/java/Warm.java`). The times come from ZooKeeper's transaction log
@@ -55,12 +55,12 @@ struct Arguments {
     #[arg(long, default_value_t = 100)]
     heartbeat_ms: u32,
     /// Numbers of partitions
-    #[arg(long, value_delimiter = ',', default_values_t = [64, 1000])]
+    #[arg(long, value_delimiter = ',', default_value = "64")]
     partitions: Vec<usize>,
     /// How often each kind of group goes through all events
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Only these kinds of members in the zookeeper scenario: troupe, scala
+    /// Only these kinds of members in the zookeeper scenario: troupe, scala, scala-defaults
     #[arg(long, value_delimiter = ',')]
     only: Vec<Kind>,
     /// A consumer property for Troupe; may be given more than once

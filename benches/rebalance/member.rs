@@ -13,7 +13,9 @@ use crate::{Arguments, Result, TOPIC};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
 pub enum Kind {
     Troupe,
+    /// With a backoff of 50 ms after a conflict, instead of 2 s.
     Scala,
+    ScalaDefaults,
 }
 
 /// Microseconds since the epoch: the clock that ZooKeeper's log goes by.
@@ -68,10 +70,15 @@ impl Member {
                 let servers = ["--zookeeper", &cluster.zookeeper_connect()];
                 troupe(arguments, servers, group, &[format!("consumer.id={name}")])
             }
-            // on a busy machine its default of 4 attempts would end it for good; this changes no time before that
-            Kind::Scala => {
-                let own = format!("group.id={group} consumer.id={name} rebalance.max.retries=20");
+            Kind::Scala | Kind::ScalaDefaults => {
+                // on a busy machine its default of 4 attempts would end it for good; this changes no time before that
+                let own = format!("group.id={group} consumer.id={name} rebalance.max.retries=1000");
                 let mut command = java("ScalaMember", KafkaVersion::V1_1_1)?;
+                command
+                    .args(own.split(' '))
+                    .arg(format!("zookeeper.connect={}", cluster.zookeeper_connect()));
+                let only_in = if kind == Kind::Scala { "" } else { "warm." };
+                command.arg(format!("{only_in}rebalance.backoff.ms=50"));
                 command
                     .args(own.split(' '))
                     .arg(format!("zookeeper.connect={}", cluster.zookeeper_connect()));

@@ -7,6 +7,9 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 
 /** Kafka's Java consumer as a {@link Warm} member. */
 final class JavaMember {
+    /** Short, so that a member without records never waits in a poll while its assignment changes. */
+    private static final Duration POLL = Duration.ofMillis(10);
+
     public static void main(String[] arguments) throws Exception {
         Warm.run(arguments, (properties, out) -> {
             StringDeserializer text = new StringDeserializer();
@@ -15,7 +18,7 @@ final class JavaMember {
                 try (consumer) {
                     consumer.subscribe(List.of(arguments[0]));
                     while (true) {
-                        consumer.poll(Duration.ofSeconds(1)).forEach(record -> out.println(record.value()));
+                        consumer.poll(POLL).forEach(record -> out.println(record.value()));
                     }
                 } catch (WakeupException expected) {
                     // the member has left
