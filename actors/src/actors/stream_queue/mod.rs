@@ -6,7 +6,7 @@
 //! thread ([`Attach`]), and is neither stopped nor recreated by the stream. With one actor per partition
 //! (`partition_actors`), each of them is a consumer of its own queue.
 //!
-//! - *Mailbox*: requests [`NextChunk`], [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
+//! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
 //!   [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`; decisions of the failure policy ([`PartitionFailed`],
 //!   [`StreamFailed`], [`Skipped`], [`DeadLettered`]).
 //! - *State*: the queues, the consumer's pending request, the partitions with their gaps and read errors, the handler
