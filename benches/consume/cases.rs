@@ -235,9 +235,13 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                     .map(|link| Workload { link, millis: millis(link), ..base.clone() })
                     .collect()
             }
-            Case::Pipeline => pipeline(&new(0, 0, 0, &[Emit, Rdkafka, Krafka, FranzGo]), arguments),
+            Case::Pipeline => {
+                let peers = [Rdkafka, RdkafkaDefaults, Krafka, KrafkaDefaults, FranzGo, FranzGoDefaults];
+                pipeline(&new(0, 0, 0, &[&[Emit], &peers[..]].concat()), arguments)
+            }
             Case::Transactions => {
-                pipeline(&new(0, 0, 0, &[ExactlyOnce, Classic, FranzGo, JavaPipeline]), arguments)
+                let peers = [FranzGo, FranzGoDefaults, JavaPipeline, JavaPipelineDefaults];
+                pipeline(&new(0, 0, 0, &[&[ExactlyOnce, Classic], &peers[..]].concat()), arguments)
             }
             Case::Avro => {
                 let base = new(100, 3_000_000, 20_000, &[AvroLibrary, Avro, Converter]);
@@ -287,7 +291,11 @@ fn pipeline(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
     let mut all = Vec::new();
     for size in or(&arguments.size, &[100, 1000]) {
         let topic = Topic { size, records: (750_000_000 / size.max(250)) as i64, ..base.topic };
-        let at = |link| Workload { topic, link, ..base.clone() };
+        let at = |link| {
+            // the case `distance` shows what a round trip does to the peers' defaults
+            let contenders = base.contenders.iter().filter(|it| link == LOOPBACK || !it.has_defaults());
+            Workload { topic, link, contenders: contenders.copied().collect(), ..base.clone() }
+        };
         all.extend(or(&arguments.link, &[LOOPBACK, FAR]).into_iter().map(at));
     }
     all

@@ -41,6 +41,7 @@ pub enum Contender {
     Java,
     JavaDefaults,
     JavaPipeline,
+    JavaPipelineDefaults,
     Scala,
     ScalaDefaults,
 }
@@ -65,14 +66,14 @@ impl Contender {
             Self::Krafka | Self::KrafkaDefaults => "krafka",
             Self::FranzGo | Self::FranzGoDefaults => "franz-go",
             Self::Java | Self::JavaDefaults => "Java consumer",
-            Self::JavaPipeline => "Java consumer and producer",
+            Self::JavaPipeline | Self::JavaPipelineDefaults => "Java consumer and producer",
             Self::Scala | Self::ScalaDefaults => "Scala consumer",
         };
         format!("{name}{}", if self.has_defaults() { ", defaults" } else { "" })
     }
 
     /// Whether this is a peer without an expert's settings.
-    fn has_defaults(self) -> bool {
+    pub fn has_defaults(self) -> bool {
         self.to_string().ends_with("-defaults")
     }
 
@@ -85,7 +86,9 @@ impl Contender {
             Self::Krafka | Self::KrafkaDefaults => Program::Rust("krafka"),
             Self::FranzGo | Self::FranzGoDefaults => Program::Go,
             Self::Java | Self::JavaDefaults => Program::Java("JavaConsumer", KafkaVersion::V3_9_1),
-            Self::JavaPipeline => Program::Java("JavaPipeline", KafkaVersion::V3_9_1),
+            Self::JavaPipeline | Self::JavaPipelineDefaults => {
+                Program::Java("JavaPipeline", KafkaVersion::V3_9_1)
+            }
             Self::Scala | Self::ScalaDefaults => Program::Java("ScalaConsumer", KafkaVersion::V1_1_1),
             _ => Program::Rust("troupe"),
         }

@@ -38,16 +38,15 @@ func main() {
 	copies := job["task"] != "read"
 	if fetch, isTuned := job["fetch"]; isTuned {
 		debug.SetGCPercent(400)
-		options = append(options, kgo.FetchMaxPartitionBytes(int32(must(strconv.Atoi(fetch)))))
-	}
-	if copies {
-		// idempotence and Java's partitioner for keys are the defaults
 		options = append(options,
-			kgo.RequiredAcks(kgo.AllISRAcks()),
-			kgo.ProducerBatchCompression(kgo.NoCompression()),
+			kgo.FetchMaxPartitionBytes(int32(must(strconv.Atoi(fetch)))),
 			kgo.MaxBufferedRecords(1_000_000),
 			kgo.MaxBufferedBytes(64<<20),
 		)
+	}
+	if copies {
+		// idempotence and Java's partitioner for keys are the defaults
+		options = append(options, kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	}
 	output := job["output"]
 	var records, bytes int

@@ -20,26 +20,33 @@ final class JavaPipeline {
         Tally tally = new Tally(arguments);
         // unique to the run
         String output = tally.text("output");
-        KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(Map.of(
+        Map<String, Object> reading = new HashMap<>(Map.of(
             "bootstrap.servers", tally.text("bootstrap"),
             "group.id", output,
             "auto.offset.reset", "earliest",
             "enable.auto.commit", "false",
-            "isolation.level", "read_committed",
-            "max.poll.records", "10000",
-            "max.partition.fetch.bytes", 2 << 20,
-            "receive.buffer.bytes", "-1"), new ByteArrayDeserializer(), new ByteArrayDeserializer());
-        KafkaProducer<byte[], byte[]> producer = new KafkaProducer<>(Map.of(
-            "bootstrap.servers", tally.text("bootstrap"),
-            "transactional.id", output,
-            // as in Kafka Streams; a commit flushes the batches
-            "linger.ms", "100",
-            "batch.size", 512 << 10,
-            "max.request.size", 8 << 20,
-            "buffer.memory", 64 << 20,
-            // the pause after CONCURRENT_TRANSACTIONS, which follows most commits
-            "retry.backoff.ms", "5",
-            "send.buffer.bytes", "-1"), new ByteArraySerializer(), new ByteArraySerializer());
+            "isolation.level", "read_committed"));
+        Map<String, Object> writing = new HashMap<>(
+            Map.of("bootstrap.servers", tally.text("bootstrap"), "transactional.id", output));
+        if (tally.text("fetch") != null) {
+            reading.putAll(Map.of(
+                "max.poll.records", "10000",
+                "max.partition.fetch.bytes", tally.text("fetch"),
+                "receive.buffer.bytes", "-1"));
+            writing.putAll(Map.of(
+                // as in Kafka Streams; a commit flushes the batches
+                "linger.ms", "100",
+                "batch.size", 512 << 10,
+                "max.request.size", 8 << 20,
+                "buffer.memory", 64 << 20,
+                // the pause after CONCURRENT_TRANSACTIONS, which follows most commits
+                "retry.backoff.ms", "5",
+                "send.buffer.bytes", "-1"));
+        }
+        KafkaConsumer<byte[], byte[]> consumer =
+            new KafkaConsumer<>(reading, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        KafkaProducer<byte[], byte[]> producer =
+            new KafkaProducer<>(writing, new ByteArraySerializer(), new ByteArraySerializer());
         producer.initTransactions();
         producer.partitionsFor(output);
         consumer.subscribe(List.of(tally.text("topic")));

@@ -36,15 +36,11 @@ async fn main() -> Result {
 async fn copy(course: &'static Course, consumer: Consumer) -> Result {
     // a handle of its own, because a broker serves the requests of one connection in turn
     let kafka = Kafka::builder(&course.job.bootstrap).connect().await?;
-    let producer = kafka
-        .producer()
-        .acks(Acks::All)
-        .idempotent(true)
-        .batch_size(1_000_000)
-        .linger(Duration::from_millis(50))
-        .buffer_memory(64 << 20)
-        .build()
-        .await?;
+    let mut producer = kafka.producer().acks(Acks::All).idempotent(true);
+    if course.job.fetch.is_some() {
+        producer = producer.batch_size(1_000_000).linger(Duration::from_millis(50)).buffer_memory(64 << 20);
+    }
+    let producer = producer.build().await?;
     let (fetched, mut polls) = tokio::sync::mpsc::channel(1);
     tokio::spawn(
         async move { while fetched.send(consumer.poll(Duration::from_secs(1)).await).await.is_ok() {} },

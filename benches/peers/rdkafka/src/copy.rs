@@ -8,10 +8,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer, Prod
 use rdkafka::{ClientConfig, ClientContext, Message};
 use tally::{Course, Result};
 
-const SETTINGS: [(&str, &str); 8] = [
-    ("acks", "all"),
-    ("enable.idempotence", "true"),
-    ("partitioner", "murmur2_random"),
+const TUNING: [(&str, &str); 5] = [
     ("linger.ms", "50"),
     ("batch.num.messages", "100000"),
     ("queue.buffering.max.messages", "1000000"),
@@ -33,15 +30,22 @@ impl ProducerContext for Reports {
 
 pub fn run(course: &'static Course, consumer: &BaseConsumer) -> Result {
     let (job, mut config) = (&course.job, ClientConfig::new());
-    config.set("bootstrap.servers", &job.bootstrap);
-    config.extend(SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    config.set("bootstrap.servers", &job.bootstrap).set("partitioner", "murmur2_random");
+    config.set("acks", "all").set("enable.idempotence", "true");
+    if job.fetch.is_some() {
+        config.extend(TUNING.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
     config.extend(job.properties.iter().cloned());
     let producer: BaseProducer<_> = config.create_with_context(Reports)?;
     // connects before the clock starts
     producer.client().fetch_metadata(Some(&job.output), Duration::from_secs(10))?;
     let pause = || {
+        let queued = producer.in_flight_count();
         producer.poll(Duration::ZERO);
-        std::thread::sleep(Duration::from_millis(1));
+        // a poll serves one delivery report, and more may be waiting
+        if producer.in_flight_count() >= queued {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     };
     let mut counter = course.counter();
     while !course.is_read() {
