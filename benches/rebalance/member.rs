@@ -74,16 +74,12 @@ impl Member {
                 // on a busy machine its default of 4 attempts would end it for good; this changes no time before that
                 let own = format!("group.id={group} consumer.id={name} rebalance.max.retries=1000");
                 let mut command = java("ScalaMember", KafkaVersion::V1_1_1)?;
-                command
-                    .args(own.split(' '))
-                    .arg(format!("zookeeper.connect={}", cluster.zookeeper_connect()));
-                let only_in = if kind == Kind::Scala { "" } else { "warm." };
-                command.arg(format!("{only_in}rebalance.backoff.ms=50"));
+                command.args((kind == Kind::Scala).then_some("rebalance.backoff.ms=50"));
                 command
                     .args(own.split(' '))
                     .arg(format!("zookeeper.connect={}", cluster.zookeeper_connect()));
                 // conflicts would otherwise make the warm-up last for minutes
-                command.args(["warm.rebalance.backoff.ms=100", "warm.rebalance.max.retries=1000"]);
+                command.arg("warm.rebalance.backoff.ms=100");
                 command
             }
         };
