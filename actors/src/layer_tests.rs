@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// All modules, from the bottom. A module may import only those before it.
 const ORDER: &str = "
-    base::sync base::clock base::deadline base::retry base::supervise
+    base::platform base::sync base::clock base::deadline base::retry base::supervise
     data::lease data::membership data::registry data::record
     clients::routes clients::tls clients::http clients::sasl clients::broker_connection clients::brokers clients::zookeeper
     clients::schema_registry
@@ -22,6 +22,7 @@ fn code(path: &Path) -> String {
         let paths = entries.map(|entry| entry.unwrap().path());
         return paths
             .filter(|it| !it.file_name().unwrap().to_string_lossy().contains("test"))
+            .filter(|it| it.extension().is_none_or(|extension| extension == "rs"))
             .map(|it| code(&it))
             .collect();
     }
@@ -72,6 +73,15 @@ fn one_module_configures_and_opens_broker_connections() {
     assert_eq!(users_of("TcpStream"), "routes http broker_connection zookeeper");
     // the security check probes a port without any of the settings
     assert_eq!(users_of("ConnectOptions::new"), "brokers");
+}
+
+#[test]
+fn one_module_holds_what_differs_between_operating_systems() {
+    let outside = code(Path::new("../src")) + &code(Path::new("src/testkit"));
+    for name in ["rustix::", "nix::", "signal::windows", "std::os::", "\"/proc", "cfg(unix", "cfg(windows"] {
+        assert!(["", "platform"].contains(&&*users_of(name)), "{name} is used by: {}", users_of(name));
+        assert!(!outside.contains(name), "the facade, the tool or the testkit uses {name}");
+    }
 }
 
 #[test]

@@ -61,6 +61,9 @@ pub use stream_queue::{
 pub use subscription::{Subscription, on_runtime};
 pub use topic_metadata::KnownTopic;
 
+#[doc(hidden)]
+pub use base::platform::Signals;
+
 // Internal modules that were released.
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use {

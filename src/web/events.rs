@@ -6,6 +6,7 @@ use actix::Addr;
 use bytes::Bytes;
 use futures_util::stream::{self, Stream};
 use http::{HeaderValue, StatusCode};
+use kafka_troupe_actors::Signals;
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::history::{Follow, History};
@@ -30,10 +31,11 @@ enum Next {
 
 /// Sends the full state, then changes. A page that falls behind gets the full state again.
 fn stream_of(history: Addr<History>) -> impl Stream<Item = Result<Bytes, Infallible>> {
-    let ended = ending::signalled();
+    // an open stream would delay the server's graceful stop
+    let ended = Box::pin(async { Signals::already_handled().next().await });
     stream::unfold((history, ended, Next::Picture), |(history, mut ended, next)| async move {
         let (event, next) = tokio::select! {
-            () = &mut ended => (None, Next::End),
+            _ = &mut ended => (None, Next::End),
             it = step(&history, next) => it,
         };
         event.map(|event| (Ok(event), (history, ended, next)))
@@ -62,49 +64,6 @@ async fn picture(history: &Addr<History>) -> (Option<Bytes>, Next) {
         None => {
             event.extend_from_slice(b"event: ended\ndata: {}\n\n");
             (Some(event.into()), Next::End)
-        }
-    }
-}
-
-/// Detects process termination, so that event streams do not delay the server's graceful stop.
-mod ending {
-    use std::future::{Future, pending};
-    use std::pin::Pin;
-
-    /// Completes on SIGTERM or SIGINT, if the process already handles that signal. Listening for an unhandled signal
-    /// would install a handler, and the signal would no longer terminate the process.
-    pub(super) fn signalled() -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        #[cfg(target_os = "linux")]
-        if let Some(caught) = caught() {
-            return Box::pin(signal(caught));
-        }
-        Box::pin(pending())
-    }
-
-    /// The signals that have handlers, one bit each.
-    #[cfg(target_os = "linux")]
-    fn caught() -> Option<u64> {
-        let status = std::fs::read_to_string("/proc/self/status").ok()?;
-        let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"))?;
-        u64::from_str_radix(caught.trim(), 16).ok()
-    }
-
-    #[cfg(target_os = "linux")]
-    async fn signal(caught: u64) {
-        use tokio::signal::unix::{SignalKind, signal};
-        let wait = |kind: SignalKind| {
-            let stream = (caught >> (kind.as_raw_value() - 1) & 1 == 1).then(|| signal(kind).ok()).flatten();
-            async move {
-                match stream {
-                    Some(mut stream) => drop(stream.recv().await),
-                    None => pending().await,
-                }
-            }
-        };
-        let (terminate, interrupt) = (wait(SignalKind::terminate()), wait(SignalKind::interrupt()));
-        tokio::select! {
-            () = terminate => {}
-            () = interrupt => {}
         }
     }
 }

@@ -23,6 +23,7 @@ mod move_command;
 mod new_owners;
 mod partition_actors;
 mod pausing;
+mod platform;
 mod producing;
 mod pulling;
 mod recreated_topics;

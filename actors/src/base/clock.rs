@@ -3,25 +3,52 @@
 
 use std::time::{Duration, SystemTime};
 
-use rustix::time::{ClockId, Timespec, clock_gettime};
+use super::platform;
 
-/// Time since boot, suspended time included.
-pub(crate) fn boot_time() -> Timespec {
+/// Reads the lease's clock, in nanoseconds. It is monotonic, is never 0, and advances while the machine sleeps.
+pub(crate) fn lease_nanos() -> u64 {
     #[cfg(feature = "testkit")]
-    if let Some(time) = paused::now() {
-        return time;
+    if let Some(nanos) = paused::lease_nanos() {
+        return nanos;
     }
-    clock_gettime(ClockId::Boottime)
+    platform::lease_nanos()
 }
 
-/// Reads the kernel's coarse clock, which advances every 1 to 10 ms and is much cheaper than a precise clock.
-#[inline(always)]
-pub(crate) fn tick() -> Timespec {
-    #[cfg(feature = "testkit")]
-    if let Some(time) = paused::now() {
-        return time;
+/// A reading of the coarse clock, which advances every 1 to 10 ms. Two readings differ if the process was stopped or the
+/// machine slept between them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Tick(u64);
+
+impl Tick {
+    pub(crate) const NEVER: Self = Self(u64::MAX);
+
+    /// Returns the time since `earlier`, or zero if `earlier` is later.
+    pub(crate) fn since(self, earlier: Self) -> Duration {
+        Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
-    clock_gettime(ClockId::MonotonicCoarse)
+}
+
+impl std::ops::Add<Duration> for Tick {
+    type Output = Self;
+
+    fn add(self, span: Duration) -> Self {
+        Self(self.0.saturating_add(nanos(span)))
+    }
+}
+
+/// Reads the coarse clock.
+#[inline(always)]
+pub(crate) fn tick() -> Tick {
+    #[cfg(feature = "testkit")]
+    if let Some(nanos) = paused::lease_nanos() {
+        return Tick(nanos);
+    }
+    Tick(platform::coarse_nanos())
+}
+
+/// Converts a duration to nanoseconds, and saturates.
+pub(crate) fn nanos(span: Duration) -> u64 {
+    u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// The wall-clock time, for reports and timestamps, never for decisions. The test clock starts at the Unix epoch.
@@ -39,7 +66,7 @@ pub(crate) fn millis(time: SystemTime) -> i64 {
 pub(crate) fn since_1970() -> Duration {
     #[cfg(feature = "testkit")]
     if let Some(time) = paused::now() {
-        return Duration::try_from(time).unwrap_or_default();
+        return time;
     }
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
@@ -47,12 +74,13 @@ pub(crate) fn since_1970() -> Duration {
 #[cfg(feature = "testkit")]
 pub(crate) mod paused {
     use std::cell::Cell;
+    use std::time::Duration;
 
-    use rustix::time::Timespec;
     use tokio::time::Instant;
 
     thread_local! {
         static SINCE: Cell<Option<Instant>> = const { Cell::new(None) };
+        static SLEPT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     }
 
     /// Makes this thread's clocks follow tokio's clock until it is dropped.
@@ -61,6 +89,7 @@ pub(crate) mod paused {
     impl FollowTokio {
         pub(crate) fn start() -> Self {
             SINCE.set(Some(Instant::now()));
+            SLEPT.set(Duration::ZERO);
             Self
         }
     }
@@ -72,9 +101,16 @@ pub(crate) mod paused {
     }
 
     /// Tokio's time, if this thread follows it. It starts at one second, because 0 means "never" to a lease.
-    pub(super) fn now() -> Option<Timespec> {
-        let passed = SINCE.get()?.elapsed();
-        let seconds = i64::try_from(passed.as_secs()).unwrap_or(i64::MAX - 1) + 1;
-        Some(Timespec { tv_sec: seconds, tv_nsec: passed.subsec_nanos().into() })
+    pub(super) fn now() -> Option<Duration> {
+        Some(SINCE.get()?.elapsed() + Duration::from_secs(1))
+    }
+
+    pub(super) fn lease_nanos() -> Option<u64> {
+        Some(super::nanos(now()? + SLEPT.get()))
+    }
+
+    /// Advances the lease's clock and the coarse clock, but no timer.
+    pub(crate) fn suspend(time: Duration) {
+        SLEPT.set(SLEPT.get() + time);
     }
 }

@@ -1,7 +1,8 @@
-//! Clocks, locks, retries and supervision. This layer knows nothing about Kafka.
+//! The operating system, clocks, locks, retries and supervision. This layer knows nothing about Kafka.
 
 pub(crate) mod clock;
 pub(crate) mod deadline;
+pub(crate) mod platform;
 pub(crate) mod retry;
 pub mod supervise;
 pub(crate) mod sync;

@@ -10,18 +10,17 @@
 //!   the session timeout (`zk_session::heartbeat`), and each reconnect shortens it (`zookeeper::negotiation`).
 //! * A lease covers one *session*, an uninterrupted period of membership. Claims of an earlier session are not covered,
 //!   even if the rebalance coordinator has not handled the expiry yet.
-//! * Time is measured with `CLOCK_BOOTTIME`, which advances while the machine is suspended.
+//! * Time is measured with a clock that advances while the machine sleeps (`base::platform`).
 //! * A bridge member has two memberships. The broker group's lease then *limits* the ZooKeeper lease: writers publish
 //!   the earlier of both deadlines, so a check still reads only one.
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rustix::time::Timespec;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use crate::base::clock;
+use crate::base::clock::{self, Tick};
 use crate::base::sync::lock;
 
 /// Whether this process delivers without a lease. Only a failed lease check reads it.
@@ -32,17 +31,14 @@ pub(crate) static LEASES_DISABLED: std::sync::atomic::AtomicBool = std::sync::at
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionEpoch(pub u64);
 
-/// A point in time since boot, suspended time included (`CLOCK_BOOTTIME`), in nanoseconds.
+/// A point in time on the lease's monotonic clock, which advances while the machine sleeps.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BootInstant(u64);
 
 impl BootInstant {
     /// Returns the current time.
     pub fn now() -> Self {
-        let time = clock::boot_time();
-        let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-        let nanos = u64::try_from(time.tv_nsec).unwrap_or(0);
-        Self(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
+        Self(clock::lease_nanos())
     }
 
     /// Returns the time since `earlier`, or zero if `earlier` is later.
@@ -55,30 +51,24 @@ impl std::ops::Add<Duration> for BootInstant {
     type Output = Self;
 
     fn add(self, span: Duration) -> Self {
-        Self(self.0.saturating_add(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)))
+        Self(self.0.saturating_add(clock::nanos(span)))
     }
 }
 
 /// The cached result of the last [`Lease::is_still_live_in`] call, which makes per-record checks cheap.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct LeaseCheck {
     /// The deadline at the last check, or 0 if that check failed.
     deadline: u64,
     /// The coarse time of that check.
-    tick: Timespec,
+    tick: Tick,
 }
 
 impl LeaseCheck {
     /// The coarse time of the last check that found the lease live.
     #[inline]
-    pub(crate) fn tick(&self) -> Timespec {
+    pub(crate) fn tick(&self) -> Tick {
         self.tick
-    }
-}
-
-impl Default for LeaseCheck {
-    fn default() -> Self {
-        Self { deadline: 0, tick: Timespec { tv_sec: 0, tv_nsec: 0 } }
     }
 }
 
@@ -88,7 +78,7 @@ impl Default for LeaseCheck {
 /// reopen a closed session.
 #[derive(Debug, Default)]
 pub struct Lease {
-    /// Nanoseconds of `CLOCK_BOOTTIME`; 0 is closed.
+    /// Nanoseconds of the lease's clock; 0 is closed.
     deadline: AtomicU64,
     /// The session to which the deadline applies.
     holder: AtomicU64,
@@ -132,9 +122,9 @@ impl Lease {
     /// A cheaper [`is_live_in`](Self::is_live_in) for per-record checks: reads the precise clock only once per tick of
     /// the coarse clock.
     ///
-    /// Pauses are still detected. The coarse clock advances while the process is stopped, and the kernel updates it
-    /// before a suspend, so the first check after a pause sees a new tick. The lease can be overrun by less than one
-    /// tick, which is negligible compared with its safety margin (a third of the session timeout with ZooKeeper).
+    /// Pauses are still detected, because the first check after a stop of the process or a sleep of the machine sees a
+    /// new tick. The lease can be overrun by less than one tick, which is negligible compared with its safety margin (a
+    /// third of the session timeout with ZooKeeper).
     #[inline]
     pub fn is_still_live_in(&self, session: SessionEpoch, last: &mut LeaseCheck) -> bool {
         let deadline = self.deadline.load(Ordering::Acquire);

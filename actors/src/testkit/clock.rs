@@ -1,8 +1,10 @@
 //! A paused clock that timers and leases follow.
 
+use std::time::Duration;
+
 use actix::System;
 
-use crate::base::clock::paused::FollowTokio;
+use crate::base::clock::paused::{self, FollowTokio};
 
 /// Runs `work` to completion on this thread, in a new actix system with tokio's clock paused. The clock jumps to the
 /// next timer whenever all tasks are idle, and leases follow it. The runtime does not support sockets.
@@ -16,4 +18,10 @@ pub fn on_paused_clock<T>(work: impl Future<Output = T>) -> T {
         let _clock = FollowTokio::start();
         work.await
     })
+}
+
+/// Imitates a machine that has slept for `time` on the paused clock: leases age by that much, but no timer fires.
+#[doc(hidden)]
+pub fn suspend(time: Duration) {
+    paused::suspend(time);
 }

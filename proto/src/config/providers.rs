@@ -94,7 +94,7 @@ impl Providers {
     }
 
     fn look_up(&self, name: &str, class: &str, argument: &str) -> Result<String, String> {
-        match (class, argument.split_once(':').unwrap_or(("", argument))) {
+        match (class, split_path(argument)) {
             ("EnvVarConfigProvider", ("", variable)) => self.variable(name, variable),
             ("EnvVarConfigProvider", _) => Err(format!("expected ${{{name}:NAME}}, without a default value")),
             ("FileConfigProvider" | "DirectoryConfigProvider", ("", _)) => {
@@ -143,6 +143,19 @@ impl Providers {
             return Err(format!("{PROVIDERS}.{name}.{ALLOWED} does not allow {}", path.display()));
         }
         read_file(path)
+    }
+}
+
+/// Splits `path:key` at the first colon that does not belong to a Windows drive. Without a colon, the path is empty.
+fn split_path(argument: &str) -> (&str, &str) {
+    let mut components = Path::new(argument).components();
+    let drive = match (components.next(), components.next()) {
+        (Some(Component::Prefix(drive)), Some(Component::RootDir)) => drive.as_os_str().len(),
+        _ => 0,
+    };
+    match argument.match_indices(':').find(|(colon, _)| *colon >= drive) {
+        Some((colon, _)) => (&argument[..colon], &argument[colon + 1..]),
+        None => ("", argument),
     }
 }
 

@@ -22,7 +22,6 @@ mod completions;
 mod config_check;
 mod consume;
 mod dead_letters;
-mod ends;
 mod examples;
 mod exit;
 mod groups;
@@ -34,6 +33,7 @@ mod output;
 mod pipeline;
 mod reading;
 mod servers;
+mod shutdown_signals;
 mod time;
 mod verify;
 

@@ -54,7 +54,6 @@
 
 mod acls;
 mod admin;
-pub mod audit;
 mod batch;
 mod broker;
 mod client;
@@ -83,7 +82,6 @@ mod running;
 mod samples;
 mod scratch;
 pub mod secure;
-mod seed;
 mod segment;
 mod server;
 mod stored_offsets;
@@ -114,10 +112,10 @@ pub use proxy::Proxy;
 pub use registry::{SchemaRegistry, confluent_client};
 pub use running::Running;
 pub use rustix::process::Signal;
-pub use seed::seed;
 pub use segment::entries;
 pub use stored_offsets::StoredOffset;
 pub use transaction_log::{Change, Transaction, TransactionLog};
+pub use troupe_audit::{self as audit, seed};
 pub use version::{KafkaVersion, ZooKeeperVersion};
 pub use wait::{Polled, until, until_async};
 pub use zookeeper::ZooKeeper;

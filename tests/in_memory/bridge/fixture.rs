@@ -1,7 +1,7 @@
 //! A group with slow handlers and a backlog, whose calls are recorded.
 
 use kafka_troupe::proto::group::bridge::{MARKER_DATA, Marker, TAG, acknowledged};
-use troupe_cluster::audit::Audit;
+use troupe_audit::Audit;
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use troupe_cluster::audit::Audit;
+use troupe_audit::Audit;
 
 use super::*;
 

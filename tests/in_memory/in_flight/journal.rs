@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use kafka_troupe_actors::Record;
 use kafka_troupe_proto::group::InFlight;
 use tokio::time::{Duration, Instant};
-use troupe_cluster::audit::{Audit, Order};
+use troupe_audit::{Audit, Order};
 
 type Place = (i32, i64);
 

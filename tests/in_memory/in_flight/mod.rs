@@ -329,7 +329,7 @@ fn random_faults_lose_no_record_and_commit_none_early() {
 #[test]
 #[ignore = "long run"]
 fn random_faults_with_more_seeds() {
-    for seed in (troupe_cluster::seed(1)..).take(2) {
+    for seed in (troupe_audit::seed(1)..).take(2) {
         limits(16).into_iter().for_each(|limit| check_random_faults(seed, limit));
     }
 }

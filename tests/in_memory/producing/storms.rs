@@ -90,5 +90,5 @@ fn every_kind_of_handler_commits_each_result_once_despite_faults() {
 #[test]
 #[ignore = "long run"]
 fn many_more_storms() {
-    storms((troupe_cluster::seed(5)..).take(60));
+    storms((troupe_audit::seed(5)..).take(60));
 }

@@ -37,34 +37,87 @@ fn assert_occurred(counts: &Counts, events: &[&str]) {
 #[test]
 fn fixed_seeds_pass_and_cover_every_kind_of_event() {
     let counts = sum(FIXED.map(check));
-    let runs = ["calm runs", "troubled runs", "one in flight", "windows", "by key", "storages changed"];
-    let records = ["records", "redelivered", "skipped", "dead letters", "refusals of dead letters"];
-    let commits = ["commits", "own commits", "commits in kafka", "unfenced commits that went back"];
-    let rebalances = ["moved", "kept", "moved between threads", "waits for another"];
-    let members = ["starts", "kills", "leaves", "process pauses beyond the lease"];
-    let actors = ["restarts", "handler restarts", "panics of actors"];
-    let partitions = ["stopped partitions", "pauses", "backlogs", "poisoned partitions", "checks of stalls"];
-    let sessions = ["disconnects", "expiries", "cut off", "lags", "lost replies"];
-    let ensemble = ["foreign deletions", "ensemble away"];
-    let brokers = ["slow networks", "brokers down", "leader moves", "leaderless", "cut connections"];
-    let topics = ["deleted records", "partitions added", "topics created"];
-    let coordinator = ["coordinator moves", "without coordinator", "coordinator refuses"];
-    let lost = ["commits whose answer is lost", "unanswered commits", "late commits"];
-    let refused = ["refused commits", "refused fetches of offsets"];
-    assert_occurred(&counts, &[&runs[..], &records, &commits, &rebalances, &members, &actors].concat());
-    assert_occurred(&counts, &[&partitions[..], &sessions, &ensemble, &brokers, &topics].concat());
-    assert_occurred(&counts, &[&coordinator[..], &lost, &refused].concat());
+    let events = [
+        "calm runs",
+        "troubled runs",
+        "records",
+        "redelivered",
+        "moved",
+        "commits",
+        "kept",
+        "moved between threads",
+        "waits for another",
+        "restarts",
+        "handler restarts",
+        "starts",
+        "kills",
+        "leaves",
+        "disconnects",
+        "expiries",
+        "cut off",
+        "lags",
+        "lost replies",
+        "slow networks",
+        "brokers down",
+        "leader moves",
+        "leaderless",
+        "cut connections",
+        "deleted records",
+        "foreign deletions",
+        "ensemble away",
+        "partitions added",
+        "topics created",
+        "own commits",
+        "panics of actors",
+        "one in flight",
+        "windows",
+        "by key",
+        "skipped",
+        "dead letters",
+        "refusals of dead letters",
+        "stopped partitions",
+        "pauses",
+        "backlogs",
+        "poisoned partitions",
+        "checks of stalls",
+        "process pauses beyond the lease",
+        "commits in kafka",
+        "storages changed",
+        "coordinator moves",
+        "without coordinator",
+        "coordinator refuses",
+        "commits whose answer is lost",
+        "unanswered commits",
+        "late commits",
+        "refused commits",
+        "refused fetches of offsets",
+        "unfenced commits that went back",
+    ];
+    assert_occurred(&counts, &events);
 }
 
 #[test]
 fn fixed_seeds_of_broker_groups_pass_and_cover_every_protocol_and_coordinator_fault() {
     let counts = sum([4, 10, 17, 51, 52, 54].map(|seed| check(BROKER_SEEDS + seed)));
-    let dynamic = ["eager groups", "cooperative groups", "KIP-848 groups"];
-    let runs = ["static classic groups", "static KIP-848 groups", "calm runs", "moved"];
-    let members = ["kills", "member restarts", "panics of actors", "process pauses beyond the lease"];
-    let coordinator = ["coordinator moves", "isolated coordinators", "evictions"];
-    let requests = ["cut off from the coordinator", "faulty group requests"];
-    assert_occurred(&counts, &[&dynamic[..], &runs, &members, &coordinator, &requests].concat());
+    let events = [
+        "eager groups",
+        "cooperative groups",
+        "KIP-848 groups",
+        "static classic groups",
+        "static KIP-848 groups",
+        "calm runs",
+        "moved",
+        "kills",
+        "member restarts",
+        "panics of actors",
+        "process pauses beyond the lease",
+        "coordinator moves",
+        "isolated coordinators",
+        "cut off from the coordinator",
+        "faulty group requests",
+        "evictions",
+    ];
+    assert_occurred(&counts, &events);
 }
 
 #[test]
@@ -90,21 +143,44 @@ fn no_record_is_skipped_silently_when_topics_change_together_with_their_owners()
         CHANGE_SEEDS + BROKER_SEEDS + 28,
     ];
     let counts = sum(seeds.map(check));
-    let topics = ["partitions added", "topics recreated", "truncations", "withdrawn ACLs", "reported skips"];
-    let one_owner = ["changes with a start", "changes with a clean stop", "changes with a kill"];
-    let group = ["changes with a restart", "changes with a rebalance", "changes with all members replaced"];
-    assert_occurred(&counts, &[&topics[..], &one_owner, &group].concat());
+    let events = [
+        "partitions added",
+        "topics recreated",
+        "truncations",
+        "withdrawn ACLs",
+        "changes with a start",
+        "changes with a clean stop",
+        "changes with a kill",
+        "changes with a restart",
+        "changes with a rebalance",
+        "changes with all members replaced",
+        "reported skips",
+    ];
+    assert_occurred(&counts, &events);
 }
 
 #[test]
 fn fixed_seeds_of_services_pass_and_cover_every_kind_of_handler_and_failure() {
     let counts =
         sum([BROKER_SEEDS + 14, CHANGE_SEEDS + 1, CHANGE_SEEDS + 13].map(|seed| check(SERVICE_SEEDS + seed)));
-    let failures = ["transient errors", "permanent errors", "timeouts", "stops without an operator"];
-    let state = ["flushes", "final flushes", "failed flushes", "failed loads", "chosen start offsets"];
-    let questions = ["answers", "questions to others than the owner"];
-    let handling = ["batches of several partitions", "split batches", "receipts", "dead letters"];
-    assert_occurred(&counts, &[&failures[..], &state, &questions, &handling].concat());
+    let events = [
+        "transient errors",
+        "permanent errors",
+        "timeouts",
+        "stops without an operator",
+        "flushes",
+        "final flushes",
+        "failed flushes",
+        "failed loads",
+        "receipts",
+        "chosen start offsets",
+        "answers",
+        "questions to others than the owner",
+        "batches of several partitions",
+        "split batches",
+        "dead letters",
+    ];
+    assert_occurred(&counts, &events);
 }
 
 #[test]
@@ -164,7 +240,7 @@ fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
 #[test]
 #[ignore = "long run"]
 fn many_more_seeds_pass() {
-    for seed in (1..=30).filter(|seed| !FIXED.contains(seed)).chain((troupe_cluster::seed(31)..).take(30)) {
+    for seed in (1..=30).filter(|seed| !FIXED.contains(seed)).chain((troupe_audit::seed(31)..).take(30)) {
         for first in [0, BROKER_SEEDS, CHANGE_SEEDS, CHANGE_SEEDS + BROKER_SEEDS] {
             check(first + seed);
             check(SERVICE_SEEDS + first + seed);

@@ -4,8 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::time::Timespec;
-
+use crate::base::clock::Tick;
 use crate::data::lease::LeaseCheck;
 use crate::data::registry::{Gate, OwnedPartition, Round};
 
@@ -74,7 +73,7 @@ impl Hold {
 
     /// The coarse time at which the gate was last found open. The lease check has read it anyway.
     #[inline]
-    pub(super) fn opened_at(&self) -> Timespec {
+    pub(super) fn opened_at(&self) -> Tick {
         self.checked.tick()
     }
 

@@ -5,13 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use actix::Actor;
-use rustix::time::Timespec;
 use tokio::time::Instant;
 
 use super::Failure;
 use super::answer::{Answer, Later};
 use super::policy::HANDLER_ENDED;
-use crate::base::clock;
+use crate::base::clock::{self, Tick};
 use crate::data::record::HandlerError;
 
 /// The upper bounds of the histogram's buckets, in microseconds.
@@ -119,7 +118,7 @@ impl Drop for Timer {
 /// poll continues on the precise clock.
 pub(super) struct Stopwatch {
     meter: Meter,
-    tick: Timespec,
+    tick: Tick,
     /// The unreported calls that began at `tick`. Only the last of them can have taken any time.
     calls: u64,
     pending: Option<Timer>,
@@ -127,12 +126,12 @@ pub(super) struct Stopwatch {
 
 impl Stopwatch {
     pub(super) fn new(meter: &Meter) -> Self {
-        Self { meter: meter.clone(), tick: Timespec::default(), calls: 0, pending: None }
+        Self { meter: meter.clone(), tick: Tick::default(), calls: 0, pending: None }
     }
 
     /// Notes a call whose gate was checked at `began`.
     #[inline(always)]
-    pub(super) fn called(&mut self, began: Timespec) {
+    pub(super) fn called(&mut self, began: Tick) {
         if began != self.tick {
             self.report(began, false);
         }
@@ -163,8 +162,8 @@ impl Stopwatch {
 
     #[cold]
     #[inline(never)]
-    fn report(&mut self, now: Timespec, is_pending: bool) {
-        let took = Duration::try_from(now - std::mem::replace(&mut self.tick, now)).unwrap_or_default();
+    fn report(&mut self, now: Tick, is_pending: bool) {
+        let took = now.since(std::mem::replace(&mut self.tick, now));
         let Some(instant_calls) = std::mem::take(&mut self.calls).checked_sub(1) else { return };
         self.meter.0.buckets[0].fetch_add(instant_calls, Relaxed);
         if is_pending {

@@ -6,44 +6,42 @@ use std::time::Duration;
 
 use actix::Addr;
 use futures_util::FutureExt as _;
-use rustix::time::Timespec;
 use tokio::task::{JoinHandle, yield_now};
 
 use super::StreamQueue;
 use super::scheduling::WaitEnded;
-use crate::base::clock;
+use crate::base::clock::{self, Tick};
 use crate::data::registry::OwnedPartition;
 
 /// How long the records of one partition are delivered in a row.
 pub(super) const TURN: Duration = Duration::from_millis(100);
 /// The limit for a turn that is extended because its first batch was slow to decompress.
 const LONGEST_TURN: Duration = Duration::from_secs(1);
-const NEVER: Timespec = Timespec { tv_sec: i64::MAX, tv_nsec: 0 };
 
 /// The deadline of one turn, on the coarse clock.
 pub(super) struct Turn {
-    granted: Timespec,
-    ends: Timespec,
+    granted: Tick,
+    ends: Tick,
 }
 
 impl Turn {
     pub(super) fn new() -> Self {
-        Self { granted: clock::tick(), ends: NEVER }
+        Self { granted: clock::tick(), ends: Tick::NEVER }
     }
 
     /// Sets the deadline when the first batch of the turn is decoded; later calls do nothing. Each turn decodes its
     /// first batch again, so a turn lasts at least ten times as long as that took.
     pub(super) fn start(&mut self) {
-        if self.ends == NEVER {
+        if self.ends == Tick::NEVER {
             let now = clock::tick();
-            let decoding = Duration::try_from(now - self.granted).unwrap_or_default();
+            let decoding = now.since(self.granted);
             let length = decoding.saturating_mul(10).clamp(TURN, LONGEST_TURN);
-            self.ends = now + Timespec::try_from(length).unwrap_or_default();
+            self.ends = now + length;
         }
     }
 
     #[inline]
-    pub(super) fn is_over_at(&self, now: Timespec) -> bool {
+    pub(super) fn is_over_at(&self, now: Tick) -> bool {
         now >= self.ends
     }
 }
@@ -51,7 +49,7 @@ impl Turn {
 /// The turns of records that have left their chunks. The stream grants no such turn, so it cannot yield between them.
 #[derive(Default)]
 pub(super) struct OwnTurns {
-    ends: Timespec,
+    ends: Tick,
     /// A separate task, because any wake-up of the consumer would end a `yield_now` of its own.
     yielding: Option<JoinHandle<()>>,
 }
@@ -63,8 +61,7 @@ impl OwnTurns {
             let yielding = self.yielding.get_or_insert_with(|| actix::spawn(yield_now()));
             // the task fails only if the runtime ends
             let _ = ready!(yielding.poll_unpin(task));
-            *self =
-                Self { ends: clock::tick() + Timespec::try_from(TURN).unwrap_or_default(), yielding: None };
+            *self = Self { ends: clock::tick() + TURN, yielding: None };
         }
         Poll::Ready(())
     }

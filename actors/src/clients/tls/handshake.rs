@@ -2,7 +2,7 @@
 //! certificate without an alert that says so, which would otherwise look like an outage.
 
 use std::io;
-use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
+use std::io::ErrorKind::{ConnectionAborted, ConnectionReset, UnexpectedEof};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -64,7 +64,7 @@ impl TlsClient {
         let why = format!(
             "closed the connection during the TLS handshake; if the server is up, check that its key is {KEYS}"
         );
-        let is_closed = matches!(error.kind(), UnexpectedEof | ConnectionReset);
+        let is_closed = matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted);
         Err(if is_closed { io::Error::new(ConnectionReset, why) } else { error })
     }
 }

@@ -20,6 +20,7 @@ use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts};
 use crate::actors::offset_committer::Inherited;
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::ClientHolder;
+use crate::base::platform;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient};
@@ -386,7 +387,7 @@ fn consumer_id(config: &ConsumerConfig) -> ConsumerId {
     if let Some(id) = &config.consumer_id {
         return ConsumerId::configured(&config.group_id, id);
     }
-    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let host = platform::host_name();
     // the real clock, even in tests that pause time, so that ids stay unique
     let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     // `RandomState` is seeded by the operating system

@@ -1,12 +1,12 @@
-//! Shuts a member down on SIGTERM or SIGINT.
+//! Shuts a member down when its process is asked to end.
 
 use std::io;
 use std::time::Duration;
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout_at};
 
 use super::{ConsumerHandle, ShutdownOutcome};
+use crate::base::platform::Signals;
 
 /// Signals within this time count as one, because tools such as `timeout` signal both the process and its group.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
@@ -18,6 +18,9 @@ impl ConsumerHandle {
     /// `troupe.shutdown.timeout.ms`. Also returns if the member shuts down for another reason. Call this at the end of
     /// `main`. From then on, these signals no longer kill the process. A second signal, at least 1 s after the first,
     /// limits the rest of the shutdown to 1 s and is reported in the outcome.
+    ///
+    /// On Windows, the signals are Ctrl-C, Ctrl-Break, a closed console and a system shutdown, and they are handled only
+    /// until this method returns. After the last two, Windows ends the process within about 5 s.
     ///
     /// ```no_run
     /// # use kafka_troupe_actors::consumer_system::Builder;
@@ -35,7 +38,7 @@ impl ConsumerHandle {
     /// Returns an error if the signal handlers cannot be installed. The member then keeps running. If a
     /// [spawned](super::Builder::spawn) member fails to join, the error wraps its [`StartError`](super::StartError).
     pub async fn run_until_terminated(&self) -> io::Result<ShutdownOutcome> {
-        let mut signals = Signals::new()?;
+        let mut signals = Signals::termination()?;
         let ended = async {
             match self.joined().await {
                 Err(error) if self.start_error().is_some() => Err(io::Error::other(error)),
@@ -47,7 +50,8 @@ impl ConsumerHandle {
             ended = ended => return ended,
         };
         let second = async {
-            signals.ignore_for(SAME_SIGNAL).await;
+            let ignored_until = Instant::now() + SAME_SIGNAL;
+            while timeout_at(ignored_until, signals.next()).await.is_ok() {}
             signals.next().await
         };
         tokio::select! {
@@ -57,29 +61,5 @@ impl ConsumerHandle {
                 Ok(self.leave(Some(CUT_SHORT), second).await)
             }
         }
-    }
-}
-
-struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-}
-
-impl Signals {
-    fn new() -> io::Result<Self> {
-        Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
-    }
-
-    async fn next(&mut self) -> &'static str {
-        tokio::select! {
-            _ = self.terminate.recv() => "SIGTERM",
-            _ = self.interrupt.recv() => "SIGINT",
-        }
-    }
-
-    /// Ignores signals for this long.
-    async fn ignore_for(&mut self, time: Duration) {
-        let until = Instant::now() + time;
-        while timeout_at(until, self.next()).await.is_ok() {}
     }
 }

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use actix::{Arbiter, ArbiterHandle, System};
 
+use crate::base::platform;
+
 // thread names; `HOST` runs the `System` of an application that has none
 pub(super) const CONTROL: &str = "troupe-control";
 pub(super) const FETCHING: &str = "troupe-fetch";
@@ -51,8 +53,7 @@ impl Thread {
     pub(super) fn of_stream(stream: &str, application: System) -> io::Result<Self> {
         let (living, alive) = channel::<()>();
         let arbiter = detached_arbiter(move || {
-            // the name is only a debugging aid
-            let _ = rustix::thread::set_name(STREAM);
+            platform::name_thread(STREAM);
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             // the runtime drops its tasks after the arbiter's local tasks, so after every `Actor::stopped`
             runtime.spawn(async move {

@@ -15,14 +15,19 @@ use super::args::Args;
 use super::group;
 use super::printing::{Printing, Source};
 use super::settings::Settings;
-use crate::ends::Ends;
 use crate::exit::{Answer, Failure, Outcome};
+use crate::shutdown_signals::ShutdownSignals;
 
 /// How long a fetch response may be overdue before the leader counts as silent.
 const SILENCE: Duration = Duration::from_secs(2);
 
 /// Joins the group, prints records and leaves. A temporary group is then deleted.
-pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends: Ends) -> Outcome {
+pub async fn run(
+    args: &Args,
+    settings: &Settings,
+    printing: Printing,
+    mut signals: ShutdownSignals,
+) -> Outcome {
     if settings.get("zookeeper.connect").or(settings.get("bootstrap.servers")).is_none() {
         args.servers.require_one()?;
     }
@@ -32,7 +37,7 @@ pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends:
     let filter = args.topics.filter().map_err(Failure::usage)?;
     let refusal = tokio::select! {
         refusal = group::prepare(&mut config, temporary, args) => refusal?,
-        () = ends.next() => return Ok(Answer::Yes),
+        () = signals.next() => return Ok(Answer::Yes),
     };
     if let Some(why) = refusal {
         say!("{why}");
@@ -44,48 +49,54 @@ pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends:
         (Some(filter), _) => builder.pull_matching(filter, args.threads),
         (None, topic) => builder.pull(topic.as_deref().unwrap_or_default(), args.threads),
     };
-    let outcome = consume(args, builder, &config.group_id, printing, &mut ends).await;
+    let outcome = consume(args, builder, &config.group_id, printing, &mut signals).await;
     if temporary {
         tokio::select! {
             () = group::remove(&config) => {}
-            () = ends.next() => say!("interrupted: the temporary group {} may still exist", config.group_id),
+            () = signals.next() => say!("interrupted: the temporary group {} may still exist", config.group_id),
         }
     }
     outcome
 }
 
-async fn consume(args: &Args, builder: Builder, group: &str, printing: Printing, ends: &mut Ends) -> Outcome {
+async fn consume(
+    args: &Args,
+    builder: Builder,
+    group: &str,
+    printing: Printing,
+    signals: &mut ShutdownSignals,
+) -> Outcome {
     let system = builder.spawn().await?;
     tokio::select! {
         joined = system.joined() => joined?,
-        () = ends.next() => {
-            leave(&system, ends).await;
+        () = signals.next() => {
+            leave(&system, signals).await;
             return Ok(Answer::Yes);
         }
     }
     let streams = args.topics.streams(&system);
     let membership =
         Membership { streams, last: 0, has_ended: false, system: system.clone(), group: group.to_owned() };
-    let (membership, outcome) = printing.print(membership, ends).await;
+    let (membership, outcome) = printing.print(membership, signals).await;
     if membership.as_ref().is_some_and(|it| it.has_ended) {
         let reasons = system.shutdown_within(system.config().shutdown_timeout).await.cut_off;
         return Err(Failure::work(format!("the consumer has stopped: {}", reasons.join("; "))));
     }
     // the shutdown must not wait for a failed record
     drop(membership);
-    leave(&system, ends).await;
+    leave(&system, signals).await;
     outcome
 }
 
 /// Leaves the group, and reports what did not finish within `troupe.shutdown.timeout.ms` or before another signal.
-async fn leave(system: &ConsumerHandle, ends: &mut Ends) {
+async fn leave(system: &ConsumerHandle, signals: &mut ShutdownSignals) {
     tokio::select! {
         left = system.shutdown_within(system.config().shutdown_timeout) => {
             for what in left.cut_off {
                 say!("incomplete shutdown: {what}");
             }
         }
-        () = ends.next() => say!("interrupted before the member had left its group"),
+        () = signals.next() => say!("interrupted before the member had left its group"),
     }
 }
 

@@ -23,9 +23,9 @@ mod simple;
 
 pub use args::Args;
 
-use crate::ends::Ends;
 use crate::exit::{Failure, Outcome};
 use crate::output::Output;
+use crate::shutdown_signals::ShutdownSignals;
 use printing::Printing;
 use settings::Settings;
 
@@ -35,14 +35,14 @@ pub async fn run(mut args: Args, output: Output) -> Outcome {
         args.formatter.get_or_insert_with(|| "json".to_owned());
     }
     // install the handlers first, so that no signal is lost
-    let ends = Ends::new()?;
+    let signals = ShutdownSignals::new()?;
     let (mut formatter, rest) = formatter::chosen(&args).map_err(Failure::usage)?;
     let settings = Settings::gather(&args, rest)?;
     formatter.connect(&settings)?;
     let printing = Printing::new(formatter, &args, output);
     if args.simple.partition.is_some() || (args.group.is_none() && settings.is_groupless()) {
-        simple::run(&args, &settings, printing, ends).await
+        simple::run(&args, &settings, printing, signals).await
     } else {
-        grouped::run(&args, &settings, printing, ends).await
+        grouped::run(&args, &settings, printing, signals).await
     }
 }

@@ -12,9 +12,9 @@ use tokio::time::timeout;
 
 use super::args::Args;
 use super::formatter::Formatter;
-use crate::ends::Ends;
 use crate::exit::{Answer, Failure, Outcome};
 use crate::output::Output;
+use crate::shutdown_signals::ShutdownSignals;
 
 /// How long a write to a blocked stdout may delay the exit after a signal.
 const LAST_LINE: Duration = Duration::from_secs(2);
@@ -79,7 +79,7 @@ impl Printing {
     pub async fn print<S: Source + Send + 'static>(
         self,
         mut source: S,
-        ends: &mut Ends,
+        signals: &mut ShutdownSignals,
     ) -> (Option<S>, Outcome) {
         let (stop, stopped) = oneshot::channel();
         let (tell, mut over) = oneshot::channel();
@@ -94,7 +94,7 @@ impl Printing {
         });
         let printed = tokio::select! {
             printed = &mut over => printed,
-            () = ends.next() => {
+            () = signals.next() => {
                 drop(stop);
                 match timeout(LAST_LINE, over).await {
                     Ok(printed) => printed,

@@ -13,25 +13,30 @@ use kafka_troupe::{ConsumeError, ConsumerConfig, Record, TopicPartition};
 use super::args::Args;
 use super::printing::{Printing, Source, remark};
 use super::settings::Settings;
-use crate::ends::Ends;
 use crate::exit::{Answer, Failure, Outcome};
 use crate::servers::Servers;
+use crate::shutdown_signals::ShutdownSignals;
 
 /// Kafka's internal topics, which a filter excludes unless `exclude.internal.topics=false`.
 const INTERNAL: &[&str] = &["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 /// Prints the records of the selected partitions.
-pub async fn run(args: &Args, settings: &Settings, printing: Printing, mut ends: Ends) -> Outcome {
+pub async fn run(
+    args: &Args,
+    settings: &Settings,
+    printing: Printing,
+    mut signals: ShutdownSignals,
+) -> Outcome {
     refuse_groups(args, settings)?;
     let (servers, config) = servers(args, settings)?;
     let printing = printing.with_default_timeout(config.consumer_timeout);
     let options = options(args, settings, &config);
     let opened = tokio::select! {
         opened = open(args, &servers, &config, options) => opened?,
-        () = ends.next() => return Ok(Answer::Yes),
+        () = signals.next() => return Ok(Answer::Yes),
     };
     let is_json = printing.is_json;
-    let (source, outcome) = printing.print(opened, &mut ends).await;
+    let (source, outcome) = printing.print(opened, &mut signals).await;
     let Some(source) = source else { return outcome };
     match source.failed {
         Some(failed) => Err(failed),

@@ -12,11 +12,11 @@ use kafka_troupe::proto::letters::{self, StoredLetter};
 use super::checkpoints::{self, Checkpoints};
 use super::plan::Plan;
 use super::{belongs_to, letter_in, partitions, place};
-use crate::ends::Ends;
 use crate::exit::{Failure, Outcome, finish, outcome};
 use crate::output::{Output, diagnostics};
 use crate::reading::{Purpose, Reading};
 use crate::servers::Servers;
+use crate::shutdown_signals::ShutdownSignals;
 
 /// The limits of a window: the records between two commits, which a killed run may repeat.
 const WINDOW_RECORDS: usize = 1_000;
@@ -95,12 +95,12 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         );
         return finish(printed, outcome(reading.unread(), true));
     }
-    let (mut ends, is_stopped) = (Ends::new()?, Cell::new(false));
+    let (mut signals, is_stopped) = (ShutdownSignals::new()?, Cell::new(false));
     let signals = async {
-        ends.next().await;
+        signals.next().await;
         is_stopped.set(true);
         say!("waiting for the writes in flight; interrupt again to exit at once");
-        ends.next().await;
+        signals.next().await;
     };
     let mut redrive = Redrive { args: &args, admin: &admin, checkpoints, written: 0 };
     let result = tokio::select! {

@@ -112,10 +112,18 @@ fn tool(word: &OsStr) -> Option<&'static OldTool> {
     TOOLS.iter().find(|tool| tool.script == Some(name) || tool.classes.contains(&name))
 }
 
-/// The file name without `.sh` or `.bat`.
+/// The file name without `.sh`, `.bat` or `.exe`.
 fn name(word: &OsStr) -> &str {
     let name = Path::new(word).file_name().and_then(OsStr::to_str).unwrap_or("");
-    name.strip_suffix(".sh").or_else(|| name.strip_suffix(".bat")).unwrap_or(name)
+    match name.rsplit_once('.') {
+        // Windows appends extensions in upper case when it searches the PATH
+        Some((stem, extension))
+            if ["sh", "bat", "exe"].iter().any(|it| it.eq_ignore_ascii_case(extension)) =>
+        {
+            stem
+        }
+        _ => name,
+    }
 }
 
 /// Kafka's parser (jopt-simple) accepts long flags with one dash, and negative numbers as values.

@@ -24,7 +24,7 @@ use kafka_troupe_proto::group::InFlight;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 
 use tokio::time::Instant;
-use troupe_cluster::audit::{Audit, Order};
+use troupe_audit::{Audit, Order};
 
 use self::logs::Log;
 use crate::coordination::Protocol;

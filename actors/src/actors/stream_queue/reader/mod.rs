@@ -8,11 +8,11 @@ use kafka_troupe_proto::kafka::compression::Decompressor;
 use kafka_troupe_proto::kafka::records::{
     RawRecord, RecordBatch, RecordBatches, RecordCursor, RecordsError, TransactionFilter,
 };
-use rustix::time::Timespec;
 
 use super::hold::Hold;
 use super::turn::Turn;
 use super::{FetchedChunk, ReadOptions};
+use crate::base::clock::Tick;
 use crate::data::record::{ConsumeError, Record, SharedBatch, why_unreadable};
 use crate::data::registry::{Gate, NO_OFFSET, OwnedPartition};
 use portion::PortionInHand;
@@ -101,7 +101,7 @@ impl ChunkReader {
 
     /// The coarse time at which the last delivery began.
     #[inline]
-    pub(super) fn delivered_at(&self) -> Timespec {
+    pub(super) fn delivered_at(&self) -> Tick {
         self.hold.opened_at()
     }
 

@@ -11,10 +11,10 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::draw::{Look, draw};
 use super::view::{Then, View};
-use crate::ends::Ends;
 use crate::groups::snapshot::Snapshot;
 use crate::output::colours;
 use crate::output::diagnostics::Held;
+use crate::shutdown_signals::ShutdownSignals;
 use crate::time::now_ms;
 
 /// The redraw interval without events, which keeps ages current.
@@ -47,7 +47,7 @@ pub async fn show(
     mut view: View,
     mut reads: Receiver<Result<Snapshot, String>>,
 ) -> io::Result<()> {
-    let mut ends = Ends::new()?;
+    let mut signals = ShutdownSignals::new()?;
     let look = Look { colours: colours(&io::stdout()) };
     let mut screen = Screen::open()?;
     let mut events = events();
@@ -66,7 +66,7 @@ pub async fn show(
                 None => return Ok(()),
             },
             _ = ticks.tick() => {}
-            () = ends.next() => return Ok(()),
+            () = signals.next() => return Ok(()),
         }
     }
 }

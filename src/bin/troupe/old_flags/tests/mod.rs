@@ -58,6 +58,8 @@ fn an_old_tools_name_selects_its_command() {
         ("/opt/kafka/bin/kafka-console-consumer --topic t", "consume --topic t"),
         ("troupe bin/kafka-console-consumer.sh --topic t", "consume --topic t"),
         ("./troupe kafka-console-consumer.bat --topic t", "consume --topic t"),
+        ("kafka-console-consumer.exe --topic t", "consume --topic t"),
+        ("kafka-console-consumer.EXE --topic t", "consume --topic t"),
         ("kafka-console-consumer --partition 1 --offset 3", "consume --partition 1 --offset 3"),
         ("troupe kafka-consumer-groups --list --zookeeper z", "groups list --zookeeper z"),
         (

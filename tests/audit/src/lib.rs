@@ -4,12 +4,14 @@
 //! paused process can distort a result.
 
 mod readers;
+mod seed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::Range;
 
 pub use readers::Readers;
+pub use seed::seed;
 
 /// Which earlier records of a partition must precede a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
