@@ -3,34 +3,48 @@
 use super::*;
 
 #[test]
-fn a_record_that_always_fails_panics_or_stops_its_handler_stops_only_its_partition() {
-    for action in [Action::Fail, Action::Panic, Action::PanicInFuture, Action::Stop] {
-        run(async |cluster| {
-            cluster.create_topic("orders", 2);
-            let script = Script::on("bad", action);
-            produce(cluster, &["0", "bad", "2"]);
-            let (handle, seen) = scripted(cluster, retry(2), &script).await;
-            assert_eq!(seen.take(4).await, ["0", "bad", "bad", "bad"]);
-            produce_to(cluster, 1, &["other", "another"]);
-            assert_eq!(seen.take(2).await, ["other", "another"]);
-            produce(cluster, &["3"]);
-            assert_eq!(seen.settled().await, [""; 0]);
-            let halted = halted(&handle).await;
-            assert_eq!((&*halted.topic, halted.partition, &*halted.reason), ("orders", 0, "failed"));
-            assert_eq!((halted.offset, halted.attempts), (1, 3));
-            let is_explained = match action {
-                Action::Fail => halted.why == "bad is bad",
-                _ => halted.why.contains("panicked"),
-            };
-            assert!(is_explained, "{}", halted.why);
-            assert_eq!(committed(cluster, 0), Some(1), "what failed is not acknowledged");
-            assert_eq!(status(&handle).await.streams[0].queued_chunks, 0, "it keeps no memory");
-            script.set("bad", Action::Succeed);
-            handle.resume([orders(0)]).await.unwrap();
-            assert_eq!(seen.take(3).await, ["bad", "2", "3"]);
-            assert_eq!((shut_down(cluster, &handle).await, committed(cluster, 1)), (Some(4), Some(2)));
-        });
-    }
+fn a_record_that_always_fails_stops_only_its_partition() {
+    check_that_only_the_partition_stops(Action::Fail, |why| assert_eq!(why, "bad is bad"));
+}
+
+#[test]
+fn a_record_whose_handler_panics_stops_only_its_partition() {
+    check_that_only_the_partition_stops(Action::Panic, |why| assert_mentions(why, &["panicked"]));
+}
+
+#[test]
+fn a_record_whose_future_panics_stops_only_its_partition() {
+    check_that_only_the_partition_stops(Action::PanicInFuture, |why| assert_mentions(why, &["panicked"]));
+}
+
+#[test]
+fn a_record_that_stops_its_handler_stops_only_its_partition() {
+    check_that_only_the_partition_stops(Action::Stop, |why| assert_mentions(why, &["panicked"]));
+}
+
+fn check_that_only_the_partition_stops(action: Action, check_cause: fn(&str)) {
+    run(async |cluster| {
+        cluster.create_topic("orders", 2);
+        let script = Script::on("bad", action);
+        produce(cluster, &["0", "bad", "2"]);
+        let (handle, seen) = scripted(cluster, retry(2), &script).await;
+        assert_eq!(seen.take(4).await, ["0", "bad", "bad", "bad"]);
+        produce_to(cluster, 1, &["other", "another"]);
+        assert_eq!(seen.take(2).await, ["other", "another"]);
+        produce(cluster, &["3"]);
+        assert_eq!(seen.settled().await, [""; 0]);
+        let halted = halted(&handle).await;
+        assert_eq!((&*halted.topic, halted.partition, &*halted.reason), ("orders", 0, "failed"));
+        assert_eq!((halted.offset, halted.attempts), (1, 3));
+        check_cause(&halted.why);
+        assert_eq!(committed(cluster, 0), Some(1), "what failed is not acknowledged");
+        assert_eq!(status(&handle).await.streams[0].queued_chunks, 0, "it keeps no memory");
+        script.set("bad", Action::Succeed);
+        handle.resume([orders(0)]).await.unwrap();
+        assert_eq!(seen.take(3).await, ["bad", "2", "3"]);
+        assert_eq!(shut_down(cluster, &handle).await, Some(4));
+        assert_eq!(committed(cluster, 1), Some(2));
+    });
 }
 
 #[test]
@@ -55,26 +69,34 @@ fn resuming_a_stopped_partition_retries_the_failed_record() {
 }
 
 #[test]
-fn a_stopped_partition_or_stream_continues_after_a_seek_or_with_a_new_owner() {
-    for policy in [retry(0), retry(0).then(Then::StopStream)] {
-        run(async |cluster| {
-            let script = Script::on("bad", Action::Fail);
-            produce(cluster, &["bad", "1"]);
-            let (handle, seen) = scripted(cluster, policy, &script).await;
-            assert_eq!(seen.next().await, "bad");
-            assert_eq!((seen.settled().await.len(), halted(&handle).await.offset), (0, 0));
-            handle.seek("orders", 0, 1).await.unwrap();
-            assert_eq!(seen.take(1).await, ["1"]);
-            assert_eq!(status(&handle).await.halted, []);
-            produce(cluster, &["bad"]);
-            assert_eq!(seen.next().await, "bad");
-            handle.shutdown().await;
-            let (next, seen) = scripted(cluster, retry(0), &Script::default()).await;
-            assert_eq!(seen.take(1).await, ["bad"]);
-            next.shutdown().await;
-            assert_eq!(committed(cluster, 0), Some(3));
-        });
-    }
+fn a_stopped_partition_continues_after_a_seek_or_with_a_new_owner() {
+    check_that_a_seek_or_a_new_owner_continues(retry(0));
+}
+
+#[test]
+fn a_stopped_stream_continues_after_a_seek_or_with_a_new_owner() {
+    check_that_a_seek_or_a_new_owner_continues(retry(0).then(Then::StopStream));
+}
+
+fn check_that_a_seek_or_a_new_owner_continues(policy: FailurePolicy) {
+    run(async |cluster| {
+        let script = Script::on("bad", Action::Fail);
+        produce(cluster, &["bad", "1"]);
+        let (handle, seen) = scripted(cluster, policy, &script).await;
+        assert_eq!(seen.next().await, "bad");
+        assert_eq!(seen.settled().await, [""; 0]);
+        assert_eq!(halted(&handle).await.offset, 0);
+        handle.seek("orders", 0, 1).await.unwrap();
+        assert_eq!(seen.take(1).await, ["1"]);
+        assert_eq!(status(&handle).await.halted, []);
+        produce(cluster, &["bad"]);
+        assert_eq!(seen.next().await, "bad");
+        handle.shutdown().await;
+        let (next, seen) = scripted(cluster, retry(0), &Script::default()).await;
+        assert_eq!(seen.take(1).await, ["bad"]);
+        next.shutdown().await;
+        assert_eq!(committed(cluster, 0), Some(3));
+    });
 }
 
 #[test]

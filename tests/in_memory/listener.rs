@@ -1,7 +1,7 @@
-//! Rebalance listeners: what waits for their replies, how they choose start positions, and flushes that fail.
+//! Rebalance listeners: how they choose start positions, and flushes that fail.
 
 use kafka_troupe::{BeforeReleasingPartitions, BeforeStartingPartitions, SeekError};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 
 use super::*;
 
@@ -206,104 +206,5 @@ fn a_listener_that_panics_delays_nothing() {
         sleep(secs(1)).await;
         let calls = status(&handle).await.listener.unwrap();
         assert!(calls.late == 0 && calls.last_error.ends_with("the listener panicked or stopped"));
-    });
-}
-
-/// Starts a member whose listener describes each notice, and replies only while `is_held` is false.
-async fn described(
-    builder: Builder,
-    script: &Script,
-    is_held: &watch::Sender<bool>,
-) -> (ConsumerHandle, Recorder) {
-    let ((notices, sink), is_held) = (Recorder::pair(), is_held.clone());
-    let listener = listener(move |notice| {
-        let (member, what, positions) = match notice {
-            Notice::Start(it) => {
-                let threads = Vec::from_iter(it.assignment.values().map(ToString::to_string));
-                (it.consumer_id, format!("start ({})", threads.join(" ")), it.partitions)
-            }
-            Notice::Release(it) => (it.consumer_id, format!("{:?}", it.why), it.partitions),
-            Notice::Loss(it) => {
-                (it.consumer_id, it.why, it.partitions.into_iter().map(|it| (it, None)).collect())
-            }
-        };
-        positions
-            .iter()
-            .for_each(|(key, position)| sink.push(format!("{member} {what}: {key} {position:?}")));
-        let mut is_held = is_held.subscribe();
-        async move { drop(is_held.wait_for(|it| !it).await) }
-    });
-    let builder = builder.rebalance_listener(listener).subscription(topic().handle(script.factory()));
-    (builder.start().await.unwrap(), notices)
-}
-
-/// Only the test commits, so without its commits the next owner would deliver duplicates.
-#[test]
-fn a_release_and_a_start_wait_for_the_listener_while_kept_partitions_flow() {
-    run(async |cluster| {
-        cluster.create_topic("orders", 2);
-        cluster.brokers().append(&orders(0), &["kept"; 2000]);
-        cluster.brokers().append(&orders(1), &["moved"; 2000]);
-        let script = Script::always(Action::Sleep(millis(1)));
-        let position = || script.seen.all().iter().filter(|it| *it == "moved").count();
-        let [holds_a, holds_b] = [false, true].map(watch::Sender::new);
-        let member = |id| builder(cluster, id, &[NO_AUTO_COMMIT]);
-        let (a, first) = described(member("a"), &script, &holds_a).await;
-        assert_eq!(
-            first.take(2).await,
-            [0, 1].map(|it| format!("g_a start (g_a-0 g_a-0): orders-{it} None"))
-        );
-        until("both partitions flow", || position() > 0).await;
-        let kept_since = status(&a).await.partitions[0].owned_since_ms;
-        let expect = async |notices: &Recorder, what: &str, thread: &str| {
-            let notice = notices.next().await;
-            script.seen.unread();
-            sleep(millis(200)).await;
-            assert_eq!(notice, format!("{what}: orders-1 Some({})", position()));
-            assert!(position() < 2000 && !script.seen.unread().is_empty(), "{what}");
-            assert_eq!(owner(cluster, 1).unwrap(), thread, "{what}");
-        };
-
-        holds_a.send_replace(true);
-        let (b, second) = described(member("b"), &script, &holds_b).await;
-        expect(&first, "g_a Rebalance", "g_a-0").await;
-        a.commit().await.unwrap().all().unwrap();
-        holds_a.send_replace(false);
-        expect(&second, "g_b start (g_a-0 g_b-0)", "g_b-0").await;
-        holds_b.send_replace(false);
-        let before = position();
-        until("the moved partition flows", || position() > before).await;
-
-        holds_a.send_replace(true);
-        holds_b.send_replace(true);
-        tokio::join!(b.shutdown(), async {
-            expect(&second, "g_b Shutdown", "g_b-0").await;
-            b.commit().await.unwrap().all().unwrap();
-            holds_b.send_replace(false);
-        });
-        expect(&first, "g_a start (g_a-0 g_a-0)", "g_a-0").await;
-        holds_a.send_replace(false);
-        group(cluster).until_handled("orders").await;
-        let now = status(&a).await;
-        let calls = now.listener.unwrap();
-        assert!(calls.name.ends_with("Listener") && calls.late == 0, "{calls:?}");
-        assert_eq!((script.seen.count(), now.partitions[0].owned_since_ms), (4000, kept_since));
-    });
-}
-
-#[test]
-fn a_listener_learns_of_a_restarted_coordinator_and_of_a_deleted_owner_node() {
-    run(async |cluster| {
-        produce(cluster, &["0"]);
-        let (script, never) = (Script::default(), watch::Sender::new(false));
-        let (handle, notices) = described(builder(cluster, "a", &[]), &script, &never).await;
-        assert_eq!(notices.settled().await, ["g_a start (g_a-0): orders-0 None"]);
-        let start = "g_a start (g_a-0): orders-0 Some(1)";
-        crash(&handle, "rebalance-coordinator");
-        assert_eq!(notices.settled().await, ["g_a Restarted: orders-0 Some(1)", start]);
-        cluster.zookeeper().remove("/consumers/g/owners/orders/0");
-        assert_eq!(notices.settled().await, ["g_a owner node of orders-0 was deleted: orders-0 None", start]);
-        produce(cluster, &["1"]);
-        assert_eq!(script.seen.settled().await, ["0", "1"]);
     });
 }

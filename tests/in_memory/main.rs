@@ -18,6 +18,7 @@ mod in_flight;
 mod kafka_offsets;
 mod lag;
 mod listener;
+mod listener_calls;
 mod metadata_mode;
 mod move_command;
 mod new_owners;
