@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe::testkit::{self, ErrorCode, TestCluster, TestRecord};
+use kafka_troupe::testkit::{self, ErrorCode, StoredRecord, TestCluster, TestRecord};
 use kafka_troupe::{
     BeforeReleasingPartitions, BeforeStartingPartitions, Builder, ConsumerConfig, ConsumerHandle,
-    FailurePolicy, HandlerResult, OwnershipLost, Record, Subscription,
+    FailurePolicy, HandlerResult, OwnershipLost, Record, Subscription, Then,
 };
 use tokio::time::Instant;
 
@@ -153,12 +153,48 @@ fn a_failed_fetch_is_retried() {
     });
 }
 
+#[test]
+fn a_failed_record_is_retried_and_blocks_later_ones() {
+    testkit::run(async {
+        let (cluster, books) = (TestCluster::new().topic("orders", 1), Books::default());
+        let app = start(&cluster, &books).await;
+        cluster.produce("orders", "nothing");
+        cluster.produce("orders", "a book");
+        testkit::until("it was tried three times", || books.values().len() >= 3).await;
+        assert!(books.values().iter().all(|value| value == "nothing"));
+        assert_eq!(cluster.group("billing").lag("orders"), 2);
+        app.shutdown().await;
+    });
+}
+
 async fn start_with(cluster: &TestCluster, books: &Books, policy: FailurePolicy) -> ConsumerHandle {
     // fewer empty fetches make long simulated waits cheaper
     let config = cluster.config("billing").property("fetch.wait.max.ms", "1000").build().unwrap();
     let books = books.clone();
     let orders = Subscription::topic("orders").on_failure(policy).handle(move || Orders(books.clone()));
     cluster.builder(config).subscription(orders).start().await.unwrap()
+}
+
+#[test]
+fn a_record_is_dead_lettered_after_its_retries() {
+    testkit::run(async {
+        let cluster = TestCluster::new().topic("orders", 1).topic("orders.dead", 1);
+        let (books, group) = (Books::default(), cluster.group("billing"));
+        let policy = FailurePolicy::retry(2).then(Then::DeadLetter("orders.dead".into()));
+        let app = start_with(&cluster, &books, policy).await;
+        cluster.produce("orders", TestRecord::value("nothing").key("alice"));
+        cluster.produce("orders", "a book");
+        group.until_handled("orders").await;
+        assert_eq!(books.values(), ["nothing", "nothing", "nothing", "a book"]);
+        let letters = cluster.records("orders.dead");
+        let letters: Vec<_> = letters.iter().filter_map(StoredRecord::dead_letter).collect();
+        assert_eq!(letters.len(), 1);
+        assert_eq!((letters[0].offset, letters[0].attempts), (0, 3));
+        assert_eq!(letters[0].key.as_deref(), Some(&b"alice"[..]));
+        assert_eq!(letters[0].reason, "an order of nothing");
+        app.shutdown().await;
+        assert_eq!(group.committed("orders", 0), Some(2));
+    });
 }
 
 /// The kind of a call and its partitions.

@@ -10,6 +10,7 @@ use super::*;
 use crate::support::dead_letters::*;
 
 on_versions!(a_dead_letter_preserves_its_record: V3_9_1; V0_8_2_2 V0_9_0_1 V0_10_2_2 V1_1_1 V4_1_1);
+on_versions!(dead_letters_survive_a_killed_broker: ; V1_1_1 V3_9_1);
 on_versions!(a_missing_topic_is_reported_and_not_auto_created: V0_8_2_2 V3_9_1;);
 on_versions!(a_large_letter_is_shrunk_or_reports_a_sufficient_limit: V3_9_1; V0_8_2_2);
 
@@ -109,6 +110,31 @@ fn kept(cluster: &Cluster, topic: &str) -> Vec<i64> {
 async fn insist(writer: &Addr<DeadLetterWriter>, topic: &str, letter: &DeadLetter) {
     let write = async || writer.send(Write { topic: topic.into(), letter: letter.clone() }).await.unwrap();
     until_async("the letter is written", write).await;
+}
+
+/// `failover` loses a leader. `strict` loses one of two required replicas, which `acks=1` would not notice.
+async fn dead_letters_survive_a_killed_broker(version: KafkaVersion) {
+    let cluster = two_brokers(version).start().unwrap();
+    cluster.create_topic("failover", 2, 2).unwrap();
+    cluster.create_topic_with("strict", 1, 2, &[("min.insync.replicas", "2")]).unwrap();
+    let [failover, strict] =
+        ["failover", "strict"].map(|topic| writer_of(&cluster, topic, Duration::from_secs(10)));
+    insist(&strict, "strict", &letter(0, 0)).await;
+    for offset in 0..20 {
+        if offset == 10 {
+            cluster.broker(0).kill().unwrap();
+        }
+        insist(&failover, "failover", &letter(offset as i32, offset)).await;
+    }
+    let refused = strict.send(Write { topic: "strict".into(), letter: letter(0, 1) }).await.unwrap();
+    refused.expect_err("only one replica is in sync");
+    cluster.broker(0).restart().unwrap();
+    insist(&strict, "strict", &letter(0, 1)).await;
+    for (topic, count) in [("failover", 20), ("strict", 2)] {
+        cluster.wait_for_leaders(topic).unwrap();
+        let kept = kept(&cluster, topic);
+        assert!((0..count).all(|offset| kept.contains(&offset)), "{topic}: {kept:?}");
+    }
 }
 
 async fn a_missing_topic_is_reported_and_not_auto_created(version: KafkaVersion) {

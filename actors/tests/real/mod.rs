@@ -29,6 +29,7 @@ macro_rules! also_secured {
 mod conformance;
 mod dead_letters;
 mod fetching;
+mod member;
 mod positions;
 mod session;
 

@@ -4,12 +4,35 @@ use std::time::SystemTime;
 
 use kafka_troupe_actors::fetcher_manager::StopFetching;
 use kafka_troupe_proto::config::IsolationLevel;
-use kafka_troupe_proto::config::OffsetReset::{ByDuration, Largest, ToTime};
+use kafka_troupe_proto::config::OffsetReset::{ByDuration, Largest, Smallest, ToTime};
 use troupe_cluster::{JavaRecord, until};
 
 use super::*;
 
+on_versions!(an_offset_out_of_range_follows_the_reset_policy: V3_9_1; V1_1_1);
 on_versions!(a_time_resolves_to_the_exact_offset: V3_9_1; V1_1_1);
+
+async fn an_offset_out_of_range_follows_the_reset_policy(version: KafkaVersion) {
+    let (cluster, topic) = (shared(version), "ranged");
+    cluster.create_topic(topic, 2, 1).unwrap();
+    cluster.produce(topic, numbered(2, 0..100)).unwrap();
+    let smallest =
+        Fetching::start(cluster, topic, &[Some(1_000), Some(40)], cluster.settings(Smallest)).await;
+    smallest.expect([0..100, 40..100]).await;
+    assert_eq!(smallest.stored(), [Some((0, 1)), Some((40, 0))]);
+
+    let largest = Fetching::start(cluster, topic, &[Some(1_000), None], cluster.settings(Largest)).await;
+    largest.until("both are reset", |_| largest.claims.iter().all(|it| it.fetched() == 100)).await;
+    cluster.produce(topic, numbered(2, 100..101)).unwrap();
+    largest.expect([100..101, 100..101]).await;
+    assert_eq!(largest.stored(), [Some((100, 1)), Some((100, 0))]);
+
+    let none =
+        Fetching::start(cluster, topic, &[Some(1_000), Some(100)], cluster.settings(OffsetReset::None)).await;
+    none.expect([0..0, 100..101]).await;
+    let waiting = none.until_waiting(1, "auto.offset.reset=none").await.remove(0);
+    assert!(waiting.failed && waiting.why.as_ref().unwrap().contains("1000"), "{waiting:?}");
+}
 
 /// Returns a timestamp later than all records so far and earlier than all future ones.
 fn between() -> i64 {

@@ -4,12 +4,26 @@ use kafka_troupe::TopicPartition;
 
 use super::*;
 
+on_versions!([V4_1_1], long [V1_1_1, V3_9_1]: a_new_member_reads_added_partitions_from_their_beginning);
 on_versions!([], long [V3_9_1, V4_1_1]:
     a_successor_distrusts_the_offset_of_a_deleted_topic,
     troupe_and_java_resume_where_the_log_was_truncated,
 );
 
 const LATEST: &str = "auto.offset.reset=latest";
+
+fn a_new_member_reads_added_partitions_from_their_beginning(version: KafkaVersion) {
+    let group = Group::shared(version, "grown-on-brokers", 2).on_brokers(&[newest_protocol(version), LATEST]);
+    // this member does not notice the partitions before the other one has joined
+    let first = group.start("m1", 1, &["metadata.max.age.ms=60000"]);
+    group.wait_for_ends(Group::in_kafka);
+    group.cluster.add_partitions(&group.topic, 4).unwrap();
+    group.produce(200);
+    let second = group.start("m2", 1, &[]);
+    first.leave();
+    group.wait_for_all().check_nothing_is_skipped();
+    second.leave();
+}
 
 /// The first member cannot notice the recreation: it neither fetches nor polls.
 fn a_successor_distrusts_the_offset_of_a_deleted_topic(version: KafkaVersion) {

@@ -3,6 +3,7 @@
 use crate::support::*;
 
 on_versions!([], long [V0_8_2_2, V3_9_1]: brokers_in_zookeeper_mode_can_be_polled_too);
+on_versions!([], long [V1_1_1, V4_1_1]: partitions_are_kept_while_brokers_move_or_are_all_down);
 
 fn start(group: &Group<'_>) -> Local {
     group.start(
@@ -35,6 +36,28 @@ fn members_follow_topics_that_are_created_grown_deleted_and_recreated() {
         assert_eq!(member.status().failing, "");
         member.leave();
     }
+}
+
+fn partitions_are_kept_while_brokers_move_or_are_all_down(version: KafkaVersion) {
+    let cluster = Cluster::like_shared(version).brokers(2).start().unwrap();
+    let servers = format!("bootstrap.servers={}", cluster.bootstrap());
+    let group = Group::new(&cluster, "kept", 4);
+    let members = ["m1", "m2"].map(|member| group.spawn(member, 1, &[&servers, "metadata.max.age.ms=500"]));
+    group.wait_for_owners(&HALVES);
+    let tenures = group.zookeeper().tenures.len();
+    group.run_load();
+    cluster.broker(1).restart_on_new_port().unwrap();
+    group.run_load();
+    group.wait_for_all();
+
+    // a KRaft controller stops last; a killed one would have to wait for its old session to end
+    cluster.brokers().iter().rev().for_each(|broker| broker.stop().unwrap());
+    members.iter().for_each(|member| member.wait_for_log(&["WARN", "keeping the known topics"]));
+    cluster.brokers().iter().for_each(|broker| broker.restart().unwrap());
+    group.run_load();
+    group.wait_for_ends(Group::in_zookeeper);
+    assert_eq!(group.zookeeper().tenures.len(), tenures, "a partition was released");
+    group.finish(members);
 }
 
 fn brokers_in_zookeeper_mode_can_be_polled_too(version: KafkaVersion) {

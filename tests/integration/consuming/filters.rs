@@ -1,10 +1,11 @@
-//! Topic filters.
+//! Topic filters, and subscriptions that are added at run time.
 
 use crate::support::*;
 
 on_versions!([V3_9_1], long [V1_1_1]:
     the_streams_of_a_filter_carry_every_topic,
     round_robin_over_an_empty_filter_waits_for_the_first_topic,
+    an_added_subscription_is_a_second_member,
 );
 
 const ROUND_ROBIN: &str = "partition.assignment.strategy=roundrobin";
@@ -35,4 +36,37 @@ fn round_robin_over_an_empty_filter_waits_for_the_first_topic(version: KafkaVers
     let group = group.create(2).with_records(20);
     group.wait_for_owners(&["m-0", "m-1"]);
     group.finish([member]);
+}
+
+/// Peers do not watch a registration's content, so a new subscription needs a new registration.
+fn an_added_subscription_is_a_second_member(version: KafkaVersion) {
+    let group = Group::without_topic(Cluster::shared(version), "added");
+    let [first, then] = ["added-first", "added-then"].map(|topic| group.on(topic).create(2).with_records(20));
+    let system = first.start("m", 1, &[MANUAL_COMMITS]);
+    first.wait_for_owners(&["m-0"; 2]);
+    let added =
+        system.subscribe().handle_matching(white_list("added-.*"), 1, group.recorder("m.1")).started();
+    first.wait_for_owners(&["m-0", "m.1-0"]);
+    then.wait_for_owners(&["m.1-0"; 2]);
+    assert_eq!(group.zookeeper().children("ids"), ["added_m", "added_m.1"]);
+    assert_contains(&group.registration("m").text, &[r#"{"added-first":1},"pattern":"static""#]);
+    assert_contains(&group.registration("m.1").text, &[r#"{"added-.*":1},"pattern":"white_list""#]);
+
+    system.wait_for("the partitions of both", |status| {
+        let members = [status].into_iter().chain(&status.added);
+        members.map(|it| (&*it.consumer_id, it.partitions.len())).eq([("added_m", 1), ("added_m.1", 3)])
+    });
+    until("commits of both members", || {
+        system.commit_all().unwrap();
+        [&first, &then].iter().all(|topic| topic.in_zookeeper() == topic.ends())
+    });
+    system.shutdown().wait();
+    assert!(added.metrics().wait().is_err());
+    let late = system.subscribe().pull("added-then", 1).start().wait().err().unwrap();
+    assert!(late.to_string().starts_with("could not join the group: "), "{late}");
+    for topic in [first, then] {
+        topic.wait_for_all();
+        topic.check();
+        topic.check_empty();
+    }
 }

@@ -1,6 +1,7 @@
-//! The application's side: handlers, streams, subscriptions and shutdown.
+//! The application's side: handlers, streams, subscriptions, listeners and shutdown.
 
 mod filters;
 mod handlers;
+mod listener;
 mod shutdown;
 mod streams;

@@ -3,7 +3,7 @@
 use troupe_cluster::ClusterError;
 
 use super::accounts;
-use super::rollout::{BOTH, KAFKA, Rollout, ZOOKEEPER};
+use super::rollout::{BOTH, KAFKA, Rollout, ZOOKEEPER, scala_member};
 use crate::support::*;
 
 on_versions!([], long [V1_1_1, V3_9_1]: a_group_with_scala_members_moves_its_offsets_to_kafka_and_back);
@@ -63,6 +63,25 @@ fn the_java_consumer_takes_over_and_hands_back_at_the_exact_offset(version: Kafk
     by_java.dedup();
     assert_eq!(by_java, [false, true, false]);
     assert_eq!((accounts::check(&group), group.history().duplicates()), (4, 0));
+}
+
+/// A Scala member assumes that ZooKeeper holds the offset that it read, which is the larger one.
+#[test]
+#[ignore = "long run"]
+fn dual_commit_raises_an_idle_offset_that_a_scala_member_leaves_behind() {
+    let group = Group::shared(V1_1_1, "behind", 1).with_records(10);
+    group.cluster.client().commit_offset("behind", "behind", 0, 10).unwrap();
+    Znodes::of(group.home).commit("behind", "behind", 0, 5);
+    let mut scala = scala_member(&group, V1_1_1, "scala", BOTH);
+    scala.join().unwrap();
+    group.wait_for_owners(&["scala-0"]);
+    scala.leave().unwrap();
+    assert_eq!(group.in_zookeeper()[&0], 5);
+
+    let ours = group.spawn("ours", 1, &BOTH);
+    group.wait_for_ends(Group::in_zookeeper);
+    ours.leave();
+    assert_eq!((group.in_kafka()[&0], group.delivered()), (10, 0));
 }
 
 /// Neither member sees the other, so both read everything.

@@ -1,6 +1,7 @@
-//! Offset storage in Kafka, and migration between the two stores.
+//! Commits, offset storage in Kafka, and migration between the two stores.
 
 mod accounts;
+mod commits;
 mod coordinator;
 mod migration;
 mod moving;

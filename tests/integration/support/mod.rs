@@ -3,6 +3,7 @@
 mod broker_group;
 mod group;
 mod history;
+pub mod listener;
 mod load;
 mod local;
 mod process;
@@ -34,6 +35,7 @@ pub use znodes::Znodes;
 pub const LONG_SESSION: &str = "zookeeper.session.timeout.ms=20000";
 /// A session for a member that is meant to lose it.
 pub const SHORT_SESSION: &str = "zookeeper.session.timeout.ms=3000";
+pub const MANUAL_COMMITS: &str = "auto.commit.enable=false";
 pub const FINAL_COMMIT_ONLY: &str = "auto.commit.interval.ms=3600000";
 /// The owners of four partitions that two members share.
 pub const HALVES: [&str; 4] = ["m1-0", "m1-0", "m2-0", "m2-0"];
