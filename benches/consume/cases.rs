@@ -25,11 +25,30 @@ const PEERS: [Contender; 10] = [
     JavaDefaults,
 ];
 
+/// The handlers that services use, beside the cheapest closure, and the peers in Rust with and without a wait.
+const HANDLERS: [Contender; 11] = [
+    Floor,
+    Async,
+    AsyncPending,
+    AsyncWaiting,
+    ByKey,
+    Gathered,
+    PartitionActors,
+    Rdkafka,
+    RdkafkaWaiting,
+    Rskafka,
+    RskafkaWaiting,
+];
+
 /// In the order of running: the later cases burden their broker with many partitions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
 pub enum Case {
     /// CPU time per record, against the floor
     Cost,
+    /// CPU time per keyed record with handlers that wait, run concurrently, gather or keep state
+    Handlers,
+    /// CPU time per record in each kind of group
+    Groups,
     /// Rate and memory with the brokers at a distance
     Distance,
     /// Rate and CPU time of copying keyed records to another topic
@@ -159,6 +178,8 @@ impl Workload {
         match self.case {
             Case::Cost | Case::Tls if codec == Codec::None => format!("{size} B"),
             Case::Cost | Case::Tls => format!("{size} B, {}", codec.compression()),
+            Case::Handlers => format!("{size} B, keyed"),
+            Case::Groups => format!("{size} B"),
             Case::Distance => format!("{link}, {partitions}"),
             Case::Pipeline | Case::Transactions => format!("{size} B, {link}"),
             Case::Memory => format!("{partitions}, {}", if self.latest { "no records" } else { "backlog" }),
@@ -197,21 +218,25 @@ fn or<T: Clone>(given: &[T], default: &[T]) -> Vec<T> {
 
 fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let default: &[i32] = match case {
-        Case::Cost | Case::Tls | Case::Pipeline | Case::Transactions | Case::Avro => &[8],
+        Case::Cost | Case::Handlers | Case::Groups | Case::Tls | Case::Avro => &[8],
+        Case::Pipeline | Case::Transactions => &[8],
         Case::Distance => &[1, 8, 64],
         Case::Latency => &[8, 1000],
         Case::Memory => &[100, 1000],
         Case::Idle => &[5000],
     };
+    // KIP-848 needs Kafka 4
+    let default_kafka = if case == Case::Groups { KafkaVersion::V4_1_1 } else { KafkaVersion::V3_9_1 };
+    let kafka = arguments.kafka.unwrap_or(default_kafka);
     let of_partitions = |partitions: i32| {
         let new = |size, records, millis, contenders: &[Contender]| Workload {
             case,
-            setup: Setup { tls: case == Case::Tls, kafka: arguments.kafka, brokers: arguments.brokers },
+            setup: Setup { tls: case == Case::Tls, kafka, brokers: arguments.brokers },
             topic: Topic {
                 partitions,
                 size,
                 codec: Codec::None,
-                is_keyed: case.copies(),
+                is_keyed: case.copies() || case == Case::Handlers,
                 is_avro: case == Case::Avro,
                 records,
             },
@@ -224,6 +249,8 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
         };
         match case {
             Case::Cost => cost(&new(0, 0, 3000, &[Floor, Handler]), arguments),
+            Case::Handlers => vec![new(100, 15_000_000, 3000, &HANDLERS)],
+            Case::Groups => vec![new(100, 20_000_000, 3000, &[Floor, Handler, Classic, Kip848])],
             Case::Distance => {
                 let base = new(1000, 2_000_000, 1500, &[&[Handler], &PEERS[..]].concat());
                 let all = [Distance { millis: 2, ..FAR }, FAR, Distance { mbit: 1000, ..FAR }];

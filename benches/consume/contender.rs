@@ -22,9 +22,15 @@ pub enum Contender {
     Handler,
     Pull,
     Async,
+    AsyncPending,
+    AsyncWaiting,
+    ByKey,
+    Gathered,
+    PartitionActors,
     #[value(name = "send_to")]
     SendTo,
     Classic,
+    Kip848,
     Emit,
     ExactlyOnce,
     Avro,
@@ -32,8 +38,10 @@ pub enum Contender {
     Converter,
     Rdkafka,
     RdkafkaDefaults,
+    RdkafkaWaiting,
     Rskafka,
     RskafkaDefaults,
+    RskafkaWaiting,
     Krafka,
     KrafkaDefaults,
     FranzGo,
@@ -54,15 +62,23 @@ impl Contender {
             Self::Handler => "Troupe, handler",
             Self::Pull => "Troupe, pulled",
             Self::Async => "Troupe, `handle_async`",
+            Self::AsyncPending => "Troupe, `handle_async`, pending once",
+            Self::AsyncWaiting => "Troupe, `handle_async`, waiting",
+            Self::ByKey => "Troupe, `by_key(256)`, pending once",
+            Self::Gathered => "Troupe, gathered batches",
+            Self::PartitionActors => "Troupe, partition actors",
             Self::SendTo => "Troupe, `send_to` another thread",
             Self::Classic => "Troupe, classic protocol",
+            Self::Kip848 => "Troupe, KIP-848",
             Self::Emit => "Troupe, `emit`",
             Self::ExactlyOnce => "Troupe, exactly once",
             Self::Avro => "Troupe, handler",
             Self::AvroLibrary => "floor and apache-avro",
             Self::Converter => "rdkafka and schema_registry_converter",
             Self::Rdkafka | Self::RdkafkaDefaults => "rdkafka",
+            Self::RdkafkaWaiting => "rdkafka, waiting",
             Self::Rskafka | Self::RskafkaDefaults => "rskafka",
+            Self::RskafkaWaiting => "rskafka, waiting",
             Self::Krafka | Self::KrafkaDefaults => "krafka",
             Self::FranzGo | Self::FranzGoDefaults => "franz-go",
             Self::Java | Self::JavaDefaults => "Java consumer",
@@ -81,8 +97,8 @@ impl Contender {
         match self {
             Self::Floor => Program::Rust("floor"),
             Self::Avro | Self::AvroLibrary | Self::Converter => Program::Rust("avro"),
-            Self::Rdkafka | Self::RdkafkaDefaults => Program::Rust("rdkafka"),
-            Self::Rskafka | Self::RskafkaDefaults => Program::Rust("rskafka"),
+            Self::Rdkafka | Self::RdkafkaDefaults | Self::RdkafkaWaiting => Program::Rust("rdkafka"),
+            Self::Rskafka | Self::RskafkaDefaults | Self::RskafkaWaiting => Program::Rust("rskafka"),
             Self::Krafka | Self::KrafkaDefaults => Program::Rust("krafka"),
             Self::FranzGo | Self::FranzGoDefaults => Program::Go,
             Self::Java | Self::JavaDefaults => Program::Java("JavaConsumer", KafkaVersion::V3_9_1),
@@ -133,7 +149,8 @@ impl Contender {
             words.push(format!("fetch={bytes}"));
         }
         // as documented, a ZooKeeper group finds its brokers in ZooKeeper if it can
-        let uses_zookeeper = !self.is_peer() && !matches!(self, Self::Classic | Self::ExactlyOnce);
+        let uses_zookeeper =
+            !self.is_peer() && !matches!(self, Self::Classic | Self::Kip848 | Self::ExactlyOnce);
         if !uses_zookeeper || link.listener().is_some() || setup.kafka.is_kraft() {
             words.push(format!("bootstrap={}", servers.bootstrap(link)));
         }

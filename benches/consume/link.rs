@@ -1,4 +1,4 @@
-//! The least that speaks to a broker: a blocking socket.
+//! A blocking connection to a broker.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -65,9 +65,9 @@ struct Arguments {
     /// The streams of a Troupe member
     #[arg(long)]
     streams: Option<u32>,
-    /// The brokers' release
-    #[arg(long, default_value = "3.9.1")]
-    kafka: KafkaVersion,
+    /// The brokers' release [default: 3.9.1, and 4.1.1 for groups]
+    #[arg(long)]
+    kafka: Option<KafkaVersion>,
     /// A consumer property for Troupe; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     property: Vec<String>,

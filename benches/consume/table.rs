@@ -60,7 +60,7 @@ pub fn print(results: &[Measured]) {
         let results: Vec<_> = results.iter().filter(|it| it.workload.case == case).collect();
         println!("\n## {case:?}, Kafka {}", results[0].workload.setup.kafka);
         match case {
-            Case::Cost => cost(&results, Contender::Floor),
+            Case::Cost | Case::Handlers | Case::Groups => cost(&results, Contender::Floor),
             Case::Avro => cost(&results, Contender::AvroLibrary),
             Case::Tls => cost(&results, Contender::Rdkafka),
             Case::Distance => distance(&results),

@@ -12,7 +12,7 @@ use crate::ownership::Ownership;
 use crate::{Arguments, Event, Result};
 
 /// Nothing has changed for so long: the rebalance is over.
-const QUIET: Duration = Duration::from_secs(1);
+pub const QUIET: Duration = Duration::from_secs(1);
 /// How often the log is read: it takes no time that counts, for what counts is in the log.
 const LOOK: Duration = Duration::from_millis(50);
 pub const LIMIT: Duration = Duration::from_secs(90);

@@ -6,7 +6,8 @@
 //! a process: `troupe consume`, or a warm JVM (`peers/java/Warm.java`). The times come from ZooKeeper's transaction log
 //! and from the members' output. Machines are noisy: only ratios of one run count. Results are in `benches/RESULTS.md`.
 //!
-//! `--scenario join` measures a group that brokers coordinate.
+//! `--scenario join` measures a group that brokers coordinate, `switch` the move of a running group, and `scale` a
+//! group of 100 members.
 
 mod flow;
 mod group;
@@ -18,6 +19,8 @@ mod member;
 mod ownership;
 #[path = "../consume/produce_request.rs"]
 mod produce_request;
+mod scale;
+mod switch;
 mod table;
 
 use std::collections::BTreeMap;
@@ -41,6 +44,10 @@ enum Scenario {
     Zookeeper,
     /// Joins in a group that brokers coordinate, against the Java consumer
     Join,
+    /// The switch of a running group from ZooKeeper to the brokers and back
+    Switch,
+    /// A join in a large ZooKeeper group, and a single member that commits all its partitions to Kafka
+    Scale,
 }
 
 #[derive(Parser)]
@@ -54,9 +61,12 @@ struct Arguments {
     /// The heartbeat interval of the join scenario; with a long one, the phase of the heartbeats decides the result
     #[arg(long, default_value_t = 100)]
     heartbeat_ms: u32,
-    /// Numbers of partitions
-    #[arg(long, value_delimiter = ',', default_value = "64")]
+    /// Numbers of partitions; 10000 in the scale scenario
+    #[arg(long, value_delimiter = ',', default_value = "64", default_value_if("scenario", "scale", "10000"))]
     partitions: Vec<usize>,
+    /// The size of the group before the join in the scale scenario
+    #[arg(long, default_value_t = 100)]
+    members: usize,
     /// How often each kind of group goes through all events
     #[arg(long, default_value_t = 3)]
     rounds: usize,
@@ -97,6 +107,8 @@ fn main() -> Result {
     match arguments.scenario {
         Scenario::Zookeeper => table::print(&for_each_size(&arguments, measure)?),
         Scenario::Join => join::print(&for_each_size(&arguments, join::measure)?),
+        Scenario::Switch => switch::print(&for_each_size(&arguments, switch::measure)?),
+        Scenario::Scale => scale::print(arguments.members, &for_each_size(&arguments, scale::measure)?),
     }
     Ok(())
 }
@@ -108,14 +120,20 @@ fn for_each_size<T>(
     arguments.partitions.iter().map(|&partitions| Ok((partitions, measure(arguments, partitions)?))).collect()
 }
 
-/// Starts the servers and the producer.
-fn set_up(builder: ClusterBuilder, partitions: usize) -> Result<(Cluster, Load)> {
+/// Starts the servers and creates the topic.
+fn start_cluster(builder: ClusterBuilder, partitions: usize) -> Result<Cluster> {
     let cluster = builder.start()?;
     match cluster.create_topic(TOPIC, i32::try_from(partitions)?, 1) {
         // so many partitions may take longer than one attempt
         Ok(()) | Err(ClusterError::Kafka { code: EXISTS, .. }) => cluster.wait_for_leaders(TOPIC)?,
         Err(error) => return Err(error.into()),
     }
+    Ok(cluster)
+}
+
+/// Starts the servers and the producer.
+fn set_up(builder: ClusterBuilder, partitions: usize) -> Result<(Cluster, Load)> {
+    let cluster = start_cluster(builder, partitions)?;
     // a KRaft broker lists itself as the leader before it accepts records
     cluster.log_end_offsets(TOPIC)?;
     let rate = if partitions <= 100 { 20 } else { 1 };

@@ -44,9 +44,21 @@ fn main() -> Result {
     }
     course.finish_when_done();
     let mut counter = course.counter();
-    loop {
+    let mut read_one = || -> Result {
         if let Some(record) = consumer.poll(Duration::from_secs(1)).transpose()? {
             counter.add(record.offset(), record.payload());
         }
+        Ok(())
+    };
+    if job.mode == "rdkafka-waiting" {
+        return tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            loop {
+                read_one()?;
+                tokio::task::yield_now().await;
+            }
+        });
+    }
+    loop {
+        read_one()?;
     }
 }

@@ -28,11 +28,15 @@ async fn main() -> Result {
 async fn read(partition: PartitionClient, course: &'static Course) -> Result {
     let (mut counter, mut offset) = (course.counter(), 0);
     let bytes = course.job.fetch.unwrap_or(PARTITION_BYTES);
+    let waits = course.job.mode == "rskafka-waiting";
     while offset < course.job.end {
         let (records, _) = partition.fetch_records(offset, 1..bytes, WAIT_MS).await?;
         for record in records {
             counter.add(record.offset, record.record.value.as_deref());
             offset = record.offset + 1;
+            if waits {
+                tokio::task::yield_now().await;
+            }
         }
     }
     Ok(())

@@ -3,11 +3,14 @@
 mod emit;
 
 use std::cell::RefCell;
+use std::future::poll_fn;
+use std::task::Poll;
 
 use actix::prelude::*;
 use futures_util::StreamExt;
 use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, HandlerResult, KafkaStream, Record, RecordBatch, Subscription,
+    ConsumerConfig, ConsumerSystem, Flush, Gather, HandlerError, HandlerResult, InFlight, KafkaStream,
+    PartitionClaim, Record, RecordBatch, Subscription,
 };
 use tally::{Counter, Course, Job, Task};
 
@@ -15,6 +18,8 @@ type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 /// The most records in a batch; the Java consumer's `max.poll.records`.
 const BATCH: usize = 500;
+/// The most concurrent calls of `by-key`.
+const CALLS: usize = 256;
 
 fn main() -> Result {
     let course = Course::from_arguments().map_err(|error| error.to_string())?;
@@ -27,17 +32,27 @@ fn main() -> Result {
 async fn consume(course: &'static Course) -> Result {
     let job = &course.job;
     let make = move || Reader(course.counter());
+    let pending = async move |record: Record| {
+        // a counter expects a partition's last record last, and calls begin in that order
+        count(course, [&record])?;
+        pending_once().await;
+        HandlerResult::Ok(())
+    };
     let subscription = Subscription::topic(&job.topic).streams(job.streams);
     let subscription = match job.mode.as_str() {
         "batches" => subscription.handle_batches(BATCH, make),
-        "handler" | "classic" => subscription.handle(make),
-        "async" => subscription.handle_async(async move |record| {
-            // all streams share the closure
-            thread_local!(static COUNTER: RefCell<Option<Counter>> = const { RefCell::new(None) });
-            COUNTER.with_borrow_mut(|counter| {
-                counter.get_or_insert_with(|| course.counter()).add(record.offset(), record.value());
-            });
-            HandlerResult::Ok(())
+        "handler" | "classic" | "kip848" => subscription.handle(make),
+        "async" => subscription.handle_async(async move |record| count(course, [&record])),
+        "async-pending" => subscription.handle_async(pending),
+        "async-waiting" => subscription.handle_async(async move |record| {
+            tokio::task::yield_now().await;
+            count(course, [&record])
+        }),
+        "by-key" => subscription.in_flight(InFlight::by_key(CALLS)).handle_async(pending),
+        "gathered" => subscription
+            .handle_gathered_async(Gather::records(BATCH), async move |batch| count(course, batch.iter())),
+        "partition-actors" => subscription.handle_partitions(async move |claim| {
+            Ok::<_, HandlerError>(Deferring { claim, counter: course.counter() })
         }),
         "pull" => subscription.pull(),
         "send_to" => {
@@ -66,6 +81,7 @@ fn config(job: &Job) -> Result<ConsumerConfig> {
         .property("auto.offset.reset", if job.latest { "largest" } else { "smallest" });
     config = match job.mode.as_str() {
         "classic" => config.property("group.protocol", "classic"),
+        "kip848" => config.property("group.protocol", "consumer"),
         "exactly-once" => {
             config.property("group.protocol", "classic").property("troupe.exactly.once", "true")
         }
@@ -78,6 +94,58 @@ fn config(job: &Job) -> Result<ConsumerConfig> {
         config = config.property(key, value);
     }
     Ok(config.build()?)
+}
+
+/// Counts records for a closure. All streams share the closure, so each thread has a counter.
+#[inline]
+fn count<'a>(course: &'static Course, records: impl IntoIterator<Item = &'a Record>) -> HandlerResult {
+    thread_local!(static COUNTER: RefCell<Option<Counter>> = const { RefCell::new(None) });
+    COUNTER.with_borrow_mut(|counter| {
+        let counter = counter.get_or_insert_with(|| course.counter());
+        records.into_iter().for_each(|record| counter.add(record.offset(), record.value()));
+    });
+    Ok(())
+}
+
+/// The cheapest wait: the future wakes itself, so the runtime need not poll its sockets and timers as for `yield_now`.
+async fn pending_once() {
+    let mut was_polled = false;
+    poll_fn(|task| {
+        if std::mem::replace(&mut was_polled, true) {
+            return Poll::Ready(());
+        }
+        task.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// A partition's actor that defers each record until the next flush.
+struct Deferring {
+    claim: PartitionClaim,
+    counter: Counter,
+}
+
+impl Actor for Deferring {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Deferring {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        self.counter.add(record.offset(), record.value());
+        self.claim.defer(&record);
+        Ok(())
+    }
+}
+
+impl Handler<Flush> for Deferring {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
+        Ok(())
+    }
 }
 
 struct Reader(Counter);
