@@ -1,0 +1,159 @@
+# shellcheck shell=bash
+# The part of .ci/release in which a release writes each format of stored data, and this tree opens it. The programs of
+# a release are in RELEASE/bin, and those of this tree in git/bin.
+
+# member FOLDER TOPIC GROUP PROPERTY...: becomes that build's member, in a ZooKeeper group.
+member() { exec "$1/bin/member" "$2" "zookeeper.connect=$ZOOKEEPER" "group.id=$3" "${@:4}"; }
+# read_from FOLDER STORAGE and read_as FOLDER COORDINATION: that member, for the caller's $old or $group.
+read_from() { member "$1" "$old" "$old-$2" "offsets.storage=$2" dual.commit.enabled=false; }
+read_as() { member "$1" "$group" "$group" "bootstrap.servers=$BROKERS" "troupe.coordination=$2"; }
+has_member() { git/bin/troupe verify --zookeeper "$ZOOKEEPER" --group "$1" &>/dev/null; }
+
+# fill TOPIC SIZE: creates a topic with 100 records of that size, and its dead letter topic.
+fill() {
+  cluster topic "$1" --partitions 2
+  cluster topic "$1.letters" --partitions 2
+  cluster produce "$1" --records 100 --size "$2"
+}
+
+# open_format_1 RELEASE SIZE: the release reads 100 records of that size. This tree reads the same dead letters, exports
+# the same file, and resumes exactly at the second hundred.
+open_format_1() {
+  local old=$1 size=$2 flags=(--zookeeper "$ZOOKEEPER")
+  fill "$old" "$size"
+  for store in zookeeper kafka; do
+    step consume 90 read_from "$old" $store
+    expect_records "$size" '7$'
+  done
+  step "$old/bin/troupe" offsets export "${flags[@]}" --group "$old-zookeeper" --output-file old.offsets
+  step consume 20 member "$old" "$old.letters" "$old-old-reader"
+  mv output old.letters
+
+  step consume 20 member git "$old.letters" "$old-new-reader"
+  diff old.letters output
+  step git/bin/troupe offsets export "${flags[@]}" --group "$old-zookeeper" --output-file new.offsets
+  cmp old.offsets new.offsets
+  cluster produce "$old" --records 100 --size 4
+  for store in zookeeper kafka; do
+    step consume 90 read_from git $store
+    expect_records 4 '7$'
+  done
+  step git/bin/troupe offsets import "${flags[@]}" --input-file old.offsets
+  step consume 90 read_from git zookeeper
+  expect_records 4 '7$'
+  rm old.offsets new.offsets
+}
+
+# open_format_2 RELEASE: a bridge of the release records its cluster, and reads before and after a move to the brokers.
+# This tree finds the same cluster and stage, resumes at the bridge's commits, and moves the group back.
+open_format_2() {
+  local old=$1 group=$1-moved
+  local flags=(--zookeeper "$ZOOKEEPER" --bootstrap-server "$BROKERS" --group "$group")
+  fill "$group" 3
+  step consume 90 read_as "$old" bridge
+  step "$old/bin/troupe" groups move "${flags[@]}" --to kafka --execute
+  cluster produce "$group" --records 100 --size 4
+  step consume 90 read_as "$old" bridge
+  expect_records 4 '7$'
+
+  for build in "$old" git; do
+    "$build/bin/troupe" --output json groups move "${flags[@]}" --to zookeeper | jq -c '.[] | [.stage, .blockers]' >"$build/stage"
+    "$build/bin/troupe" groups set-cluster "${flags[@]}" 2>&1 | grep -oE 'belongs to cluster ".*"' >"$build/cluster"
+  done
+  step diff "$old/stage" git/stage
+  step diff "$old/cluster" git/cluster
+  cluster produce "$group" --records 100 --size 5
+  step consume 90 read_as git bridge
+  expect_records 5 '7$'
+  step git/bin/troupe groups move "${flags[@]}" --to zookeeper --execute
+  cluster produce "$group" --records 100 --size 6
+  step consume 90 read_as git zookeeper
+  expect_records 6 '7$'
+
+  # a move of a running bridge waits for the metadata of its commits
+  read_as "$old" bridge &
+  wait_until has_member "$group"
+  step git/bin/troupe groups move "${flags[@]}" --to kafka --execute
+  kill $!
+  wait $!
+}
+
+# open_format_3 RELEASE: stamps, leader epochs, Spring's format and redrive progress.
+open_format_3() {
+  open_stamps "$1" "$1-stamped-in-kafka"
+  open_stamps "$1" "$1-stamped-in-zookeeper" "zookeeper.connect=$ZOOKEEPER"
+  open_leader_epoch "$1"
+  open_retries "$1"
+}
+
+# read_topic FOLDER TOPIC PROPERTY...: becomes that build's member, in a group of the topic's name.
+read_topic() { exec "$1/bin/member" "$2" "bootstrap.servers=$BROKERS" "group.id=$2" "${@:3}"; }
+
+# open_stamps RELEASE TOPIC PROPERTY...: the topic grows after the release has read it. Only the stamp tells this tree
+# to read the added partitions from their beginning, and a misread topic id would repeat the first hundred.
+open_stamps() {
+  local old=$1 topic=$2
+  fill "$topic" 3
+  step consume 90 read_topic "$old" "${@:2}"
+  cluster topic "$topic" --partitions 4
+  cluster produce "$topic" --records 100 --size 4
+  step consume 90 read_topic git "${@:2}" auto.offset.reset=largest
+  expect_records 4 '7$'
+}
+
+# open_leader_epoch RELEASE: the log loses its second hundred after the release has committed it, and grows to the same
+# length again. Only the offset's leader epoch tells this tree to read the new records.
+open_leader_epoch() {
+  local old=$1 topic=$1-truncated folder segment broker length
+  cluster topic "$topic" --partitions 1
+  cluster topic "$topic.letters" --partitions 1
+  cluster produce "$topic" --records 100 --size 3
+  folder=$(sed -n 's/^folder=//p' running)
+  segment=$(echo "$folder"/broker-*/data/"$topic"-0/*.log)
+  broker=$(basename "${segment%/data/*}")
+  length=$(stat --format %s "$segment")
+  cluster produce "$topic" --records 100 --size 4
+  step consume 180 read_topic "$old" "$topic"
+  # the other broker is then the controller, and raises the epoch
+  step cluster kill "$broker"
+  truncate --size "$length" "$segment"
+  step cluster restart "$broker"
+  cluster produce "$topic" --records 100 --size 5
+  step consume 90 read_topic git "$topic"
+  expect_records 5 '7$'
+}
+
+# letters FOLDER COMMAND FLAG...: that build's `troupe dead-letters`.
+letters() { "$1/bin/troupe" --output json dead-letters "$2" --bootstrap-server "$BROKERS" "${@:3}"; }
+
+# expect_letters RELEASE TOPIC COUNT: both builds list COUNT letters, and agree on each field that the release has.
+expect_letters() {
+  letters "$1" list --topic "$2" >old.json
+  letters git list --topic "$2" >new.json
+  diff <(echo "$3") <(jq 'map(select(.format == "spring")) | length' new.json)
+  diff <(jq -cS '.[]' old.json | sort) \
+    <(jq -cS --slurpfile old old.json '.[] | with_entries(select(.key | in($old[0][0])))' new.json | sort)
+}
+
+# open_retries RELEASE: the release leaves 20 waiting retries and 20 letters, and has redriven the first 10 letters. This
+# tree redrives only the other 10, and handles all 40 records with their origins.
+open_retries() {
+  local old=$1 topic=$1-retried
+  local redrive=(redrive --topic "$topic.letters" --group "$topic" --execute)
+  fill "$topic" 3
+  cluster topic "$topic.retries" --partitions 2
+  step consume 80 "$old/bin/retrier" "$BROKERS" "$topic" failing
+  step letters "$old" "${redrive[@]}"
+  cluster produce "$topic" --records 100 --size 4
+  step consume 80 "$old/bin/retrier" "$BROKERS" "$topic" failing
+  expect_records 4 '[37]$'
+
+  step expect_letters "$old" "$topic.letters" 20
+  step expect_letters "$old" "$topic.retries" 30
+  step letters git "${redrive[@]}"
+  step expect_letters "$old" "$topic.retries" 40
+  step consume 40 git/bin/retrier "$BROKERS" "$topic" mended
+  "$old/bin/troupe" --output json consume --bootstrap-server "$BROKERS" --topic "$topic" --from-beginning \
+    --max-messages 200 --timeout-ms 60000 >source.json
+  diff <(jq -r '"\(.topic) \(.partition) \(.offset) \(.value)"' source.json | grep '[37]$' | sort) output
+}
