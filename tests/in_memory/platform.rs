@@ -53,7 +53,7 @@ fn check_that_sleep_ends_the_lease(subscribe: impl AsyncFn(&TestCluster, Sleeper
         group(cluster).until_handled("orders").await;
         assert_eq!(shut_down(cluster, &member).await, Some(5));
     };
-    run(&test);
+    run(test);
     each_protocol(async |cluster, _| test(cluster).await);
 }
 
