@@ -4,6 +4,7 @@
 //! the brokers coordinate, and adding [`CHANGE_SEEDS`] makes topics change together with their owners.
 //! Adding [`SERVICE_SEEDS`] selects error marks, timeouts, actors per partition and gathered batches.
 //! Adding [`PIPELINE_SEEDS`] instead makes those handlers emit their results.
+//! The seeds from [`COMBINATION_SEEDS`] on combine all features of an application, in the module `combinations`.
 //!
 //! | Purpose | Modules |
 //! |---|---|
@@ -16,6 +17,7 @@
 
 mod chance;
 mod changes;
+mod combinations;
 mod coordination;
 mod faults;
 mod freezing;
@@ -40,6 +42,7 @@ mod world;
 
 pub use chance::fresh_seed;
 pub use changes::CHANGE_SEEDS;
+pub use combinations::{COMBINATION_SEEDS, Choice, unmet_pairs};
 pub use coordination::BROKER_SEEDS;
 pub use history::Counts;
 pub use run::{Report, replay, run};

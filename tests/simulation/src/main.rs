@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use troupe_simulation::{BROKER_SEEDS, fresh_seed, replay, run};
+use troupe_simulation::{BROKER_SEEDS, COMBINATION_SEEDS, fresh_seed, replay, run, unmet_pairs};
 
 /// Simulates whole groups on in-memory ZooKeeper and brokers, with seeded random faults.
 #[derive(Parser)]
@@ -13,10 +13,13 @@ struct Args {
     #[arg(long, default_value_t = 20)]
     seeds: u64,
     /// The first seed. Small seeds use ZooKeeper. Add 10000000000 for broker coordination, 20000000000 for changes
-    /// to topics and their owners, and 40000000000 for the handlers of services or 80000000000 for pipelines. By default,
-    /// seeds are derived from the current time and rotate through all twelve ranges.
+    /// to topics and their owners, and 40000000000 for the handlers of services or 80000000000 for pipelines. Seeds from
+    /// 120000000000 on combine features. By default, seeds are derived from the current time and rotate through all ranges.
     #[arg(long)]
     from: Option<u64>,
+    /// Run only fresh seeds that combine features.
+    #[arg(long, conflicts_with = "from")]
+    combinations: bool,
     /// Print the event log of every run.
     #[arg(long)]
     trace: bool,
@@ -28,21 +31,30 @@ struct Args {
 fn main() -> ExitCode {
     let args = Args::parse();
     let from = args.from.unwrap_or_else(fresh_seed);
-    let mut failed = Vec::new();
+    let (mut failed, mut met) = (Vec::new(), Vec::new());
     for seed in from..from.saturating_add(args.seeds) {
-        let seed = if args.from.is_none() { seed + seed % 12 * BROKER_SEEDS } else { seed };
+        let seed = match args.from {
+            Some(_) => seed,
+            None if args.combinations => COMBINATION_SEEDS + seed,
+            None => seed + seed % 13 * BROKER_SEEDS,
+        };
         let mut report = if args.trace { replay(seed) } else { run(seed) };
         if report.wrong.is_some() && !args.keep_going {
             report = replay(seed);
         }
         report.trace.iter().for_each(|line| println!("{line}"));
         println!("{report}");
+        met.push(report.met);
         if report.wrong.is_some() {
             failed.push(seed);
             if !args.keep_going {
                 break;
             }
         }
+    }
+    if args.seeds > 1 && (args.combinations || from >= COMBINATION_SEEDS) {
+        let unmet = unmet_pairs(&met);
+        println!("{} supported pairs of choices never met: {unmet:?}", unmet.len());
     }
     if failed.is_empty() {
         return ExitCode::SUCCESS;

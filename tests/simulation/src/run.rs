@@ -1,6 +1,7 @@
 //! One run, from its seed to its verdict.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
 use std::sync::{Arc, Once};
@@ -11,7 +12,9 @@ use kafka_troupe_actors::testkit::clock::on_paused_clock;
 use tokio::time::{Instant, sleep};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::{Layer, Registry};
 
+use crate::combinations::{COMBINATION_SEEDS, Choice, Reports, Scene};
 use crate::history::Counts;
 use crate::service::Kind;
 use crate::skips::Warnings;
@@ -37,6 +40,8 @@ pub struct Report {
     pub wrong: Option<String>,
     /// How often each kind of event occurred.
     pub counts: Counts,
+    /// The choices that have taken effect, for a seed that combines features.
+    pub met: BTreeSet<Choice>,
     /// The simulated duration.
     pub lasted: Duration,
     /// A hash of all events, equal for identical runs.
@@ -97,15 +102,29 @@ fn from_seed_to_verdict(seed: u64, traced: bool) -> Report {
     on_paused_clock(async move {
         let trace = Trace::new(traced);
         let began = Instant::now();
-        let world = World::new(seed, trace.clone());
-        let _log = read_logs(&world, traced.then(|| trace.clone()));
-        let wrong = whole_run(&world).await.err();
+        let lines = traced.then(|| trace.clone());
+        let (wrong, violation, counts, met) = if seed >= COMBINATION_SEEDS {
+            let scene = Scene::new(seed, trace.clone());
+            let _log = read_logs(Reports(Arc::clone(&scene)), lines);
+            let (wrong, journal) = (scene.run().await.err(), scene.journal());
+            (wrong, journal.violation.clone(), [("calls", journal.attempts)].into(), journal.met.clone())
+        } else {
+            let world = World::new(seed, trace.clone());
+            let _log = read_logs(Warnings::new(&world), lines);
+            (
+                whole_run(&world).await.err(),
+                world.history.violation(),
+                world.history.counts(),
+                BTreeSet::new(),
+            )
+        };
         let panics = PANICS.take().unwrap_or_default();
         let panicked = panics.first().map(|what| format!("an actor panicked: {what}"));
         Report {
             seed,
-            wrong: world.history.violation().or(panicked).or(wrong),
-            counts: world.history.counts(),
+            wrong: violation.or(panicked).or(wrong),
+            counts,
+            met,
             lasted: began.elapsed(),
             fingerprint: trace.fingerprint(),
             trace: trace.lines(),
@@ -114,15 +133,16 @@ fn from_seed_to_verdict(seed: u64, traced: bool) -> Report {
 }
 
 /// Passes the members' warnings to the checks, and their log to `trace`.
-fn read_logs(world: &Rc<World>, trace: Option<Trace>) -> tracing::subscriber::DefaultGuard {
+fn read_logs(
+    checks: impl Layer<Registry> + Send + Sync,
+    trace: Option<Trace>,
+) -> tracing::subscriber::DefaultGuard {
     let level = if trace.is_some() { LevelFilter::INFO } else { LevelFilter::WARN };
     let lines = trace.map(|trace| {
         let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
         lines.with_timer(trace.clone()).with_writer(move || trace.clone())
     });
-    tracing::subscriber::set_default(
-        tracing_subscriber::registry().with(lines).with(Warnings::new(world)).with(level),
-    )
+    tracing::subscriber::set_default(tracing_subscriber::registry().with(checks).with(lines).with(level))
 }
 
 /// Injects faults, waits for recovery and shuts all members down. Returns the first failure.
@@ -270,7 +290,8 @@ async fn until_empty(
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts: Vec<_> = self.counts.iter().map(|(what, count)| format!("{count} {what}")).collect();
+        let counts = self.counts.iter().map(|(what, count)| format!("{count} {what}"));
+        let counts: Vec<_> = counts.chain(self.met.iter().map(|choice| format!("{choice:?}"))).collect();
         write!(f, "seed {}: ", self.seed)?;
         match &self.wrong {
             Some(wrong) => write!(f, "FAILED: {wrong}")?,

@@ -1,0 +1,221 @@
+//! One process of the application: its subscription, and calls that are slow, hang, fail and panic.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use actix::prelude::*;
+use futures_util::StreamExt as _;
+use kafka_troupe_actors::consumer_system::Subscribed;
+use kafka_troupe_actors::{HandlerError, HandlerResult, KafkaStream, Output, Record, Subscription};
+use kafka_troupe_proto::{FailurePolicy, Gather, InFlight, Outgoing, Then};
+use tokio::time::{Instant, sleep};
+
+use super::Choice::*;
+use super::journal::Excuse;
+use super::{DEAD_LETTERS, INPUT, Id, MAX_MESSAGE_BYTES, OUTPUT, RETRIES, Scene, summing};
+use crate::worker::INJECTED_PANIC;
+
+/// The size of a usual output record's value.
+pub const OUTPUT_BYTES: usize = 500;
+/// The most records of a batch, and of a window.
+pub const WIDTH: usize = 4;
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a call hangs unless it times out. This exceeds the drain timeout.
+const HANG: Duration = Duration::from_secs(7);
+
+pub struct Application {
+    pub scene: Arc<Scene>,
+    pub output: Output,
+    pub is_killed: AtomicBool,
+    /// How many records the process has emitted for inputs that are still deferred.
+    pub waiting_outputs: AtomicUsize,
+}
+
+/// One call of a handler. It has failed unless it [succeeds](Self::succeed) before it is dropped.
+pub struct Attempt {
+    app: Arc<Application>,
+    pub number: u64,
+    began: Instant,
+    records: Vec<Record>,
+}
+
+impl Attempt {
+    pub fn begin(app: &Arc<Application>, records: Vec<Record>) -> Self {
+        let mut journal = app.scene.journal();
+        journal.attempts += 1;
+        app.scene.trace.log(format_args!("attempt {} with {records:?}", journal.attempts));
+        Self { app: Arc::clone(app), number: journal.attempts, began: Instant::now(), records }
+    }
+
+    /// Emits the result of each record, or only those that the topic rejects.
+    pub fn emit(&self, is_summarized: bool) -> HandlerResult {
+        let scene = &self.app.scene;
+        for record in self.records.iter().filter(|_| scene.has(Emits)) {
+            let id = Id::of(record);
+            if id.1 == 17 && id.0 < 2 && scene.meets(RejectedWrites) {
+                // the writer compresses a record that is too large
+                let mut noise = vec![0; MAX_MESSAGE_BYTES];
+                scene.chance.draw(|rng| rng.fill(&mut noise));
+                self.app.output.emit(record, Outgoing::to(OUTPUT).value(noise))?;
+            } else if !is_summarized {
+                self.app.output.emit(record, result(self.number, &[id]))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Does the work, which never ends in a killed process. Two records always fail if the run has their fault.
+    pub async fn work(&self, is_actor: bool) -> HandlerResult {
+        let scene = &self.app.scene;
+        let strikes = |fault, times| scene.is_troubled() && scene.chance.once_in(times) && scene.meets(fault);
+        let has = |id, fault| self.records.iter().any(|it| Id::of(it) == id) && scene.meets(fault);
+        if strikes(HungCalls, 40) {
+            sleep(HANG).await;
+        } else if strikes(SlowCalls, 8) {
+            sleep(scene.chance.millis(50, 900)).await;
+        } else if scene.chance.once_in(2) {
+            sleep(scene.chance.millis(1, 5)).await;
+        }
+        self.app.alive().await;
+        if has(Id(1, 11), PanickingCalls) || strikes(PanickingCalls, 50) {
+            if is_actor {
+                scene.journal().excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);
+            }
+            panic!("{INJECTED_PANIC}");
+        }
+        let error = match () {
+            () if has(Id(0, 13), FailingCalls) => HandlerError::permanent("a bad record"),
+            () if strikes(FailingCalls, 25) => HandlerError::transient("an outage"),
+            () if strikes(FailingCalls, 25) => "an unmarked error".into(),
+            () => return Ok(()),
+        };
+        if scene.has(Emits) && scene.chance.once_in(4) {
+            self.leave_task_behind();
+        }
+        Err(error)
+    }
+
+    /// Starts a task that emits after the attempt has failed.
+    fn leave_task_behind(&self) {
+        let (app, number, record) = (Arc::clone(&self.app), self.number, self.records[0].clone());
+        actix::spawn(async move {
+            sleep(app.scene.chance.millis(1, 200)).await;
+            // the checks find this output if it is accepted
+            let _ = app.output.emit(&record, result(number, &[Id::of(&record)]));
+        });
+    }
+
+    pub fn succeed(mut self) {
+        let mut journal = self.app.scene.journal();
+        for record in self.records.drain(..) {
+            journal.successes.entry(Id::of(&record)).or_default().push(self.began);
+        }
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        if !self.records.is_empty() {
+            self.app.scene.trace.log(format_args!("attempt {} has failed", self.number));
+            let mut journal = self.app.scene.journal();
+            journal.failed_attempts.insert(self.number);
+            journal.failed.extend(self.records.iter().map(Id::of));
+        }
+    }
+}
+
+/// The output that an attempt derives from these inputs.
+pub fn result(attempt: u64, inputs: &[Id]) -> Outgoing<'static> {
+    let inputs: Vec<_> = inputs.iter().map(Id::to_string).collect();
+    let text = format!("{attempt} {} ", inputs.join(" "));
+    let padding = ".".repeat(OUTPUT_BYTES.saturating_sub(text.len()));
+    Outgoing::to(OUTPUT).value(text + &padding)
+}
+
+impl Application {
+    /// Never returns in a killed process.
+    pub async fn alive(&self) {
+        if self.is_killed.load(SeqCst) {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    async fn call(self: Arc<Self>, records: Vec<Record>, is_actor: bool) -> HandlerResult {
+        let attempt = Attempt::begin(&self, records);
+        attempt.emit(false)?;
+        attempt.work(is_actor).await?;
+        self.scene.journal().stored.extend(attempt.records.iter().map(Id::of));
+        attempt.succeed();
+        Ok(())
+    }
+
+    fn policy(&self) -> Option<FailurePolicy> {
+        let endings = [
+            (StopPartition, Then::StopPartition),
+            (StopStream, Then::StopStream),
+            (Skip, Then::Skip),
+            (DeadLetter, Then::DeadLetter(DEAD_LETTERS.into())),
+        ];
+        let (_, then) = endings.into_iter().find(|(choice, _)| self.scene.has(*choice))?;
+        let retries = FailurePolicy::retry(self.scene.chance.draw(|rng| rng.u32(..3)));
+        let policy = retries.backoff(Duration::from_millis(50), Duration::from_secs(1)).then(then);
+        Some(match self.scene.has(RetryTopics) {
+            true => policy.retry_topics([(RETRIES, Duration::from_secs(1))]).allow_reordering(),
+            false => policy,
+        })
+    }
+
+    pub fn subscribe(self: Arc<Self>) -> Subscribed {
+        let scene = Arc::clone(&self.scene);
+        let mut topic = self.policy().into_iter().fold(Subscription::topic(INPUT), Subscription::on_failure);
+        if scene.has(Timeouts) {
+            topic = topic.timeout(TIMEOUT);
+        }
+        if scene.has(Window) {
+            topic = topic.in_flight(InFlight::window(WIDTH));
+        } else if scene.has(ByKey) {
+            topic = topic.in_flight(InFlight::by_key(WIDTH));
+        }
+        let app = move || Arc::clone(&self);
+        match () {
+            () if scene.has(Pull) => topic.pull(),
+            () if scene.has(PartitionActor) => topic
+                .flush_after(scene.chance.millis(300, 5_000))
+                .handle_partitions(async move |claim| summing::load(app(), claim).await),
+            () if scene.has(Batches) => topic
+                .handle_batches_async(WIDTH, async move |it| app().call(it.records().collect(), false).await),
+            () if scene.has(GatheredBatches) => topic
+                .handle_gathered_async(Gather::records(WIDTH), async move |it| {
+                    app().call(it.to_vec(), false).await
+                }),
+            () if scene.has(StreamActor) || (!scene.has(Closure) && scene.chance.once_in(2)) => {
+                topic.handle(move || Worker(app()))
+            }
+            () => topic.handle_async(async move |it| app().call(vec![it], false).await),
+        }
+    }
+
+    /// Pulls a stream to its end.
+    pub async fn pull(self: Arc<Self>, mut stream: KafkaStream) {
+        while let Some(Ok(record)) = stream.next().await {
+            if Arc::clone(&self).call(vec![record], false).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+struct Worker(Arc<Application>);
+
+impl Actor for Worker {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Worker {
+    type Result = ResponseFuture<HandlerResult>;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
+        Box::pin(Arc::clone(&self.0).call(vec![record], true))
+    }
+}

@@ -1,0 +1,121 @@
+//! What a seed chooses, which choices exclude each other, and which pairs have met.
+
+use std::collections::BTreeSet;
+
+use Choice::*;
+
+use crate::chance::Chance;
+
+/// A way to consume, a failure policy, a feature or a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the variants have the names of the manual")]
+pub enum Choice {
+    StreamActor,
+    Closure,
+    Batches,
+    GatheredBatches,
+    Window,
+    ByKey,
+    PartitionActor,
+    Pull,
+
+    NoPolicy,
+    StopPartition,
+    StopStream,
+    Skip,
+    DeadLetter,
+
+    Emits,
+    Deferral,
+    StartAt,
+    Timeouts,
+    RetryTopics,
+    Transactions,
+
+    SlowCalls,
+    HungCalls,
+    FailingCalls,
+    PanickingCalls,
+    SlowWrites,
+    RejectedWrites,
+    Backlog,
+    Retention,
+    HandOvers,
+    Kills,
+    Aborts,
+}
+
+const WAYS: &[Choice] =
+    &[StreamActor, Closure, Batches, GatheredBatches, Window, ByKey, PartitionActor, Pull];
+const POLICIES: &[Choice] = &[NoPolicy, StopPartition, StopStream, Skip, DeadLetter];
+const FEATURES: &[Choice] = &[Emits, Deferral, StartAt, Timeouts, RetryTopics, Transactions];
+/// A fault meets other choices only if it has occurred.
+pub const FAULTS: &[Choice] = &[
+    SlowCalls,
+    HungCalls,
+    FailingCalls,
+    PanickingCalls,
+    SlowWrites,
+    RejectedWrites,
+    Backlog,
+    Retention,
+    HandOvers,
+    Kills,
+    Aborts,
+];
+
+impl Choice {
+    /// The choice without which this one cannot be made.
+    fn needs(self) -> Option<Self> {
+        match self {
+            Deferral | StartAt => Some(PartitionActor),
+            SlowWrites | RejectedWrites => Some(Emits),
+            Aborts => Some(Transactions),
+            _ => None,
+        }
+    }
+
+    /// Whether the API cannot express the pair, or the start refuses it.
+    fn excludes(self, other: Self) -> bool {
+        match (self.min(other), self.max(other)) {
+            (
+                Pull,
+                StopPartition | StopStream | Skip | DeadLetter | Timeouts | FailingCalls | PanickingCalls,
+            )
+            | (Pull | PartitionActor | NoPolicy, RetryTopics) => true,
+            _ => self != other && [WAYS, POLICIES].iter().any(|it| it.contains(&self) && it.contains(&other)),
+        }
+    }
+
+    fn goes_with(self, other: Self) -> bool {
+        let with_needs = |choice| std::iter::successors(Some(choice), |it: &Self| it.needs());
+        with_needs(self).all(|one| with_needs(other).all(|another| !one.excludes(another)))
+    }
+}
+
+/// Draws a way to consume, a policy, and any features and faults that go with them.
+pub fn draw(chance: &Chance) -> BTreeSet<Choice> {
+    // partition actors have the most features
+    let way = chance.one_of(&[WAYS, &[PartitionActor; 3]].concat()).unwrap_or(Closure);
+    let policy = chance.one_of(POLICIES).filter(|it| it.goes_with(way)).unwrap_or(NoPolicy);
+    let mut chosen = BTreeSet::from([way, policy]);
+    for &choice in FEATURES.iter().chain(FAULTS) {
+        let is_drawn = match choice {
+            Emits | Deferral => !chance.once_in(4),
+            _ => chance.once_in(if FAULTS.contains(&choice) { 3 } else { 2 }),
+        };
+        let has_needs = choice.needs().is_none_or(|it| chosen.contains(&it));
+        if is_drawn && has_needs && chosen.iter().all(|it| it.goes_with(choice)) {
+            chosen.insert(choice);
+        }
+    }
+    chosen
+}
+
+/// The supported pairs of choices that have met in none of these runs.
+pub fn unmet_pairs(runs: &[BTreeSet<Choice>]) -> Vec<(Choice, Choice)> {
+    let all = [WAYS, POLICIES, FEATURES, FAULTS].concat();
+    let pairs = all.iter().flat_map(|one| all.iter().map(move |other| (*one, *other)));
+    let supported = pairs.filter(|(one, other)| one < other && one.goes_with(*other));
+    supported.filter(|(one, other)| !runs.iter().any(|it| it.contains(one) && it.contains(other))).collect()
+}

@@ -1,0 +1,143 @@
+//! What the application and the members' logs have seen, and the checks that compare it with the topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+use tokio::time::Instant;
+use tracing::field::Field;
+use tracing::{Event, Subscriber};
+use tracing_subscriber::layer::{Context, Layer};
+
+use super::Choice::{self, *};
+use super::{DEAD_LETTERS, INPUT, Id, OUTPUT, Scene};
+
+/// An event after which the manual allows records to repeat.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Excuse {
+    /// The member delivers records again, but not those that the policy has settled.
+    Redelivery,
+    /// The partition restarts at its committed offset.
+    LostProgress,
+}
+
+#[derive(Default)]
+pub struct Journal {
+    /// The choices that have taken effect.
+    pub met: BTreeSet<Choice>,
+    pub violation: Option<String>,
+    pub attempts: u64,
+    pub failed_attempts: BTreeSet<u64>,
+    /// The inputs of the failed attempts.
+    pub failed: BTreeSet<Id>,
+    /// When each successful call with an input began.
+    pub successes: BTreeMap<Id, Vec<Instant>>,
+    /// The inputs whose results are in the application's database.
+    pub stored: BTreeSet<Id>,
+    /// The inputs that an offset reset has reported, or that the operator has given up.
+    pub given_up: BTreeSet<Id>,
+    /// How often the policy has skipped each input.
+    skipped: BTreeMap<Id, usize>,
+    pub excuses: Vec<(Excuse, RangeInclusive<Instant>)>,
+}
+
+impl Journal {
+    /// Notes an event that takes effect between `began` and a time `lasts` from now.
+    pub fn excuse(&mut self, excuse: Excuse, began: Instant, lasts: Duration) {
+        self.excuses.push((excuse, began..=Instant::now() + lasts));
+    }
+
+    fn check_repeats(&self, id: Id) -> Result<(), String> {
+        let is_excused = |calls: &[Instant]| {
+            self.excuses.iter().any(|(_, time)| calls[0] <= *time.end() && *time.start() <= calls[1])
+        };
+        match self.successes.get(&id) {
+            Some(calls) if !calls.windows(2).all(is_excused) => {
+                Err(format!("undocumented repeat: {id} has succeeded {} times", calls.len()))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Checks every input, once all of them are committed.
+pub fn check(scene: &Scene) -> Result<(), String> {
+    let journal = scene.journal();
+    let mut outputs = Vec::new();
+    for record in scene.records(OUTPUT) {
+        let text = record.text();
+        let mut words = text.split(' ');
+        let attempt = words.next().and_then(|it| it.parse().ok()).unwrap_or_default();
+        if journal.failed_attempts.contains(&attempt) {
+            return Err(format!("output of a failed attempt: {text:.30}"));
+        }
+        outputs.extend(words.filter_map(Id::parse));
+    }
+    let letters = scene.records(DEAD_LETTERS).into_iter();
+    let letters: Vec<_> =
+        letters.filter_map(|it| Id::parse(&String::from_utf8_lossy(it.dead_letter()?.value()))).collect();
+    let has_lost_progress = journal.excuses.iter().any(|(it, _)| *it == Excuse::LostProgress);
+    for id in scene.inputs() {
+        let [outputs, letters] = [&outputs, &letters].map(|all| all.iter().filter(|it| **it == id).count());
+        let settled = letters + journal.skipped.get(&id).unwrap_or(&0);
+        let is_handled = if scene.has(Emits) { outputs > 0 } else { journal.stored.contains(&id) };
+        if !is_handled && settled == 0 && !journal.given_up.contains(&id) {
+            return Err(format!("lost: {id} is neither handled nor reported"));
+        }
+        if settled > 0 && !journal.failed.contains(&id) {
+            return Err(format!("innocent: the policy has settled {id}, which has never failed"));
+        }
+        if scene.has(Transactions) && outputs + letters > 1 {
+            return Err(format!("committed twice: {id} has {outputs} outputs and {letters} dead letters"));
+        }
+        if settled > 1 && !has_lost_progress {
+            return Err(format!("settled again: the policy has settled {id} {settled} times"));
+        }
+        journal.check_repeats(id)?;
+    }
+    Ok(())
+}
+
+/// The layer that journals what the members report in their logs.
+pub struct Reports(pub Arc<Scene>);
+
+impl<S: Subscriber> Layer<S> for Reports {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut fields = BTreeMap::new();
+        event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+            fields.insert(field.name(), format!("{value:?}"));
+        });
+        let text = |name| fields.get(name).map_or("", String::as_str);
+        let number = |name| text(name).parse::<i64>().ok();
+        match text("message") {
+            "position reset" if *event.metadata().level() == tracing::Level::WARN => {
+                let partition = partition_named(text("partition")).filter(|it| &*it.topic == INPUT);
+                if let (Some(key), Some(new), Some(skipped)) = (partition, number("new"), number("skipped")) {
+                    self.0.journal().given_up.extend((new - skipped..new).map(|it| Id(key.partition, it)));
+                }
+            }
+            "the record is skipped by the failure policy" => {
+                let place = text("failure").split(',').next().and_then(|it| it.split_once('@'));
+                let id = place.and_then(|(key, at)| self.0.id_at(&partition_named(key)?, at.parse().ok()?));
+                if let Some(id) = id {
+                    *self.0.journal().skipped.entry(id).or_default() += 1;
+                }
+            }
+            "the transaction was aborted; its inputs are delivered again" => {
+                // the member rewinds before the transaction coordinator has confirmed the abort
+                let began = Instant::now() - Duration::from_secs(5);
+                self.0.journal().excuse(Excuse::LostProgress, began, Duration::ZERO);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Parses `topic-partition`.
+pub fn partition_named(text: &str) -> Option<TopicPartition> {
+    let (topic, number) = text.rsplit_once('-')?;
+    Some(TopicPartition::new(topic, number.parse().ok()?))
+}

@@ -1,0 +1,302 @@
+//! The seeds from [`COMBINATION_SEEDS`] on, which combine the features of an application with each other.
+//!
+//! The other seeds check each delivery and commit against the group's state. Replays, transactions and retry topics
+//! reorder those events, so these runs are judged by their results: see `journal`.
+
+mod application;
+mod choices;
+mod journal;
+mod operator;
+mod summing;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use kafka_troupe_actors::chaos::Vanish;
+use kafka_troupe_actors::testkit::{Fate, Generation, MemoryBrokers, StoredRecord};
+use kafka_troupe_actors::{ConsumerHandle, ConsumerSystem, Record};
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::kafka::frame::ApiKey;
+use tokio::time::{Instant, sleep};
+
+use crate::chance::Chance;
+use crate::history::GROUP;
+use crate::trace::Trace;
+use Choice::*;
+use application::Application;
+pub use choices::{Choice, unmet_pairs};
+pub use journal::Reports;
+use journal::{Excuse, Journal};
+
+/// The first seed that combines a way to consume with policies, features and faults.
+pub const COMBINATION_SEEDS: u64 = 120_000_000_000;
+
+const INPUT: &str = "orders";
+const OUTPUT: &str = "invoices";
+const RETRIES: &str = "retries";
+const DEAD_LETTERS: &str = "dead";
+const PARTITIONS: usize = 3;
+/// The output topic's `max.message.bytes`.
+const MAX_MESSAGE_BYTES: usize = 8_000;
+/// `troupe.output.max.bytes`.
+const MAX_OUTPUT_BYTES: usize = 12_000;
+/// How long records arrive and faults are injected.
+const TROUBLED: Duration = Duration::from_secs(12);
+/// The time allowed after that. Without a policy, each record of a failing batch takes 30 s to be reported.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(400);
+/// The longest time until a change of members has moved its partitions.
+const REBALANCE: Duration = Duration::from_secs(30);
+
+/// The partition and the offset of an input, which are also its value.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Id(i32, i64);
+
+impl Id {
+    fn parse(text: &str) -> Option<Self> {
+        let (partition, offset) = text.split_once('@')?;
+        Some(Self(partition.parse().ok()?, offset.parse().ok()?))
+    }
+
+    fn of(record: &Record) -> Self {
+        Self::parse(&record.text()).expect("the value of an input is its id")
+    }
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.0, self.1)
+    }
+}
+
+/// The choices and the brokers of one run.
+pub struct Scene {
+    seed: u64,
+    choices: BTreeSet<Choice>,
+    chance: Chance,
+    trace: Trace,
+    brokers: MemoryBrokers,
+    calm_at: Instant,
+    journal: Mutex<Journal>,
+}
+
+struct Member {
+    name: String,
+    app: Arc<Application>,
+    handle: ConsumerHandle,
+}
+
+impl Scene {
+    pub fn new(seed: u64, trace: Trace) -> Arc<Self> {
+        let (chance, brokers) = (Chance::new(seed, 0), MemoryBrokers::new(1));
+        let choices = choices::draw(&chance);
+        trace.log(format_args!("{choices:?}"));
+        brokers.set_generation(0, Generation::Kafka4);
+        brokers.set_consumer_session(Duration::from_secs(10), Duration::from_secs(2));
+        for (topic, partitions) in [(INPUT, PARTITIONS), (OUTPUT, 1), (RETRIES, 1), (DEAD_LETTERS, 1)] {
+            brokers.create_topic(topic, partitions);
+        }
+        brokers.set_max_message_bytes(OUTPUT, MAX_MESSAGE_BYTES);
+        let network = Chance::new(seed, 1);
+        brokers.set_pace(Arc::new(move || network.millis(0, 4)));
+        let mut journal = Journal::default();
+        journal.met.extend(choices.iter().filter(|it| !choices::FAULTS.contains(it)));
+        let calm_at = Instant::now() + TROUBLED;
+        Arc::new(Self { seed, choices, chance, trace, brokers, calm_at, journal: journal.into() })
+    }
+
+    pub fn journal(&self) -> MutexGuard<'_, Journal> {
+        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn has(&self, choice: Choice) -> bool {
+        self.choices.contains(&choice)
+    }
+
+    /// Whether the run has this fault, which the caller then injects.
+    fn meets(&self, fault: Choice) -> bool {
+        self.journal().met.extend(self.choices.get(&fault));
+        self.has(fault)
+    }
+
+    fn is_troubled(&self) -> bool {
+        Instant::now() < self.calm_at
+    }
+
+    fn violated(&self, what: String) {
+        self.trace.log(format_args!("{what}"));
+        self.journal().violation.get_or_insert(what);
+    }
+
+    /// The committed records of a topic with one partition.
+    fn records(&self, topic: &str) -> Vec<StoredRecord> {
+        self.brokers.records(&TopicPartition::new(topic, 0)).expect("the members write valid batches")
+    }
+
+    fn end(&self, partition: &TopicPartition) -> i64 {
+        self.brokers.range(partition).map_or(0, |(_, end)| end)
+    }
+
+    fn inputs(&self) -> impl Iterator<Item = Id> {
+        partitions().flat_map(|key| (0..self.end(&key)).map(move |offset| Id(key.partition, offset)))
+    }
+
+    /// The input at an offset of the input topic or the retry topic.
+    fn id_at(&self, key: &TopicPartition, offset: i64) -> Option<Id> {
+        match &*key.topic {
+            INPUT => Some(Id(key.partition, offset)),
+            topic => Id::parse(&self.records(topic).iter().find(|it| it.offset == offset)?.text()),
+        }
+    }
+
+    fn produce(&self, key: &TopicPartition, count: usize) {
+        let values: Vec<_> =
+            (self.end(key)..).take(count).map(|it| Id(key.partition, it).to_string()).collect();
+        let keyed = values.iter().map(|it| (self.chance.one_of(&["hot", "hot", "a", "b"]), it.as_str()));
+        self.brokers.append_keyed(key, &keyed.collect::<Vec<_>>());
+    }
+
+    fn config(&self, name: &str) -> Result<ConsumerConfig, String> {
+        let classic = "session.timeout.ms=10000\nheartbeat.interval.ms=2000\npartition.assignment.strategy";
+        let protocol = match self.seed % 3 {
+            0 => format!("{classic}=range"),
+            1 => format!("{classic}=cooperative-sticky"),
+            _ => "group.protocol=consumer".to_owned(),
+        };
+        let is_transactional = self.has(Transactions);
+        // only with transactions does a new group's first offset wait for `start_at`
+        let reset =
+            if self.has(StartAt) && is_transactional && self.seed % 4 < 2 { "latest" } else { "earliest" };
+        let properties = format!(
+            "bootstrap.servers=broker-0:9092\ngroup.id={GROUP}\nclient.id={name}\n{protocol}\n\
+             auto.offset.reset={reset}\nfetch.wait.max.ms=1000\nauto.commit.interval.ms=2000\n\
+             troupe.drain.timeout.ms=5000\ntroupe.exactly.once={is_transactional}\n\
+             troupe.transaction.interval.ms=400\ntroupe.output.max.bytes={MAX_OUTPUT_BYTES}\n"
+        );
+        ConsumerConfig::from_properties(&properties).map(|it| it.config).map_err(|it| format!("{it:?}"))
+    }
+
+    async fn join(self: &Arc<Self>) -> Result<Member, String> {
+        let name = format!("m{:.3}", self.trace.seconds());
+        self.trace.log(format_args!("{name} starts"));
+        let builder = ConsumerSystem::builder(self.config(&name)?).in_memory(self.brokers.for_process(&name));
+        let app = Arc::new(Application {
+            scene: Arc::clone(self),
+            output: builder.output(),
+            is_killed: false.into(),
+            waiting_outputs: 0.into(),
+        });
+        let spawned = builder.subscription(Arc::clone(&app).subscribe()).spawn().await;
+        let handle = spawned.map_err(|error| format!("{name} did not start: {error}"))?;
+        for stream in handle.streams(INPUT) {
+            actix::spawn(Arc::clone(&app).pull(stream));
+        }
+        actix::spawn(operator::watch(Arc::clone(&app), handle.clone()));
+        Ok(Member { name, app, handle })
+    }
+
+    /// Adds a second member, or shuts the older of two down.
+    async fn hand_over(self: &Arc<Self>, members: &mut Vec<Member>) -> Result<(), String> {
+        // a hand-over repeats nothing unless a record, its output or a flush is unfinished
+        let delays = [ByKey, StartAt, HungCalls, FailingCalls, PanickingCalls, SlowWrites, RejectedWrites];
+        if delays.into_iter().any(|it| self.has(it)) {
+            self.journal().excuse(Excuse::LostProgress, Instant::now(), REBALANCE);
+        }
+        if members.len() == 1 {
+            members.push(self.join().await?);
+        } else {
+            let Member { name, handle, .. } = members.remove(0);
+            self.trace.log(format_args!("{name} leaves"));
+            actix::spawn(async move { handle.shutdown().await });
+        }
+        Ok(())
+    }
+
+    async fn kill(&self, Member { name, app, handle }: Member) {
+        self.trace.log(format_args!("{name} is killed"));
+        self.journal().excuse(Excuse::LostProgress, Instant::now(), REBALANCE);
+        app.is_killed.store(true, SeqCst);
+        // the member may end before it responds
+        let _ = handle.address().send(Vanish).await;
+        self.brokers.vanish(&name);
+    }
+
+    /// Deletes old records of a partition that the group reads, most often only committed ones.
+    fn expire(&self, key: &TopicPartition) {
+        if let Some(committed @ 1..) = self.brokers.stored_offset(GROUP, key)
+            && self.meets(Retention)
+        {
+            let most = if self.chance.once_in(3) { self.end(key) } else { committed };
+            let start = self.chance.draw(|rng| rng.i64(1..=most));
+            self.trace.log(format_args!("{key} has nothing before {start} any more"));
+            self.brokers.delete_before(key, start);
+        }
+    }
+
+    fn delay_writes(self: &Arc<Self>) {
+        let scene = Arc::downgrade(self);
+        self.brokers.set_script(move |request| match scene.upgrade() {
+            Some(it) if request.api == ApiKey::Produce.code() && it.is_troubled() && it.meets(SlowWrites) => {
+                Fate::ApplyLate(it.chance.millis(100, 1_500))
+            }
+            _ => Fate::Respond,
+        });
+    }
+
+    /// The partitions that have uncommitted records.
+    fn unfinished(&self) -> Vec<String> {
+        let retried = self.records(RETRIES).last().map_or(0, |it| it.offset + 1);
+        let ends =
+            partitions().map(|key| (self.end(&key), key)).chain([(retried, TopicPartition::new(RETRIES, 0))]);
+        ends.filter_map(|(end, key)| {
+            let committed = self.brokers.stored_offset(GROUP, &key).unwrap_or(0);
+            (committed < end).then(|| format!("{key} is at {committed} of {end}"))
+        })
+        .collect()
+    }
+
+    /// Injects faults, waits until everything is committed, and checks the results.
+    pub async fn run(self: &Arc<Self>) -> Result<(), String> {
+        let keys: Vec<_> = partitions().collect();
+        if self.meets(Backlog) {
+            keys.iter().cycle().take(4 * PARTITIONS).for_each(|key| self.produce(key, 10));
+        }
+        self.delay_writes();
+        let mut members = vec![self.join().await?];
+        while self.is_troubled() {
+            sleep(self.chance.millis(20, 1_000)).await;
+            let key = &keys[self.chance.draw(|rng| rng.usize(..PARTITIONS))];
+            self.produce(key, self.chance.draw(|rng| rng.usize(1..=6)));
+            match self.chance.draw(|rng| rng.u32(..20)) {
+                0..3 if self.meets(HandOvers) => self.hand_over(&mut members).await?,
+                3 if self.meets(Kills) => {
+                    self.kill(members.remove(0)).await;
+                    members.push(self.join().await?);
+                }
+                4..8 => self.expire(key),
+                8..14 if self.has(Aborts) && self.brokers.abort_transactions() > 0 => {
+                    self.meets(Aborts);
+                    self.journal().excuse(Excuse::LostProgress, Instant::now(), Duration::from_secs(5));
+                }
+                _ => {}
+            }
+        }
+        while !self.unfinished().is_empty() {
+            if self.calm_at.elapsed() >= RECOVERY_TIMEOUT {
+                return Err(format!("stalled: {}", self.unfinished().join("; ")));
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+        for member in members {
+            member.handle.shutdown().await;
+        }
+        journal::check(self)
+    }
+}
+
+fn partitions() -> impl Iterator<Item = TopicPartition> {
+    (0..PARTITIONS as i32).map(|partition| TopicPartition::new(INPUT, partition))
+}
