@@ -30,6 +30,8 @@ pub mod offset_lines;
 mod partitioner;
 #[doc(hidden)]
 pub mod producer;
+#[doc(hidden)]
+pub mod progress;
 pub mod schemas;
 mod secrets;
 mod servers;

@@ -1,0 +1,603 @@
+//! The rule for what a claim may commit, as one state machine.
+//!
+//! ```text
+//! ── stored ──┤── output unstored ──┤── deferred or open ──┤── in handlers ──▶
+//!          settled               finished                acked
+//! ```
+//!
+//! - All that an *attempt* has emitted, deferred and acknowledged stands or falls with it. An attempt that has failed can
+//!   add nothing.
+//! - Output is *staged* until it may be written, and then *released*. Without transactions that is when its attempt
+//!   succeeds. With transactions, all inputs up to its own must have finished too.
+//! - A released record holds commits at the position that was finished before its release. That may be before its
+//!   input, because one record can summarise a batch or all deferred inputs.
+//! - A *cut* hands the released records to a transaction, with the position before which they are exactly the output.
+//! - A *replay* delivers finished records again, and drops their output.
+//! - A record that is *given up* is not delivered again.
+//!
+//! The caller may report acknowledgements late, as long as [`Progress::advance`] precedes every other call. A handler that
+//! neither emits nor defers therefore never needs the machine.
+
+mod attempts;
+mod given_up;
+#[cfg(test)]
+mod model;
+mod released;
+mod staging;
+
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::ops::Range;
+
+pub use attempts::Attempt;
+use attempts::EndedAttempts;
+pub use given_up::{GivenUp, Omission};
+pub use released::Released;
+use staging::Staging;
+
+/// The bytes that the machine and the writer need to track one output record.
+const OVERHEAD: usize = 64;
+
+/// Why output is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// A commit may have passed the input.
+    Acknowledged,
+    /// The attempt that received the input has failed or was cancelled.
+    AttemptEnded,
+}
+
+/// Who acts for a partition's actor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// The running call, with a record or a flush. Its actions take effect if it succeeds.
+    Call,
+    /// A timer, another message or another thread. Its actions take effect at once.
+    Other,
+}
+
+/// Released records for the writer.
+#[derive(Debug, Default)]
+pub struct Taken {
+    /// The number of the first record.
+    pub number: u64,
+    /// The encoded records.
+    pub blocks: Vec<Vec<u8>>,
+    /// The number of the first record that a cut has left behind.
+    pub withheld: Option<u64>,
+}
+
+/// What the running call of a partition's actor has done for other records than its own, and anything after that.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Action {
+    /// A record, and its input if it has one.
+    Emit(Option<i64>, Vec<u8>),
+    Receipt(i64),
+}
+
+/// The positions of a claim with transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Cuts {
+    /// The inputs before this position have released their output.
+    released: i64,
+    /// The position of the last cut.
+    cut: i64,
+    /// A cut has taken output since the last commit.
+    has_output: bool,
+    /// The inputs before this position are replayed.
+    replayed: i64,
+    /// A position that holds until an input has finished. That input had staged a record when a receipt arrived, and the
+    /// record may be its own result or that of the acknowledged inputs.
+    tie: Option<(i64, i64)>,
+}
+
+/// The progress of one claim.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Progress {
+    acked: i64,
+    ended: EndedAttempts,
+    given_up: GivenUp,
+    /// The first and the last deferred offset before `acked`.
+    deferred: Option<(i64, i64)>,
+    /// The record of the running call, if the call has deferred it.
+    deferring: Option<i64>,
+    /// Pulled records that wait for their acknowledgement.
+    open: BTreeSet<i64>,
+    actions: Vec<Action>,
+    /// With transactions: output without an input, which waits for the next receipt.
+    unbound: Vec<Vec<u8>>,
+    /// The memory of the records in `actions` and `unbound`.
+    waiting_bytes: usize,
+    staging: Staging,
+    released: Released,
+    cuts: Option<Cuts>,
+}
+
+/// Starts and restarts.
+impl Progress {
+    /// A claim without transactions. A negative position means that it has none yet.
+    pub fn at(position: i64) -> Self {
+        Self { acked: position, ..Self::default() }
+    }
+
+    /// Makes the claim commit in transactions, from its acknowledged position on.
+    pub fn transact(&mut self) {
+        let at = self.acked;
+        self.cuts = Some(Cuts { released: at, cut: at, has_output: false, replayed: at, tie: None });
+    }
+
+    /// A new claim at the settled position, or with transactions at the `committed` one.
+    pub fn renewed(&self, committed: i64) -> Self {
+        let mut renewed = Self::at(if self.cuts.is_some() { committed } else { self.settled() });
+        if self.cuts.is_some() {
+            renewed.transact();
+        }
+        renewed.inherit(&self.given_up);
+        renewed
+    }
+
+    /// Takes over what an earlier claim has given up, except for the dead letters that it has not committed.
+    pub fn inherit(&mut self, earlier: &GivenUp) {
+        self.given_up = earlier.without_letters_from(self.acked);
+    }
+
+    /// Moves to a position at which the same offsets may hold other records.
+    pub fn reset(&mut self, position: i64) {
+        self.given_up = GivenUp::default();
+        self.restart(position);
+        self.released.hold_at(position);
+        if self.cuts.is_some() {
+            self.transact();
+        }
+        self.release(position);
+    }
+
+    /// Drops all that a partition's actor has not finished. Its successor starts at the new acknowledged position.
+    pub fn actor_ended(&mut self) {
+        self.take_unbound();
+        self.restart(self.finished().max(self.replayed()));
+    }
+
+    /// With transactions: delivers from `offset` on, but skips nothing that is not finished.
+    pub fn replay(&mut self, offset: i64) {
+        let end = self.finished().max(self.replayed());
+        if let Some(cuts) = &mut self.cuts {
+            cuts.replayed = cuts.released;
+            self.restart(offset.min(end));
+        }
+    }
+
+    fn restart(&mut self, position: i64) {
+        self.drop_attempts(i64::MIN..i64::MAX);
+        (self.acked, self.deferred) = (position, None);
+        self.open.clear();
+        self.cuts.iter_mut().for_each(|it| it.tie = None);
+    }
+}
+
+/// What handlers do.
+impl Progress {
+    /// Stages output for the record at `input`, which `attempt` has received.
+    ///
+    /// # Errors
+    /// Refuses output that no commit would wait for, or that could repeat the output of another attempt.
+    #[inline]
+    pub fn emit(
+        &mut self,
+        input: i64,
+        attempt: Attempt,
+        caller: impl FnOnce() -> Caller,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), Refusal> {
+        let is_deferred = input < self.acked && !self.open.contains(&input);
+        if self.is_cut_after(input) || (is_deferred && (input < self.finished() || !self.open.is_empty())) {
+            return Err(Refusal::Acknowledged);
+        }
+        if self.ended.contains(input, attempt) {
+            return Err(Refusal::AttemptEnded);
+        }
+        if input < self.replayed() {
+            return Ok(());
+        }
+        let must_wait = if is_deferred { caller() == Caller::Call } else { !self.actions.is_empty() };
+        if must_wait {
+            self.postpone(Some(input), encode);
+        } else {
+            self.staging.stage(input, encode);
+            if is_deferred {
+                self.release(self.finished());
+            }
+        }
+        Ok(())
+    }
+
+    /// Stages output of a partition's actor that has no input. It belongs to the records of the next receipt or flush.
+    pub fn emit_unbound(&mut self, caller: Caller, encode: impl FnOnce(&mut Vec<u8>)) {
+        if caller == Caller::Call {
+            return self.postpone(None, encode);
+        }
+        let mut record = Vec::new();
+        encode(&mut record);
+        self.stage_unbound(self.acked - 1, record);
+        self.release(self.finished());
+    }
+
+    /// Keeps the record at `offset` unfinished until a receipt or a flush.
+    #[inline]
+    pub fn defer(&mut self, offset: i64, attempt: Attempt) {
+        match () {
+            () if self.ended.contains(offset, attempt) => {}
+            () if offset >= self.acked => self.deferring = Some(offset),
+            () => self.extend_deferral(offset),
+        }
+    }
+
+    /// Finishes the deferred records up to and including `offset`, which `attempt` has deferred.
+    pub fn receipt(&mut self, offset: i64, attempt: Attempt, caller: Caller) {
+        if self.ended.contains(offset, attempt) {
+            return;
+        }
+        if caller == Caller::Call || offset >= self.acked {
+            return self.actions.push(Action::Receipt(offset));
+        }
+        let held = self.finished();
+        self.end_deferral(offset);
+        self.release(held);
+    }
+
+    /// Applies a successful flush, which finishes all deferred records unless it `keeps_open`.
+    pub fn flushed(&mut self, keeps_open: bool) {
+        let held = self.finished();
+        self.apply_actions(self.acked - 1);
+        if !keeps_open && let Some((_, last)) = self.deferred {
+            self.end_deferral(last);
+        }
+        if !keeps_open && let Some(cuts) = &mut self.cuts {
+            cuts.tie = None;
+        }
+        self.release(held);
+    }
+
+    /// Keeps pulled records unfinished until they are [closed](Self::close). Call this before they are passed.
+    pub fn open(&mut self, offsets: impl IntoIterator<Item = i64>) {
+        self.open.extend(offsets);
+    }
+
+    /// Finishes the open records among these, which `attempt` has received. Returns their number.
+    pub fn close(&mut self, offsets: Range<i64>, attempt: Attempt) -> usize {
+        let (held, before) = (self.finished(), self.open.len());
+        if !self.ended.contains(offsets.start, attempt) {
+            self.succeed(offsets.clone());
+            while let Some(&offset) = self.open.range(offsets.clone()).next() {
+                self.open.remove(&offset);
+            }
+            self.release(held);
+        }
+        before - self.open.len()
+    }
+
+    /// Releases the output of all inputs before `offset`, even of unfinished ones, because a commit names that offset.
+    pub fn declare_finished(&mut self, offset: i64) {
+        let held = self.finished();
+        if held < offset {
+            self.apply_actions(offset - 1);
+            self.bind(offset - 1, offset <= self.replayed());
+            self.open = self.open.split_off(&offset);
+            self.release_before(offset, held);
+            self.release(held);
+        }
+    }
+}
+
+/// How attempts end.
+impl Progress {
+    /// Every record before `next` has succeeded, is given up, or is open.
+    #[inline]
+    pub fn advance(&mut self, next: i64) {
+        if self.acked < next {
+            self.advance_to(next);
+        }
+    }
+
+    fn advance_to(&mut self, next: i64) {
+        let held = self.finished();
+        if !self.actions.is_empty() {
+            self.apply_actions(next - 1);
+        }
+        if let Some(offset) = self.deferring.take() {
+            self.extend_deferral(offset);
+        }
+        self.acked = next;
+        if !self.unbound.is_empty() && self.deferred.is_none() {
+            self.bind(next - 1, next <= self.replayed());
+        }
+        self.release(held);
+    }
+
+    /// The attempts at these inputs have succeeded, perhaps before earlier ones.
+    #[inline]
+    pub fn succeed(&mut self, inputs: Range<i64>) {
+        if self.cuts.is_none() {
+            self.release_inputs(inputs, self.finished());
+        } else if self.finished() < inputs.start {
+            self.staging.sort();
+        }
+    }
+
+    /// The attempts at these unacknowledged inputs have failed, or the inputs will be delivered again.
+    pub fn fail(&mut self, inputs: Range<i64>) {
+        if !inputs.is_empty() {
+            self.drop_attempts(inputs);
+            self.ended.forget_before(self.finished());
+            self.release(self.finished());
+        }
+    }
+
+    /// Keeps the record at `offset` from being delivered again.
+    pub fn give_up(&mut self, offset: i64, omission: Omission) {
+        self.given_up.insert(offset, omission, self.finished());
+    }
+
+    /// With transactions: gives up the record at `input`, whose output is this dead letter.
+    ///
+    /// # Errors
+    /// Refuses the letter if a commit that names its offset has passed the record.
+    pub fn stage_letter(
+        &mut self,
+        input: i64,
+        epoch: Option<i32>,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), Refusal> {
+        if self.is_cut_after(input) {
+            return Err(Refusal::Acknowledged);
+        }
+        if input >= self.replayed() {
+            self.staging.stage(input, encode);
+        }
+        self.give_up(input, Omission { next: input + 1, epoch, has_staged_letter: true });
+        Ok(())
+    }
+
+    /// The offset after the record at `offset`, if that is given up. A record of another leader epoch has replaced it.
+    pub fn omits(&mut self, offset: i64, epoch: Option<i32>) -> Option<i64> {
+        self.given_up.confirm(offset, epoch)
+    }
+
+    fn drop_attempts(&mut self, inputs: Range<i64>) {
+        self.take_actions();
+        self.deferring = None;
+        self.staging.discard(inputs.clone(), |input| self.given_up.contains(input));
+        self.ended.insert(inputs);
+    }
+}
+
+/// What the writer and the transactor do.
+impl Progress {
+    /// Hands over the released records. With transactions this is a cut, which ends before the records that were released
+    /// together with the output of the input `suspect`.
+    pub fn take(&mut self, suspect: Option<i64>) -> Taken {
+        let withheld = suspect.and_then(|input| self.released.group_of(input));
+        let (numbers, bytes) = self.released.take(withheld.map(|(number, _)| number));
+        if let Some(cuts) = &mut self.cuts {
+            cuts.cut = withheld.map_or(cuts.released, |(_, position)| position);
+            cuts.has_output |= !numbers.is_empty();
+        }
+        let blocks = if withheld.is_some() { self.staging.take_bytes(bytes) } else { self.staging.take() };
+        Taken { number: numbers.start, blocks, withheld: withheld.map(|(number, _)| number) }
+    }
+
+    /// The brokers have stored the records with these numbers.
+    pub fn stored(&mut self, numbers: impl Iterator<Item = u64>) {
+        self.released.stored(numbers);
+    }
+
+    /// The transaction with the last cut has committed.
+    pub fn committed(&mut self) {
+        self.cuts.iter_mut().for_each(|it| it.has_output = false);
+    }
+}
+
+/// Questions.
+impl Progress {
+    /// The first offset that is not handled or pulled.
+    #[inline]
+    pub fn acked(&self) -> i64 {
+        self.acked
+    }
+
+    /// The first offset that is not handled, or is deferred or open.
+    #[inline]
+    pub fn finished(&self) -> i64 {
+        let finished = self.first_unfinished();
+        match &self.cuts {
+            Some(Cuts { tie: Some((position, input)), .. }) if finished <= *input => *position,
+            _ => finished,
+        }
+    }
+
+    #[inline]
+    fn first_unfinished(&self) -> i64 {
+        let first = self.deferred.map(|(first, _)| first).or_else(|| self.open.first().copied());
+        first.map_or(self.acked, |first| first.min(self.acked))
+    }
+
+    /// The first offset that is not finished or whose output is not stored. Without transactions, a commit stores it.
+    pub fn settled(&self) -> i64 {
+        self.released.holds().map_or(self.finished(), |held| held.min(self.finished()))
+    }
+
+    /// With transactions, the offset that a commit stores.
+    pub fn last_cut(&self) -> Option<i64> {
+        self.cuts.map(|it| it.cut)
+    }
+
+    /// Whether a cut has gone to a transaction since the commit at `committed`. Unless that transaction commits, the claim
+    /// must be [renewed](Self::renewed).
+    pub fn is_cut_since(&self, committed: i64) -> bool {
+        self.cuts.is_some_and(|it| it.cut != committed || it.has_output)
+    }
+
+    /// Whether finished records or their output wait for a transaction.
+    pub fn is_ahead_of(&self, committed: i64) -> bool {
+        self.cuts
+            .is_some_and(|it| it.released > committed || it.has_output || self.released.holds().is_some())
+    }
+
+    /// Whether a transaction may already have the offset after `input`, so that further output would miss it.
+    #[inline]
+    pub fn is_cut_after(&self, input: i64) -> bool {
+        self.cuts.as_ref().is_some_and(|it| (it.replayed..it.released).contains(&input))
+    }
+
+    /// The position before which delivered records are replayed.
+    #[inline]
+    pub fn replayed(&self) -> i64 {
+        self.cuts.as_ref().map_or(i64::MIN, |it| it.replayed)
+    }
+
+    /// Whether a commit of the offset after these would pass no other unsettled record, and take no later one's output.
+    pub fn is_next(&self, offsets: &Range<i64>) -> bool {
+        let settled = self.settled();
+        offsets.contains(&settled)
+            && self.cuts.is_none_or(|it| it.released == settled && self.released.holds().is_none())
+    }
+
+    /// Whether records wait for a receipt or a flush.
+    #[inline]
+    pub fn is_deferring(&self) -> bool {
+        self.deferred.is_some() || self.deferring.is_some() || self.is_tied()
+    }
+
+    /// Whether receipts have no effect until a later record has finished.
+    #[inline]
+    pub fn is_tied(&self) -> bool {
+        self.finished() < self.first_unfinished()
+    }
+
+    /// Whether the next acknowledgement should be reported at once, because output or a receipt may wait for it.
+    #[inline]
+    pub fn awaits_ack(&self) -> bool {
+        self.staged_memory() > 0 || !self.actions.is_empty()
+    }
+
+    /// The attempt to which a record belongs that is delivered now.
+    #[inline]
+    pub fn attempt(&self) -> Attempt {
+        self.ended.next()
+    }
+
+    /// The pulled records that wait for their acknowledgement.
+    #[inline]
+    pub fn open_records(&self) -> &BTreeSet<i64> {
+        &self.open
+    }
+
+    /// The records that are not delivered again.
+    pub fn given_up(&self) -> &GivenUp {
+        &self.given_up
+    }
+
+    /// The released output that is not stored yet.
+    #[inline]
+    pub fn released(&self) -> &Released {
+        &self.released
+    }
+
+    /// The memory of the output that is not released.
+    #[inline]
+    pub fn staged_memory(&self) -> usize {
+        self.staging.memory() + self.waiting_bytes
+    }
+}
+
+impl Progress {
+    fn postpone(&mut self, input: Option<i64>, encode: impl FnOnce(&mut Vec<u8>)) {
+        let mut record = Vec::new();
+        encode(&mut record);
+        self.waiting_bytes += record.len() + OVERHEAD;
+        self.actions.push(Action::Emit(input, record));
+    }
+
+    fn take_actions(&mut self) -> Vec<Action> {
+        for action in &self.actions {
+            if let Action::Emit(_, record) = action {
+                self.waiting_bytes -= record.len() + OVERHEAD;
+            }
+        }
+        take(&mut self.actions)
+    }
+
+    fn take_unbound(&mut self) -> Vec<Vec<u8>> {
+        self.waiting_bytes -= self.unbound.iter().map(|record| record.len() + OVERHEAD).sum::<usize>();
+        take(&mut self.unbound)
+    }
+
+    /// Lets the actions of the running call stand. `last` is the last record that the actor has handled.
+    fn apply_actions(&mut self, last: i64) {
+        for action in self.take_actions() {
+            match action {
+                Action::Emit(Some(input), record) => self.staging.stage(input, |out| out.extend(record)),
+                Action::Emit(None, record) => self.stage_unbound(last, record),
+                Action::Receipt(offset) => self.end_deferral(offset),
+            }
+        }
+    }
+
+    fn stage_unbound(&mut self, last: i64, record: Vec<u8>) {
+        if self.cuts.is_some() {
+            self.waiting_bytes += record.len() + OVERHEAD;
+            self.unbound.push(record);
+        } else {
+            self.staging.stage(last, |out| out.extend(record));
+        }
+    }
+
+    /// Makes the output without an input that of `input`.
+    fn bind(&mut self, input: i64, is_replayed: bool) {
+        for record in self.take_unbound().into_iter().filter(|_| !is_replayed) {
+            self.staging.stage(input, |out| out.extend(record));
+        }
+    }
+
+    fn extend_deferral(&mut self, offset: i64) {
+        let (first, last) = self.deferred.unwrap_or((offset, offset));
+        self.deferred = Some((first.min(offset), last.max(offset)));
+    }
+
+    fn end_deferral(&mut self, offset: i64) {
+        if self.deferred.map(|(first, _)| first).or(self.deferring).is_none_or(|first| offset < first) {
+            return;
+        }
+        let held = self.finished();
+        if !self.unbound.is_empty() {
+            self.bind(offset, offset < self.replayed());
+        } else if let Some(cuts) = &mut self.cuts {
+            cuts.tie = self.staging.last_input(|it| !self.given_up.contains(it)).map(|input| (held, input));
+        }
+        self.deferring.take_if(|running| *running <= offset);
+        self.deferred = self.deferred.filter(|(_, last)| offset < *last).map(|(_, last)| (offset + 1, last));
+    }
+
+    /// Releases all output that may be written now. `held` was the finished position before the last change.
+    #[inline]
+    fn release(&mut self, held: i64) {
+        if !self.unbound.is_empty() && !self.is_deferring() && self.acked >= 0 {
+            self.bind(self.acked - 1, self.acked < self.replayed());
+        }
+        let is_in_order = self.cuts.is_some() || !self.open.is_empty();
+        self.release_before(if is_in_order { self.finished() } else { self.acked }, held);
+    }
+
+    #[inline]
+    fn release_before(&mut self, position: i64, mut held: i64) {
+        if let Some(cuts) = &mut self.cuts {
+            (held, cuts.released) = (cuts.released, cuts.released.max(position));
+        }
+        self.release_inputs(i64::MIN..position, held);
+    }
+
+    #[inline]
+    fn release_inputs(&mut self, inputs: Range<i64>, held: i64) {
+        self.staging.release(inputs, |input, size| self.released.push(input, held, size));
+    }
+}

@@ -1,0 +1,433 @@
+//! Checks the machine between each kind of application and a writer, in every order of their steps.
+//!
+//! An output record is one byte, with a bit for each input that it covers.
+
+use std::collections::BTreeMap;
+
+use stateright::{Checker, HasDiscoveries, Model, Property};
+
+use super::*;
+
+const INPUTS: i64 = 3;
+/// The output of an attempt that fails.
+const POISON: u8 = 0x80;
+const SAFE: &str = "no commit passes unstored work, no failed attempt emits, and transactions repeat nothing";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Application {
+    /// Records in flight, which finish in any order.
+    Concurrent,
+    /// Pulled records, which are acknowledged in any order.
+    Pulling,
+    /// A partition's actor, which emits the summary of a window for one of these inputs.
+    Windows(Summary),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Summary {
+    Unbound,
+    OfLastRecord,
+    /// Of the record that opens the next window.
+    OfRunningRecord,
+}
+
+/// Mistakes of the machine's caller, each of which disables one rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mutation {
+    CallActsAtOnce,
+    AttemptsAreAlike,
+    CommitsFinished,
+    ReplayIsReset,
+    LetterSurvivesAbort,
+}
+
+struct Scenario {
+    application: Application,
+    is_transactional: bool,
+    faults: u8,
+    mutation: Option<Mutation>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Call {
+    attempt: Attempt,
+    fails: bool,
+    closes: bool,
+}
+
+/// What ends with a claim.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Claim {
+    progress: Progress,
+    delivered: i64,
+    /// The unfinished inputs. One without a call has failed.
+    calls: BTreeMap<i64, Option<Call>>,
+    /// A task of the last failed attempt.
+    stray: Option<(i64, Attempt)>,
+    /// The inputs of the open window, and the receipt of the last.
+    window: Option<(u8, i64, Attempt)>,
+    /// The position before which the actor's records were in the windows of its predecessors.
+    actor_start: i64,
+    unstored: BTreeMap<u64, u8>,
+    uncommitted: Vec<u8>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct World {
+    claim: Claim,
+    /// The inputs that the visible output covers, and those that it covers twice.
+    covered: u8,
+    repeated: u8,
+    skipped: u8,
+    committed: i64,
+    faults: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    End(i64),
+    Begin {
+        input: i64,
+        fails: bool,
+        closes: bool,
+    },
+    Flush {
+        keeps_open: bool,
+    },
+    Take {
+        suspect: Option<i64>,
+    },
+    Store(u64),
+    Commit,
+    Timer,
+    Stray,
+    GiveUp {
+        input: i64,
+        has_letter: bool,
+    },
+    /// The handler ends. A new actor may start at offset 0.
+    Panic {
+        replays: bool,
+    },
+    /// A transaction is aborted, or the stream restarts. The operator may have skipped a record.
+    Renew {
+        skips: Option<i64>,
+    },
+    Crash,
+}
+
+impl World {
+    fn publish(&mut self, record: u8) {
+        self.repeated |= self.covered & record;
+        self.covered |= record;
+    }
+
+    fn skip(&mut self, input: i64) {
+        self.skipped |= 1 << input;
+        self.claim.give_up(input);
+    }
+}
+
+impl Claim {
+    fn new(progress: Progress) -> Self {
+        Self { delivered: progress.acked(), actor_start: progress.acked(), progress, ..Self::default() }
+    }
+
+    fn emit(&mut self, input: i64, attempt: Attempt, caller: Caller, record: u8) {
+        self.progress.emit(input, attempt, || caller, |out| out.push(record)).unwrap();
+    }
+
+    fn give_up(&mut self, input: i64) {
+        self.progress.give_up(input, Omission { next: input + 1, epoch: None, has_staged_letter: false });
+    }
+
+    fn finish(&mut self, input: i64) {
+        self.calls.remove(&input);
+        self.progress.advance(self.calls.keys().next().copied().unwrap_or(self.delivered));
+    }
+}
+
+impl Scenario {
+    fn has_actor(&self) -> bool {
+        matches!(self.application, Application::Windows(_))
+    }
+
+    fn claim_at(&self, position: i64) -> Claim {
+        let mut progress = Progress::at(position);
+        if self.is_transactional {
+            progress.transact();
+        }
+        Claim::new(progress)
+    }
+
+    fn close_window(
+        &self,
+        claim: &mut Claim,
+        caller: Caller,
+        running: Option<i64>,
+        poison: u8,
+    ) -> Option<()> {
+        let (inputs, last, attempt) = claim.window?;
+        let caller = if self.mutation == Some(Mutation::CallActsAtOnce) { Caller::Other } else { caller };
+        let record = inputs | poison;
+        match (self.application, running) {
+            (Application::Windows(Summary::Unbound), _) => {
+                claim.progress.emit_unbound(caller, |it| it.push(record));
+            }
+            (Application::Windows(Summary::OfRunningRecord), Some(input)) if last >= claim.actor_start => {
+                claim.emit(input, claim.progress.attempt(), caller, record);
+            }
+            _ => claim.emit(last, attempt, caller, record),
+        }
+        claim.progress.receipt(last, attempt, caller);
+        Some(())
+    }
+
+    fn begin(&self, claim: &mut Claim, input: i64, fails: bool, closes: bool) -> Option<()> {
+        let is_retry = claim.calls.get(&input) == Some(&None);
+        (is_retry || (input == claim.delivered && (!self.has_actor() || claim.calls.is_empty())))
+            .then_some(())?;
+        claim.delivered = claim.delivered.max(input + 1);
+        if claim.progress.omits(input, None).is_some() {
+            claim.finish(input);
+            return Some(());
+        }
+        let (attempt, poison) = (claim.progress.attempt(), if fails { POISON } else { 0 });
+        // a window of replayed records ends where it has ended before
+        let closes = closes || claim.window.is_some_and(|it| (it.1 + 1..=input).contains(&claim.actor_start));
+        if closes {
+            self.close_window(claim, Caller::Call, Some(input), poison)?;
+        }
+        if self.application == Application::Pulling {
+            claim.progress.open([input]);
+            claim.progress.advance(input + 1);
+        }
+        match self.has_actor() {
+            true => claim.progress.defer(input, attempt),
+            false => claim.emit(input, attempt, Caller::Other, 1 << input | poison),
+        }
+        claim.calls.insert(input, Some(Call { attempt, fails, closes }));
+        Some(())
+    }
+
+    fn end(&self, claim: &mut Claim, input: i64) -> Option<()> {
+        let Call { attempt, fails, closes } = claim.calls.get_mut(&input)?.take()?;
+        if fails {
+            claim.progress.fail(input..input + 1);
+            claim.stray = Some((input, attempt));
+            return Some(());
+        }
+        match self.application {
+            Application::Concurrent => claim.progress.succeed(input..input + 1),
+            Application::Pulling => assert_eq!(claim.progress.close(input..input + 1, attempt), 1),
+            Application::Windows(_) => {
+                let earlier = claim.window.filter(|_| !closes).map_or(0, |it| it.0);
+                claim.window = Some((earlier | 1 << input, input, attempt));
+            }
+        }
+        claim.finish(input);
+        Some(())
+    }
+
+    fn panic(&self, claim: &mut Claim, replays: bool) {
+        match self.has_actor() {
+            true => claim.progress.actor_ended(),
+            false => claim.progress.fail(claim.progress.acked()..claim.delivered),
+        }
+        claim.actor_start = claim.progress.acked();
+        match self.mutation {
+            _ if !replays => {}
+            Some(Mutation::ReplayIsReset) => claim.progress.reset(0),
+            _ => claim.progress.replay(0),
+        }
+        (claim.delivered, claim.window) = (claim.progress.acked(), None);
+        claim.calls.clear();
+    }
+
+    fn commit(&self, world: &mut World) -> Option<()> {
+        let claim = &mut world.claim;
+        (!self.is_transactional || claim.unstored.is_empty()).then_some(())?;
+        let offset = match self.mutation {
+            Some(Mutation::CommitsFinished) => claim.progress.finished(),
+            _ => claim.progress.last_cut().unwrap_or(claim.progress.settled()),
+        };
+        assert!(offset >= world.committed || self.mutation.is_some(), "an offset goes backwards");
+        world.committed = offset;
+        claim.progress.committed();
+        take(&mut claim.uncommitted).into_iter().for_each(|record| world.publish(record));
+        Some(())
+    }
+
+    /// Whether the first steps that are possible lead to the end, and leave no memory behind.
+    fn can_finish(&self, world: &World) -> bool {
+        let (mut world, mut steps) = (World { faults: 0, ..world.clone() }, Vec::new());
+        for _ in 0..50 {
+            let progress = &world.claim.progress;
+            if world.committed == INPUTS && progress.staged_memory() + progress.released().memory() == 0 {
+                return true;
+            }
+            self.actions(&world, &mut steps);
+            let Some(next) = steps.drain(..).find_map(|step| self.next_state(&world, step)) else { break };
+            world = next;
+        }
+        false
+    }
+}
+
+impl Model for Scenario {
+    type State = World;
+    type Action = Step;
+
+    fn init_states(&self) -> Vec<World> {
+        vec![World { claim: self.claim_at(0), faults: self.faults, ..World::default() }]
+    }
+
+    fn actions(&self, World { claim, faults, .. }: &World, steps: &mut Vec<Step>) {
+        let failed = || claim.calls.iter().filter(|(_, call)| call.is_none()).map(|(input, _)| *input);
+        let inputs = || failed().chain(Some(claim.delivered).filter(|it| *it < INPUTS));
+        let begins = |fails| {
+            inputs().flat_map(move |input| [false, true].map(|closes| Step::Begin { input, fails, closes }))
+        };
+        steps.extend(claim.calls.keys().copied().map(Step::End).chain(begins(false)));
+        if claim.progress.is_deferring() && claim.calls.values().all(Option::is_none) {
+            steps.extend([false, true].map(|keeps_open| Step::Flush { keeps_open }));
+        }
+        steps.extend(claim.unstored.keys().copied().map(Step::Store));
+        steps.extend([Step::Take { suspect: None }, Step::Commit, Step::Timer, Step::Stray]);
+        steps.extend(self.is_transactional.then_some(Step::Take { suspect: Some(1) }));
+        steps.extend(
+            failed().flat_map(|input| [false, true].map(|has_letter| Step::GiveUp { input, has_letter })),
+        );
+        if *faults > 0 {
+            steps.extend([Step::Crash, Step::Renew { skips: None }, Step::Renew { skips: Some(1) }]);
+        }
+        if *faults > 0 && self.application != Application::Pulling {
+            steps.extend(begins(true).chain([Step::Panic { replays: false }]));
+            steps
+                .extend((self.has_actor() && self.is_transactional).then_some(Step::Panic { replays: true }));
+        }
+    }
+
+    fn next_state(&self, before: &World, step: Step) -> Option<World> {
+        let mut world = before.clone();
+        if matches!(
+            step,
+            Step::Begin { fails: true, .. } | Step::Panic { .. } | Step::Renew { .. } | Step::Crash
+        ) {
+            world.faults -= 1;
+        }
+        let claim = &mut world.claim;
+        match step {
+            Step::Begin { input, fails, closes } => self.begin(claim, input, fails, closes)?,
+            Step::End(input) => self.end(claim, input)?,
+            Step::Flush { keeps_open } => {
+                if !keeps_open {
+                    self.close_window(claim, Caller::Call, None, 0);
+                    claim.window = None;
+                }
+                claim.progress.flushed(keeps_open);
+            }
+            Step::Timer if claim.calls.values().flatten().any(|it| it.closes) => return None,
+            Step::Timer => {
+                self.close_window(claim, Caller::Other, None, 0)?;
+                claim.window = None;
+            }
+            Step::Stray => {
+                let (input, mut attempt) = claim.stray?;
+                if self.mutation == Some(Mutation::AttemptsAreAlike) {
+                    attempt = claim.progress.attempt();
+                }
+                let _ = claim.progress.emit(input, attempt, || Caller::Other, |out| out.push(POISON));
+                claim.progress.receipt(input, attempt, Caller::Other);
+            }
+            Step::GiveUp { input, has_letter } => {
+                if self.mutation == Some(Mutation::LetterSurvivesAbort) {
+                    claim.give_up(input);
+                }
+                match has_letter && self.is_transactional {
+                    true => claim.progress.stage_letter(input, None, |out| out.push(1 << input)).unwrap(),
+                    false => world.skip(input),
+                }
+                world.claim.finish(input);
+            }
+            Step::Take { suspect } => {
+                let Taken { number, blocks, .. } = claim.progress.take(suspect);
+                claim.unstored.extend((number..).zip(blocks.concat()));
+            }
+            Step::Store(number) => {
+                let record = claim.unstored.remove(&number)?;
+                claim.progress.stored([number].into_iter());
+                if self.is_transactional {
+                    claim.uncommitted.push(record);
+                    claim.uncommitted.sort_unstable();
+                } else {
+                    world.publish(record);
+                    world.repeated = 0;
+                }
+            }
+            Step::Commit => self.commit(&mut world)?,
+            Step::Panic { replays } => self.panic(claim, replays),
+            Step::Renew { skips } => {
+                *claim = Claim::new(claim.progress.renewed(world.committed));
+                skips.into_iter().for_each(|input| world.skip(input));
+            }
+            Step::Crash => *claim = self.claim_at(world.committed),
+        }
+        (world != *before).then_some(world)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        let is_safe = |scenario: &Self, world: &World| {
+            let committed: u8 = (1 << world.committed) - 1;
+            let is_exact = world.repeated == 0 && world.covered & !committed == 0;
+            committed & !(world.covered | world.skipped) == 0
+                && world.covered & POISON == 0
+                && (is_exact || !scenario.is_transactional)
+        };
+        let finishes = Property::always("the claim can finish without a further fault", Self::can_finish);
+        [Property::always(SAFE, is_safe)]
+            .into_iter()
+            .chain(self.mutation.is_none().then_some(finishes))
+            .collect()
+    }
+}
+
+fn check(is_transactional: bool, faults: u8) {
+    let windows =
+        [Summary::Unbound, Summary::OfLastRecord, Summary::OfRunningRecord].map(Application::Windows);
+    for application in [Application::Concurrent, Application::Pulling].into_iter().chain(windows) {
+        let checker =
+            Scenario { application, is_transactional, faults, mutation: None }.checker().spawn_bfs().join();
+        eprintln!("{application:?}: {} states", checker.unique_state_count());
+        checker.assert_properties();
+    }
+}
+
+#[test]
+fn no_commit_passes_unstored_work() {
+    check(false, 1);
+}
+
+#[test]
+fn transactions_commit_each_result_once() {
+    check(true, 1);
+}
+
+#[test]
+#[ignore = "long run"]
+fn both_modes_hold_despite_more_faults() {
+    check(false, 3);
+    check(true, 3);
+}
+
+#[test]
+fn each_broken_rule_repeats_or_loses_output() {
+    use Mutation::*;
+    for mutation in [CallActsAtOnce, AttemptsAreAlike, CommitsFinished, ReplayIsReset, LetterSurvivesAbort] {
+        let application = Application::Windows(Summary::Unbound);
+        let checker =
+            Scenario { application, is_transactional: true, faults: 2, mutation: Some(mutation) }.checker();
+        let checker = checker.finish_when(HasDiscoveries::AnyOf([SAFE].into())).spawn_bfs().join();
+        assert!(checker.discovery(SAFE).is_some(), "{mutation:?}");
+    }
+}

@@ -1,0 +1,112 @@
+//! The output that is released and not stored yet.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use super::OVERHEAD;
+
+/// The capacity that an idle claim keeps, in records.
+const IDLE_CAPACITY: usize = 64;
+
+/// The released records of a claim, numbered in the order of their release, from the first that is not stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Released {
+    records: VecDeque<Entry>,
+    /// The size of each record, or 0 once it is stored. Every stored batch scans these, so they are kept dense.
+    sizes: VecDeque<u32>,
+    first: u64,
+    /// The number of the first record that the writer has not taken.
+    taken: u64,
+    untaken_bytes: usize,
+    memory: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Entry {
+    input: i64,
+    holds: i64,
+}
+
+impl Released {
+    /// The numbers from the first record that is not stored to the last that is released.
+    #[inline]
+    pub fn numbers(&self) -> Range<u64> {
+        self.first..self.first + self.records.len() as u64
+    }
+
+    /// Whether the writer has taken the record with this number.
+    pub fn is_taken(&self, number: u64) -> bool {
+        number < self.taken
+    }
+
+    /// The input of the record with this number.
+    pub fn input_of(&self, number: u64) -> Option<i64> {
+        Some(self.records.get(number.checked_sub(self.first)? as usize)?.input)
+    }
+
+    /// The position that no commit may pass, if any record is not stored.
+    pub fn holds(&self) -> Option<i64> {
+        Some(self.records.front()?.holds)
+    }
+
+    /// An input before `offset` whose output is not stored.
+    pub fn unstored_before(&self, offset: i64) -> Option<i64> {
+        let mut candidates = self.records.iter().take_while(|it| it.holds < offset).zip(&self.sizes);
+        Some(candidates.find(|(it, size)| **size > 0 && it.input < offset)?.0.input)
+    }
+
+    /// The memory of the records, here or in the writer.
+    #[inline]
+    pub fn memory(&self) -> usize {
+        self.memory
+    }
+
+    /// The memory of the records that the writer has not taken.
+    #[inline]
+    pub fn untaken_memory(&self) -> usize {
+        self.untaken_bytes + (self.numbers().end - self.taken) as usize * OVERHEAD
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, input: i64, holds: i64, size: usize) {
+        self.records.push_back(Entry { input, holds });
+        self.sizes.push_back(size as u32);
+        self.untaken_bytes += size;
+        self.memory += size + OVERHEAD;
+    }
+
+    pub(super) fn hold_at(&mut self, position: i64) {
+        self.records.iter_mut().for_each(|it| it.holds = position);
+    }
+
+    /// The number of the first untaken record that was released together with the output of `input`, and the position
+    /// before those records.
+    pub(super) fn group_of(&self, input: i64) -> Option<(u64, i64)> {
+        let mut untaken = self.records.iter().zip(self.first..).skip((self.taken - self.first) as usize);
+        let holds = untaken.clone().find(|(it, _)| it.input >= input)?.0.holds;
+        Some((untaken.find(|(it, _)| it.holds == holds)?.1, holds))
+    }
+
+    /// Hands over the records before the number `end`, or all. Returns their numbers and their size.
+    pub(super) fn take(&mut self, end: Option<u64>) -> (Range<u64>, usize) {
+        let numbers = self.taken..end.unwrap_or(self.numbers().end);
+        let left = self.sizes.range((numbers.end - self.first) as usize..).map(|size| *size as usize).sum();
+        self.taken = numbers.end;
+        (numbers, std::mem::replace(&mut self.untaken_bytes, left) - left)
+    }
+
+    pub(super) fn stored(&mut self, numbers: impl Iterator<Item = u64>) {
+        for number in numbers {
+            self.memory -= std::mem::take(&mut self.sizes[(number - self.first) as usize]) as usize;
+        }
+        let done = self.sizes.iter().take_while(|size| **size == 0).count();
+        self.sizes.drain(..done);
+        self.records.drain(..done);
+        if self.records.is_empty() {
+            self.records.shrink_to(IDLE_CAPACITY);
+            self.sizes.shrink_to(IDLE_CAPACITY);
+        }
+        self.first += done as u64;
+        self.memory -= done * OVERHEAD;
+    }
+}

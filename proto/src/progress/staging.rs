@@ -1,0 +1,112 @@
+//! The encoded records that a partition's handler has emitted, until the writer takes them.
+//!
+//! If inputs finish in the order in which they emit, a release only moves a mark in the buffer.
+
+use std::collections::BTreeMap;
+use std::mem::{replace, take};
+use std::ops::Range;
+
+use super::OVERHEAD;
+
+/// The size at which a buffer is handed over instead of grown.
+const BLOCK: usize = 56 << 10;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Staging {
+    full: Vec<Vec<u8>>,
+    /// Released records, followed by those of `tail`.
+    buffer: Vec<u8>,
+    released: usize,
+    /// The input offset and the size of each staged record in `buffer`.
+    tail: Vec<(i64, usize)>,
+    /// Staged records that another input has overtaken, by input offset and their order within that input.
+    overtaken: BTreeMap<(i64, u32), Box<[u8]>>,
+    overtaken_bytes: usize,
+}
+
+impl Staging {
+    #[inline]
+    pub(super) fn stage(&mut self, input: i64, encode: impl FnOnce(&mut Vec<u8>)) {
+        if self.released >= BLOCK && self.tail.is_empty() {
+            self.full.push(replace(&mut self.buffer, Vec::with_capacity(BLOCK.next_power_of_two())));
+            self.released = 0;
+        }
+        let start = self.buffer.len();
+        encode(&mut self.buffer);
+        self.tail.push((input, self.buffer.len() - start));
+    }
+
+    /// Releases the records of these inputs, and calls `released` with the input and the size of each.
+    #[inline]
+    pub(super) fn release(&mut self, inputs: Range<i64>, mut released: impl FnMut(i64, usize)) {
+        if self.overtaken.is_empty() && self.tail.iter().all(|(input, _)| inputs.contains(input)) {
+            self.tail.drain(..).for_each(|(input, size)| released(input, size));
+        } else {
+            for (input, record) in self.remove(inputs, &|_| false) {
+                released(input, record.len());
+                self.buffer.extend_from_slice(&record);
+            }
+        }
+        self.released = self.buffer.len();
+    }
+
+    /// Drops the staged records of these inputs, except those of an input that `is_kept`.
+    pub(super) fn discard(&mut self, inputs: Range<i64>, is_kept: impl Fn(i64) -> bool) {
+        self.remove(inputs, &is_kept);
+    }
+
+    /// Empties the tail, so that the staged records are released in the order of their inputs.
+    pub(super) fn sort(&mut self) {
+        let mut at = self.released;
+        for (input, size) in self.tail.drain(..) {
+            let last = self.overtaken.range((input, 0)..(input + 1, 0)).next_back();
+            let index = last.map_or(0, |((_, index), _)| index + 1);
+            self.overtaken.insert((input, index), self.buffer[at..at + size].into());
+            at += size;
+        }
+        self.overtaken_bytes += at - self.released;
+        self.buffer.truncate(self.released);
+    }
+
+    fn remove(&mut self, inputs: Range<i64>, is_kept: &dyn Fn(i64) -> bool) -> Vec<(i64, Box<[u8]>)> {
+        self.sort();
+        let (mut removed, mut from) = (Vec::new(), (inputs.start, 0));
+        while let Some((&key, _)) = self.overtaken.range(from..(inputs.end, 0)).find(|(it, _)| !is_kept(it.0))
+        {
+            removed.extend(self.overtaken.remove(&key).map(|record| (key.0, record)));
+            from = key;
+        }
+        self.overtaken_bytes -= removed.iter().map(|(_, record)| record.len()).sum::<usize>();
+        removed
+    }
+
+    /// The memory of the records that are not released.
+    #[inline]
+    pub(super) fn memory(&self) -> usize {
+        let records = self.tail.len() + self.overtaken.len();
+        self.overtaken_bytes + self.buffer.len() - self.released + records * OVERHEAD
+    }
+
+    /// The last input that `counts` and has staged a record.
+    pub(super) fn last_input(&self, counts: impl Fn(i64) -> bool) -> Option<i64> {
+        let overtaken = self.overtaken.keys().map(|(input, _)| *input).rfind(|input| counts(*input));
+        self.tail.iter().map(|(input, _)| *input).filter(|input| counts(*input)).chain(overtaken).max()
+    }
+
+    /// Removes the first `bytes` of the released records.
+    pub(super) fn take_bytes(&mut self, bytes: usize) -> Vec<Vec<u8>> {
+        if bytes == 0 {
+            return Vec::new();
+        }
+        let mut taken = self.take().concat();
+        self.full.push(taken.split_off(bytes));
+        vec![taken]
+    }
+
+    /// Removes the released records.
+    pub(super) fn take(&mut self) -> Vec<Vec<u8>> {
+        let staged = self.buffer.split_off(take(&mut self.released));
+        self.full.push(replace(&mut self.buffer, staged));
+        take(&mut self.full)
+    }
+}
