@@ -51,7 +51,7 @@
 //! | Read and write Avro with a schema registry | The module `avro`, and `docs/avro.md` in the package |
 //! | Run without ZooKeeper | [`broker_groups`] |
 //! | Retry, skip or dead-letter records | [`FailurePolicy`] |
-//! | Commit, seek, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
+//! | Commit, seek, skip, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
 //! | Monitor health, metrics and traces | [`observing`] |
 //! | Inspect or reset a group without joining it | [`admin`] |
 //! | Run beside Scala members, or move a group | [`migration`] |
@@ -119,7 +119,7 @@ pub use kafka_troupe_actors::admin;
 pub use kafka_troupe_actors::avro;
 pub use kafka_troupe_actors::consumer_system::{
     Ask, AskError, Builder, Commit, Group, GroupMembership, HandlerStatus, Offsets, Pause, PauseError,
-    PauseTopic, Resume, ResumeTopic, Seek, SeekError, Shutdown, Status, Subscribed,
+    PauseTopic, Resume, ResumeTopic, Seek, SeekError, Shutdown, SkipError, Status, Subscribed,
 };
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use kafka_troupe_actors::consumer_system::{Metrics, StatusDetails};
@@ -130,11 +130,12 @@ pub use kafka_troupe_actors::rebalance_listener::{
     BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason,
 };
 pub use kafka_troupe_actors::{
-    Attach, BlockingStream, CommitError, CommitOutcome, CommittedOffset, ConsumeError, ConsumerHandle,
-    ConsumerSystem, DeadLetterError, DeadLetterProblem, DecodeError, DecodedStream, Flush, Gathered,
-    GroupViewError, HandlerError, HandlerResult, Header, KafkaStream, MarkError, MarkedError, Output,
-    OutputError, OutputStatus, PartitionClaim, PullError, Receipt, Record, RecordBatch, ShutdownOutcome,
-    StartError, Subscription, TimestampType, ToCommit, TransactionStatus, Written, on_runtime,
+    AckToken, AckTokenError, Attach, BlockingStream, CommitError, CommitOutcome, CommittedOffset,
+    ConsumeError, ConsumerHandle, ConsumerSystem, DeadLetterError, DeadLetterProblem, DecodeError,
+    DecodedStream, Flush, Gathered, GroupViewError, HandlerError, HandlerResult, Header, KafkaStream,
+    MarkError, MarkedError, Output, OutputError, OutputStatus, PartitionClaim, PullError, Receipt, Record,
+    RecordBatch, ShutdownOutcome, StartError, Subscription, TimestampType, ToCommit, TransactionStatus,
+    Written, on_runtime,
 };
 pub use kafka_troupe_proto::config::{
     Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupProtocol, KerberosConfig,

@@ -55,8 +55,8 @@ pub use offset_committer::{CommitError, CommitOutcome, CommittedOffset, ToCommit
 pub use record_batch::RecordBatch;
 pub use services::writer::{Output, OutputError, OutputStatus, TransactionStatus, Written};
 pub use stream_queue::{
-    Attach, BlockingStream, DecodedStream, Flush, KafkaStream, PartitionClaim, PullError, ReadOptions,
-    Receipt,
+    AckToken, AckTokenError, Attach, BlockingStream, DecodedStream, Flush, KafkaStream, PartitionClaim,
+    PullError, ReadOptions, Receipt,
 };
 pub use subscription::{Subscription, on_runtime};
 pub use topic_metadata::KnownTopic;

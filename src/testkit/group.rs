@@ -56,7 +56,8 @@ impl TestGroup {
     pub fn committed(&self, topic: &str, partition: i32) -> Option<i64> {
         let partition = TopicPartition::new(topic, partition);
         let in_zookeeper = self.text(&self.paths.offset(&partition)).and_then(|text| text.parse().ok());
-        in_zookeeper.max(self.cluster.brokers().stored_offset(&self.name, &partition))
+        // a member stores -1 to renew its lease while a partition has no offset
+        in_zookeeper.max(self.cluster.brokers().stored_offset(&self.name, &partition).filter(|it| *it >= 0))
     }
 
     /// Stores an offset, as if an earlier member had committed it: in ZooKeeper, or in Kafka for a cluster

@@ -1,5 +1,6 @@
 //! Tests of whole members on the public testkit: in-memory ZooKeeper and brokers, and a paused clock.
 
+mod acknowledging;
 mod avro;
 mod bridge;
 mod broker_groups;

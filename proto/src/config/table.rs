@@ -159,6 +159,14 @@ declare! {
             "consumer.timeout.ms", "milliseconds, negative for none", default "-1", check checks::optional_millis;
             "How long a blocking iterator (`KafkaStream::blocking`) waits for a record before it returns a timeout. The iterator remains usable. Does not apply to asynchronous streams; wrap those in your own timeout."
         }
+        auto_offset_store: bool {
+            "enable.auto.offset.store", "true or false", default "true";
+            "Whether a pull acknowledges the record that was pulled before it. With `false`, pulled records stay open until `ack()` or their `AckToken` acknowledges them, and commits stop at the first open one. Handlers are not affected."
+        }
+        pull_max_open_records: u32 {
+            "troupe.pull.max.open.records", "count", default "10000", check checks::at_least::<1>;
+            "With `enable.auto.offset.store=false`, how many unacknowledged records a pulled stream may have. The next pull then waits for an acknowledgement, so keep this at or above the number of records that your loop collects."
+        }
         exactly_once: bool {
             "troupe.exactly.once", "true or false", default "false";
             "Commits emitted records, dead letters, retries and the offsets of their inputs together, in Kafka transactions. Needs a broker-coordinated group and Kafka 2.5 or later. The transactions replace the automatic commits, whatever `auto.commit.enable` says."

@@ -291,7 +291,8 @@ const OLD: [(&str, &str); 34] = [
 ];
 
 /// The keys adopted from the Java consumer.
-const NEWER: [&str; 7] = [
+const NEWER: [&str; 8] = [
+    "enable.auto.offset.store",
     "bootstrap.servers",
     "check.crcs",
     "client.rack",

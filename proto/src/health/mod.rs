@@ -169,14 +169,23 @@ fn unfetched(partition: &OwnedPartition, now_ms: i64) -> Option<String> {
     Some(format!("{topic}-{number} has not been fetched from offset {fetched} for {lasted} s: {unfetched}"))
 }
 
+/// Tells an operator how to give up one record.
+#[doc(hidden)]
+pub fn skip_advice(topic: &str, partition: i32, offset: i64) -> String {
+    format!("to give up this record, skip({topic:?}, {partition}, {offset})")
+}
+
 fn halted(halted: &HaltedPartition) -> Option<String> {
     let HaltedPartition { topic, partition, offset, why, attempts, .. } = halted;
     match (&*halted.reason, attempts) {
         // the message already contains the offset and where to seek
         ("unreadable", _) => Some(why.clone()),
-        ("failed", 0) => Some(format!("{topic}-{partition} is stopped at offset {offset}: {why}")),
+        ("failed", 0) => Some(format!(
+            "{topic}-{partition} is stopped at offset {offset}: {why}; to continue, resume the partition"
+        )),
         ("failed", _) => Some(format!(
-            "{topic}-{partition} is stopped at offset {offset}, which failed {attempts} times: {why}"
+            "{topic}-{partition} is stopped at offset {offset}, which failed {attempts} times: {why}; {}",
+            skip_advice(topic, *partition, *offset)
         )),
         _ => None,
     }

@@ -22,7 +22,7 @@ fn a_closure_keeps_its_state_across_a_panic_and_falls_under_the_policy() {
         let handle = start(cluster, &[], subscribed).await;
         assert_eq!(seen.settled().await, ["1", "3"]);
         let stream = status(&handle).await.streams.remove(0);
-        assert_eq!((stream.skipped, stream.handler_restarts), (2, 2));
+        assert_eq!((stream.skipped, stream.handler_restarts), (2, 0));
         assert_eq!(stream.last_skipped.unwrap().why, "reading the amount: invalid digit found in string");
         assert_eq!(shut_down(cluster, &handle).await, Some(4));
     });

@@ -26,7 +26,7 @@ fn errors_panics_and_timeouts_on_another_runtime_fall_under_the_policy() {
         let handle = start(cluster, &[], topic.handle_batches_async(1, handler)).await;
         assert_eq!(seen.settled().await, ["error", "error", "panic", "panic", "hang", "hang", "good"]);
         let stream = status(&handle).await.streams.remove(0);
-        assert_eq!((stream.skipped, stream.handler_restarts), (3, 2));
+        assert_eq!((stream.skipped, stream.handler_restarts), (3, 0));
         assert_eq!(shut_down(cluster, &handle).await, Some(4));
     });
 }

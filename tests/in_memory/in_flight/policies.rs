@@ -93,7 +93,11 @@ fn panics_are_counted_separately_for_each_record() {
                 _ => Step::After(5),
             };
             let policy = retry(2).then(Then::Skip);
-            let (handle, journal) = working_under(cluster, policy, limit, plan, &SMALL).await;
+            let journal = Journal::default();
+            let work = Arc::new(worker("a", limit, &journal, plan));
+            let subscribed =
+                topic().in_flight(limit).on_failure(policy).handle(move || AsActor(Arc::clone(&work)));
+            let handle = start(cluster, &[OFTEN, SMALL[0]], subscribed).await;
             until("every record is committed", || committed(cluster, 0) == Some(60)).await;
             // one that was cut off by the other's panic counts for nothing
             for offset in [11, 13] {
@@ -203,5 +207,43 @@ fn records_in_flight_during_a_seek_do_not_move_the_offset() {
         assert!((0..10).all(|offset| journal.begun(0, offset) == 1));
         handle.shutdown().await;
         journal.check();
+    });
+}
+
+/// Unlike the closure that it calls, this handler ends with a panic.
+struct AsActor<F>(Arc<F>);
+
+impl<F: 'static> Actor for AsActor<F> {
+    type Context = Context<Self>;
+}
+
+impl<F: AsyncFn(Record) -> HandlerResult + 'static> Handler<Record> for AsActor<F> {
+    type Result = ResponseFuture<HandlerResult>;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
+        let work = Arc::clone(&self.0);
+        Box::pin(async move { work(record).await })
+    }
+}
+
+#[test]
+fn a_dead_letter_that_is_unanswered_when_its_actor_panics_is_written_once() {
+    run(async |cluster| {
+        cluster.create_topic("dead", 1);
+        cluster.brokers().set_script(|it| match it.api == ApiKey::Produce.code() {
+            true => Fate::RespondLate(secs(1)),
+            false => Fate::Respond,
+        });
+        produce_batch(cluster, &["panic", "error"]);
+        let work = Arc::new(async |record: Record| -> HandlerResult {
+            sleep(millis(200 - 200 * record.offset() as u64)).await;
+            assert_ne!(record.text(), "panic");
+            Err("a bad record".into())
+        });
+        let topic =
+            topic().in_flight(InFlight::window(2)).on_failure(retry(0).then(Then::DeadLetter("dead".into())));
+        let _member = start(cluster, &[OFTEN], topic.handle(move || AsActor(Arc::clone(&work)))).await;
+        group(cluster).until_committed("orders").await;
+        assert_eq!(cluster.records("dead").len(), 2);
     });
 }

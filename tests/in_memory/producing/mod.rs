@@ -2,9 +2,11 @@
 
 mod attempts;
 mod faults;
+mod progress;
 mod retry_topics;
 mod storms;
 mod transactions;
+mod windows;
 
 use kafka_troupe::testkit::TestRecord;
 use kafka_troupe::{Outgoing, Output, OutputProblem, Partitioner};

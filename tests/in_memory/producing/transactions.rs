@@ -6,10 +6,10 @@ use super::*;
 use crate::broker_groups::{Protocol, each_protocol, settled};
 
 pub(super) const ON: Property = ("troupe.exactly.once", "true");
-const HOURLY: [Property; 3] =
+pub(super) const HOURLY: [Property; 3] =
     [ON, ("troupe.transaction.interval.ms", "3600000"), ("transaction.timeout.ms", "7200000")];
 
-fn run_exactly_once(test: impl AsyncFnOnce(&TestCluster)) {
+pub(super) fn run_exactly_once(test: impl AsyncFnOnce(&TestCluster)) {
     Protocol::Cooperative.run(async |cluster| {
         cluster.create_topic(OUT, 1);
         test(cluster).await;
@@ -28,7 +28,7 @@ async fn transactions(handle: &ConsumerHandle) -> TransactionStatus {
 }
 
 /// Gives the next request of this API a fate.
-fn once(cluster: &TestCluster, api: ApiKey, fate: Fate) {
+pub(super) fn once(cluster: &TestCluster, api: ApiKey, fate: Fate) {
     let is_over = AtomicBool::new(false);
     let is_next = move |its| its == api.code() && !is_over.swap(true, SeqCst);
     cluster.brokers().set_script(move |it| if is_next(it.api) { fate } else { Fate::Respond });

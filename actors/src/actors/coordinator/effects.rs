@@ -147,9 +147,9 @@ impl CoordinatorParts {
 async fn drain(partition: &OwnedPartition, limit: Duration) {
     let tp = &partition.topic_partition;
     if !partition.wound_up(limit).await {
-        tracing::warn!(partition = %tp, offset = partition.positions.acked(), ?limit, why = "troupe.drain.timeout.ms", "handler did not finish in time; the record at this offset will be redelivered to the next owner");
+        tracing::warn!(partition = %tp, offset = partition.positions.handled(), ?limit, why = "troupe.drain.timeout.ms", "handler did not finish in time; the record at this offset will be redelivered to the next owner");
     }
-    if let Some(offset) = partition.outbox().holds() {
+    if let Some(offset) = partition.positions.held_by_output() {
         tracing::warn!(partition = %tp, offset, "output was not stored before the release; the records from this offset will be redelivered to the next owner");
     }
 }

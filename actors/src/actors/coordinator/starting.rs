@@ -167,7 +167,7 @@ impl Core {
         let owned = OwnedPartition::new(claim, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
         let mut owned = owned.starting_as(&decided);
         owned.follows_recreation |= self.parts.registry.history.is_new_log(partition);
-        if let Some(offset) = target.take_if(|offset| *offset > 0 && owned.starts_new_log()) {
+        if let Some(offset) = target.take_if(|offset| owned.may_be_of_old_log(*offset)) {
             tracing::warn!(%partition, offset, why = "the topic was recreated", "ignored the listener's seek");
         }
         tracing::info!(%partition, offset = ?target.or(position.offset), thread = %start.thread, "partition starts");

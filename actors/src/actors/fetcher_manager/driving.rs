@@ -191,6 +191,12 @@ impl FetcherManager {
                     tracing::error!(partition = %partition.topic_partition, why, "partition failed; fetching is stopped until a seek");
                 }
             }
+            Ok(Outcome::Postponed) => {
+                let (at, why) = (Place::Resolving { broker }, "the partition's actor is loading");
+                self.placements.failed(&at, &partition, Disposition::Retry, why, self.retry_at());
+                // the stream reports a load that fails or hangs
+                partition.problems.clear_fetch_failure();
+            }
             Ok(outcome) => {
                 if matches!(outcome, Outcome::InRange) {
                     tracing::info!(partition = %partition.topic_partition, broker, "the leader's log contains the offset that was reported as out of range; it is kept");

@@ -255,8 +255,9 @@ fn may_commit(
         let why = "not committed, the partition was repositioned or lost".to_owned();
         return Err(CommitError::Store { partition, why });
     }
-    if let Some(input) = owned.outbox().unstored_before(offset) {
-        let cause = owned.outbox().report().map_or("its output is not stored".to_owned(), |(it, _)| it.why);
+    if let Some(input) = owned.positions.progress(|it| it.released().unstored_before(offset)) {
+        let report = owned.positions.with(|it| it.report());
+        let cause = report.map_or("its output is not stored".to_owned(), |(it, _)| it.why);
         return Err(CommitError::Store {
             partition,
             why: format!("not committed past the record at offset {input}: {cause}"),

@@ -60,7 +60,7 @@ pub use reading::{ReadPosition, Stored, TopicNodes};
 pub use resetting::CommitReset;
 pub(crate) use rewriting::{ProveMembership, TagOffsets};
 pub use seeking::CommitSeek;
-pub(crate) use seeking::{CommitSought, CommitStart};
+pub(crate) use seeking::{CommitSkip, CommitSought, CommitStart};
 pub(crate) use transactor::{Rewind, TransactorSetup};
 
 use crate::actors::zk_session::ZkSession;
@@ -291,8 +291,8 @@ impl Handler<CommitNow> for OffsetCommitter {
 fn flush_output(what: &ToCommit, registry: &TopicRegistry) -> impl Future<Output = ()> + use<> {
     let release = |(partition, offset): (_, &i64)| {
         let claim = registry.committable_one(partition).filter(|it| *offset <= it.positions.delivered())?;
-        claim.positions.declare_finished(*offset);
-        claim.outbox().unstored_before(*offset).and(Some(claim))
+        claim.positions.progress(|it| it.declare_finished(*offset));
+        claim.positions.progress(|it| it.released().unstored_before(*offset)).and(Some(claim))
     };
     let mut claims = match what {
         ToCommit::Acknowledged => registry.committable(),

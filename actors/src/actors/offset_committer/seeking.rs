@@ -6,7 +6,7 @@ use std::sync::Arc;
 use actix::prelude::*;
 
 use super::{CommitError, OffsetCommitter};
-use crate::data::registry::{OwnedPartition, Unanswered};
+use crate::data::registry::{Blocker, OwnedPartition, Unanswered};
 
 /// Renews a claim at another offset, which may be lower (rule 12), and stores it if automatic commit is enabled.
 ///
@@ -26,11 +26,22 @@ pub struct CommitSeek {
 /// A [`CommitSeek`] to the offset that a partition's actor has chosen.
 ///
 /// The application has stored the results up to that offset, so a move forwards is ordinary progress: it is applied first
-/// and then committed. A seek is stored first, and undoing an interrupted one would lower the committed offset. With
-/// transactions the committed offset stays: earlier records are replayed without output, and later ones are not skipped.
+/// and then committed. A seek is stored first, and undoing an interrupted one would lower the committed offset.
 #[derive(Message)]
 #[rtype(result = "Result<Option<Arc<OwnedPartition>>, CommitError>")]
 pub(crate) struct CommitStart(pub(crate) CommitSeek);
+
+/// A [`CommitSeek`] past a record that the application gives up. All earlier records must be settled.
+#[derive(Message)]
+#[rtype(result = "Result<Option<Arc<OwnedPartition>>, CommitError>")]
+pub(crate) struct CommitSkip(pub(crate) Arc<OwnedPartition>, pub(crate) Blocker);
+
+/// Why a claim moves.
+enum Move {
+    Seek,
+    Start,
+    Skip(Blocker),
+}
 
 type Sought = ResponseFuture<Result<Option<Arc<OwnedPartition>>, CommitError>>;
 
@@ -38,7 +49,7 @@ impl Handler<CommitSeek> for OffsetCommitter {
     type Result = Sought;
 
     fn handle(&mut self, seek: CommitSeek, _: &mut Self::Context) -> Sought {
-        self.seek(seek, false)
+        self.seek(seek, Move::Seek)
     }
 }
 
@@ -46,12 +57,21 @@ impl Handler<CommitStart> for OffsetCommitter {
     type Result = Sought;
 
     fn handle(&mut self, CommitStart(seek): CommitStart, _: &mut Self::Context) -> Sought {
-        self.seek(seek, true)
+        self.seek(seek, Move::Start)
+    }
+}
+
+impl Handler<CommitSkip> for OffsetCommitter {
+    type Result = Sought;
+
+    fn handle(&mut self, CommitSkip(claim, blocker): CommitSkip, _: &mut Self::Context) -> Sought {
+        self.seek(CommitSeek { claim, offset: blocker.offsets.end }, Move::Skip(blocker))
     }
 }
 
 impl OffsetCommitter {
-    fn seek(&mut self, CommitSeek { claim, offset }: CommitSeek, is_start: bool) -> Sought {
+    fn seek(&mut self, CommitSeek { claim, offset }: CommitSeek, why: Move) -> Sought {
+        let is_start = matches!(why, Move::Start);
         self.messages += 1;
         let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
         let automatic = self.parts.automatic;
@@ -61,15 +81,15 @@ impl OffsetCommitter {
             if !registry.get(&claim.topic_partition).is_some_and(|current| Arc::ptr_eq(&current, &claim)) {
                 return Ok(None);
             }
-            if is_start && offset > 0 && claim.starts_new_log() {
+            if is_start && claim.may_be_of_old_log(offset) {
                 let why = "the topic was recreated after the actor had loaded".to_owned();
                 return Err(CommitError::Store { partition: claim.topic_partition.clone(), why });
             }
-            if is_start && claim.anchor().is_some() {
-                let replaying = Arc::new(claim.replaying(offset));
-                return Ok(registry.renew(&claim, Arc::clone(&replaying)).then_some(replaying));
-            }
-            let sought = Arc::new(claim.sought(offset));
+            let sought = Arc::new(match &why {
+                Move::Seek => claim.sought(offset),
+                Move::Start => claim.moved(offset),
+                Move::Skip(blocker) => claim.moved(offset).omitting(blocker),
+            });
             let is_progress = is_start
                 && claim.commits.may_commit()
                 && claim.commits.unanswered().is_none()

@@ -3,7 +3,7 @@
 use std::any::{Any, TypeId};
 use std::future::{Future, pending};
 use std::pin::Pin;
-use std::task::{Context as Task, Poll, ready};
+use std::task::{Context as Task, Poll, Waker, ready};
 use std::time::Duration;
 
 use actix::dev::MessageResponse;
@@ -101,6 +101,18 @@ impl<H: Actor<Context = Context<H>>> Later<H> {
             // The call would keep running beside its retry.
             Self::Channel(_) => self,
             _ => Self::Limited(Box::new((limit, Box::pin(sleep(limit)), self))),
+        }
+    }
+
+    /// Makes the call wake `waker` as soon as it has answered. Returns `false` unless a channel waits for that answer.
+    pub(super) fn wake_on_answer(&mut self, waker: &Waker) -> bool {
+        match self {
+            Self::InSpan(traced) => traced.1.wake_on_answer(waker),
+            Self::Timed(timed) => timed.1.wake_on_answer(waker),
+            Self::Channel(result) if result.is_empty() => Pin::new(&mut tokio::task::unconstrained(result))
+                .poll(&mut Task::from_waker(waker))
+                .is_pending(),
+            _ => false,
         }
     }
 

@@ -32,7 +32,8 @@ pub enum PullError {
 /// Each call to `next` blocks for up to `consumer.timeout.ms` (unlimited by default), then returns
 /// [`PullError::TimedOut`]. Once the consumer system has shut down, `next` always returns `None`.
 ///
-/// A record is acknowledged by [`ack`](Self::ack) or by the next call to `next`, even if that call times out.
+/// A record is acknowledged by [`ack`](Self::ack) or by the next call to `next`, even if that call times out. With
+/// `enable.auto.offset.store=false`, `next` acknowledges nothing.
 ///
 /// ```no_run
 /// use kafka_troupe_actors::{ConsumerHandle, PullError};
@@ -73,7 +74,7 @@ impl KafkaStream {
 }
 
 impl BlockingStream {
-    /// Acknowledges the last record returned.
+    /// Acknowledges all records that this stream has returned so far.
     pub fn ack(&mut self) {
         self.stream.ack();
     }

@@ -50,7 +50,7 @@ impl CommitAfter {
         self.records
     }
 
-    fn add(&self, records: u32) {
+    pub(crate) fn add(&self, records: u32) {
         self.acknowledged.fetch_add(records.into(), AcqRel);
         if self.is_due() {
             (self.system)(CommitDue);

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use futures_util::{Stream, StreamExt};
+use futures_util::Stream;
 
 use super::KafkaStream;
 use crate::data::record::decoder::Decoder;
@@ -15,7 +15,8 @@ use crate::data::record::{ConsumeError, Record};
 /// Order, acknowledgements and cancel safety are the same.
 ///
 /// A record that cannot be decoded is never acknowledged. It blocks its partition like an unreadable one: the error
-/// repeats with a backoff until a seek skips the record. To receive such records and continue, use
+/// repeats with a backoff until the record is [skipped](crate::ConsumerHandle::skip).
+/// To receive such records and continue, use
 /// [`Decoder::as_value`]. While the decoder is [not ready](crate::decoder::NotReady), the partition waits without an error.
 pub struct DecodedStream<T> {
     pub(crate) stream: KafkaStream,
@@ -23,7 +24,7 @@ pub struct DecodedStream<T> {
 }
 
 impl<T> DecodedStream<T> {
-    /// Acknowledges the last record returned.
+    /// Acknowledges all records that this stream has returned so far.
     pub fn ack(&mut self) {
         self.stream.ack();
     }
@@ -34,9 +35,12 @@ impl<T: 'static> Stream for DecodedStream<T> {
 
     fn poll_next(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Self { stream, decoder } = self.get_mut();
-        while let Some(record) = ready!(stream.poll_next_unpin(task)?) {
+        while let Some(record) = ready!(stream.poll_undecided(task)?) {
             match record.decode_with(&**decoder).map_err(|error| stream.undecodable(error)) {
-                Ok(record) => return Poll::Ready(Some(Ok(record))),
+                Ok(record) => {
+                    stream.hand_out(|| [record.offset()]);
+                    return Poll::Ready(Some(Ok(record)));
+                }
                 Err(Some(error)) => return Poll::Ready(Some(Err(error))),
                 Err(None) => {}
             }

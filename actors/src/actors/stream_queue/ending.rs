@@ -9,6 +9,7 @@ use kafka_troupe_proto::health::GRACE;
 use tokio::time::Instant;
 
 use crate::base::clock;
+use crate::data::record::HandlerError;
 
 /// A handler that keeps ending without handling any record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,4 +71,10 @@ pub(super) fn text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
         .unwrap_or_else(|| "(no panic message)".to_owned())
+}
+
+/// The error of a call that has panicked.
+#[cold]
+pub(crate) fn panic_error(who: &str, panic: &(dyn Any + Send)) -> HandlerError {
+    format!("the {who} panicked: {}", text(panic)).into()
 }

@@ -26,6 +26,13 @@ pub struct Failure {
     pub attempts: u32,
 }
 
+impl Failure {
+    /// Remembers that the log or the status names this record.
+    pub(super) fn name(&self) {
+        self.partition.name(self.partition.blocker(self.offset..self.offset + 1, &self.why, self.attempts));
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { partition, offset, why, attempts } = self;
@@ -34,7 +41,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The failure policy stops a partition until a resume or a seek.
+/// The failure policy stops a partition until a resume, a skip or a seek.
 #[derive(Message, Clone)]
 #[rtype(result = "()")]
 pub struct PartitionFailed(pub Failure);
@@ -101,13 +108,6 @@ impl StreamQueue {
         partition.gate.halt(HaltReason::Failed, Halt { offset, attempts, ..Halt::now(&why) });
         self.known.forget(partition);
         self.drop_stale();
-    }
-
-    fn passed_over(&mut self, failure: &Failure) {
-        // a partition's actor may be sent back to an earlier record
-        if !self.has_partition_actors() {
-            self.known.take_at(&failure.partition, failure.offset);
-        }
     }
 
     /// Reports the end of a handler, and keeps the failures for its successor. `is_explained` means that the status already
@@ -191,6 +191,7 @@ impl Handler<PartitionFailed> for StreamQueue {
         if partition.gate.is_closed() {
             return;
         }
+        failure.name();
         tracing::error!(%failure, "{PARTITION_STOPPED}");
         self.stop_partition(&failure, &partition, failure.why.clone());
     }
@@ -222,10 +223,8 @@ impl Handler<Skipped> for StreamQueue {
     fn handle(&mut self, Skipped(failure): Skipped, _: &mut Self::Context) {
         self.report.count_message();
         tracing::error!(%failure, "the record is skipped by the failure policy");
-        self.passed_over(&failure);
-        let status = &mut self.report.lock().status;
-        status.skipped += 1;
-        status.last_skipped = Some(failure.into());
+        self.known.take_at(&failure.partition, failure.offset);
+        self.report.count_skipped(1, failure);
     }
 }
 
@@ -234,7 +233,7 @@ impl Handler<DeadLettered> for StreamQueue {
 
     fn handle(&mut self, DeadLettered(failure): DeadLettered, _: &mut Self::Context) {
         self.report.count_message();
-        self.passed_over(&failure);
+        self.known.take_at(&failure.partition, failure.offset);
         let status = &mut self.report.lock().status;
         status.dead_letters += 1;
         status.last_dead_letter = Some(failure.into());
@@ -246,7 +245,7 @@ impl Handler<Postponed> for StreamQueue {
 
     fn handle(&mut self, Postponed(failure): Postponed, _: &mut Self::Context) {
         self.report.count_message();
-        self.passed_over(&failure);
+        self.known.take_at(&failure.partition, failure.offset);
     }
 }
 

@@ -8,19 +8,32 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::kafka::records::first_later;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::turn::Wait;
+use super::turn::{TURN, Wait};
 use super::{FetchedChunk, StreamQueue};
 use crate::base::clock;
-use crate::data::registry::Delayed;
+use crate::data::registry::{Delayed, OwnedPartition};
+
+/// Whether the record at `offset` must wait because its partition has too much output. Staged output may itself wait for
+/// the first unfinished record, so only released output delays that one.
+#[inline]
+pub(super) fn lacks_room(claim: &OwnedPartition, offset: i64) -> bool {
+    claim.positions.is_full() && (claim.positions.acked() < offset || claim.has_unstored_output())
+}
+
+pub(super) async fn room_for_output(claim: Arc<OwnedPartition>, offset: i64) {
+    // other partitions make room without a notice
+    while timeout(TURN, claim.positions.until(|_| !lacks_room(&claim, offset))).await.is_err() {
+        claim.positions.refresh();
+    }
+}
 
 impl StreamQueue {
     /// Returns the part of `chunk` that may be delivered now, and puts the rest back.
     pub(super) fn admit(&mut self, chunk: FetchedChunk, ctx: &mut Context<Self>) -> Option<FetchedChunk> {
-        if chunk.partition.outbox().is_full() {
-            let claim = Arc::clone(&chunk.partition);
-            self.hold_back(&chunk, async move { claim.outbox().until(|it| !it.is_full()).await }, ctx);
+        if chunk.partition.positions.is_full() {
+            self.hold_back(&chunk, room_for_output(Arc::clone(&chunk.partition), i64::MAX), ctx);
             return None;
         }
         match self.parts.handler.as_ref().and_then(|it| it.handling().delay()) {

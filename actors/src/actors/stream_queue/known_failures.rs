@@ -108,8 +108,7 @@ impl KnownFailures {
         self.0.values().find(|failed| failed.is_of(partition) && failed.offset >= partition.positions.acked())
     }
 
-    /// Moves the failures of `old` to `new`, at which a partition's actor starts, and returns them. They include records
-    /// that were skipped: two records that end the actor would otherwise make it repeat each other's retries for ever.
+    /// Moves the failures of `old` to `new`, at which a partition's actor starts, and returns them.
     pub(super) fn carry_over(&mut self, old: &Arc<OwnedPartition>, new: &Arc<OwnedPartition>) -> Self {
         let kept = self.0.iter().filter(|(_, it)| it.is_of(old) && it.offset >= new.positions.acked());
         let resets = new.positions.resets();

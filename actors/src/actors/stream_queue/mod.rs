@@ -7,7 +7,7 @@
 //! (`partition_actors`), each of them is a consumer of its own queue.
 //!
 //! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
-//!   [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`; decisions of the failure policy ([`PartitionFailed`],
+//!   [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`, `Unanswered`; decisions of the failure policy ([`PartitionFailed`],
 //!   [`StreamFailed`], [`Skipped`], [`DeadLettered`]).
 //! - *State*: the queues, the consumer's pending request, the partitions with their gaps and read errors, the handler
 //!   factory, failures that survive handler restarts, and the failure that stopped the stream. The status is shared
@@ -31,6 +31,7 @@
 //!   second. The fetch size grows back whenever the consumer runs out of records. A fetch that has grown for a distant
 //!   broker raises the number of chunks in proportion, but not the bytes.
 
+mod acknowledging;
 mod answer;
 mod blocking;
 mod commit_after;
@@ -43,6 +44,7 @@ mod hold;
 mod holding_back;
 mod in_flight;
 mod known_failures;
+mod letters;
 mod messaging;
 mod meter;
 mod not_ready;
@@ -68,12 +70,15 @@ use tokio::time::Instant;
 
 pub use crate::data::record::ReadOptions;
 pub use crate::data::registry::{Credit, CreditGranted, FetchedChunk};
+pub(crate) use acknowledging::OpenRecords;
+pub use acknowledging::{AckToken, AckTokenError};
 pub use blocking::{BlockingStream, PullError};
 pub use commit_after::CommitAfter;
 pub(crate) use commit_after::{CommitDue, Tally};
 pub use decoded::DecodedStream;
 pub use driver::{Attach, HandlerFactory};
 pub use ending::HandlerEnding;
+pub(crate) use ending::panic_error;
 pub use failing::{DeadLettered, Failure, HaltsChanged, PartitionFailed, PassedOver, Skipped, StreamFailed};
 use known_failures::{FailedWith, KnownFailures};
 pub use meter::HandlerStatus;
@@ -329,9 +334,22 @@ impl Handler<ChunkFailed> for StreamQueue {
         if partition.gate.is_closed() {
             return;
         }
+        let positions = &partition.positions;
+        let is_reached = positions.acked() == positions.delivered() && !partition.gate.is_halted();
+        if let Some(next) =
+            partition.omits(error.offset).filter(|next| is_reached && positions.acked() < *next)
+        {
+            positions.advance_delivered(next);
+            positions.ack(next);
+            partition.gate.halt(HaltReason::Unreadable, Halt::now(&error.to_string()));
+            partition.gate.lift(&[HaltReason::Unreadable]);
+            self.drop_stale();
+            return self.proceed(&partition, ctx);
+        }
         self.report.lock().status.last_error = Some(error.to_string());
         let known = self.report.lock().unreadable.failed(&partition, error, &self.parts.name);
         let Unreadable { error, since, attempts } = known;
+        partition.name(partition.blocker(error.offset..error.resume_at, &error.why, attempts));
         let halt = Halt { offset: Some(error.offset), since, why: error.to_string(), attempts };
         partition.gate.halt(HaltReason::Unreadable, halt);
         // the queued chunks lie past the error

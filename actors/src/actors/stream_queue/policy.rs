@@ -1,26 +1,26 @@
-//! The failure path of both drivers: consults the failure policy, records the outcome and writes dead letters. The
+//! The failure path of both drivers: consults the failure policy and records the outcome. The
 //! drivers only schedule the resulting [`Action`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::{Addr, Handler, Message, System};
+use actix::{Handler, Message, System};
 use kafka_troupe_proto::LetterFormat;
 use kafka_troupe_proto::group::{Decision, FailurePolicy, Gather, InFlight};
 
+use super::Failure;
 use super::answer::is_cancellable;
-use super::failing::Postponed;
+use super::letters::PendingLetter;
 use super::meter::Meter;
-use super::{DeadLettered, Failure, StreamQueue};
-use crate::data::record::{Detached, ErrorKind, HandlerError, Record};
-use crate::services::dead_letters::{DeadLetterError, DeadLetters, Route, Written};
+use crate::data::record::{Detached, ErrorKind, HandlerError};
+use crate::services::dead_letters::{DeadLetters, Route};
 
 /// The reason of a failure that ended the handler.
 pub(super) const HANDLER_ENDED: &str = "the handler panicked or stopped without returning a result";
 
 /// The log message of a stopped partition.
 pub(super) const PARTITION_STOPPED: &str =
-    "the partition is stopped: resume it to retry the record, or seek past the record";
+    "the partition is stopped: resume it to retry the record, or skip the record";
 
 /// The time between attempts at a record that has stopped its partition, if the subscription has no policy.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
@@ -110,6 +110,9 @@ impl Handling {
         }
         let (decision, is_stopped) = self.decide(failure, error, *marks);
         self.meter.failed(failure, error, matches!(decision, Decision::RetryAfter(_)));
+        if !matches!(decision, Decision::Skip | Decision::DeadLetter(_)) {
+            failure.name();
+        }
         let action = match (decision, letters) {
             (Decision::RetryAfter(delay), _) => {
                 // Between attempts the record is neither stuck nor halted, so nothing else shows it in the status.
@@ -125,12 +128,9 @@ impl Handling {
                 return Action::RetryAfter(delay);
             }
             (Decision::Skip, _) => Action::Skip,
-            (Decision::DeadLetter(topic), Some(letters)) => Action::DeadLetter(PendingLetter {
-                letters: letters.clone(),
-                route: self.route(topic),
-                failure: failure.clone(),
-                tries: 0,
-            }),
+            (Decision::DeadLetter(topic), Some(letters)) => {
+                Action::DeadLetter(PendingLetter::new(letters.clone(), self.route(topic), failure.clone()))
+            }
             (Decision::StopStream, _) => Action::StopStream,
             // Includes a dead letter without a writer: continuing would acknowledge a record that is stored nowhere.
             _ => Action::StopPartition,
@@ -173,43 +173,4 @@ impl Handling {
 
 fn is_system_stopped() -> bool {
     System::try_current().is_some_and(|system| !system.arbiter().alive())
-}
-
-/// A dead letter, or a record for a retry topic, that must be stored before its record is acknowledged.
-pub(super) struct PendingLetter {
-    letters: DeadLetters,
-    route: Route,
-    pub(super) failure: Failure,
-    /// Failed attempts to write the letter.
-    tries: u32,
-}
-
-impl PendingLetter {
-    pub(super) fn write(
-        &self,
-        record: &Record,
-    ) -> impl Future<Output = Result<Written, DeadLetterError>> + use<> {
-        self.letters.write_to(&self.route, record, &self.failure.why, self.failure.attempts)
-    }
-
-    /// Tells the stream that the letter is stored.
-    pub(super) fn report(&self, queue: &Addr<StreamQueue>) {
-        let (failure, Route { topic, delay, .. }) = (self.failure.clone(), &self.route);
-        let Some(delay) = delay else { return queue.do_send(DeadLettered(failure)) };
-        tracing::warn!(%failure, %topic, ?delay, "the record could not be handled, and was moved to a retry topic");
-        queue.do_send(Postponed(failure));
-    }
-
-    /// Reports a failed write, and returns the backoff before the next.
-    pub(super) fn failed(&mut self, error: &DeadLetterError, policy: &FailurePolicy) -> Duration {
-        self.tries = self.tries.saturating_add(1);
-        let delay = policy.pause_after(self.tries);
-        tracing::error!(%error, tries = self.tries, ?delay, "a dead letter could not be written; retrying");
-        delay
-    }
-
-    /// Continues with the next record of a failed batch.
-    pub(super) fn advance(&mut self, offset: i64) {
-        (self.failure.offset, self.tries) = (offset, 0);
-    }
 }

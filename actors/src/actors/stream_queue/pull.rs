@@ -4,7 +4,7 @@ use std::fmt;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use actix::MailboxError;
@@ -18,7 +18,7 @@ use super::hold::{Delay, while_fenced};
 use super::not_ready::AwaitDecoder;
 use super::reader::{ChunkReader, Step};
 use super::scheduling::TurnEnded;
-use super::{ChunkFailed, FetchedChunk, NextChunk, ReadOptions, StreamQueue, Tally};
+use super::{ChunkFailed, FetchedChunk, NextChunk, OpenRecords, ReadOptions, StreamQueue, Tally};
 use crate::base::supervise::Slot;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Undecoded};
@@ -30,7 +30,10 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// take turns of 100 ms.
 ///
 /// A record is acknowledged when you request the *next* one or call [`ack`](Self::ack). Only then can an automatic
-/// commit cover it. The stream ends when its consumer system shuts down. An error item names an unreadable record and
+/// commit cover it. With `enable.auto.offset.store=false`, only `ack` or the record's [token](Record::ack_token)
+/// acknowledges it, and a pull waits while `troupe.pull.max.open.records` are unacknowledged.
+///
+/// The stream ends when its consumer system shuts down. An error item names an unreadable record and
 /// how to skip it. Other partitions continue, and the error repeats after each failed refetch, with a backoff that
 /// doubles from 1 s to 30 s.
 ///
@@ -46,6 +49,8 @@ pub struct KafkaStream {
     request: Option<Pin<Box<Request<StreamQueue, NextChunk>>>>,
     reader: Option<ChunkReader>,
     tally: Tally,
+    /// Set with `enable.auto.offset.store=false`.
+    open: Option<OpenRecords>,
     /// Reuses its buffers for every batch.
     decompressor: Decompressor,
     /// The backoff while the lease is expired or the queue is restarting.
@@ -70,6 +75,7 @@ impl KafkaStream {
             request: None,
             reader: None,
             tally,
+            open: None,
             decompressor: options.decompressor(),
             paused: None,
             timeout,
@@ -84,8 +90,32 @@ impl KafkaStream {
         Self::new(queue, options, Tally::default(), None)
     }
 
-    /// Acknowledges the last record or batch returned.
+    /// Makes the stream's records wait for explicit acknowledgements, which `open` counts.
+    pub(crate) fn with_open_records(self, open: OpenRecords) -> Self {
+        Self { open: Some(open), tally: Tally::default(), ..self }
+    }
+
+    /// Acknowledges all records and batches that this stream has returned so far.
     pub fn ack(&mut self) {
+        self.pass();
+        self.open.iter_mut().for_each(OpenRecords::ack);
+    }
+
+    /// With explicit acknowledgements, opens the records that are about to be returned.
+    #[inline]
+    pub(super) fn hand_out<I: IntoIterator<Item = i64>>(&mut self, offsets: impl FnOnce() -> I) {
+        if let (Some(open), Some(reader)) = (&mut self.open, &self.reader) {
+            open.open(reader.partition(), offsets());
+            self.pass();
+        }
+    }
+
+    /// How many records may be returned.
+    fn poll_room(&mut self, waker: &Waker) -> Poll<usize> {
+        self.open.as_mut().map_or(Poll::Ready(usize::MAX), |open| open.poll_room(waker))
+    }
+
+    fn pass(&mut self) {
         self.handled();
         if let Some(reader) = &mut self.reader {
             reader.release();
@@ -111,11 +141,14 @@ impl KafkaStream {
     #[inline(never)]
     fn step_ready(&mut self) -> Option<Result<Record, ConsumeError>> {
         self.handled();
-        if self.paused.is_some() {
+        if self.paused.is_some() || self.poll_room(Waker::noop()).is_pending() {
             return None;
         }
-        match self.reader.as_mut()?.step(&mut self.decompressor, |record| Some(Ok(record))) {
-            Step::Delivered(item) => item,
+        match self.reader.as_mut()?.step(&mut self.decompressor, |record| record) {
+            Step::Delivered(record) => {
+                self.hand_out(|| [record.offset()]);
+                Some(Ok(record))
+            }
             Step::Failed(error) => Some(Err(self.failed(error))),
             // `FailedBefore` does not apply: pulled streams count no failures
             Step::Fenced | Step::FailedBefore => None,
@@ -176,6 +209,8 @@ impl KafkaStream {
     fn failed(&mut self, error: ConsumeError) -> ConsumeError {
         if let Some(reader) = self.reader.take() {
             let partition = Arc::clone(reader.partition());
+            // the application may seek before the queue has read its mailbox
+            partition.name(partition.blocker(error.offset..error.resume_at, &error.why, 1));
             self.queue.do_send(ChunkFailed { partition, error: error.clone() });
         }
         error
@@ -184,13 +219,14 @@ impl KafkaStream {
 
 impl KafkaStream {
     /// Returns up to `most` consecutive records of one partition, without waiting for the batch to fill. This avoids
-    /// the per-item cost of the stream. The next request or [`ack`](Self::ack) acknowledges the whole batch, even
+    /// the per-item cost of the stream. The batch is acknowledged like a record, as a whole and including
     /// records that were not visited. Errors and the end of the stream are reported as by `next()`.
     ///
     /// This method is cancel-safe, and can be mixed with calls to `next()`.
     pub async fn next_batch(&mut self, most: usize) -> Option<Result<RecordBatch, ConsumeError>> {
-        let most = u32::try_from(most).unwrap_or(u32::MAX).max(1);
-        poll_fn(|task| {
+        let item = poll_fn(|task| {
+            let room = ready!(self.poll_room(task.waker()));
+            let most = u32::try_from(most.min(room)).unwrap_or(u32::MAX).max(1);
             self.poll_with(task, |reader, decompressor| {
                 let partition = Arc::clone(reader.partition());
                 reader.step_portion(decompressor, most, |portion| {
@@ -202,7 +238,8 @@ impl KafkaStream {
                 })
             })
         })
-        .await
+        .await?;
+        Some(item.inspect(|batch| self.hand_out(|| batch.records().map(|record| record.offset()))))
     }
 
     /// Acknowledges the previous record, and returns the next one if it follows on the fast path.
@@ -214,7 +251,20 @@ impl KafkaStream {
     }
 
     #[inline(never)]
+    fn poll_and_hand_out(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
+        let item = ready!(self.poll_record(task));
+        Poll::Ready(item.map(|item| item.inspect(|record| self.hand_out(|| [record.offset()]))))
+    }
+
+    /// Polls for a record that the caller must [hand out](Self::hand_out) or [take back](Self::undecodable).
+    #[inline(always)]
+    pub(super) fn poll_undecided(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
+        self.next_usual().map_or_else(|| self.poll_record(task), |record| Poll::Ready(Some(Ok(record))))
+    }
+
+    #[inline(never)]
     fn poll_record(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
+        ready!(self.poll_room(task.waker()));
         self.poll_with(task, |reader, decompressor| {
             reader.step(decompressor, |record| Poll::Ready(Some(Ok(record))))
         })
@@ -271,7 +321,7 @@ impl Stream for KafkaStream {
     fn poll_next(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         match self.next_usual() {
             Some(record) => Poll::Ready(Some(Ok(record))),
-            None => self.poll_record(task),
+            None => self.poll_and_hand_out(task),
         }
     }
 }

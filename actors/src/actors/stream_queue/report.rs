@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use super::ending::Endings;
 use super::meter::Meter;
 use super::unreadable::UnreadablePartitions;
-use super::{Credit, HandlerEnding, PassedOver, Unreadable};
+use super::{Credit, Failure, HandlerEnding, PassedOver, Unreadable};
 use crate::base::sync::lock;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
@@ -32,7 +32,7 @@ pub struct StreamStatus {
     pub last_error: Option<String>,
     /// Partitions that are blocked by an unreadable record.
     pub unreadable: Vec<Unreadable>,
-    /// Records that the failure policy skipped.
+    /// Records that the failure policy or the application skipped.
     pub skipped: u64,
     /// The last skipped record.
     pub last_skipped: Option<PassedOver>,
@@ -65,6 +65,12 @@ pub(super) struct Reported {
 impl StreamReport {
     pub(super) fn lock(&self) -> MutexGuard<'_, Reported> {
         lock(&self.reported)
+    }
+
+    pub(crate) fn count_skipped(&self, records: u64, last: Failure) {
+        let status = &mut self.lock().status;
+        status.skipped += records;
+        status.last_skipped = Some(last.into());
     }
 
     pub(super) fn count_message(&self) {

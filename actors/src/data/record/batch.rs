@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::vec;
 
 use kafka_troupe_proto::kafka::records::{RawRecord, RecordCursor, RecordsError};
+use kafka_troupe_proto::progress::Attempt;
 
 use crate::data::record::decoder::{DecodeError, Decoder};
 use crate::data::record::findings::{End, Findings};
@@ -104,6 +105,11 @@ impl<T: 'static> RecordBatch<T> {
             None => {}
         }
         Ok(self)
+    }
+
+    /// The claim under which the batch was read, and the attempt that has received it.
+    pub(crate) fn source(&self) -> Option<(&Arc<OwnedPartition>, Attempt)> {
+        self.portion.segments.first()?.batch.from.source()
     }
 
     /// The topic's name.

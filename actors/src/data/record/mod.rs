@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 pub use kafka_troupe_proto::kafka::records::{Header, TimestampType};
 use kafka_troupe_proto::kafka::records::{RawRecord, RecordBatch};
+use kafka_troupe_proto::progress::Attempt;
 use kafka_troupe_proto::{Origin, TopicPartition, letters};
 
 use crate::data::record::decoder::{DecodeError, Decoder, Protobuf};
@@ -46,29 +47,31 @@ pub(crate) struct SharedBatch {
 
 /// Where records come from.
 pub(crate) enum ReadFrom {
-    /// A partition that the group's member owned.
-    Claim(Arc<OwnedPartition>),
+    /// A partition that the group's member owned, and the attempt that has received the records.
+    Claim(Arc<OwnedPartition>, Attempt),
     /// A partition that is read without a group.
     Partition(Arc<TopicPartition>),
 }
 
 impl From<Arc<OwnedPartition>> for ReadFrom {
     fn from(claim: Arc<OwnedPartition>) -> Self {
-        Self::Claim(claim)
+        let attempt = claim.positions.attempt();
+        Self::Claim(claim, attempt)
     }
 }
 
 impl ReadFrom {
     fn topic_partition(&self) -> &TopicPartition {
         match self {
-            Self::Claim(claim) => &claim.topic_partition,
+            Self::Claim(claim, _) => &claim.topic_partition,
             Self::Partition(partition) => partition,
         }
     }
 
-    fn claim(&self) -> Option<&Arc<OwnedPartition>> {
+    #[inline]
+    fn source(&self) -> Option<(&Arc<OwnedPartition>, Attempt)> {
         match self {
-            Self::Claim(claim) => Some(claim),
+            Self::Claim(claim, attempt) => Some((claim, *attempt)),
             Self::Partition(_) => None,
         }
     }
@@ -80,7 +83,7 @@ impl Record {
         Self { batch, raw, decoded: () }
     }
 
-    /// A copy that has memory of its own instead of keeping its fetch response alive.
+    /// A copy for a new attempt, which has memory of its own instead of keeping its fetch response alive.
     pub(crate) fn copied(&self, claim: &Arc<OwnedPartition>) -> Self {
         let mut batch = self.batch.batch.clone();
         let (raw, bytes) = self.raw.cut_from(&batch.payload);
@@ -130,7 +133,13 @@ impl<T> Record<T> {
 
     /// The claim under which the record was read; `None` without a group.
     pub(crate) fn claim(&self) -> Option<&Arc<OwnedPartition>> {
-        self.batch.from.claim()
+        self.source().map(|(claim, _)| claim)
+    }
+
+    /// The claim under which the record was read, and the attempt that has received it.
+    #[inline]
+    pub(crate) fn source(&self) -> Option<(&Arc<OwnedPartition>, Attempt)> {
+        self.batch.from.source()
     }
 
     /// The topic's name.

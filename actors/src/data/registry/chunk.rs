@@ -46,6 +46,13 @@ impl Drop for Charge {
 }
 
 impl FetchedChunk {
+    /// Whether the record at `offset` is given up. Moves `omitted` to the next offset at which to ask.
+    #[cold]
+    pub(crate) fn omits(&self, offset: i64, omitted: &mut i64) -> bool {
+        *omitted = self.partition.next_omitted(offset + 1);
+        self.partition.omits(offset).is_some()
+    }
+
     /// Creates a chunk and charges it to its stream's credit.
     pub fn new(
         partition: Arc<OwnedPartition>,

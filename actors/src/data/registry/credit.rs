@@ -1,10 +1,11 @@
 //! Backpressure: a slow handler limits the fetches for its own stream only.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::*};
+use std::sync::{Mutex, OnceLock};
 
 use actix::{Message, Recipient};
 
+use super::Puller;
 use crate::base::sync::lock;
 
 /// A stream that was full has room again; sent to the fetchers that found it full.
@@ -26,9 +27,22 @@ pub struct Credit {
     /// How often the queued bytes have fallen below `max_bytes`.
     openings: AtomicUsize,
     /// The memory of the stream's unstored output, which has a limit of its own.
-    pub(super) output: AtomicUsize,
+    output_bytes: AtomicUsize,
+    /// The pulled records that wait for their acknowledgement.
+    open_records: AtomicUsize,
+    /// Set if the stream is pulled with `enable.auto.offset.store=false`.
+    pub(crate) puller: OnceLock<Puller>,
+    /// Each of the stream's partitions has its own actor.
+    pub(crate) has_partition_actors: bool,
     /// Fetchers that found no room.
     waiting: Mutex<Vec<Recipient<CreditGranted>>>,
+}
+
+/// What one claim holds of its stream's limits for output and for open records.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Usage {
+    pub(crate) output_bytes: usize,
+    pub(crate) open_records: usize,
 }
 
 impl Credit {
@@ -41,9 +55,37 @@ impl Credit {
             bytes: AtomicUsize::new(0),
             share: AtomicUsize::new(usize::MAX),
             openings: AtomicUsize::new(0),
-            output: AtomicUsize::new(0),
+            output_bytes: AtomicUsize::new(0),
+            open_records: AtomicUsize::new(0),
+            puller: OnceLock::new(),
+            has_partition_actors: false,
             waiting: Mutex::default(),
         }
+    }
+
+    /// Replaces what a claim is `charged` with its current `usage`.
+    #[inline]
+    pub(super) fn charge(&self, charged: &mut Usage, usage: Usage) {
+        let before = std::mem::replace(charged, usage);
+        if usage.output_bytes != before.output_bytes {
+            self.output_bytes.fetch_add(usage.output_bytes.wrapping_sub(before.output_bytes), Relaxed);
+        }
+        if usage.open_records != before.open_records {
+            let open =
+                self.open_records.fetch_add(usage.open_records.wrapping_sub(before.open_records), SeqCst);
+            if let Some(puller) = self.puller.get().filter(|it| open >= it.max_open) {
+                puller.waker.wake();
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn output_bytes(&self) -> usize {
+        self.output_bytes.load(Relaxed)
+    }
+
+    pub(crate) fn open_records(&self) -> usize {
+        self.open_records.load(SeqCst)
     }
 
     /// Whether this partition's queue is below its own limits, given the chunks that one fetch brings. The stream's

@@ -10,6 +10,7 @@ mod credit;
 mod history;
 mod partition;
 mod pausing;
+mod puller;
 
 use std::num::NonZeroU32;
 use std::sync::{Arc, Weak};
@@ -21,17 +22,19 @@ use kafka_troupe_proto::group::start::TopicIdentity;
 pub use chunk::FetchedChunk;
 pub use claim::{Claim, Position};
 pub(crate) use credit::QueueLoad;
+use credit::Usage;
 pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
-use partition::SkippedByReset;
 pub(crate) use partition::{
-    ActorStep, Binding, DecoderWait, Delayed, DeliveryGate, LetterInFlight, Taken, Unanswered,
+    ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterInFlight, Outbox, Unanswered,
 };
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
 };
+use partition::{Named, Retried, SkippedByReset};
 use pausing::Pauses;
+pub(crate) use puller::{Habit, Puller};
 
 /// The partitions that one member owns.
 #[derive(Default)]
@@ -43,6 +46,7 @@ pub struct TopicRegistry {
     flushed: DashMap<TopicPartition, Weak<OwnedPartition>>,
     paused: Pauses,
     pub(crate) skipped: Arc<SkippedByReset>,
+    pub(crate) named: Arc<Named>,
     /// Offsets of claims that have ended, in case the stored ones vanish.
     pub(crate) history: History,
     /// Records and bytes delivered under claims that have ended, so that counters never restart.
@@ -61,10 +65,12 @@ impl TopicRegistry {
         }
         self.transactional_writer.get().into_iter().for_each(|writer| partition.transact(*writer));
         partition.problems.skipped.get_or_init(|| Arc::clone(&self.skipped));
+        partition.named.get_or_init(|| Arc::clone(&self.named));
         let mut paused = self.paused.lock();
         paused.apply(&partition);
         if let Some(earlier) = self.partitions.insert(partition.topic_partition.clone(), partition) {
             self.remember(&earlier);
+            earlier.positions.with(Outbox::retire);
         }
     }
 
@@ -75,6 +81,7 @@ impl TopicRegistry {
         let is_current = Arc::ptr_eq(&current, claim);
         if is_current {
             self.remember(claim);
+            claim.positions.with(Outbox::retire);
             renewed.succeed(claim);
             *current = renewed;
         }
@@ -103,6 +110,7 @@ impl TopicRegistry {
     /// Begins the final commit of revoked claims, and returns those that were not lost meanwhile.
     pub fn settle(&self, retired: Vec<Arc<OwnedPartition>>) -> Vec<Arc<OwnedPartition>> {
         let is_still = |claim: &Arc<OwnedPartition>| {
+            claim.positions.with(Outbox::retire);
             self.flushed.insert(claim.topic_partition.clone(), Arc::downgrade(claim));
             self.retired.remove_if(&claim.topic_partition, |_, retired| Arc::ptr_eq(retired, claim)).is_some()
         };
@@ -117,6 +125,7 @@ impl TopicRegistry {
         for partition in retired.iter().chain(&flushed) {
             partition.gate.close();
             partition.commits.supersede();
+            partition.positions.with(Outbox::retire);
         }
     }
 

@@ -79,7 +79,7 @@ impl DeadLetters {
         let write = WriteLetter(route.clone(), letter);
         let sent = match self.transactional.as_deref().zip(claim) {
             // a commit that names a later offset has passed the record, so the letter commits on its own
-            Some((writer, claim)) if claim.outbox().is_closed_for(record.offset()) => {
+            Some((writer, claim)) if claim.positions.progress(|it| it.is_cut_after(record.offset())) => {
                 Err(writer.direct.as_deref().unwrap_or(writer).output.writer().send(write))
             }
             Some((writer, claim)) => Ok(write.stage(writer, claim, record.offset())),

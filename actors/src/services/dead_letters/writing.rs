@@ -107,7 +107,8 @@ impl WriteLetter {
     ) -> Result<Written, OutputProblem> {
         let has_long_key = self.1.key.as_ref().is_some_and(|key| key.len() > GZIP_WINDOW);
         let form = if has_long_key { Form::ShortKey } else { Form::Usual };
-        setup.output.stage(Some(claim), input, &self.record(form)?)?;
+        let (record, epoch) = (self.record(form)?, claim.evidence.epoch_before(input + 1));
+        setup.output.stage(claim, |it| it.stage_letter(input, epoch, |out| record.encode(out)))?;
         let written = Written { partition: self.1.partition, offset: None };
         self.count(setup, written, form);
         Ok(written)

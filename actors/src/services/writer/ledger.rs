@@ -14,7 +14,7 @@ use super::transaction::Transacting;
 use super::{TransactionStatus, Written};
 use crate::base::clock;
 use crate::clients::brokers::BrokerAddress;
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{Outbox, OwnedPartition};
 
 /// What a member has written: the records of its [`Output`](super::Output), its dead letters and its retries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -103,7 +103,10 @@ impl Ledger {
         self.claims.retain(|_, claim| match claim.upgrade() {
             Some(claim) if !claim.gate.has_ended() => claim.has_unstored_output(),
             ended => {
-                ended.inspect(|claim| claim.outbox().abandon());
+                // frees the records; the final commit of a transactional claim still takes them
+                if let Some(claim) = ended.filter(|it| !it.is_transactional()) {
+                    claim.positions.with(Outbox::take);
+                }
                 self.has_orphans = true;
                 false
             }
@@ -134,7 +137,7 @@ impl Ledger {
             if let Some(claim) = self.claims.get(&sender).and_then(Weak::upgrade) {
                 let more =
                     std::iter::from_fn(|| Some(tickets.next_if(|(it, _)| it.sender == sender)?.0.number));
-                claim.outbox().stored(std::iter::once(number).chain(more));
+                claim.positions.report(|it| it.stored(std::iter::once(number).chain(more)));
             } else if let Some(caller) = self.callers.remove(&sender) {
                 let _ = caller
                     .send(Ok(Written { partition, offset: offset.map(|first| first.saturating_add(index)) }));
@@ -156,7 +159,7 @@ impl Ledger {
         }
         for Ticket { sender, number } in tickets {
             if let Some(claim) = self.claims.get(sender).and_then(Weak::upgrade) {
-                claim.outbox().failed(*number, topic, problem);
+                claim.output_failed(*number, topic, problem);
             } else if self.callers.get(sender).is_some_and(|it| it.send(Err(problem.clone())).is_err()) {
                 // the caller has left without reaching this instance of the writer
                 self.has_orphans |= self.callers.remove(sender).is_some();

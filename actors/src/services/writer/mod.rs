@@ -43,6 +43,7 @@ pub use transaction::TransactionStatus;
 use crate::base::supervise::ExitGuard;
 use crate::base::sync::lock;
 use crate::clients::brokers::{ClusterClient, MEMORY, Topics};
+use crate::data::registry::Outbox;
 
 /// How often claims with unstored output are checked for their end or a renewed lease.
 const REVIEW: Duration = Duration::from_millis(100);
@@ -167,13 +168,12 @@ impl Writer {
         let has_claims = self.input(ctx, |ledger| {
             ledger.claims.extend(announced);
             ledger.review_claims();
-            for (sender, claim) in ledger.claims.clone() {
+            for claim in ledger.claims.clone().into_values() {
                 let Some(claim) = claim.upgrade().filter(|it| it.gate.is_leased()) else { continue };
                 if ledger.is_transactional {
                     ledger.admit(&claim, packing);
-                } else {
-                    let (number, blocks) = claim.outbox().take();
-                    ledger.push(Ticket { sender, number }, blocks, packing);
+                } else if let Some((sender, taken)) = claim.positions.with(Outbox::take) {
+                    ledger.push(Ticket { sender, number: taken.number }, taken.blocks, packing);
                 }
             }
             !ledger.claims.is_empty()

@@ -10,6 +10,7 @@ use actix::Addr;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::kafka::compression::compress;
 use kafka_troupe_proto::producer::{LARGEST_RECORD, Packing};
+use kafka_troupe_proto::progress::{Attempt, Progress, Refusal};
 use kafka_troupe_proto::{Compression, CompressionError, Outgoing, OutputProblem, Partitioner};
 use tokio::time::{Instant, timeout_at};
 
@@ -63,47 +64,80 @@ impl fmt::Debug for Output {
 impl Output {
     /// Emits `record` as a result of `input`, without waiting. Call this while `input` is being handled or is deferred.
     ///
-    /// The record is sent once the handler has succeeded for `input`, and dropped if that attempt fails. No commit of
+    /// The record is sent once the call that emits it has succeeded, and dropped if that call fails. No commit of
     /// `input`'s partition passes `input` until all in-sync replicas have the record. A failed write is retried without a
     /// limit, and shows in the member's health. The record continues `input`'s trace unless it has a `traceparent` header.
     /// With `troupe.exactly.once`, the record and `input`'s offset are committed in one transaction.
     ///
     /// # Errors
-    /// Fails if the record is invalid or exceeds `troupe.output.record.max.bytes`, if `input` is already acknowledged,
-    /// or if the member is not running. Return the error from the handler, so that the failure policy applies.
+    /// Fails if the record is invalid or exceeds `troupe.output.record.max.bytes`, if `input` is already acknowledged or
+    /// its attempt has failed, or if the member is not running. Return the error from the handler, so that the failure
+    /// policy applies.
     #[inline]
     pub fn emit<'a, T>(&self, input: &'a Record<T>, mut record: Outgoing<'a>) -> Result<(), OutputError> {
         trace_context::add(&mut record, input.headers());
-        record
-            .check(self.0.record_max_bytes)
-            .and_then(|()| self.stage(input.claim(), input.offset(), &record))
-            .map_err(|problem| OutputError::new(record.topic(), problem))
+        self.emit_for(input.source(), input.offset(), &record)
     }
 
-    pub(crate) fn stage(
+    fn emit_for(
         &self,
-        claim: Option<&Arc<OwnedPartition>>,
+        source: Option<(&Arc<OwnedPartition>, Attempt)>,
         input: i64,
         record: &Outgoing<'_>,
+    ) -> Result<(), OutputError> {
+        let why =
+            "the input was read without a group, so no commit can wait for its output; use Output::send";
+        let staged = record.check(self.0.record_max_bytes).and_then(|()| {
+            let (claim, attempt) = source.ok_or(OutputProblem::Invalid { why })?;
+            self.stage(claim, |it| it.emit(input, attempt, || claim.actor.caller(), |out| record.encode(out)))
+        });
+        staged.map_err(|problem| OutputError::new(record.topic(), problem))
+    }
+
+    /// Emits a record of a partition's actor that has no input. `claim` is `None` unless that actor is running.
+    pub(crate) fn emit_unbound(
+        &self,
+        claim: Option<&Arc<OwnedPartition>>,
+        mut record: Outgoing<'_>,
+    ) -> Result<(), OutputError> {
+        trace_context::add(&mut record, std::iter::empty());
+        let why = "the partition's actor has not started or has ended; use Output::send";
+        let staged = record.check(self.0.record_max_bytes).and_then(|()| {
+            let claim = claim.ok_or(OutputProblem::Invalid { why })?;
+            self.stage(claim, |progress| {
+                progress.emit_unbound(claim.actor.caller(), |out| record.encode(out));
+                Ok(())
+            })
+        });
+        staged.map_err(|problem| OutputError::new(record.topic(), problem))
+    }
+
+    /// Binds a claim to this writer, and lets `stage` add to its output.
+    #[inline]
+    pub(crate) fn stage(
+        &self,
+        claim: &Arc<OwnedPartition>,
+        stage: impl FnOnce(&mut Progress) -> Result<(), Refusal>,
     ) -> Result<(), OutputProblem> {
         let writer = self.id();
-        let why = match claim {
-            _ if !self.0.is_running.load(Relaxed) => return Err(OutputProblem::NotRunning),
-            None => {
-                "the input was read without a group, so no commit can wait for its output; use Output::send"
-            }
-            Some(claim) if claim.outbox().transactional_writer() != self.direct().map(|_| writer) => {
-                "with troupe.exactly.once, an input and its Output must belong to the same member"
-            }
-            Some(claim) if input < claim.positions.finished() || claim.outbox().is_closed_for(input) => {
+        if !self.0.is_running.load(Relaxed) {
+            return Err(OutputProblem::NotRunning);
+        }
+        if claim.transactional_writer.get() != self.direct().and(Some(&writer)) {
+            let why = "with troupe.exactly.once, an input and its Output must belong to the same member";
+            return Err(OutputProblem::Invalid { why });
+        }
+        let staged =
+            claim.positions.with(|it| it.bind(writer, || self.bind(claim)).then(|| stage(&mut it.progress)));
+        let why = match staged {
+            Some(Ok(())) => return Ok(()),
+            Some(Err(Refusal::Acknowledged)) => {
                 "the input is already acknowledged; emit before the handler returns, or use Output::send"
             }
-            Some(claim)
-                if claim.outbox().stage(input, writer, || self.bind(claim), |out| record.encode(out)) =>
-            {
-                return Ok(());
+            Some(Err(Refusal::AttemptEnded)) => {
+                "the attempt that received the input has ended; emit with the record of the current attempt"
             }
-            Some(_) => {
+            None => {
                 "the input's partition already emits through the Output of another member; use Output::send"
             }
         };
@@ -113,7 +147,7 @@ impl Output {
     #[cold]
     fn bind(&self, claim: &Arc<OwnedPartition>) -> Binding {
         let (shared, entry) = (Arc::clone(&self.0), (new_sender(), Arc::downgrade(claim)));
-        let (sender, is_transactional) = (entry.0, self.direct().is_some());
+        let sender = entry.0;
         let announce = Box::new(move |may_linger: bool| {
             let mut announced = lock(&shared.announced);
             announced.push(entry.clone());
@@ -121,8 +155,7 @@ impl Output {
                 shared.writer.do_send(Announced { may_linger });
             }
         });
-        let (writer, credit) = (self.id(), Arc::clone(&claim.credit));
-        Binding { writer, sender, is_transactional, announce, credit, max_bytes: self.0.max_bytes }
+        Binding { writer: self.id(), sender, announce, max_bytes: self.0.max_bytes }
     }
 
     /// Writes a record that belongs to no input, and waits until all in-sync replicas have it. The future needs a tokio

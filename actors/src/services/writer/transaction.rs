@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::Ledger;
-use crate::data::registry::{OwnedPartition, Taken};
+use crate::data::registry::{Outbox, OwnedPartition};
 
 /// The transactions of a member with `troupe.exactly.once`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,14 +51,14 @@ impl Ledger {
         if !open.machine.is_open() || !continues || claim.has_left_transactions() {
             return false;
         }
-        let taken = claim.outbox().cut(claim.positions.finished());
+        let taken = claim.positions.report(Outbox::take);
         if claim.is_void() {
             open.claims.entry(claim.topic_partition.clone()).or_insert_with(|| Arc::clone(claim));
             open.began.get_or_insert_with(Instant::now);
         }
-        if let Some(Taken { sender, number, blocks }) = taken {
+        if let Some((sender, taken)) = taken {
             self.claims.insert(sender, Arc::downgrade(claim));
-            self.push(Ticket { sender, number }, blocks, packing);
+            self.push(Ticket { sender, number: taken.number }, taken.blocks, packing);
         }
         true
     }

@@ -363,7 +363,8 @@ impl Builder {
         for Subscribed { topics, streams: count, handler, .. } in &self.subscribed {
             for index in 0..*count {
                 let chunks = self.config.queued_max_message_chunks as usize;
-                let credit = Credit::new(chunks, self.config.queued_max_bytes as usize);
+                let mut credit = Credit::new(chunks, self.config.queued_max_bytes as usize);
+                credit.has_partition_actors = handler.as_ref().is_some_and(|it| it.handling().per_partition);
                 let name = streams.add(topics.name(), index, credit);
                 let place = match handler {
                     Some(handler) => {

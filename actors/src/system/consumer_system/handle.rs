@@ -17,10 +17,12 @@ use super::life::Life;
 use super::ports::Ports;
 use super::{Builder, ConsumerSystem, GetStatus, Group, Offsets, Seek, SeekError, StartError, Status};
 use crate::actors::offset_committer::{CommitError, CommitOutcome};
-use crate::actors::stream_queue::{CommitAfter, DecodedStream, KafkaStream, StreamHandle, Streams, Tally};
+use crate::actors::stream_queue::{
+    CommitAfter, DecodedStream, KafkaStream, OpenRecords, StreamHandle, Streams, Tally,
+};
 use crate::data::record::ReadOptions;
 use crate::data::record::decoder::Decoder;
-use crate::data::registry::TopicRegistry;
+use crate::data::registry::{Puller, TopicRegistry};
 use crate::system::group_view::GroupViewError;
 use crate::system::subscription::subscribed::Subscribed;
 
@@ -115,7 +117,14 @@ impl ConsumerHandle {
         let options = ReadOptions::from(&*self.config);
         let stream = |stream: &StreamHandle| {
             let tally = Tally::new(self.commit_after.clone());
-            KafkaStream::new(stream.queue.clone(), options, tally, self.config.consumer_timeout)
+            let pulled = KafkaStream::new(stream.queue.clone(), options, tally, self.config.consumer_timeout);
+            if self.config.auto_offset_store {
+                return pulled;
+            }
+            let after = self.commit_after.clone();
+            let count = Box::new(move |records| after.iter().for_each(|it| it.add(records as u32)));
+            let puller = Puller::new(stream.name.clone(), self.config.pull_max_open_records as usize, count);
+            pulled.with_open_records(OpenRecords::new(Arc::clone(&stream.credit), puller))
         };
         streams.map(stream).collect()
     }
@@ -193,7 +202,9 @@ impl ConsumerHandle {
     }
 
     /// Moves a partition backwards or forwards, so that the next record delivered is the first at or after `offset`.
-    /// Use this also to skip an unreadable record; see [`ConsumeError`](crate::ConsumeError).
+    ///
+    /// A seek to just past a record that holds up the partition is a [`skip`](Self::skip) of that record, so unfinished
+    /// records before it are still delivered. The same holds for an [unreadable](crate::ConsumeError) batch.
     ///
     /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled. With a
     /// [`KafkaStream`], call [`ack`](KafkaStream::ack) first.

@@ -1,6 +1,6 @@
 //! # ConsumerSystem: starts, supervises and monitors one member of a group
 //!
-//! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], [`Pause`], [`Resume`], [`PauseTopic`],
+//! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`], [`PauseTopic`],
 //!   [`ResumeTopic`], [`Shutdown`], `WatchJoin`, `ListAdded`; events `ChildExited`,
 //!   `CommitDue`, `MemberRefused`, `Rewind`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
@@ -36,6 +36,7 @@ mod rewinding;
 mod seeking;
 mod sessions;
 mod shutdown;
+mod skipping;
 mod stalls;
 mod status;
 mod stuck;
@@ -65,6 +66,7 @@ pub use pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};
 pub use seeking::{Seek, SeekError};
 pub use sessions::GroupMembership;
 pub use shutdown::Shutdown;
+pub use skipping::SkipError;
 pub use status::Status;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use status::Status as StatusDetails;

@@ -1,6 +1,6 @@
 //! Describes the owned partitions, from the registry alone.
 
-use kafka_troupe_proto::health::GRACE;
+use kafka_troupe_proto::health::{GRACE, skip_advice};
 use kafka_troupe_proto::schemas::status::v1::{self as status, StatusSnapshot};
 
 use super::Parts;
@@ -18,7 +18,7 @@ pub(super) fn describe(registry: &TopicRegistry, partition: &OwnedPartition) -> 
         owned_since_ms: millis(partition.owned_since),
         fetched: partition.positions.fetched(),
         delivered: partition.positions.delivered(),
-        acked: partition.positions.acked(),
+        acked: partition.positions.handled(),
         committed: known(partition.commits.committed()),
         high_watermark: known(partition.log.high_watermark()),
         lag: partition.lag(),
@@ -49,7 +49,16 @@ pub(super) fn describe_halts(partition: &OwnedPartition) -> Vec<status::HaltedPa
 pub(super) fn describe_retried(parts: &Parts, partition: &OwnedPartition) -> Option<status::RetriedRecord> {
     let limit = parts.config.handler_stuck;
     let of_handler = partition.retried().map(|it| (!limit.is_zero() && it.began.elapsed() >= limit, it));
-    let of_output = partition.outbox().report().map(|(it, is_stuck)| (is_stuck, it));
+    let overdue =
+        partition.overdue_acknowledgement().filter(|it| !limit.is_zero() && it.began.elapsed() >= limit);
+    let of_handler = of_handler.or(overdue.map(|it| (true, it)));
+    let of_output = partition.positions.with(|outbox| {
+        let ((mut report, is_stuck), key) = (outbox.report()?, &partition.topic_partition);
+        if outbox.blames_record() {
+            report.why = format!("{}; {}", report.why, skip_advice(&key.topic, key.partition, report.offset));
+        }
+        Some((is_stuck, report))
+    });
     let of_decoder = partition.problems.first_wait().map(|it| (it.began.elapsed() >= GRACE, it));
     of_decoder.into_iter().chain(of_handler).chain(of_output).max_by_key(|(is_stuck, _)| *is_stuck).map(
         |(is_stuck, retried)| status::RetriedRecord {

@@ -9,8 +9,8 @@ use kafka_troupe_proto::config::IsolationLevel;
 
 use super::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::actors::offset_committer::{CommitError, CommitSeek};
-use crate::actors::stream_queue::Clear;
 use crate::base::clock;
+use crate::data::registry::OwnedPartition;
 use crate::services::admin::KafkaAdmin;
 use crate::services::rebalance_listener::BeforeStartingPartitions;
 
@@ -66,7 +66,7 @@ pub enum SeekError {
     },
     /// The seek would have skipped records whose [output](crate::Output::emit) is not stored. They are redelivered.
     #[error(
-        "seek {partition}: the output of the records from offset {offset} is not stored; seek again once it can be written"
+        "seek {partition}: the output of the records from offset {offset} is not stored; seek again once it can be written, or skip a record whose output is rejected"
     )]
     #[non_exhaustive]
     OutputNotStored {
@@ -152,7 +152,7 @@ impl Handler<Seek> for ConsumerSystem {
 
     fn handle(&mut self, seek: Seek, _: &mut Self::Context) -> Self::Result {
         self.forget_ended();
-        let (own, added) = (seek_own(&self.parts, seek.clone()), self.added.clone());
+        let (own, added) = (seek_own(Arc::clone(&self.parts), seek.clone()), self.added.clone());
         let partition = seek.partition.clone();
         let sought = async move {
             match own.await {
@@ -161,9 +161,7 @@ impl Handler<Seek> for ConsumerSystem {
             }
         };
         Box::pin(sought.into_actor(self).map(move |outcome, this, _| {
-            // a seek also resumes a stopped stream
-            this.notify_halts(this.parts.registry.get(&partition).into_iter().collect());
-            this.fetch_again(|owned| owned.topic_partition == partition);
+            this.restart_delivery(&partition);
             outcome
         }))
     }
@@ -181,56 +179,62 @@ async fn seek_in(added: &[ConsumerHandle], Seek { partition, offset }: Seek) -> 
 }
 
 /// Replaces the claim with one at the new position, so that chunks and records of the old claim have no effect.
-fn seek_own(
-    parts: &Parts,
-    Seek { partition, offset }: Seek,
-) -> impl Future<Output = Result<(), SeekError>> + use<> {
-    let (registry, streams) = (Arc::clone(&parts.registry), Arc::clone(&parts.streams));
-    let (committer, drain_timeout) = (parts.committer.clone(), parts.config.drain_timeout);
-    let listener = parts.listener.clone();
-    async move {
-        if offset < 0 {
-            return Err(SeekError::Negative { partition, offset });
+async fn seek_own(parts: Arc<Parts>, Seek { partition, offset }: Seek) -> Result<(), SeekError> {
+    if offset < 0 {
+        return Err(SeekError::Negative { partition, offset });
+    }
+    // no claim exists until the listener has replied, and the listener may be waiting for this seek
+    if parts.listener.as_ref().is_some_and(|listener| listener.pending.seek(&partition, None, offset)) {
+        return Ok(());
+    }
+    // a seek to just past a record that holds up the partition gives up that record alone
+    let mut blocker = None;
+    // retry if a stream restart renewed the claim meanwhile
+    loop {
+        let claim = parts.registry.get(&partition).ok_or_else(|| SeekError::NotOwned(partition.clone()))?;
+        let named = || claim.blockers().find(|it| it.offsets.end == offset);
+        blocker = blocker.or_else(named);
+        match &blocker {
+            Some(blocker) if claim.has_given_up(blocker) => return Ok(()),
+            Some(_) => {}
+            None => claim.require_finish(),
         }
-        // no claim exists until the listener has replied, and the listener may be waiting for this seek
-        if listener.is_some_and(|listener| listener.pending.seek(&partition, None, offset)) {
+        let is_stuck = !parts.end_claim(&claim).await && claim.positions.handled() == offset - 1;
+        blocker = blocker.or_else(named).or_else(|| claim.unacknowledged(offset - 1).filter(|_| is_stuck));
+        let is_done = match &blocker {
+            Some(blocker) => parts.give_up(&claim, blocker).await.is_some(),
+            // after an error the partition continues at its old position
+            None => reposition(&parts, &claim, offset)
+                .await
+                .inspect_err(|_| _ = parts.registry.renew(&claim, Arc::new(claim.renewed())))?,
+        };
+        if is_done {
             return Ok(());
         }
-        // retry if a stream restart renewed the claim meanwhile
-        loop {
-            let claim = registry.get(&partition).ok_or_else(|| SeekError::NotOwned(partition.clone()))?;
-            claim.gate.begin_drain();
-            if let Some(stream) = streams.of(&partition.topic, claim.thread.index()) {
-                stream.queue.do_send(Clear(vec![partition.clone()]));
-            }
-            if !claim.wound_up(drain_timeout).await {
-                tracing::warn!(%partition, why = "seek", "timed out waiting for the handler; seeking anyway");
-            }
-            claim.gate.close();
-            // in this order, because a late handler may still advance both
-            let (handled, deferred) = (claim.positions.acked(), claim.positions.finished());
-            // a seek is the way past a record whose output the broker rejects
-            let held = claim.outbox().holds().filter(|held| *held < offset && !claim.outbox().is_rejected());
-            if held.is_some() || deferred < handled.min(offset) {
-                registry.renew(&claim, Arc::new(claim.renewed()));
-                return Err(match held {
-                    Some(offset) => SeekError::OutputNotStored { partition, offset },
-                    None => SeekError::NotFlushed { partition, deferred },
-                });
-            }
-            let sought = CommitSeek { claim: Arc::clone(&claim), offset };
-            match committer.send(sought).await.unwrap_or(Err(CommitError::NotRunning)) {
-                Ok(Some(_)) => {
-                    tracing::info!(%partition, old = claim.positions.acked(), new = offset, why = "seek", "position set");
-                    return Ok(());
-                }
-                Ok(None) => {}
-                Err(source) => {
-                    // continue at the old position
-                    registry.renew(&claim, Arc::new(claim.renewed()));
-                    return Err(SeekError::NotStored { partition, offset, source });
-                }
-            }
+    }
+}
+
+/// Moves a closed claim, unless that loses the results of handled records. Returns `false` if it is no longer current.
+async fn reposition(parts: &Parts, claim: &Arc<OwnedPartition>, offset: i64) -> Result<bool, SeekError> {
+    let partition = claim.topic_partition.clone();
+    // in this order, because a late handler may still advance both
+    let (handled, deferred) = (claim.positions.handled(), claim.positions.finished());
+    if let Some(held) = claim.positions.held_by_output().filter(|held| *held < offset)
+        && !claim.positions.with(|it| it.is_rejected())
+    {
+        return Err(SeekError::OutputNotStored { partition, offset: held });
+    }
+    if deferred < handled.min(offset) {
+        return Err(SeekError::NotFlushed { partition, deferred });
+    }
+    let sought = parts.committer.send(CommitSeek { claim: Arc::clone(claim), offset }).await;
+    match sought.unwrap_or(Err(CommitError::NotRunning)) {
+        Ok(Some(_)) => {
+            parts.registry.named.forget(&partition);
+            tracing::info!(%partition, old = handled, new = offset, why = "seek", "position set");
+            Ok(true)
         }
+        Ok(None) => Ok(false),
+        Err(source) => Err(SeekError::NotStored { partition, offset, source }),
     }
 }

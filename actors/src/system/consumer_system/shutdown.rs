@@ -19,7 +19,7 @@ use crate::actors::offset_committer;
 use crate::actors::stream_queue;
 use crate::actors::zk_session;
 use crate::actors::zk_session::SessionState;
-use crate::data::registry::{NO_OFFSET, OwnedPartition};
+use crate::data::registry::{NO_OFFSET, Outbox, OwnedPartition};
 use crate::services::topic_metadata;
 use crate::system::group_view;
 
@@ -162,6 +162,8 @@ async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life
 }
 
 fn stop_children(parts: &Parts) {
+    // the open records of a claim that was not released would keep a pull from seeing the end of its stream
+    parts.registry.committable().iter().for_each(|claim| claim.positions.with(Outbox::retire));
     for stream in parts.streams.all() {
         stream.queue.do_send(stream_queue::Stop);
         stream.queue.clear();
@@ -179,8 +181,10 @@ fn stop_children(parts: &Parts) {
 fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life) {
     let automatic = parts.commits_automatically();
     for claim in claims {
-        let (partition, acked) = (&claim.topic_partition, claim.positions.acked());
-        if claim.gate.is_held() {
+        let (partition, acked) = (&claim.topic_partition, claim.positions.handled());
+        // records that are deferred after a successful flush were kept open on purpose
+        let acked = if claim.actor.is_unflushed() { acked } else { claim.positions.finished() };
+        if claim.gate.is_held() || claim.expects_acknowledgement() {
             life.cut_off(format!("{partition}: the record at offset {acked} is still being handled"));
         }
         let committed = claim.commits.committed();

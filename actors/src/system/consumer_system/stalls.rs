@@ -131,6 +131,11 @@ impl ConsumerSystem {
     }
 
     fn check_for_stalls(&mut self, ctx: &mut Context<Self>) {
+        for stream in self.parts.streams.all() {
+            if let Some(puller) = stream.credit.puller.get() {
+                puller.warn_if_silent(stream.credit.open_records());
+            }
+        }
         // a broker may hold a fetch for the whole wait while it has less than fetch.min.bytes
         let limit = GRACE + self.parts.config.fetch_wait_max;
         self.stalls.0.retain(|_, waiting| {

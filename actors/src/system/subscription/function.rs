@@ -1,10 +1,13 @@
 //! The handler actor that stands for an async function or closure.
 
+use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::prelude::*;
+use futures_util::FutureExt as _;
 
+use crate::actors::stream_queue::panic_error;
 use crate::data::record::{HandlerError, HandlerResult};
 
 /// Each call keeps the function alive.
@@ -32,6 +35,10 @@ where
 
     fn handle(&mut self, message: M, _: &mut Context<Self>) -> Self::Result {
         let function = Rc::clone(&self.0);
-        Box::pin(async move { function(message).await.map_err(Into::into) })
+        let call = AssertUnwindSafe(async move { function(message).await.map_err(Into::into) });
+        // a new actor would have the same closure, and the end of this one would cancel the other calls
+        Box::pin(
+            call.catch_unwind().map(|it| it.unwrap_or_else(|panic| Err(panic_error("handler", &*panic)))),
+        )
     }
 }

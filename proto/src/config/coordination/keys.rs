@@ -49,7 +49,6 @@ const IGNORED: &[(&str, &str)] = &[
     ("max.poll.records", "set the batch size on the handler"),
     ("interceptor.classes", "Java interceptors are not supported"),
     ("allow.auto.create.topics", "a subscription never creates a topic"),
-    ("enable.auto.offset.store", "an offset can be committed once its record is acknowledged"),
     ("enable.partition.eof", "handlers receive only records"),
     ("debug log_level log.connection.close", "Troupe logs through the `tracing` crate"),
     ("topic.metadata.refresh.interval.ms", "use metadata.max.age.ms"),

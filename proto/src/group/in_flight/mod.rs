@@ -33,7 +33,7 @@ pub use gather::Gather;
 /// Only the subscription's `timeout` ends a hung call. After a seek or a rebalance, its key still waits for it.
 ///
 /// # Repeated records
-/// Offsets are acknowledged and committed only up to the first unfinished record. After a crash, a handler panic or a
+/// Offsets are acknowledged and committed only up to the first unfinished record. After a crash, an actor's panic or a
 /// stopped partition, delivery resumes there and **repeats the later records that had finished**. Behind a hung call or
 /// a hot key, these can be very many.
 ///

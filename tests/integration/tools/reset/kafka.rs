@@ -39,23 +39,9 @@ impl Group {
 
     fn of_existing(cluster: &'static Cluster, topic: &str) -> Self {
         let group = Self { cluster, topic: topic.to_owned(), name: format!("group-of-{topic}") };
-        group.delete_records_before(2);
+        delete_records_before(cluster, &group.topic, 2);
         group.commit();
         group
-    }
-
-    fn delete_records_before(&self, offset: i64) {
-        let topic = &self.topic;
-        let text = format!(
-            r#"{{"partitions":[{{"topic":"{topic}","partition":0,"offset":{offset}}}],"version":1}}"#
-        );
-        let class = match version_of(self.cluster) {
-            V1_1_1 => "kafka.admin.DeleteRecordsCommand",
-            _ => "org.apache.kafka.tools.DeleteRecordsCommand",
-        };
-        let (servers, file) = (self.cluster.bootstrap(), write_file(self.cluster, topic, &text));
-        let arguments = ["--bootstrap-server", &servers, "--offset-json-file", &file];
-        old_tool(self.cluster, class, &arguments).printed();
     }
 
     fn commit(&self) {

@@ -27,6 +27,7 @@ use storing::{NewPosition, persist};
 
 const HELD: &str = "no offset is stored: waiting for the last owner to rejoin and restore it";
 const NOT_GRANTED: &str = "the topic was recreated: waiting for the group coordinator to assign the new one";
+const MOVED: &str = "the position has moved during the offset reset";
 const VANISHED: &str =
     "the stored offset has vanished: resuming at the last committed offset that this member knows";
 
@@ -46,6 +47,8 @@ pub(super) enum Outcome {
     Reset(NewPosition),
     /// A broker reported the position as out of range, but the leader's log contains it.
     InRange,
+    /// The reset waits until the factory of the partition's actor has answered.
+    Postponed,
     /// The partition needs a new position, which the policy `none` forbids.
     Forbidden(String),
 }
@@ -134,8 +137,14 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Pending>, 
         let outcome = match unhandled(&partition) {
             _ if !partition.evidence.is_granted() => Err((Disposition::Retry, NOT_GRANTED.to_owned())),
             _ if is_held => Err((Disposition::Retry, HELD.to_owned())),
+            _ if partition.awaits_start_offset() && partition.actor.postponed_reset().is_some() => {
+                Ok(Outcome::Postponed)
+            }
             // validation waits only for chunks in transit, which still advance the position
             Some(why) if !keeps || partition.positions.has_chunk_in_transit() => {
+                if !keeps {
+                    partition.require_finish();
+                }
                 Err((Disposition::Retry, why))
             }
             _ if time.is_none() && candidate.is_none() && !may_be_truncated(&it) => Ok(forbidden(rule, old)),
@@ -182,6 +191,10 @@ async fn settle(store: &ResetStore, open: Pending, answers: &Answers) -> Resolut
         Ok(Outcome::Reset(_)) if partition.gate.is_closed() => {
             Err((Disposition::Retry, "the claim ended during the offset reset".to_owned()))
         }
+        Ok(Outcome::Reset(position)) if partition.awaits_start_offset() => {
+            partition.actor.postpone_reset(position.offset);
+            Ok(Outcome::Postponed)
+        }
         Ok(Outcome::Reset(position)) => {
             persist(store, &partition, open.topic, position).await.map(|()| Outcome::Good)
         }
@@ -204,7 +217,18 @@ fn conclude(open: &Pending, answers: &Answers) -> Result<Outcome, Failure> {
     if candidate.is_some() && it.doubt == Doubt::OutOfRange {
         return Ok(Outcome::InRange);
     }
+    if it.doubt == Doubt::OutOfRange {
+        if old != *seen {
+            return Err((Disposition::Retry, MOVED.to_owned()));
+        }
+        if partition.is_replayed(old) {
+            return shorten_replay(partition, old, listed_offset(answers.bounds[0].get(key), key, *rule)?);
+        }
+    }
     let by_policy = time.map(|_| listed_offset(answers.ends.asked.get(key), key, *rule)).transpose()?;
+    // the records that have arrived while the partition's actor was loading are not skipped
+    let postponed = partition.actor.postponed_reset().filter(|_| old == NO_OFFSET);
+    let by_policy = by_policy.map(|now| postponed.map_or(now, |then| then.min(now)));
     // an offset that may belong to another topic must not skip what the policy would read
     let resume = candidate.filter(|it| !it.may_be_recreated || by_policy.is_some_and(|at| it.offset <= at));
     let (offset, why) = match (resume, by_policy) {
@@ -227,6 +251,17 @@ fn conclude(open: &Pending, answers: &Answers) -> Result<Outcome, Failure> {
     }))
 }
 
+/// Continues a replay that is out of range at the `start` of the log, or ends it. The committed offset stays.
+fn shorten_replay(partition: &OwnedPartition, old: i64, start: i64) -> Result<Outcome, Failure> {
+    if partition.positions.has_unhandled()
+        || !partition.replay(old, if old < start { start } else { i64::MAX })
+    {
+        return Err((Disposition::Retry, MOVED.to_owned()));
+    }
+    tracing::warn!(partition = %partition.topic_partition, old, new = partition.positions.acked(), why = "start_at", "the log lacks records of the replay, so the state of the partition's actor lacks them too");
+    Ok(Outcome::Good)
+}
+
 /// The candidate, if the leader's log contains it. Followers and former leaders report valid offsets as out of range.
 fn valid_candidate(open: &Pending, answers: &Answers) -> Result<Option<Resume>, Failure> {
     let Some(candidate) = open.candidate else { return Ok(None) };
@@ -240,6 +275,7 @@ fn truncated(partition: &OwnedPartition, rule: ResetRule, end: i64, epoch: i32) 
     let old = partition.positions.fetched();
     let why = format!("the log was truncated at {end} by an unclean leader election, below position {old}");
     if let Some(not_now) = unhandled(partition) {
+        partition.require_finish();
         return Err((Disposition::Retry, format!("{why}: {not_now}")));
     }
     if rule.reset == OffsetReset::None {

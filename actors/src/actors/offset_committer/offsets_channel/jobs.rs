@@ -132,6 +132,8 @@ pub(in crate::actors::offset_committer) fn proof_offset(claim: &OwnedPartition) 
         () if is_resetting && !claim.positions.has_unhandled() => None,
         // the recreated topic has no offset yet, and all clients read -1 as that
         () if is_outdated => Some(NO_OFFSET),
+        // the first offset waits for the factory of the partition's actor, which needs the lease
+        () if claim.awaits_start_offset() => Some(NO_OFFSET),
         () => Some(commits.raised_for_kafka(NO_OFFSET)).filter(|offset| *offset >= 0),
     }
 }

@@ -30,7 +30,7 @@ use super::{CommitError, GroupMember};
 use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
 use crate::clients::brokers::MEMORY;
-use crate::data::registry::{OwnedPartition, TopicRegistry};
+use crate::data::registry::{Outbox, OwnedPartition, TopicRegistry};
 use crate::services::writer::{Ledger, WriterSetup};
 use offsets::Offer;
 use requests::Trouble;
@@ -229,7 +229,7 @@ impl Transactor {
         let had_begun = self.ledger(|ledger| {
             let open = &mut ledger.transaction;
             open.machine.abort();
-            open.claims.values().for_each(|it| it.outbox().aborted());
+            open.claims.values().for_each(|it| it.positions.with(Outbox::aborted));
             if !open.machine.is_in_doubt() {
                 open.claims.clear();
             }

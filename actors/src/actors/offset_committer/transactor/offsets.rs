@@ -34,7 +34,7 @@ impl Offer {
     /// Commits the claim's last cut.
     pub(super) fn progress(claim: &Arc<OwnedPartition>) -> Self {
         let topic = claim.commits.incarnation.number();
-        Self::new(Commit::new(claim, topic, claim.outbox().last_cut(), Purpose::Commit), true)
+        Self::new(Commit::new(claim, topic, claim.last_cut(), Purpose::Commit), true)
     }
 }
 
@@ -65,7 +65,7 @@ impl Transactor {
             claims.map(|(key, claim)| (key.clone(), Offer::progress(claim))).collect();
         for (mut commit, reply) in requests {
             if commit.purpose == Purpose::Commit {
-                commit.offset = commit.claim.outbox().last_cut();
+                commit.offset = commit.claim.last_cut();
             }
             let key = commit.claim.topic_partition.clone();
             let offer = offers.entry(key).or_insert_with(|| Offer::new(commit.clone(), false));
@@ -127,7 +127,7 @@ impl Transactor {
         (open.began, self.seal_at) = (None, Instant::now() + self.setup.interval);
         ledger.producer.next_transaction();
         if has_committed {
-            claims.values().for_each(|claim| claim.commits.set_anchor(claim.outbox().last_cut()));
+            claims.values().for_each(|claim| claim.cut_committed());
             (open.status.committed, self.aborts) = (open.status.committed + 1, 0);
         } else if let Some(why) = &cause {
             tracing::warn!(why, "the transaction was aborted; its inputs are delivered again");

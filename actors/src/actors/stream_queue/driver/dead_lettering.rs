@@ -7,7 +7,7 @@ use actix::{Actor, Addr};
 use super::feed::Feed;
 use super::{Driver, FENCED_RETRY};
 use crate::actors::stream_queue::hold::Hold;
-use crate::actors::stream_queue::policy::PendingLetter;
+use crate::actors::stream_queue::letters::PendingLetter;
 use crate::actors::stream_queue::turn::Wait;
 use crate::actors::stream_queue::{Failure, Skipped, StreamQueue};
 use crate::data::record::Record;
@@ -44,7 +44,7 @@ impl Attempt {
                 break;
             }
             letter.failure.offset = record.offset();
-            if let Err(error) = letter.write(record).await {
+            if let Err(error) = letter.write(record, &queue).await {
                 self.error = Some(error);
                 break;
             }
@@ -65,6 +65,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let (records, next) = self.failed_records(&failure, next);
         let count = u32::try_from(records.len()).unwrap_or(u32::MAX);
         for record in records {
+            failure.partition.give_up(record.offset());
             self.queue.do_send(Skipped(Failure { offset: record.offset(), ..failure.clone() }));
         }
         self.failing = None;

@@ -136,8 +136,10 @@ impl HandlerFactory {
             let (feed, load) = (feed.clone(), Arc::clone(&load));
             actix::spawn(async move {
                 let load = async |claim| load(claim).await.map_err(Into::into);
-                load_and_run(parts, load, |parts, claim, address| Hosted::new(parts, feed, claim, address))
-                    .await;
+                load_and_run(parts, load, |parts, claim, handle, address| {
+                    Hosted::new(parts, feed, claim, handle, address)
+                })
+                .await;
             });
         };
         Self { launch: Arc::new(launch), handling: Arc::new(Handling { per_partition: true, ..handling }) }

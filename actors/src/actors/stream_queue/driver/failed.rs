@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use actix::Actor;
+use kafka_troupe_proto::group::Decision;
 use tokio::time::Instant;
 
 use super::Driver;
@@ -23,12 +24,12 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let undecodable = stopped_at.as_ref().map(|it| it.offset).or_else(|| error.undecodable_offset(key));
         let named = error.named_offset(key);
         if named.is_none() && undecodable.is_some_and(|offset| self.redeliver_before(offset)) {
-            return partition.positions.discard_output();
+            return partition.positions.fail_delivered();
         }
         let Some(reader) = &mut self.reader else { return };
         let (place, records, first) = (named.or(undecodable), reader.records_held(), reader.first_held());
         let Some((offset, next)) = F::failed(reader, place) else { return };
-        partition.positions.discard_output();
+        partition.positions.fail_delivered();
         if let Some(first) = first.filter(|first| *first < offset) {
             let (handled, _) = reader.records_between(&mut self.decompressor, first, offset);
             self.tally.add_all(u32::try_from(handled.len()).unwrap_or(u32::MAX));
@@ -90,8 +91,14 @@ impl<H: Actor, F: Feed> Driver<H, F> {
 
     fn carry_out(&mut self, error: Option<&HandlerError>, failed: FailedWith, (why, at): (String, Instant)) {
         let FailedWith { ref partition, offset, next, failures, .. } = failed;
-        let failure = Failure { partition: Arc::clone(partition), offset, why, attempts: failures };
+        let mut failure = Failure { partition: Arc::clone(partition), offset, why, attempts: failures };
         let failed = self.failing.insert(FailedWith { last: Some((failure.why.clone(), at)), ..failed });
+        // the status names only the first record, which an operator must not take for the cause
+        let stops =
+            matches!(self.handling.on_failure.give_up(), Decision::StopPartition | Decision::StopStream);
+        if stops && failed.records > 1 && offset + 1 < next {
+            failure.why += &format!("; any record of the batch up to offset {} may be the cause", next - 1);
+        }
         match self.handling.resolve(&failure, error, &mut failed.marks, self.letters.as_ref()) {
             Action::RetryAfter(delay) => self.retry_after(delay.saturating_sub(at.elapsed())),
             Action::Skip => self.skip(failure, next),

@@ -114,21 +114,16 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
                     break;
                 }
             }
-            let Some(taken) = self.gathering.pop() else { break };
+            let Some(mut taken) = self.gathering.pop() else { break };
             if must_wait || taken.batch_limit == 1 {
                 let alone = self.windows.take(taken);
                 self.windows.make_ready(alone);
                 if must_wait { continue } else { break }
             }
-            let record = taken.record.clone();
-            // a decoder panic is blamed on this record
-            self.called = Some(taken);
-            let decoded = record.decode_with(&*self.decoder);
-            let Some(mut taken) = self.called.take() else { break };
-            match decoded {
+            match self.decode(taken.record.clone()) {
                 Ok(record) => batch.push((taken, record)),
                 Err(error) => {
-                    taken.blame(error.into());
+                    taken.blame(error);
                     self.gathering.put_back(vec![taken]);
                 }
             }
@@ -164,11 +159,11 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
 
     fn batch_answered(&mut self, result: HandlerResult) {
         self.batch.answer = None;
-        let records = std::mem::take(&mut self.batch.records);
+        let mut records = std::mem::take(&mut self.batch.records);
         let attempts = std::mem::take(&mut self.batch.attempts).saturating_add(1);
         records.iter().for_each(|taken| self.claims.answered(taken.origin));
         // before any acknowledgement, because the output of one record may summarise the earlier ones
-        records.iter().for_each(|taken| taken.end_attempt(result.is_ok()));
+        records.iter_mut().for_each(|taken| taken.end_attempt(result.is_ok()));
         match result {
             Ok(()) => {
                 // the first record acknowledges all of its partition's, so that no transaction ends among them

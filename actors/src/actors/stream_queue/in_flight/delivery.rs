@@ -1,5 +1,6 @@
 //! Calls the handler with one record, and applies the result to the record's window and claim.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::{Context as Task, Poll, Waker};
 
 use actix::prelude::*;
@@ -8,8 +9,10 @@ use super::InFlightDriver;
 use super::taken::{Awaited, Outcome, Pending, Taken};
 use crate::actors::stream_queue::answer::Answer;
 use crate::actors::stream_queue::hold::FENCED_RETRY;
-use crate::data::record::HandlerResult;
+use crate::actors::stream_queue::holding_back::lacks_room;
+use crate::actors::stream_queue::panic_error;
 use crate::data::record::decoder::Decoder;
+use crate::data::record::{HandlerError, HandlerResult, Record};
 use crate::data::registry::Gate;
 
 impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
@@ -39,20 +42,35 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
             self.write_letter(taken);
             return None;
         }
+        // the stream withholds a full partition's turns, but a record that has waited for its key needs none
+        if self.handling.in_flight.is_by_key() && lacks_room(&taken.claim, taken.record.offset()) {
+            self.claims.answered(taken.origin);
+            let room = Awaited::room(&taken);
+            self.wait(taken, room);
+            return None;
+        }
         let record = taken.record.clone();
-        // set before decoding, so that a decoder panic is blamed on this record and not on another in flight
         self.called = Some(taken);
-        let record = record.decode_with(&*self.decoder);
+        let record = self.decode(record);
         let answer = record.map(|record| (self.call)(act, record, ctx, &self.handling));
         let taken = self.called.take()?;
         match answer {
-            Err(error) => self.answered(taken, Err(error.into())),
+            Err(error) => self.answered(taken, Err(error)),
             Ok(Answer::Now(result)) => self.answered(taken, result),
             Ok(Answer::Later(later)) => {
                 self.windows.delivered(&taken);
                 self.wait(taken, Awaited::Answer(later.within(self.handling.timeout)));
                 None
             }
+        }
+    }
+
+    /// Decodes a record. A panic of the decoder is that record's error, because it must not cancel the other records.
+    #[inline]
+    pub(super) fn decode(&self, record: Record) -> Result<Record<D::Output>, HandlerError> {
+        match catch_unwind(AssertUnwindSafe(|| record.decode_with(&*self.decoder))) {
+            Ok(decoded) => Ok(decoded?),
+            Err(panic) => Err(panic_error("decoder", &*panic)),
         }
     }
 
@@ -79,7 +97,7 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
     }
 
     /// Processes the handler's result. Returns the record that can start next, if any.
-    fn answered(&mut self, taken: Taken, result: HandlerResult) -> Option<Taken> {
+    fn answered(&mut self, mut taken: Taken, result: HandlerResult) -> Option<Taken> {
         self.claims.answered(taken.origin);
         taken.end_attempt(result.is_ok());
         match result {

@@ -56,6 +56,7 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
             Action::Skip => {
                 // the skip is reported even if the claim has closed and the record may be redelivered
                 if self.finish(&taken) {
+                    taken.claim.give_up(failure.offset);
                     self.queue.do_send(Skipped(failure));
                 }
             }
@@ -89,7 +90,7 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
     #[cold]
     pub(super) fn write_letter(&mut self, taken: Taken) {
         let Some(letter) = taken.letter_job.as_deref() else { return };
-        let letter = letter.write(&taken.record);
+        let letter = letter.write(&taken.record, &self.queue);
         self.wait(taken, Awaited::Letter(Box::pin(letter)));
     }
 

@@ -51,7 +51,7 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
     pub(super) fn check_turn(&mut self, task: &mut Task<'_>) -> Poll<()> {
         let Source::Reading(walk) = &mut self.source else { return Poll::Ready(()) };
         let partition = &walk.chunk.partition;
-        let is_over = walk.turn.is_over_at(clock::tick()) || partition.outbox().is_full();
+        let is_over = walk.turn.is_over_at(clock::tick()) || partition.positions.is_full();
         if !self.windows.has_room(&partition.topic_partition) {
             let is_alone = partition.credit.used().1 <= partition.queue.bytes();
             if !is_over && is_alone && self.windows.has_ready() {

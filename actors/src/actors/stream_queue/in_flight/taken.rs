@@ -13,8 +13,10 @@ use tokio::time::timeout;
 use super::claims::Origin;
 use super::memory::OVERHEAD;
 use crate::actors::stream_queue::answer::Later;
+use crate::actors::stream_queue::holding_back::room_for_output;
 use crate::actors::stream_queue::known_failures::FailedWith;
-use crate::actors::stream_queue::policy::{Marks, PendingLetter};
+use crate::actors::stream_queue::letters::PendingLetter;
+use crate::actors::stream_queue::policy::Marks;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 use crate::data::registry::OwnedPartition;
 use crate::services::dead_letters::{DeadLetterError, Written};
@@ -68,9 +70,14 @@ impl Taken {
     }
 
     /// Releases or discards what the handler has emitted for this record.
-    pub(super) fn end_attempt(&self, has_succeeded: bool) {
-        let input = self.record.offset()..=self.record.offset();
-        if has_succeeded { self.claim.positions.release(input) } else { self.claim.outbox().discard(input) }
+    pub(super) fn end_attempt(&mut self, has_succeeded: bool) {
+        let input = self.record.offset()..self.record.offset() + 1;
+        if has_succeeded {
+            self.claim.positions.succeed(input);
+        } else {
+            self.claim.positions.progress(|it| it.fail(input));
+            self.record = self.record.copied(&self.claim);
+        }
     }
 
     /// Separates a gathered record that has failed from all others.
@@ -103,7 +110,7 @@ pub(super) struct Pending<H: Actor> {
 pub(super) enum Awaited<H: Actor> {
     /// The handler's result.
     Answer(Later<H>),
-    /// A backoff after a failure, or the wait for the lease or the decoder. A pause or a revocation ends it early, because
+    /// A backoff after a failure, or the wait for the lease, the decoder or room. A pause or a revocation ends it early, because
     /// the record occupies its window while it waits.
     Time(Pin<Box<dyn Future<Output = ()>>>),
     /// The write of the record's dead letter.
@@ -123,6 +130,18 @@ impl<H: Actor> Awaited<H> {
         Self::Time(Box::pin(async move {
             // a timeout is the normal end of the backoff
             let _ = timeout(delay, partition.gate.round_ended(round)).await;
+        }))
+    }
+
+    /// Waits until the record's partition has room for more output.
+    pub(super) fn room(taken: &Taken) -> Self {
+        let (claim, round, offset) = (Arc::clone(&taken.claim), taken.origin.round, taken.record.offset());
+        Self::Time(Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = claim.gate.round_ended(round) => {}
+                () = room_for_output(Arc::clone(&claim), offset) => {}
+            }
         }))
     }
 

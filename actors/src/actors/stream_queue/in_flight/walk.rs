@@ -26,6 +26,8 @@ pub(super) struct Walk {
     filter: Option<TransactionFilter>,
     /// The first offset to deliver.
     from: i64,
+    /// The next offset whose record may be given up.
+    omitted: i64,
     current: Option<(Arc<SharedBatch>, RecordCursor)>,
 }
 
@@ -47,13 +49,29 @@ impl Walk {
         let filter = options.read_committed.then(|| TransactionFilter::new(chunk.aborted.clone()));
         // includes control batches before `from`: the filter must see where transactions end
         let batches = RecordBatches::new(chunk.records.clone(), from, options.decode);
-        Self { chunk, origin, turn: Turn::new(), window_timeout: None, batches, filter, from, current: None }
+        let omitted = chunk.partition.next_omitted(from);
+        Self {
+            chunk,
+            origin,
+            turn: Turn::new(),
+            window_timeout: None,
+            batches,
+            filter,
+            from,
+            omitted,
+            current: None,
+        }
     }
 
     pub(super) fn next(&mut self, decompressor: &mut Decompressor) -> Walked {
         loop {
             if let Some((batch, cursor)) = &mut self.current {
                 match cursor.next().transpose() {
+                    Ok(Some(raw))
+                        if raw.offset >= self.omitted && self.chunk.omits(raw.offset, &mut self.omitted) =>
+                    {
+                        return Walked::Passed(raw.offset + 1);
+                    }
                     Ok(Some(raw)) => return Walked::Record(Record::new(Arc::clone(batch), raw), raw.size()),
                     Err(error) => return self.failed(&error),
                     Ok(None) => {}

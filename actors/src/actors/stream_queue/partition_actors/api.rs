@@ -1,15 +1,18 @@
 //! The types through which a partition's actor deals with its stream.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, Weak};
 
 use actix::Message;
 use kafka_troupe_proto::group::start::TopicIdentity;
-use kafka_troupe_proto::{TopicId, TopicPartition};
+use kafka_troupe_proto::progress::Attempt;
+use kafka_troupe_proto::{Outgoing, TopicId, TopicPartition};
 
 use crate::base::sync::lock;
 use crate::data::record::{HandlerResult, Record};
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
+use crate::services::writer::{Output, OutputError};
 
 /// The partition for which [`Subscription::handle_partitions`](crate::Subscription::handle_partitions) creates an
 /// actor. Keep it in the actor to [`defer`](Self::defer) acknowledgements.
@@ -20,6 +23,8 @@ pub struct PartitionClaim {
     offset: Option<i64>,
     is_sought: bool,
     start: Arc<Mutex<Option<i64>>>,
+    /// The claim, while the actor runs.
+    running: Arc<Mutex<Weak<OwnedPartition>>>,
 }
 
 impl PartitionClaim {
@@ -35,6 +40,7 @@ impl PartitionClaim {
             offset,
             is_sought: claim.actor.is_sought(claim.positions.finished()),
             start: Arc::default(),
+            running: Arc::default(),
         }
     }
 
@@ -73,14 +79,33 @@ impl PartitionClaim {
     /// if the member sees that the topic was recreated. Compare [`topic_id`](Self::topic_id) to be sure of that.
     /// If the log no longer has the offset, `auto.offset.reset` applies.
     ///
-    /// With `troupe.exactly.once`, the committed offset stays. Records before it are delivered again, but their output is
-    /// dropped, and a later offset is ignored.
+    /// With `troupe.exactly.once`, the committed offset stays. The records before [`offset`](Self::offset) that the log
+    /// still has are delivered again, but their output is dropped, and a later offset is ignored.
     pub fn start_at(&self, offset: i64) {
         *lock(&self.start) = Some(offset);
     }
 
     pub(super) fn chosen_start(&self) -> Option<i64> {
         *lock(&self.start)
+    }
+
+    pub(in super::super) fn set_running(&self, claim: Weak<OwnedPartition>) {
+        *lock(&self.running) = claim;
+    }
+
+    /// Emits the result of deferred records, without waiting and without a [`Record`]. Call this from a timer, a [`Flush`]
+    /// or any other handler of the actor, and then [acknowledge](Receipt::acknowledge) the last of those records.
+    ///
+    /// No commit passes the deferred records until `record` is stored. With `troupe.exactly.once`, it is committed together
+    /// with the next receipt or flush. If nothing is deferred or being handled, no input would produce the record again, so
+    /// a crash or an aborted transaction can lose it.
+    ///
+    /// # Errors
+    /// Fails like [`Output::emit`], and if the actor has not started or has ended.
+    pub fn emit(&self, output: &Output, record: Outgoing<'_>) -> Result<(), OutputError> {
+        // the lock keeps the actor from ending meanwhile
+        let running = lock(&self.running);
+        output.emit_unbound(running.upgrade().as_ref(), record)
     }
 
     /// Keeps commits from passing `record`, although the handler returns `Ok` and receives further records. Call this
@@ -90,9 +115,13 @@ impl PartitionClaim {
     /// A successful [`Flush`] acknowledges all deferred records, so the receipt may be dropped. If the actor ends first,
     /// its successor receives the first deferred record and all later ones again.
     pub fn defer<T>(&self, record: &Record<T>) -> Receipt {
-        let claim = record.claim().filter(|it| it.topic_partition == self.partition);
-        let era = claim.map_or(0, |it| it.positions.defer(record.offset()));
-        Receipt { claim: claim.map_or_else(Weak::new, Arc::downgrade), era, offset: record.offset() }
+        let offset = record.offset();
+        let Some((claim, attempt)) = record.source().filter(|(it, _)| it.topic_partition == self.partition)
+        else {
+            return Receipt { claim: Weak::new(), attempt: Attempt::default(), offset };
+        };
+        claim.positions.progress(|it| it.defer(offset, attempt));
+        Receipt { claim: Arc::downgrade(claim), attempt, offset }
     }
 }
 
@@ -100,16 +129,18 @@ impl PartitionClaim {
 #[derive(Clone)]
 pub struct Receipt {
     claim: Weak<OwnedPartition>,
-    era: u64,
+    attempt: Attempt,
     offset: i64,
 }
 
 impl Receipt {
     /// Acknowledges the receipt's record **and all earlier ones** of its partition. Any thread may call this. It has no
     /// effect once the actor has been recreated, or the partition has been moved or released.
+    ///
+    /// In a handler of a record or a flush, it takes effect when that call succeeds.
     pub fn acknowledge(self) {
         if let Some(claim) = self.claim.upgrade() {
-            claim.positions.settle(self.era, self.offset);
+            claim.positions.progress(|it| it.receipt(self.offset, self.attempt, claim.actor.caller()));
         }
     }
 }
@@ -123,7 +154,8 @@ impl fmt::Debug for Receipt {
 /// Asks a partition's actor to store the results of all records that it has handled. The actor receives no record until
 /// it has answered, and receives this message only under the lease.
 ///
-/// `Ok` acknowledges all deferred records. After an error they stay uncommitted, and the actor is dropped: its
+/// `Ok` acknowledges all deferred records, unless the actor [keeps them open](Self::keep_open).
+/// After an error they stay uncommitted, and the actor is dropped: its
 /// successor, here or on another member, receives the uncommitted records again. The subscription's
 /// [timeout](crate::Subscription::timeout) also applies to a flush.
 #[derive(Clone, Debug)]
@@ -132,6 +164,26 @@ pub struct Flush {
     /// Whether the actor stops afterwards, because of a revocation, a seek or a shutdown. Otherwise records have been
     /// deferred for the time that [`Subscription::flush_after`](crate::Subscription::flush_after) sets.
     pub is_final: bool,
+    /// Whether the partition cannot continue while records stay deferred: a seek or an offset reset waits for them, or
+    /// with `troupe.exactly.once` their output does. The actor must not [keep them open](Self::keep_open) then.
+    pub is_forced: bool,
+    is_kept_open: Arc<AtomicBool>,
+}
+
+impl Flush {
+    pub(in super::super) fn new(is_final: bool, is_forced: bool) -> Self {
+        Self { is_final, is_forced, is_kept_open: Arc::default() }
+    }
+
+    /// Makes `Ok` leave the deferred records as they are, so that a window stays open. After a final flush, the next
+    /// actor receives them again. A flush that [is forced](Self::is_forced) fails instead.
+    pub fn keep_open(&self) {
+        self.is_kept_open.store(true, SeqCst);
+    }
+
+    pub(in super::super) fn is_kept_open(&self) -> bool {
+        self.is_kept_open.load(SeqCst)
+    }
 }
 
 impl Message for Flush {

@@ -23,7 +23,7 @@ const QUICK: Duration = Duration::from_secs(1);
 pub(in super::super) async fn load_and_run<H, A>(
     mut parts: DriverParts,
     load: impl AsyncFnOnce(PartitionClaim) -> Result<H, HandlerError>,
-    drive: impl FnOnce(DriverParts, Arc<OwnedPartition>, Addr<H>) -> A,
+    drive: impl FnOnce(DriverParts, Arc<OwnedPartition>, PartitionClaim, Addr<H>) -> A,
 ) where
     H: Actor<Context = Context<H>>,
     A: ActorFuture<H, Output = ()> + 'static,
@@ -34,7 +34,7 @@ pub(in super::super) async fn load_and_run<H, A>(
         () = claim.gate.closed() => return,
         loaded = loaded(&claim, load) => loaded,
     };
-    let (actor, start) = match loaded {
+    let (actor, handle, start) = match loaded {
         Ok(loaded) => loaded,
         Err(why) => {
             report(&claim, why);
@@ -46,16 +46,16 @@ pub(in super::super) async fn load_and_run<H, A>(
     claim.actor.succeeded(ActorStep::Load);
     (parts.claim, parts.known) = (Some(Arc::clone(&claim)), known);
     H::create(|ctx| {
-        ctx.spawn(drive(parts, claim, ctx.address()).map(|(), _, ctx: &mut Context<H>| ctx.stop()));
+        ctx.spawn(drive(parts, claim, handle, ctx.address()).map(|(), _, ctx: &mut Context<H>| ctx.stop()));
         actor
     });
 }
 
-/// Returns the actor, and the start offset that applies to it.
+/// Returns the actor, its handle, and the start offset that applies to it.
 async fn loaded<H>(
     claim: &Arc<OwnedPartition>,
     load: impl AsyncFnOnce(PartitionClaim) -> Result<H, HandlerError>,
-) -> Result<(H, Option<i64>), String> {
+) -> Result<(H, PartitionClaim, Option<i64>), String> {
     // a factory may write to its store, for example to fence the former owner
     while !claim.gate.is_leased() {
         while_fenced(claim).await;
@@ -78,11 +78,18 @@ async fn loaded<H>(
         Some(offset) if offset < 0 => {
             Err(format!("invalid start offset {offset}; pass 0 or higher to start_at"))
         }
-        Some(offset) if offset > 0 && claim.starts_new_log() => {
+        Some(offset) if claim.may_be_of_old_log(offset) => {
             tracing::warn!(partition = %claim.topic_partition, offset, why = "the topic was recreated", "ignored the start offset of the partition's actor");
-            Ok((actor, None))
+            Ok((actor, handle, None))
         }
-        start => Ok((actor, start.filter(|_| !handle.is_sought()))),
+        Some(offset) if !handle.is_sought() => {
+            // without transactions another start offset ends the claim, and with it the last actor's unstored output
+            if !claim.is_transactional() && offset != claim.positions.acked() {
+                claim.positions.until(|it| it.held_by_output().is_none_or(|held| offset <= held)).await;
+            }
+            Ok((actor, handle, Some(offset)))
+        }
+        _ => Ok((actor, handle, None)),
     }
 }
 

@@ -130,7 +130,6 @@ impl StreamQueue {
             }
             let Some(error) = error else {
                 tracing::info!(partition = %key, old = claim.positions.settled(), new = offset, why = "start_at", "position set");
-                new.actor.set_sought(None);
                 return Some((new, known));
             };
             loading::report(&new, format!("the start offset {offset} was not stored: {error}"));
@@ -170,26 +169,46 @@ impl Handler<Claimed> for StreamQueue {
 impl Handler<Loaded> for StreamQueue {
     type Result = ResponseActFuture<Self, Go>;
 
-    fn handle(&mut self, Loaded { partition, life, start }: Loaded, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, Loaded { partition, life, start }: Loaded, ctx: &mut Self::Context) -> Self::Result {
         let place =
             self.places.get_mut(&partition).filter(|it| it.life == life && !it.claim.gate.is_closed());
         let Some(place) = place else { return Box::pin(fut::ready(None)) };
         let claim = Arc::clone(&place.claim);
-        let start = match start.zip(claim.anchor()) {
-            Some((offset, committed)) if committed < offset => {
-                tracing::warn!(%partition, offset, committed, why = "troupe.exactly.once", "the output before the actor's start offset is not committed; starting at the committed offset");
-                Some(committed)
-            }
-            _ => start,
-        };
-        let start = start.filter(|offset| *offset != claim.positions.acked());
-        place.is_seeking = start.is_some();
+        let acked = claim.positions.acked();
+        let start = start.map(|offset| first_wanted(&claim, offset, acked)).filter(|offset| *offset != acked);
+        // with transactions, only a claim without a position commits its start offset
+        place.is_seeking = start.is_some() && claim.anchor().is_none();
         place.loading = None;
-        let delivered = self.delivered();
+        let (is_seeking, delivered) = (place.is_seeking, self.delivered());
         self.report.lock().endings.made(delivered, None);
         match start {
-            Some(offset) => self.seek(claim, offset),
-            None => Box::pin(fut::ready(Some((Arc::clone(&claim), self.known.carry_over(&claim, &claim))))),
+            Some(offset) if is_seeking => return self.seek(claim, offset),
+            Some(offset) if offset > acked => {
+                tracing::warn!(%partition, offset, committed = acked, why = "troupe.exactly.once", "the output before the actor's start offset is not committed; starting at the committed offset");
+            }
+            Some(offset) if claim.replay(acked, offset) => {
+                tracing::info!(%partition, old = acked, new = offset, why = "start_at", "position set");
+                self.drop_stale();
+                self.fetch_anew([Arc::clone(&claim)], ctx);
+            }
+            // an offset reset has moved the claim
+            Some(_) => {
+                self.actor_gone(life, Vec::new(), ctx);
+                return Box::pin(fut::ready(None));
+            }
+            None => {}
         }
+        claim.actor.set_loaded();
+        Box::pin(fut::ready(Some((Arc::clone(&claim), self.known.carry_over(&claim, &claim)))))
     }
+}
+
+/// Moves a start offset past the records before `acked` that are given up, so that it does not undo their commit.
+fn first_wanted(claim: &OwnedPartition, mut offset: i64, acked: i64) -> i64 {
+    while offset < acked
+        && let Some(next) = claim.omits(offset)
+    {
+        offset = next;
+    }
+    offset
 }

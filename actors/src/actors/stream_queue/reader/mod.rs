@@ -35,6 +35,10 @@ pub(super) struct ChunkReader {
     unread: Option<RecordsError>,
     /// The offset of a record whose earlier failures the policy must see before it is delivered.
     known: i64,
+    /// The next offset whose record may be given up.
+    omitted: i64,
+    /// The chunk may have such a record or a known failure, so the fast path does not apply.
+    has_exceptions: bool,
     /// The offset and length of a failed batch. A retry must not grow, or the policy could skip untried records.
     pub(super) known_batch: (i64, u32),
 }
@@ -74,7 +78,10 @@ impl ChunkReader {
         // same producer committed later
         let batches = RecordBatches::new(chunk.records.clone(), from, options.decode);
         let hold = Hold::new(Arc::clone(&chunk.partition), chunk.round());
+        let omitted = chunk.partition.next_omitted(from);
         Self {
+            omitted,
+            has_exceptions: omitted < chunk.next_offset,
             chunk,
             options: *options,
             hold,
@@ -115,6 +122,7 @@ impl ChunkReader {
     /// Makes the reader return [`Step::FailedBefore`] once, before the record or batch at `offset`.
     pub(super) fn stop_before(&mut self, offset: i64, records: u32) {
         (self.known, self.known_batch) = (offset, (offset, records));
+        self.has_exceptions = true;
     }
 
     /// The number of records in the unacknowledged delivery.
@@ -163,6 +171,10 @@ impl ChunkReader {
                     },
                 };
                 if let Some(raw) = raw {
+                    if raw.offset >= self.omitted && self.chunk.omits(raw.offset, &mut self.omitted) {
+                        self.pass(raw.offset + 1);
+                        continue;
+                    }
                     self.held = Some(InHand { offset: raw.offset, size: raw.size() });
                     self.chunk.partition.positions.advance_delivered(raw.offset + 1);
                     if raw.offset == self.known {
@@ -183,7 +195,7 @@ impl ChunkReader {
     #[inline(always)]
     pub(super) fn next_usual(&mut self) -> Option<Record> {
         let partition = &*self.chunk.partition;
-        if !self.hold.is_unchanged() || partition.outbox().is_full() || self.known != NO_OFFSET {
+        if !self.hold.is_unchanged() || partition.positions.is_full() || self.has_exceptions {
             return None;
         }
         let (batch, cursor) = self.current.as_mut()?;
@@ -197,7 +209,7 @@ impl ChunkReader {
 
     #[inline(always)]
     fn is_turn_over(&self) -> bool {
-        self.turn.is_over_at(self.hold.opened_at()) || self.chunk.partition.outbox().is_full()
+        self.turn.is_over_at(self.hold.opened_at()) || self.chunk.partition.positions.is_full()
     }
 
     #[inline(never)]
@@ -262,8 +274,8 @@ impl ChunkReader {
 
     /// Rewinds so that the delivered record is delivered again.
     pub(super) fn again(&mut self) {
-        if let (Some(record), Some((batch, cursor))) = (self.held.take(), &mut self.current) {
-            *cursor = batch.batch.records().from(record.offset);
+        if let Some(record) = self.held.take() {
+            self.restart_at(record.offset);
         }
     }
 

@@ -60,9 +60,8 @@ impl ChunkReader {
         }
         // single records may have been pulled since the last portion
         self.from = self.from.max(self.chunk.partition.positions.acked());
+        let Gathered { segments, next, records, bytes } = self.gather_wanted(decompressor, most);
         let first = self.from;
-        let most = if first == self.known_batch.0 { most.min(self.known_batch.1) } else { most };
-        let Gathered { segments, next, records, bytes } = self.gather(decompressor, most);
         if records == 0 {
             self.pass(next);
             return self.unread.take().map_or(Step::End, |error| self.failed(&error));
@@ -76,6 +75,29 @@ impl ChunkReader {
             return Step::FailedBefore;
         }
         Step::Delivered(deliver(Portion { segments, first, next, records, findings, is_undecoded: false }))
+    }
+
+    /// Gathers a portion that begins after, or ends before, any record that is given up.
+    fn gather_wanted(&mut self, decompressor: &mut Decompressor, mut most: u32) -> Gathered {
+        loop {
+            let limit = if self.from == self.known_batch.0 { most.min(self.known_batch.1) } else { most };
+            let (gathered, omitted) = (self.gather(decompressor, limit), self.omitted);
+            if gathered.next <= omitted {
+                return gathered;
+            }
+            let (before, readable) = self.records_between(decompressor, self.from, omitted);
+            // no iterator reaches a record behind an unreadable one
+            if before.len() >= gathered.records as usize || readable < omitted {
+                return gathered;
+            }
+            if !before.is_empty() {
+                most = before.len() as u32;
+            } else if self.chunk.omits(omitted, &mut self.omitted) {
+                self.from = self.from.max(omitted + 1);
+                self.pass(self.from);
+            }
+            self.restart_at(self.from);
+        }
     }
 
     /// Takes whole producer batches while they fit. Splits a batch only if it exceeds the limit by itself.

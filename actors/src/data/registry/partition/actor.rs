@@ -1,9 +1,10 @@
 //! What a member knows about the application's actor for one partition.
 
 use std::any::Any;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::*};
 use std::sync::{Arc, Mutex};
 
+use kafka_troupe_proto::progress::Caller;
 use tokio::sync::Notify;
 
 use super::Retried;
@@ -19,10 +20,32 @@ pub(crate) struct PartitionActor {
     /// The actor may hold results that it has not stored.
     is_unflushed: AtomicBool,
     failure: Mutex<Option<(ActorStep, Retried)>>,
-    /// The target of the application's seek.
-    sought: Mutex<Option<i64>>,
+    start: Mutex<Start>,
+    /// A seek or an offset reset waits for the deferred records.
+    must_finish: AtomicBool,
+    /// The thread that is running a call of the actor, or 0.
+    calling: AtomicUsize,
     /// Notified when the actor has started, handled records or ended.
     pub(crate) changed: Notify,
+}
+
+/// What decides where an actor starts, apart from its factory.
+#[derive(Clone, Copy, Default)]
+struct Start {
+    /// The target of the application's seek.
+    sought: Option<i64>,
+    /// A factory has answered under this claim, and has not replaced it.
+    has_loaded: bool,
+    /// What `auto.offset.reset` chose while the factory was running.
+    postponed_reset: Option<i64>,
+    /// The incarnation of the topic whose records an actor has last flushed.
+    flushed_in: Option<u64>,
+}
+
+/// A number that no other running thread has.
+fn this_thread() -> usize {
+    thread_local!(static PLACE: u8 = const { 0 });
+    PLACE.with(|place| std::ptr::from_ref(place).addr())
 }
 
 /// What a partition's actor does apart from handling records.
@@ -35,17 +58,58 @@ pub(crate) enum ActorStep {
 impl PartitionActor {
     /// A copy without the running actor.
     pub(super) fn renewed(&self) -> Self {
-        let (failure, sought) = (lock(&self.failure).clone().into(), (*lock(&self.sought)).into());
-        Self { failure, sought, ..Self::default() }
+        let start = Start { has_loaded: false, ..*lock(&self.start) };
+        Self { failure: lock(&self.failure).clone().into(), start: start.into(), ..Self::default() }
+    }
+
+    pub(super) fn has_loaded(&self) -> bool {
+        lock(&self.start).has_loaded
+    }
+
+    pub(crate) fn set_loaded(&self) {
+        lock(&self.start).has_loaded = true;
+    }
+
+    pub(crate) fn postponed_reset(&self) -> Option<i64> {
+        lock(&self.start).postponed_reset
+    }
+
+    pub(crate) fn postpone_reset(&self, offset: i64) {
+        lock(&self.start).postponed_reset = Some(offset);
+    }
+
+    pub(super) fn flushed_in(&self) -> Option<u64> {
+        lock(&self.start).flushed_in
+    }
+
+    pub(super) fn set_flushed_in(&self, incarnation: u64) {
+        lock(&self.start).flushed_in = Some(incarnation);
+    }
+
+    pub(super) fn must_finish(&self) -> bool {
+        self.must_finish.load(SeqCst)
+    }
+
+    pub(super) fn set_must_finish(&self, must_finish: bool) {
+        self.must_finish.store(must_finish, SeqCst);
+    }
+
+    /// Sets whether all that this thread does for the partition belongs to the actor's running call.
+    pub(crate) fn set_calling(&self, is_calling: bool) {
+        self.calling.store(if is_calling { this_thread() } else { 0 }, Relaxed);
+    }
+
+    pub(crate) fn caller(&self) -> Caller {
+        if self.calling.load(Relaxed) == this_thread() { Caller::Call } else { Caller::Other }
     }
 
     pub(crate) fn set_sought(&self, offset: Option<i64>) {
-        *lock(&self.sought) = offset;
+        lock(&self.start).sought = offset;
     }
 
     /// Whether the application has sought `settled`. Until that position moves, the actor's store knows only an older one.
     pub(crate) fn is_sought(&self, settled: i64) -> bool {
-        *lock(&self.sought) == Some(settled)
+        lock(&self.start).sought == Some(settled)
     }
 
     /// The address of the running actor. Its state includes every record before the acknowledged position.

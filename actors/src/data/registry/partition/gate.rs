@@ -11,22 +11,29 @@
 //! dropped nor repeats those that it kept.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use super::sync::{Mutex, lock};
 use super::{Halt, HaltReason};
-use crate::base::sync::lock;
 use crate::data::lease::{Lease, LeaseCheck, SessionEpoch};
 
 const CLOSED: u64 = 1;
 /// The partition was halted, and chunks from before may still be queued.
 const STALE: u64 = 1 << 1;
-/// The flags that shut the gate: the two above and one per [`HaltReason`]. The higher bits count the round.
+/// The flags that shut the gate: the two above and one per [`HaltReason`].
 const SHUT: u64 = 0xff;
-const ONE_ROUND: u64 = SHUT + 1;
+/// A handler holds a record.
+const HELD: u64 = 1 << 8;
+/// The stream has buffered records of this claim, which it finishes during a drain.
+const BUFFERED: u64 = 1 << 9;
+/// The gate is closed, but the member still waits for the stream to finish.
+const DRAINING: u64 = 1 << 10;
+/// The bits from this one on count the round.
+const ONE_ROUND: u64 = 1 << 11;
 
 fn flags(reasons: &[HaltReason]) -> u64 {
     reasons.iter().fold(0, |flags, reason| flags | 1 << (2 + *reason as u64))
@@ -55,19 +62,13 @@ pub(crate) struct DeliveryGate {
     membership: SessionEpoch,
     word: AtomicU64,
     halts: Mutex<BTreeMap<HaltReason, Halt>>,
-    held: AtomicBool,
-    /// The gate is closed, but the member still waits for the stream to finish.
-    draining: AtomicBool,
-    /// The stream has buffered records of this claim, which it finishes during a drain.
-    buffered: AtomicBool,
     /// Notified when the gate shuts, and when the stream leaves a shut gate.
     changed: Notify,
 }
 
 impl DeliveryGate {
     pub(super) fn new(lease: Arc<Lease>, membership: SessionEpoch) -> Self {
-        let (word, halts, held, draining, buffered, changed) = Default::default();
-        Self { lease, membership, word, halts, held, draining, buffered, changed }
+        Self { lease, membership, word: 0.into(), halts: Mutex::default(), changed: Notify::new() }
     }
 
     /// A copy that is not closed but keeps the halts. An unreadable record is retried, since its timer is gone.
@@ -79,14 +80,15 @@ impl DeliveryGate {
         Self { word: word.into(), halts: halts.into(), ..Self::new(Arc::clone(&self.lease), self.membership) }
     }
 
+    /// The round, and the flags that shut the gate.
     #[inline]
     fn word(&self) -> u64 {
-        self.word.load(SeqCst)
+        self.word.load(SeqCst) & !(HELD | BUFFERED | DRAINING)
     }
 
     /// Begins delivering a chunk of `round`. After [`Gate::Open`] the caller must [`leave`](Self::leave).
     pub(crate) fn enter(&self, round: Round) -> Gate {
-        self.held.store(true, SeqCst);
+        self.word.fetch_or(HELD, SeqCst);
         let gate = self.check(round);
         if gate != Gate::Open {
             self.leave();
@@ -97,7 +99,7 @@ impl DeliveryGate {
     /// Begins a call that finishes buffered records. Unlike [`enter`](Self::enter), this ignores halts and succeeds during
     /// a drain. After [`Gate::Open`] the caller must [`leave`](Self::leave).
     pub(crate) fn enter_to_finish(&self) -> Gate {
-        self.held.store(true, SeqCst);
+        self.word.fetch_or(HELD, SeqCst);
         let gate = match () {
             () if self.has_ended() => Gate::Closed,
             () if self.is_leased() => return Gate::Open,
@@ -137,15 +139,14 @@ impl DeliveryGate {
 
     /// Records that the handler has finished the delivered records.
     pub(crate) fn leave(&self) {
-        self.held.store(false, SeqCst);
-        if self.word() & SHUT != 0 {
+        if self.word.fetch_and(!HELD, SeqCst) & SHUT != 0 {
             self.changed.notify_waiters();
         }
     }
 
     /// Whether a handler holds a record.
     pub(crate) fn is_held(&self) -> bool {
-        self.held.load(SeqCst)
+        self.word.load(SeqCst) & HELD != 0
     }
 
     /// Whether the lease of the claiming membership is live. Delivery and commits both need it.
@@ -178,27 +179,25 @@ impl DeliveryGate {
 
     /// Ends delivery permanently, and any drain.
     pub(crate) fn close(&self) {
-        self.draining.store(false, SeqCst);
-        self.word.fetch_or(CLOSED, SeqCst);
+        let _ = self.word.fetch_update(SeqCst, SeqCst, |word| Some(word & !DRAINING | CLOSED));
         self.changed.notify_waiters();
     }
 
     /// Ends delivery permanently, but lets the stream finish its buffered records until [`close`](Self::close).
     pub(crate) fn begin_drain(&self) {
-        if !self.is_closed() {
-            self.draining.store(true, SeqCst);
-            self.word.fetch_or(CLOSED, SeqCst);
+        let drain = |word: u64| (word & CLOSED == 0).then_some(word | CLOSED | DRAINING);
+        if self.word.fetch_update(SeqCst, SeqCst, drain).is_ok() {
             self.changed.notify_waiters();
         }
     }
 
     pub(crate) fn is_draining(&self) -> bool {
-        self.is_closed() && self.draining.load(SeqCst)
+        self.word.load(SeqCst) & DRAINING != 0
     }
 
     /// Whether the gate is closed, and its drain is over or never began.
     pub(crate) fn has_ended(&self) -> bool {
-        self.is_closed() && !self.draining.load(SeqCst)
+        self.word.load(SeqCst) & (CLOSED | DRAINING) == CLOSED
     }
 
     /// Waits until the gate is closed.
@@ -214,8 +213,11 @@ impl DeliveryGate {
     /// Tells a drain whether it must also wait for buffered records. Set it while holding the gate, or check afterwards
     /// that the gate is not closed.
     pub(crate) fn set_buffered(&self, is_buffered: bool) {
-        self.buffered.store(is_buffered, SeqCst);
-        if self.is_closed() {
+        let word = match is_buffered {
+            true => self.word.fetch_or(BUFFERED, SeqCst),
+            false => self.word.fetch_and(!BUFFERED, SeqCst),
+        };
+        if word & CLOSED != 0 {
             self.changed.notify_waiters();
         }
     }
@@ -227,10 +229,12 @@ impl DeliveryGate {
     /// Waits until no handler holds a record, and a drain has finished the buffered ones. Returns `false` after `limit`;
     /// the next owner then repeats those records.
     pub(crate) async fn drained(&self, limit: Duration) -> bool {
-        let is_buffered = || self.buffered.load(SeqCst) && self.is_draining();
-        // the stream takes the hold before it changes `buffered` in either direction
-        let is_drained = || !self.is_held() && !is_buffered() && !self.is_held();
-        tokio::time::timeout(limit, self.until(is_drained)).await.is_ok()
+        tokio::time::timeout(limit, self.until(|| self.is_drained())).await.is_ok()
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        let word = self.word.load(SeqCst);
+        word & HELD == 0 && word & (BUFFERED | DRAINING) != BUFFERED | DRAINING
     }
 
     /// Waits until no handler holds a record. May never return unless the gate is halted or closed.
@@ -267,7 +271,6 @@ impl DeliveryGate {
     /// Discards queued chunks before an offset reset. Returns `false` while the stream may still move the positions.
     /// This is needed even if every record is acknowledged: an idle reader has yet to acknowledge the end of its chunk.
     pub(crate) fn end_round(&self) -> bool {
-        // In this order: a stream that enters after the check finds the new round.
         self.next_round();
         !self.is_held()
     }

@@ -4,43 +4,56 @@
 //! |---|---|---|
 //! | the public fields | the claim: partition, generation, membership, thread | nobody |
 //! | [`DeliveryGate`] | whether records may be delivered | rebalance coordinator, stream, pauses |
-//! | [`Positions`] | the fetched, delivered and acknowledged offsets, and the [`Outbox`] | stream, writer |
+//! | [`Positions`] | the fetched, delivered and acknowledged offsets, and the [`Outbox`] with the rule for commits | stream, writer |
 //! | [`LogState`] | the log's end offset and leader epochs | fetchers |
 //! | [`Commits`] | the committed offsets, and commits with an unknown outcome | offset committer |
 //! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
 //! | [`Problems`] | failed fetches, retried records, unwritten dead letters | whoever meets one |
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
 //!
-//! No part refers to another. The methods in this file and in `transacting.rs` are the operations that span several parts.
+//! No part refers to another. The methods in this file, `blockers.rs` and `transacting.rs` span several parts.
 
 mod actor;
+mod blockers;
 mod commits;
 mod evidence;
 mod gate;
 mod halt;
 mod log_state;
+#[cfg(test)]
+mod loom_tests;
 mod outbox;
 mod positions;
 mod problems;
 mod transacting;
 
-use std::sync::Arc;
+/// The primitives of the gate and the positions, which `loom_tests` replaces.
+mod sync {
+    pub(super) use std::sync::{Mutex, atomic};
+
+    pub(super) use crate::base::sync::lock;
+}
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::{InKafka, Origin, Stamp, Start};
 use kafka_troupe_proto::group::{Generation, SessionNumber};
 use kafka_troupe_proto::kafka::records::LeaderEpochs;
+use kafka_troupe_proto::progress::Progress;
 use kafka_troupe_proto::zk::ConsumerThreadId;
 
 pub(crate) use actor::{ActorStep, PartitionActor};
+pub(crate) use blockers::{Blocker, Named};
 pub(crate) use commits::{Commits, Unanswered};
 pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
 pub use halt::{Halt, HaltReason};
 pub(crate) use log_state::LogState;
-pub(crate) use outbox::{Binding, Outbox, Taken};
+pub(crate) use outbox::{Binding, Outbox};
 pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;
@@ -56,6 +69,8 @@ pub const NO_VERSION: i32 = -1;
 pub const NO_OFFSET: i64 = -1;
 /// An unknown leader epoch.
 pub const NO_EPOCH: i32 = -1;
+/// How often a drain checks whether the application has acknowledged its pulled records.
+const ACKNOWLEDGEMENT_POLL: Duration = Duration::from_millis(5);
 
 /// One partition under one claim, with its delivery gate, positions and problems.
 pub struct OwnedPartition {
@@ -88,11 +103,19 @@ pub struct OwnedPartition {
     pub(crate) is_sought: bool,
     pub(crate) problems: Problems,
     pub(crate) actor: PartitionActor,
+    /// How many `AckToken`s of this claim exist.
+    pub(crate) tokens: AtomicUsize,
+    /// With `troupe.exactly.once`, identifies the writer whose transactions the claim takes part in.
+    pub(crate) transactional_writer: OnceLock<usize>,
+    /// The member's memory of named records, set when the claim enters the registry.
+    pub(super) named: OnceLock<Arc<Named>>,
 }
 
 impl OwnedPartition {
     /// Creates a newly claimed partition at its committed offset.
     pub fn new(claim: Claim, credit: Arc<Credit>, lease: Arc<Lease>) -> Self {
+        let outbox =
+            Outbox::new(Progress::at(claim.position.offset.unwrap_or(NO_OFFSET)), Arc::clone(&credit));
         Self {
             topic_partition: claim.topic_partition,
             generation: claim.generation,
@@ -103,7 +126,7 @@ impl OwnedPartition {
             credit,
             queue: QueueLoad::default(),
             gate: DeliveryGate::new(lease, claim.epoch),
-            positions: Positions::at(claim.position.offset.unwrap_or(NO_OFFSET)),
+            positions: Positions::new(outbox),
             log: LogState::new(claim.appeared),
             commits: Commits::new(&claim.position),
             evidence: CommitEvidence::default(),
@@ -112,6 +135,9 @@ impl OwnedPartition {
             is_sought: false,
             problems: Problems::default(),
             actor: PartitionActor::default(),
+            tokens: AtomicUsize::new(0),
+            transactional_writer: OnceLock::new(),
+            named: OnceLock::new(),
         }
     }
 
@@ -158,10 +184,8 @@ impl OwnedPartition {
         // In this order: a concurrent reset may then look outdated, but an outdated offset never looks current.
         let evidence = self.evidence.renewed();
         let commits = self.commits.renewed();
-        let start =
-            if self.outbox().is_transactional() { commits.anchor() } else { self.positions.settled() };
-        let positions = Positions::at(start.max(NO_OFFSET));
-        positions.outbox.succeed(self.outbox(), start);
+        let committed = commits.anchor();
+        let positions = Positions::new(self.positions.with(|it| it.renewed(committed)));
         Self {
             topic_partition: self.topic_partition.clone(),
             thread: self.thread.clone(),
@@ -174,6 +198,9 @@ impl OwnedPartition {
             evidence,
             problems: self.problems.renewed(),
             actor: self.actor.renewed(),
+            tokens: AtomicUsize::new(0),
+            transactional_writer: self.transactional_writer.clone(),
+            named: self.named.clone(),
             ..*self
         }
     }
@@ -187,6 +214,18 @@ impl OwnedPartition {
         sought.gate.lift(&[HaltReason::Failed, HaltReason::Unreadable]);
         sought.reset(offset);
         sought
+    }
+
+    /// Like [`sought`](Self::sought), for a start offset or a skip. Unlike the application's seek, these keep the records
+    /// given up, and do not overrule the next actor's start offset.
+    pub(crate) fn moved(&self, offset: i64) -> Self {
+        let (moved, given_up) = (self.sought(offset), self.positions.progress(|it| it.given_up().clone()));
+        let was_sought = self.actor.is_sought(self.positions.finished());
+        moved.actor.set_sought(was_sought.then_some(offset));
+        if !self.commits.incarnation.is_outdated() {
+            moved.positions.progress(|it| it.inherit(&given_up));
+        }
+        moved
     }
 
     /// Takes over what happened to `original` since this copy was [renewed](Self::renewed) from it.
@@ -205,19 +244,29 @@ impl OwnedPartition {
 
     /// Moves all positions, for `auto.offset.reset`, a truncated log or a seek. Nothing else lowers a committed offset.
     pub fn reset(&self, offset: i64) {
-        self.reset_in(self.commits.incarnation.number(), offset);
+        self.move_to(self.commits.incarnation.number(), offset, false);
     }
 
     /// Resets to an offset in the given incarnation of the topic. A later incarnation still needs its own reset.
     pub(crate) fn reset_in(&self, incarnation: u64, offset: i64) {
+        // An actor that starts before the log's start is reset after each panic, and its records must still meet the policy.
+        let is_after_retention =
+            !self.commits.incarnation.is_outdated() && (0..offset).contains(&self.positions.fetched());
+        self.move_to(incarnation, offset, is_after_retention);
+    }
+
+    fn move_to(&self, incarnation: u64, offset: i64, keeps_failures: bool) {
         self.commits.forget_above(offset);
         self.gate.next_round();
-        self.positions.set(offset);
-        if let Some(writer) = self.outbox().transactional_writer() {
-            self.transact(writer);
+        self.positions.reset(offset, keeps_failures);
+        self.actor.set_must_finish(false);
+        if self.is_transactional() {
+            self.commits.set_anchor(offset);
         }
         self.gate.forget_unreadable();
-        self.problems.clear_retries();
+        if !keeps_failures {
+            self.problems.clear_retries();
+        }
         self.log.set_last_epoch(self.evidence.reset(offset).unwrap_or(NO_EPOCH));
         self.commits.incarnation.confirm(incarnation);
     }
@@ -229,14 +278,15 @@ impl OwnedPartition {
         self.commits.incarnation.advance();
     }
 
-    /// Whether the topic is known to be recreated, and nothing of its new log is settled. An offset that the application
-    /// has stored may then be one of the old log.
-    pub(crate) fn starts_new_log(&self) -> bool {
+    /// Whether an offset that the application has stored may be one of a deleted topic of the same name. Until an actor has
+    /// flushed records of the new log, no such offset may skip any.
+    pub(crate) fn may_be_of_old_log(&self, offset: i64) -> bool {
         let incarnation = &self.commits.incarnation;
         let is_recreated = self.follows_recreation
             || incarnation.number() > 0
             || self.commits.recalled() == Some(Recalled::Recreated);
-        incarnation.is_outdated() || (is_recreated && self.positions.finished() <= 0)
+        let is_unproven = is_recreated && self.actor.flushed_in() != Some(incarnation.number());
+        offset > 0 && (incarnation.is_outdated() || (is_unproven && offset > self.positions.finished()))
     }
 
     /// Restarts delivery at the acknowledged position, or returns `false` if a reason to halt remains. No handler may
@@ -249,7 +299,7 @@ impl OwnedPartition {
 
     /// The offsets between the acknowledged position and the end of the log; `None` until both are known.
     pub fn lag(&self) -> Option<i64> {
-        let (end, acked) = (self.log.high_watermark(), self.positions.acked());
+        let (end, acked) = (self.log.high_watermark(), self.positions.handled());
         (end != NO_OFFSET && acked != NO_OFFSET).then(|| (end - acked).max(0))
     }
 
@@ -305,16 +355,40 @@ impl OwnedPartition {
         }
     }
 
-    /// What the partition's handler has emitted.
-    #[inline]
-    pub(crate) fn outbox(&self) -> &Outbox {
-        &self.positions.outbox
+    /// Asks the application to finish its deferred or open records, because a seek or an offset reset waits for them.
+    pub(crate) fn require_finish(&self) {
+        self.actor.set_must_finish(true);
+        self.presume_acknowledged();
+    }
+
+    /// Why the next flush must finish the deferred records, if it must.
+    pub(crate) fn forces_flush(&self) -> Option<&'static str> {
+        let is_tied = self.positions.progress(|it| it.is_tied());
+        match () {
+            () if self.actor.must_finish() => Some("a seek or an offset reset waits for them"),
+            () if self.commits.incarnation.is_outdated() => Some("their topic is deleted"),
+            () if self.gate.is_closed() => None,
+            () if self.positions.is_full() => Some("their output has reached troupe.output.max.bytes"),
+            () => is_tied.then_some("their output may be the result of acknowledged records"),
+        }
+    }
+
+    /// Applies a successful flush of the partition's actor.
+    pub(crate) fn flushed(&self, keeps_open: bool) {
+        self.positions.progress(|it| it.flushed(keeps_open));
+        self.actor.succeeded(ActorStep::Flush);
+        if !keeps_open {
+            self.actor.set_must_finish(false);
+            if !self.commits.incarnation.is_outdated() && self.positions.finished() > 0 {
+                self.actor.set_flushed_in(self.commits.incarnation.number());
+            }
+        }
     }
 
     /// Whether any output that the partition's handler has released is not stored yet.
     #[doc(hidden)]
     pub fn has_unstored_output(&self) -> bool {
-        self.outbox().holds().is_some()
+        self.positions.held_by_output().is_some()
     }
 
     /// The time until the next record of a retry topic is due, if that record waits.
@@ -325,10 +399,12 @@ impl OwnedPartition {
 
     /// Waits up to `limit` until the output that is released now is stored, or will not be.
     pub(crate) async fn output_flushed(&self, limit: Duration) {
+        let end = self.positions.progress(|it| it.released().numbers().end);
+        let is_over = |it: &mut Outbox| it.progress.released().numbers().start >= end || it.is_blocked();
         tokio::select! {
-        biased;
-        () = self.outbox().flushed() => {}
-        _ = tokio::time::timeout(limit, self.gate.drain_ended()) => {}
+            biased;
+            () = self.positions.until(|it| it.with(is_over)) => {}
+            _ = tokio::time::timeout(limit, self.gate.drain_ended()) => {}
         }
     }
 
@@ -336,8 +412,11 @@ impl OwnedPartition {
     pub(crate) async fn wound_up(&self, limit: Duration) -> bool {
         let began = tokio::time::Instant::now();
         let is_drained = self.gate.drained(limit).await;
+        while self.expects_acknowledgement() && self.gate.is_draining() && began.elapsed() < limit {
+            tokio::time::sleep(ACKNOWLEDGEMENT_POLL).await;
+        }
         self.output_flushed(limit.saturating_sub(began.elapsed())).await;
-        is_drained
+        is_drained && !self.expects_acknowledgement()
     }
 
     /// The dead letters that the partition waits for, by record offset.

@@ -1,21 +1,19 @@
 //! How far a partition has been fetched, delivered and acknowledged.
 //!
-//! ```text
-//! ── stored ──┤── output unstored ──┤── deferred ──┤── in handlers ──┤── queued ──┤── not here yet ──▶
-//!          settled               finished        acked           delivered     fetched
-//! ```
-//!
 //! Only the stream advances the positions, and a reset waits until nothing is unhandled. The per-record updates
 //! therefore need only a load and a store.
+//!
+//! All that decides a commit is in [`Progress`], behind one lock. Whoever takes that lock first tells the machine the
+//! acknowledged position, so the machine is right even if an acknowledgement has bypassed it.
 
-use std::ops::RangeInclusive;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::*};
+use std::ops::Range;
 
+use kafka_troupe_proto::progress::{Attempt, Progress};
+use tokio::sync::Notify;
+
+use super::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::*};
+use super::sync::{Mutex, lock};
 use super::{NO_OFFSET, Outbox};
-use crate::base::sync::lock;
-
-const ALL: RangeInclusive<i64> = i64::MIN..=i64::MAX;
 
 /// How a chunk relates to the chunks queued before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,17 +26,18 @@ pub enum Joint {
     Gap,
 }
 
-/// Three offsets, each of them [`NO_OFFSET`] until the partition has a position.
-#[derive(Default)]
+/// The positions of a claim, each of them [`NO_OFFSET`] until the partition has one.
 pub(crate) struct Positions {
     fetched: AtomicI64,
     delivered: AtomicI64,
     acked: AtomicI64,
-    /// Locked by every update other than an advance.
-    deferred: Mutex<Deferred>,
-    /// Spares handlers that never defer the lock.
-    has_deferred: AtomicBool,
-    pub(super) outbox: Outbox,
+    outbox: Mutex<Outbox>,
+    // copies of the machine's answers, which spare each record the lock
+    awaits_ack: AtomicBool,
+    is_full: AtomicBool,
+    attempt: AtomicU64,
+    /// Notified when the writer has reported, and when the outbox has room again.
+    changed: Notify,
     resets: AtomicU64,
     /// Chunks in the stream's mailbox, which `fetched` does not include.
     in_transit: AtomicUsize,
@@ -46,45 +45,112 @@ pub(crate) struct Positions {
     bytes: AtomicU64,
 }
 
-/// The records that a partition's actor has handled but not yet stored.
-#[derive(Default)]
-struct Deferred {
-    /// The first and the last of their offsets.
-    span: Option<(i64, i64)>,
-    /// Changes when such records are redelivered, which voids their receipts.
-    era: u64,
-    /// In a transaction: a position that holds until a later input has finished. That input had staged a record when a
-    /// receipt arrived, and the record may be its own result or that of the earlier inputs.
-    tie: Option<(i64, i64)>,
-}
-
-impl Deferred {
-    fn forget(&mut self) {
-        (self.span, self.tie, self.era) = (None, None, self.era + 1);
-    }
-
-    fn limit(&self, acked: i64) -> i64 {
-        let finished = self.span.map_or(acked, |(first, _)| first.min(acked));
-        self.tie.filter(|(_, input)| finished <= *input).map_or(finished, |(position, _)| position)
-    }
-}
-
 impl Positions {
-    pub(super) fn at(offset: i64) -> Self {
-        Self { fetched: offset.into(), delivered: offset.into(), acked: offset.into(), ..Self::default() }
-    }
-
-    pub(super) fn set(&self, offset: i64) {
-        let mut deferred = lock(&self.deferred);
-        deferred.forget();
-        self.outbox.discard(ALL);
-        self.resets.fetch_add(1, AcqRel);
-        for position in [&self.fetched, &self.delivered, &self.acked] {
-            position.store(offset, Release);
+    pub(super) fn new(outbox: Outbox) -> Self {
+        let offset = outbox.progress.acked();
+        Self {
+            fetched: offset.into(),
+            delivered: offset.into(),
+            acked: offset.into(),
+            outbox: outbox.into(),
+            awaits_ack: false.into(),
+            is_full: false.into(),
+            attempt: 0.into(),
+            changed: Notify::new(),
+            resets: 0.into(),
+            in_transit: 0.into(),
+            records: 0.into(),
+            bytes: 0.into(),
         }
     }
 
-    /// How often the positions were reset. After a reset, the same offset may hold another record.
+    /// Runs a step under the lock, and publishes its effects.
+    #[inline]
+    pub(crate) fn with<T>(&self, step: impl FnOnce(&mut Outbox) -> T) -> T {
+        let mut outbox = lock(&self.outbox);
+        outbox.progress.advance(self.acked());
+        let result = step(&mut outbox);
+        self.publish(&mut outbox);
+        result
+    }
+
+    fn publish(&self, outbox: &mut Outbox) {
+        let is_full = outbox.publish(outbox.progress.acked() < self.delivered());
+        self.awaits_ack.store(outbox.progress.awaits_ack(), Release);
+        self.attempt.store(outbox.progress.attempt().0, Release);
+        if self.is_full() != is_full {
+            self.is_full.store(is_full, Release);
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// Runs a step of the machine that does not move the acknowledged position.
+    #[inline]
+    pub(crate) fn progress<T>(&self, step: impl FnOnce(&mut Progress) -> T) -> T {
+        self.with(|outbox| step(&mut outbox.progress))
+    }
+
+    /// Runs a step of the writer, and wakes those who wait for output.
+    pub(crate) fn report<T>(&self, step: impl FnOnce(&mut Outbox) -> T) -> T {
+        let result = self.with(step);
+        self.changed.notify_waiters();
+        result
+    }
+
+    /// Waits until `holds` is true, which is checked whenever the writer reports or the outbox gains room.
+    pub(crate) async fn until(&self, holds: impl Fn(&Self) -> bool) {
+        loop {
+            let changed = self.changed.notified();
+            if holds(self) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Moves all positions to the one that the machine has just chosen. No handler may hold a record.
+    fn follow(&self, progress: &Progress) {
+        for position in [&self.fetched, &self.delivered, &self.acked] {
+            position.store(progress.acked(), Release);
+        }
+    }
+
+    /// See [`Progress::reset`]. If each offset `keeps_its_record`, what is known of those records stays valid.
+    pub(super) fn reset(&self, offset: i64, keeps_its_record: bool) {
+        self.with(|outbox| {
+            outbox.forget_suspect();
+            let given_up = outbox.progress.given_up().clone();
+            outbox.progress.reset(offset);
+            if keeps_its_record {
+                outbox.progress.inherit(&given_up);
+            } else {
+                self.resets.fetch_add(1, AcqRel);
+            }
+            self.follow(&outbox.progress);
+        });
+    }
+
+    /// See [`Progress::replay`]. Returns `false` instead if the acknowledged position is no longer `from`.
+    pub(super) fn replay(&self, from: i64, offset: i64) -> bool {
+        self.progress(|progress| {
+            let is_current = progress.acked() == from;
+            if is_current {
+                progress.replay(offset);
+                self.follow(progress);
+            }
+            is_current
+        })
+    }
+
+    /// See [`Progress::actor_ended`].
+    pub(crate) fn actor_ended(&self) {
+        self.progress(|progress| {
+            progress.actor_ended();
+            self.follow(progress);
+        });
+    }
+
+    /// The number of resets after which the same offset may hold another record.
     pub(crate) fn resets(&self) -> u64 {
         self.resets.load(Acquire)
     }
@@ -104,99 +170,55 @@ impl Positions {
         self.acked.load(Acquire)
     }
 
-    /// The first offset that is deferred or not handled.
-    #[inline]
+    /// Like [`acked`](Self::acked), but a pulled record counts only once the application has acknowledged it.
+    pub(crate) fn handled(&self) -> i64 {
+        self.progress(|it| it.open_records().first().copied().unwrap_or(it.acked()))
+    }
+
+    /// See [`Progress::finished`].
     pub(crate) fn finished(&self) -> i64 {
-        // in this order: a record is deferred before it is acknowledged
-        let acked = self.acked();
-        if self.has_deferred.load(Acquire) { lock(&self.deferred).limit(self.acked()) } else { acked }
+        self.progress(|it| it.finished())
     }
 
-    /// The first offset that is not finished or whose output is not stored, which is what a commit stores.
+    /// See [`Progress::settled`].
     pub(crate) fn settled(&self) -> i64 {
-        // in this order: output is released before its input finishes
-        let finished = lock(&self.deferred).limit(self.acked());
-        self.outbox.holds().map_or(finished, |held| held.min(finished))
+        self.progress(|it| it.settled())
     }
 
-    /// Passes the output of these inputs to the writer. Call this before they are acknowledged.
+    /// The position that no commit may pass, if any released output is not stored.
+    pub(crate) fn held_by_output(&self) -> Option<i64> {
+        self.progress(|it| it.released().holds())
+    }
+
+    /// See [`Progress::attempt`].
     #[inline]
-    pub(crate) fn release(&self, inputs: RangeInclusive<i64>) {
-        if self.outbox.has_staged() {
-            self.release_staged(inputs);
-        }
+    pub(crate) fn attempt(&self) -> Attempt {
+        Attempt(self.attempt.load(Acquire))
     }
 
+    /// Whether the partition must deliver nothing until more of its output is stored.
+    #[inline]
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.load(Acquire)
+    }
+
+    /// Brings the machine and the copies of its answers up to date.
     #[inline(never)]
-    fn release_staged(&self, inputs: RangeInclusive<i64>) {
-        if !self.outbox.is_transactional() {
-            self.outbox.release(inputs, self.finished());
-        } else if *inputs.start() == i64::MIN {
-            // the output of a single input stays staged until all earlier inputs have finished
-            let next = inputs.end() + 1;
-            let is_deferring = self.has_deferred.load(Acquire);
-            self.outbox.release_before(if is_deferring { lock(&self.deferred).limit(next) } else { next });
+    pub(crate) fn refresh(&self) {
+        self.with(|_| ());
+    }
+
+    /// See [`Progress::succeed`].
+    #[inline]
+    pub(crate) fn succeed(&self, inputs: Range<i64>) {
+        if self.awaits_ack.load(Acquire) {
+            self.progress(|it| it.succeed(inputs));
         }
     }
 
-    /// Releases the output of all inputs before `offset`, even of unfinished ones, because a commit names that offset.
-    pub(crate) fn declare_finished(&self, offset: i64) {
-        match self.outbox.is_transactional() {
-            true => self.outbox.release_before(offset),
-            false => self.release(i64::MIN..=offset.saturating_sub(1)),
-        }
-    }
-
-    /// Drops what was emitted for unacknowledged records, which are handled again or passed over.
-    pub(crate) fn discard_output(&self) {
-        self.outbox.discard(self.acked()..=i64::MAX);
-    }
-
-    /// Holds the settled position back at a record that is being handled. Returns the era of its receipt.
-    pub(crate) fn defer(&self, offset: i64) -> u64 {
-        let mut deferred = lock(&self.deferred);
-        self.has_deferred.store(true, Release);
-        let (first, last) = deferred.span.unwrap_or((offset, offset));
-        deferred.span = Some((first.min(offset), last.max(offset)));
-        deferred.era
-    }
-
-    pub(crate) fn is_deferring(&self) -> bool {
-        lock(&self.deferred).span.is_some()
-    }
-
-    /// Ends the deferral of the records up to and including `offset`, unless `era` is over.
-    pub(crate) fn settle(&self, era: u64, offset: i64) {
-        let mut deferred = lock(&self.deferred);
-        if deferred.era == era && deferred.span.is_some() {
-            let (held, rest) =
-                (deferred.limit(self.acked()), deferred.span.filter(|(_, last)| offset < *last));
-            deferred.span = rest.map(|(first, last)| (first.max(offset + 1), last));
-            // any staged record may be the result of the deferred ones
-            if self.outbox.is_transactional() {
-                deferred.tie = self.outbox.last_staged().map(|input| (held, input));
-                self.outbox.release_before(deferred.limit(self.acked()));
-            } else {
-                self.outbox.release(ALL, held);
-            }
-        }
-    }
-
-    pub(crate) fn settle_all(&self) {
-        let mut deferred = lock(&self.deferred);
-        match self.outbox.is_transactional() {
-            true => self.outbox.release_before(self.acked()),
-            false => self.outbox.release(ALL, deferred.limit(self.acked())),
-        }
-        (deferred.span, deferred.tie) = (None, None);
-    }
-
-    /// Moves the acknowledged position back to the settled one, because the deferred results are lost.
-    pub(crate) fn forget_deferred(&self) {
-        let mut deferred = lock(&self.deferred);
-        self.acked.store(deferred.limit(self.acked()), Release);
-        self.outbox.discard(ALL);
-        deferred.forget();
+    /// Ends the attempts at all records that are delivered and not acknowledged.
+    pub(crate) fn fail_delivered(&self) {
+        self.progress(|it| it.fail(it.acked()..self.delivered()));
     }
 
     /// Advances the fetched position over the chunk `from..to` if the chunk continues it. Chunks can overlap or leave
@@ -223,23 +245,26 @@ impl Positions {
     #[inline]
     pub(crate) fn ack(&self, next: i64) {
         debug_assert!(next <= self.delivered(), "INV-4: offset {next} acked past delivered");
-        self.release(i64::MIN..=next - 1);
         raise(&self.acked, next);
+        if self.awaits_ack.load(Acquire) {
+            self.refresh();
+        }
     }
 
     /// Moves the other positions back to the acknowledged one, and returns it.
     pub(crate) fn rewind(&self) -> i64 {
-        let _setting = lock(&self.deferred);
-        let acked = self.acked();
-        self.discard_output();
-        self.fetched.store(acked, Release);
-        self.delivered.store(acked, Release);
-        acked
+        self.progress(|progress| {
+            let acked = progress.acked();
+            progress.fail(acked..self.delivered());
+            self.fetched.store(acked, Release);
+            self.delivered.store(acked, Release);
+            acked
+        })
     }
 
     /// Moves the fetched position back to the delivered one. Records in flight are not affected.
     pub(crate) fn forget_undelivered(&self) {
-        let _setting = lock(&self.deferred);
+        let _setting = lock(&self.outbox);
         self.fetched.store(self.delivered(), Release);
     }
 

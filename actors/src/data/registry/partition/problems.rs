@@ -52,6 +52,12 @@ pub struct Retried {
 }
 
 impl Retried {
+    /// A record that has waited since `began`, without an attempt.
+    pub(in crate::data::registry) fn waiting(offset: i64, began: Instant, why: &str) -> Self {
+        let since = clock::now() - began.elapsed();
+        Self { attempts: 0, since, began, ..Self::after(None, offset, why.to_owned()) }
+    }
+
     /// The failure of a step that is repeated like a record, after the `earlier` failures.
     pub(super) fn after(earlier: Option<Self>, offset: i64, why: String) -> Self {
         let earlier = earlier.map(|it| (it.attempts.saturating_add(1), it.since, it.began));

@@ -1,33 +1,65 @@
 //! What a claim does only with `troupe.exactly.once`.
 
-use super::{NO_EPOCH, OwnedPartition};
+use super::{NO_OFFSET, OwnedPartition};
 
 impl OwnedPartition {
-    /// Copies a transactional claim to deliver from `offset`. What the committed records emit again is dropped.
-    pub(crate) fn replaying(&self, offset: i64) -> Self {
-        let replaying = self.renewed();
-        let offset = offset.min(replaying.positions.acked());
-        replaying.positions.set(offset);
-        replaying.log.set_last_epoch(replaying.evidence.reset(offset).unwrap_or(NO_EPOCH));
-        replaying
-    }
-
     /// Makes a new claim's output and offsets part of the transactions of this writer.
     pub(in crate::data::registry) fn transact(&self, writer: usize) {
+        self.transactional_writer.get_or_init(|| writer);
         self.commits.set_anchor(self.positions.acked());
-        self.outbox().transact(writer, self.positions.acked());
+        self.positions.with(|it| it.progress.transact());
     }
 
-    /// Whether the claim's last cut is not the committed position. Unless the open transaction holds that cut, the claim
-    /// can never commit again.
+    #[inline]
+    pub(crate) fn is_transactional(&self) -> bool {
+        self.transactional_writer.get().is_some()
+    }
+
+    /// Moves delivery from `from` to `offset`, but not past a record that is not finished. What finished records emit
+    /// again is dropped. Returns `false` if the claim has moved meanwhile, or its stream is reading it.
+    pub(crate) fn replay(&self, from: i64, offset: i64) -> bool {
+        self.gate.end_round() && self.positions.replay(from, offset)
+    }
+
+    /// Whether the record at `offset` is delivered only to rebuild the state of the partition's actor.
+    pub(crate) fn is_replayed(&self, offset: i64) -> bool {
+        self.is_transactional() && offset < self.positions.progress(|it| it.replayed())
+    }
+
+    /// Whether the factory of the partition's actor may still choose the claim's first position. Records before a
+    /// position that a reset had committed would count as a replay.
+    pub(crate) fn awaits_start_offset(&self) -> bool {
+        let is_loading = self.credit.has_partition_actors && !self.actor.has_loaded();
+        is_loading
+            && self.is_transactional()
+            && self.positions.acked() == NO_OFFSET
+            && self.commits.committed() == NO_OFFSET
+            && self.commits.unanswered_reset(NO_OFFSET).is_none()
+    }
+
+    /// The offset that the open transaction commits.
+    pub(crate) fn last_cut(&self) -> i64 {
+        self.positions.progress(|it| it.last_cut()).unwrap_or(NO_OFFSET)
+    }
+
+    /// Records that the transaction with the claim's last cut has committed.
+    pub(crate) fn cut_committed(&self) {
+        self.commits.set_anchor(self.last_cut());
+        self.positions.with(|it| it.progress.committed());
+    }
+
+    /// Whether the claim's last cut is not committed. Unless the open transaction holds that cut, the claim can never
+    /// commit again.
     pub(crate) fn is_void(&self) -> bool {
-        self.outbox().last_cut() != self.commits.anchor()
+        let committed = self.commits.anchor();
+        self.positions.progress(|it| it.is_cut_since(committed))
     }
 
     /// Whether finished records of a transactional claim wait for a commit.
     #[doc(hidden)]
     pub fn is_uncommitted(&self) -> bool {
-        self.outbox().is_transactional() && self.positions.finished() > self.commits.anchor()
+        let committed = self.commits.anchor();
+        self.positions.progress(|it| it.is_ahead_of(committed))
     }
 
     /// The position to which an abort rewinds; `None` without transactions, and while the claim has no position.
@@ -37,7 +69,7 @@ impl OwnedPartition {
 
     /// Keeps a transaction that still holds a cut of this released claim from sending its offset.
     pub(crate) fn leave_transactions(&self) {
-        if self.outbox().is_transactional() {
+        if self.is_transactional() {
             self.commits.supersede();
         }
     }
