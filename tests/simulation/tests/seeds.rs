@@ -1,7 +1,8 @@
 //! Runs the simulation on fixed seeds. The long run adds seeds from `TROUPE_SEED` on.
 
 use troupe_simulation::{
-    BROKER_SEEDS, CHANGE_SEEDS, Counts, PIPELINE_SEEDS, Report, SERVICE_SEEDS, replay, run,
+    BROKER_SEEDS, CHANGE_SEEDS, COMBINATION_SEEDS, Counts, PIPELINE_SEEDS, Report, SERVICE_SEEDS, replay,
+    run, unmet_pairs,
 };
 
 /// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
@@ -188,6 +189,28 @@ fn no_commit_of_a_pipeline_passes_unstored_output() {
     assert!(sum([2, BROKER_SEEDS + 4].map(|seed| check(PIPELINE_SEEDS + seed)))["outputs"] > 0);
 }
 
+fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
+    let met = Vec::from_iter(seeds.into_iter().map(|seed| check(COMBINATION_SEEDS + seed).met));
+    assert_eq!(unmet_pairs(&met), []);
+}
+
+/// If a change of timing loses a pair, `cargo sim --from 120000000000` prints the choices of further seeds.
+#[test]
+fn fixed_combinations_pass_and_meet_every_supported_pair() {
+    assert_all_pairs_meet([
+        2003, 2006, 2007, 2009, 2011, 2016, 2020, 2022, 2026, 2036, 2037, 2041, 2044, 2058, 2076, 2104, 2124,
+        2135, 2226, 2231, 2245, 2345, 2396, 2614, 2624, 2637, 2857, 3005, 3088, 3609, 3663, 3703, 3718, 3767,
+        4111, 4139, 4419,
+    ]);
+}
+
+/// An actor panics while its output is unstored, or retention has deleted its start offset.
+#[test]
+fn a_start_offset_after_a_panic_neither_loses_output_nor_restarts_the_retries() {
+    check(COMBINATION_SEEDS + 2602);
+    check(COMBINATION_SEEDS + 2211);
+}
+
 /// A record ends its actor, whose successor rewinds to before a truncation and finds another record at that offset.
 #[test]
 fn a_failure_does_not_count_against_the_record_that_replaces_a_truncated_one() {
@@ -250,8 +273,14 @@ fn many_more_seeds_pass() {
 }
 
 #[test]
+#[ignore = "long run"]
+fn many_more_combinations_pass() {
+    assert_all_pairs_meet((troupe_audit::seed(1_000)..).take(2_000));
+}
+
+#[test]
 fn a_seed_reproduces_its_run() {
-    for seed in [3, 55, BROKER_SEEDS + 52] {
+    for seed in [3, 55, BROKER_SEEDS + 52, COMBINATION_SEEDS + 33] {
         let (first, second) = (run(seed), replay(seed));
         assert_eq!(first.fingerprint, second.fingerprint, "{first}\n{second}");
         assert!(!second.trace.is_empty());

@@ -109,7 +109,8 @@ impl Attempt {
     pub fn succeed(mut self) {
         let mut journal = self.app.scene.journal();
         for record in self.records.drain(..) {
-            journal.successes.entry(Id::of(&record)).or_default().push(self.began);
+            let calls = journal.successes.entry(Id::of(&record)).or_default();
+            calls.insert(calls.partition_point(|began| *began <= self.began), self.began);
         }
     }
 }
@@ -199,8 +200,11 @@ impl Application {
     /// Pulls a stream to its end.
     pub async fn pull(self: Arc<Self>, mut stream: KafkaStream) {
         while let Some(Ok(record)) = stream.next().await {
-            if Arc::clone(&self).call(vec![record], false).await.is_err() {
-                return;
+            let (token, call) = (record.ack_token(), Arc::clone(&self).call(vec![record], false));
+            match token {
+                Ok(token) => drop(actix::spawn(async move { call.await.map(|()| token.ack()) })),
+                Err(_) if call.await.is_err() => return,
+                Err(_) => {}
             }
         }
     }

@@ -31,6 +31,11 @@ pub enum Choice {
     Timeouts,
     RetryTopics,
     Transactions,
+    /// A timer closes windows, which stay open across flushes.
+    Timers,
+    ExplicitAcks,
+    /// The operator seeks past a record instead of skipping it.
+    Seeks,
 
     SlowCalls,
     HungCalls,
@@ -48,7 +53,8 @@ pub enum Choice {
 const WAYS: &[Choice] =
     &[StreamActor, Closure, Batches, GatheredBatches, Window, ByKey, PartitionActor, Pull];
 const POLICIES: &[Choice] = &[NoPolicy, StopPartition, StopStream, Skip, DeadLetter];
-const FEATURES: &[Choice] = &[Emits, Deferral, StartAt, Timeouts, RetryTopics, Transactions];
+const FEATURES: &[Choice] =
+    &[Emits, Deferral, StartAt, Timeouts, RetryTopics, Transactions, Timers, ExplicitAcks, Seeks];
 /// A fault meets other choices only if it has occurred.
 pub const FAULTS: &[Choice] = &[
     SlowCalls,
@@ -70,6 +76,8 @@ impl Choice {
         match self {
             Deferral | StartAt => Some(PartitionActor),
             SlowWrites | RejectedWrites => Some(Emits),
+            Timers => Some(Deferral),
+            ExplicitAcks => Some(Pull),
             Aborts => Some(Transactions),
             _ => None,
         }

@@ -27,7 +27,7 @@ use crate::chance::Chance;
 use crate::history::GROUP;
 use crate::trace::Trace;
 use Choice::*;
-use application::Application;
+use application::{Application, WIDTH};
 pub use choices::{Choice, unmet_pairs};
 pub use journal::Reports;
 use journal::{Excuse, Journal};
@@ -174,7 +174,9 @@ impl Scene {
             "bootstrap.servers=broker-0:9092\ngroup.id={GROUP}\nclient.id={name}\n{protocol}\n\
              auto.offset.reset={reset}\nfetch.wait.max.ms=1000\nauto.commit.interval.ms=2000\n\
              troupe.drain.timeout.ms=5000\ntroupe.exactly.once={is_transactional}\n\
-             troupe.transaction.interval.ms=400\ntroupe.output.max.bytes={MAX_OUTPUT_BYTES}\n"
+             troupe.transaction.interval.ms=400\ntroupe.output.max.bytes={MAX_OUTPUT_BYTES}\n\
+             enable.auto.offset.store={}\ntroupe.pull.max.open.records={WIDTH}\n",
+            !self.has(ExplicitAcks)
         );
         ConsumerConfig::from_properties(&properties).map(|it| it.config).map_err(|it| format!("{it:?}"))
     }
@@ -201,7 +203,8 @@ impl Scene {
     /// Adds a second member, or shuts the older of two down.
     async fn hand_over(self: &Arc<Self>, members: &mut Vec<Member>) -> Result<(), String> {
         // a hand-over repeats nothing unless a record, its output or a flush is unfinished
-        let delays = [ByKey, StartAt, HungCalls, FailingCalls, PanickingCalls, SlowWrites, RejectedWrites];
+        let delays =
+            [ByKey, StartAt, Timers, HungCalls, FailingCalls, PanickingCalls, SlowWrites, RejectedWrites];
         if delays.into_iter().any(|it| self.has(it)) {
             self.journal().excuse(Excuse::LostProgress, Instant::now(), REBALANCE);
         }

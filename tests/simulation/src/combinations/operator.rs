@@ -31,39 +31,44 @@ pub async fn watch(app: Arc<Application>, member: ConsumerHandle) {
     }
 }
 
-async fn follow(scene: &Scene, member: &ConsumerHandle, line: &str) {
-    let Some((key, offset)) = named_record(line) else { return };
-    let began = Instant::now();
+async fn follow(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()> {
     scene.trace.log(format_args!("the operator reads: {line}"));
-    if line.contains("the stream was stopped") {
-        let outcome = member.resume([key]).await;
+    let excuse = || scene.journal().excuse(Excuse::LostProgress, Instant::now(), Duration::from_secs(10));
+    if line.ends_with("resume the partition") {
+        excuse();
+        let outcome = member.resume([partition_named(line.split(' ').next()?)?]).await;
         scene.trace.log(format_args!("the operator has resumed: {outcome:?}"));
-    } else if line.contains("is stopped at") || line.contains("max.message.bytes") {
+    } else {
+        let (key, offset) = advised_skip(line)?;
         let id = scene.id_at(&key, offset);
         scene.journal().given_up.extend(id);
-        let outcome = member.seek(&key.topic, key.partition, offset + 1).await;
-        scene.trace.log(format_args!("the operator has sought: {outcome:?}"));
-    } else {
-        return;
+        excuse();
+        let outcome = match scene.has(Seeks) {
+            true => format!("{:?}", member.seek(&key.topic, key.partition, offset + 1).await),
+            false => format!("{:?}", member.skip(&key.topic, key.partition, offset).await),
+        };
+        scene.trace.log(format_args!("the operator has given up {key}@{offset}: {outcome}"));
     }
-    scene.journal().excuse(Excuse::LostProgress, began, Duration::from_secs(5));
+    Some(())
 }
 
-/// The partition with which a line begins, and the first offset in the line.
-fn named_record(line: &str) -> Option<(TopicPartition, i64)> {
-    let offset = line.split_once("offset ")?.1.split([',', ':', ' ']).next()?;
-    Some((partition_named(line.split(' ').next()?)?, offset.parse().ok()?))
+/// The arguments of the `skip(..)` with which a line ends.
+fn advised_skip(line: &str) -> Option<(TopicPartition, i64)> {
+    let mut arguments = line.split_once("skip(")?.1.strip_suffix(')')?.split(", ");
+    let key = TopicPartition::new(arguments.next()?.trim_matches('"'), arguments.next()?.parse().ok()?);
+    Some((key, arguments.next()?.parse().ok()?))
 }
 
 /// Each stream may exceed its limit by the output of one call for each partition, or of its calls in flight.
 fn check_memory(app: &Application, status: &Status) {
     let scene = &app.scene;
-    let in_writer = status.output.as_ref().map_or(0, |it| it.unstored_records as usize);
+    // the writer still counts the unanswered batches of claims that have ended
+    let writer = status.output.as_ref().filter(|_| scene.journal().excuses.is_empty());
+    let in_writer = writer.map_or(0, |it| it.unstored_records as usize);
     let held = in_writer + app.waiting_outputs.load(SeqCst);
     let calls = if scene.has(PartitionActor) { 1 } else { WIDTH } * PARTITIONS;
     let bound = status.streams.len() * (MAX_OUTPUT_BYTES / OUTPUT_BYTES + calls);
-    // the writer still counts the unanswered batches of claims that have ended
-    if held > bound && scene.journal().excuses.is_empty() {
+    if held > bound {
         scene.violated(format!("memory: a member holds {held} output records, and the bound is {bound}"));
     }
 }

@@ -1,5 +1,6 @@
 //! The actor of one partition. With deferral it collects records in a window, whose output may be one summary.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -25,6 +26,8 @@ pub struct Summing {
     window: Vec<Id>,
     last: Option<(Record, Receipt)>,
     waiting_outputs: usize,
+    /// Shared with a running call that has closed the window.
+    closing: Rc<()>,
 }
 
 pub async fn load(app: Arc<Application>, claim: PartitionClaim) -> Result<Summing, HandlerError> {
@@ -39,7 +42,17 @@ pub async fn load(app: Arc<Application>, claim: PartitionClaim) -> Result<Summin
     }
     let summarizes = scene.has(Deferral) && scene.has(Emits) && scene.seed.is_multiple_of(2);
     let length = if summarizes || chance.once_in(4) { 3 } else { 100 };
-    Ok(Summing { app, claim, next, summarizes, length, window: Vec::new(), last: None, waiting_outputs: 0 })
+    Ok(Summing {
+        app,
+        claim,
+        next,
+        summarizes,
+        length,
+        window: Vec::new(),
+        last: None,
+        waiting_outputs: 0,
+        closing: Rc::new(()),
+    })
 }
 
 impl Summing {
@@ -47,7 +60,9 @@ impl Summing {
     fn close(&self, attempt: u64) -> HandlerResult {
         let Some((record, receipt)) = &self.last else { return Ok(()) };
         self.app.scene.journal().stored.extend(&self.window);
-        if self.summarizes {
+        if self.summarizes && self.app.scene.has(Timers) {
+            self.claim.emit(&self.app.output, result(attempt, &self.window))?;
+        } else if self.summarizes {
             self.app.output.emit(record, result(attempt, &self.window))?;
         }
         receipt.clone().acknowledge();
@@ -88,6 +103,20 @@ impl Drop for Summing {
 
 impl Actor for Summing {
     type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Context<Self>) {
+        if !self.app.scene.has(Timers) {
+            return;
+        }
+        ctx.run_interval(self.app.scene.chance.millis(200, 6_000), |this, ctx| {
+            if Rc::strong_count(&this.closing) == 1 && !this.app.is_killed.load(SeqCst) {
+                match this.close(0) {
+                    Ok(()) => this.clear(),
+                    Err(_) => ctx.stop(),
+                }
+            }
+        });
+    }
 }
 
 impl Handler<Record> for Summing {
@@ -98,8 +127,8 @@ impl Handler<Record> for Summing {
             self.app.scene.violated(format!("early record: an actor at {} got {record:?}", self.next));
         }
         let attempt = Attempt::begin(&self.app, vec![record.clone()]);
-        let closes = self.window.len() >= self.length;
-        let closed = if closes { self.close(attempt.number) } else { Ok(()) };
+        let closing = (self.window.len() >= self.length).then(|| Rc::clone(&self.closing));
+        let closed = if closing.is_some() { self.close(attempt.number) } else { Ok(()) };
         let emitted = closed.and_then(|()| attempt.emit(self.summarizes));
         let call = async move {
             emitted?;
@@ -107,7 +136,7 @@ impl Handler<Record> for Summing {
         };
         Box::pin(call.into_actor(self).map(move |attempt, this, _| {
             attempt?.succeed();
-            if closes {
+            if closing.is_some() {
                 this.clear();
             }
             this.add(record);
@@ -119,7 +148,11 @@ impl Handler<Record> for Summing {
 impl Handler<Flush> for Summing {
     type Result = ResponseActFuture<Self, HandlerResult>;
 
-    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> Self::Result {
+    fn handle(&mut self, flush: Flush, _: &mut Context<Self>) -> Self::Result {
+        if self.app.scene.has(Timers) && !flush.is_forced {
+            flush.keep_open();
+            return Box::pin(fut::ready(Ok(())));
+        }
         let app = Arc::clone(&self.app);
         let waited = async move {
             sleep(app.scene.chance.millis(0, 30)).await;
