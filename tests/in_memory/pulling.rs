@@ -230,3 +230,17 @@ fn a_topic_is_read_to_its_end_without_a_group() {
         assert_mentions(&zookeeper_only.unwrap_err().to_string(), &["bootstrap.servers"]);
     });
 }
+
+#[test]
+fn settings_that_need_a_handler_are_reported_with_the_alternative() {
+    let (log, _guard) = Log::begin();
+    for subscription in [
+        topic(),
+        topic().on_failure(retry(1)),
+        topic().timeout(secs(1)),
+        topic().in_flight(InFlight::window(2)),
+    ] {
+        let _pulled = subscription.pull();
+    }
+    assert_eq!(log.lines().filter(|it| it.contains("or use handle_async")).count(), 3);
+}

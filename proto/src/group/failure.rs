@@ -20,7 +20,7 @@ const RETRIES: u32 = 10;
 #[non_exhaustive]
 pub enum Then {
     /// Stop the record's partition (the default). The partition stays owned and the record unacknowledged, until a
-    /// resume, a seek or the next claim. The stream's other partitions continue.
+    /// resume, a skip, a seek or the next claim. The stream's other partitions continue.
     #[default]
     StopPartition,
     /// Stop all partitions of the record's stream, including those assigned later.

@@ -294,8 +294,16 @@ impl Progress {
     /// Every record before `next` has succeeded, is given up, or is open.
     #[inline]
     pub fn advance(&mut self, next: i64) {
-        if self.acked < next {
-            self.advance_to(next);
+        if next <= self.acked {
+            return;
+        }
+        let is_quiet = self.actions.is_empty() && self.staging.is_empty();
+        match &mut self.deferred {
+            // behind a deferred record, such a call finishes and releases nothing
+            Some((_, last)) if is_quiet => {
+                (*last, self.acked) = (self.deferring.take().unwrap_or(*last), next)
+            }
+            _ => self.advance_to(next),
         }
     }
 

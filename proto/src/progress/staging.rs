@@ -80,6 +80,11 @@ impl Staging {
         removed
     }
 
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.tail.is_empty() && self.overtaken.is_empty()
+    }
+
     /// The memory of the records that are not released.
     #[inline]
     pub(super) fn memory(&self) -> usize {

@@ -1,11 +1,13 @@
 //! The handler actor that stands for an async function or closure.
 
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context as Task, Poll};
 
 use actix::prelude::*;
-use futures_util::FutureExt as _;
+use pin_project_lite::pin_project;
 
 use crate::actors::stream_queue::panic_error;
 use crate::data::record::{HandlerError, HandlerResult};
@@ -35,10 +37,24 @@ where
 
     fn handle(&mut self, message: M, _: &mut Context<Self>) -> Self::Result {
         let function = Rc::clone(&self.0);
-        let call = AssertUnwindSafe(async move { function(message).await.map_err(Into::into) });
-        // a new actor would have the same closure, and the end of this one would cancel the other calls
-        Box::pin(
-            call.catch_unwind().map(|it| it.unwrap_or_else(|panic| Err(panic_error("handler", &*panic)))),
-        )
+        Box::pin(Caught { call: async move { function(message).await.map_err(Into::into) } })
+    }
+}
+
+pin_project! {
+    /// A call whose panic is its error. A new actor would have the same closure, and the end of this one would cancel the
+    /// other calls.
+    struct Caught<F> {
+        #[pin]
+        call: F,
+    }
+}
+
+impl<F: Future<Output = HandlerResult>> Future for Caught<F> {
+    type Output = HandlerResult;
+
+    fn poll(self: Pin<&mut Self>, task: &mut Task<'_>) -> Poll<HandlerResult> {
+        catch_unwind(AssertUnwindSafe(|| self.project().call.poll(task)))
+            .unwrap_or_else(|panic| Poll::Ready(Err(panic_error("handler", &*panic))))
     }
 }

@@ -139,9 +139,12 @@ impl<D: Decoder> Subscription<D> {
 
     /// Lets the application pull the records: as bytes from [`ConsumerHandle::streams`](crate::ConsumerHandle::streams),
     /// or decoded from [`ConsumerHandle::decoded_streams`](crate::ConsumerHandle::decoded_streams). The failure policy,
-    /// the timeout and the in-flight limit do not apply.
+    /// the timeout and the in-flight limit do not apply, and setting one logs a warning.
     pub fn pull(self) -> Subscribed {
-        let Self { topics, streams, decoder, .. } = self;
+        let Self { topics, streams, decoder, handling } = self;
+        if handling.has_policy || handling.timeout.is_some() || !handling.in_flight.is_one() {
+            tracing::warn!(%topics, "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use handle_async");
+        }
         let decoder: Arc<dyn Decoder<Output = D::Output>> = Arc::new(decoder);
         let decoder = Some((Box::new(decoder) as _, std::any::type_name::<D::Output>()));
         Subscribed { topics, streams, handler: None, decoder }

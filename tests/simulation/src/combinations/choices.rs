@@ -83,7 +83,7 @@ impl Choice {
         }
     }
 
-    /// Whether the API cannot express the pair, or the start refuses it.
+    /// Whether the API cannot express the pair, the start refuses it, or a pulled stream ignores it with a warning.
     fn excludes(self, other: Self) -> bool {
         match (self.min(other), self.max(other)) {
             (

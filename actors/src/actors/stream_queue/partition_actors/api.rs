@@ -120,7 +120,7 @@ impl PartitionClaim {
         else {
             return Receipt { claim: Weak::new(), attempt: Attempt::default(), offset };
         };
-        claim.positions.progress(|it| it.defer(offset, attempt));
+        claim.positions.defer(offset, attempt);
         Receipt { claim: Arc::downgrade(claim), attempt, offset }
     }
 }

@@ -129,7 +129,7 @@ fn output_that_races_with_its_acknowledgement_is_refused_or_holds_the_commit() {
 fn a_receipt_that_races_with_the_end_of_its_call_takes_effect() {
     loom::model(|| {
         let positions = Arc::new(handling(true));
-        positions.progress(|it| it.defer(0, Attempt(0)));
+        positions.defer(0, Attempt(0));
         let upload = beside(&positions, |it| it.progress(|it| it.receipt(0, Attempt(0), Caller::Other)));
         positions.ack(1);
         upload.join().unwrap();

@@ -208,6 +208,18 @@ impl Positions {
         self.with(|_| ());
     }
 
+    /// See [`Progress::defer`].
+    #[inline]
+    pub(crate) fn defer(&self, offset: i64, attempt: Attempt) {
+        let mut outbox = lock(&self.outbox);
+        outbox.progress.advance(self.acked());
+        outbox.progress.defer(offset, attempt);
+        // without staged output there is nothing to publish
+        if self.awaits_ack.load(Acquire) {
+            self.publish(&mut outbox);
+        }
+    }
+
     /// See [`Progress::succeed`].
     #[inline]
     pub(crate) fn succeed(&self, inputs: Range<i64>) {
