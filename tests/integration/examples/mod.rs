@@ -11,3 +11,4 @@ mod printing;
 mod process;
 mod totals;
 mod web;
+mod windows;
