@@ -1,5 +1,7 @@
 //! The program of a member process. It joins each group, journals what its handlers receive, and emits an output for it.
 
+use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,8 +9,8 @@ use std::time::Duration;
 use actix::prelude::*;
 use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use kafka_troupe::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, ConsumerConfig, ConsumerSystem, HandlerResult,
-    Outgoing, Output, OwnershipLost, Record,
+    BeforeReleasingPartitions, BeforeStartingPartitions, ConsumerConfig, ConsumerSystem, Flush, Gather,
+    HandlerResult, Outgoing, Output, OwnershipLost, PartitionClaim, Record, Subscribed, Subscription,
 };
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::prelude::*;
@@ -33,7 +35,7 @@ pub struct Args {
     plain_commits: bool,
 }
 
-/// How a member's handlers behave. They read it from a file before each record.
+/// How a member's handlers behave. They read it from a file before each call.
 #[derive(Clone, Copy)]
 pub enum Behaviour {
     /// Every tenth record blocks for 20 ms.
@@ -75,6 +77,46 @@ struct Worker {
 }
 
 impl Worker {
+    /// Each member consumes in another way, so that partitions move between all of them.
+    fn subscribe(self, member: usize) -> Subscribed {
+        let topic = Subscription::topic(TOPIC);
+        match member {
+            0 => topic.handle(move || self.clone()),
+            1 => topic.handle_async(async move |record| self.call(&[record])),
+            2 => {
+                topic.handle_batches_async(4, async move |batch| self.call(&Vec::from_iter(batch.records())))
+            }
+            3 => topic.handle_gathered_async(Gather::records(4), async move |batch| self.call(&batch)),
+            _ => topic
+                .flush_after(Duration::from_secs(1))
+                .handle_partitions(async move |claim| Ok::<_, Infallible>(Deferring(self.clone(), claim))),
+        }
+    }
+
+    /// Handles the records of one call, which counts as one delivery for each of their partitions.
+    fn call(&self, records: &[Record]) -> HandlerResult {
+        let mut partitions = BTreeSet::new();
+        for first in records.iter().filter(|it| partitions.insert(it.partition())) {
+            self.journal.delivered(first.partition(), first.offset())?;
+        }
+        std::thread::sleep(Duration::from_millis(match Behaviour::read(&self.behaviour) {
+            Behaviour::Slow => 1000,
+            Behaviour::Stuck => 10_000,
+            Behaviour::Panicking if fastrand::u8(..10) == 0 => {
+                self.emit(&records[0], OF_FAILED_ATTEMPT)?;
+                self.journal.panicked()?;
+                panic!("an injected panic");
+            }
+            _ if records.iter().any(|it| it.offset() % 10 == 0) => 20,
+            _ => 0,
+        }));
+        for record in records {
+            self.emit(record, &outputs::value(record.partition(), &record.text()))?;
+            self.journal.handled(record.partition(), record.offset(), &record.text())?;
+        }
+        Ok(())
+    }
+
     fn emit(&self, record: &Record, value: &str) -> HandlerResult {
         let key = outputs::key(record.partition(), record.offset());
         let outgoing = Outgoing::to(self.target.as_str()).key(key).value(value);
@@ -94,23 +136,34 @@ impl Handler<Record> for Worker {
     type Result = HandlerResult;
 
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-        if record.topic() == OTHER_TOPIC {
-            return Ok(self.journal.handled_other()?);
+        self.call(&[record])
+    }
+}
+
+/// The actor of one partition, which acknowledges its records in fives.
+struct Deferring(Worker, PartitionClaim);
+
+impl Actor for Deferring {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Deferring {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        let receipt = self.1.defer(&record);
+        if record.offset() % 5 == 0 {
+            receipt.acknowledge();
         }
-        self.journal.delivered(record.partition(), record.offset())?;
-        std::thread::sleep(Duration::from_millis(match Behaviour::read(&self.behaviour) {
-            Behaviour::Slow => 1000,
-            Behaviour::Stuck => 10_000,
-            Behaviour::Panicking if fastrand::u8(..10) == 0 => {
-                self.emit(&record, OF_FAILED_ATTEMPT)?;
-                self.journal.panicked()?;
-                panic!("an injected panic");
-            }
-            _ if record.offset() % 10 == 0 => 20,
-            _ => 0,
-        }));
-        self.emit(&record, &outputs::value(record.partition(), &record.text()))?;
-        Ok(self.journal.handled(record.partition(), record.offset(), &record.text())?)
+        self.0.call(&[record])
+    }
+}
+
+impl Handler<Flush> for Deferring {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
+        Ok(())
     }
 }
 
@@ -164,13 +217,13 @@ async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
         target,
         is_detached: args.detached_output,
     };
-    let (journal, other) = (Arc::clone(&worker.journal), worker.clone());
+    let (journal, other) = (Arc::clone(&worker.journal), Arc::clone(&worker.journal));
     let builder = builder
         .rebalance_listener(worker.clone().start())
         // the audit needs each `started` line before the first delivery, also after a pause
         .rebalance_listener_timeout(Duration::from_secs(600))
-        .handle(TOPIC, 1, move || worker.clone())
-        .handle(OTHER_TOPIC, 1, move || other.clone());
+        .subscription(worker.subscribe(args.index))
+        .subscription(Subscription::topic(OTHER_TOPIC).handle_async(async move |_| other.handled_other()));
     let member = builder.start().await?;
     actix::spawn(reports.journal_skips(member.clone(), journal));
     println!("{:?}", member.run_until_terminated().await?);
