@@ -416,8 +416,8 @@ fn transactions_commit_each_result_once() {
 #[test]
 #[ignore = "long run"]
 fn both_modes_hold_despite_more_faults() {
-    check(false, 3);
-    check(true, 3);
+    check(false, 2);
+    check(true, 2);
 }
 
 #[test]

@@ -117,11 +117,13 @@ fn a_window_stays_open_across_flushes_and_owners_until_a_record_or_a_timer_close
 #[test]
 fn an_abort_of_output_without_any_input_does_not_stall_the_partition() {
     run_exactly_once(async |cluster| {
-        let _member = windows(cluster, ON, true).await;
+        let member = windows(cluster, ON, true).await;
         once(cluster, ApiKey::AddPartitionsToTxn, Fate::Refuse(90));
-        sleep(secs(15)).await;
+        // by then, output that had stayed behind would be reported as unstored
+        sleep(secs(27)).await;
+        assert_eq!(member.health().await, Health::Healthy);
         produce(cluster, &["a"]);
-        sleep(secs(20)).await;
+        sleep(secs(10)).await;
         assert_progress(cluster, "[a]", 1);
     });
 }
