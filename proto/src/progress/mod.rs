@@ -301,7 +301,7 @@ impl Progress {
         match &mut self.deferred {
             // behind a deferred record, such a call finishes and releases nothing
             Some((_, last)) if is_quiet => {
-                (*last, self.acked) = (self.deferring.take().unwrap_or(*last), next)
+                (*last, self.acked) = (self.deferring.take().unwrap_or(*last), next);
             }
             _ => self.advance_to(next),
         }
