@@ -42,6 +42,9 @@ macro_rules! declare {
             $( pub(super) $field: Option<$ty>, )+
             /// The value of `enable.auto.commit`.
             pub(super) java_auto_commit: Option<Result<bool, String>>,
+            /// The properties that only a producer has.
+            pub(super) delivery_timeout: Option<Duration>,
+            pub(super) max_block: Option<Duration>,
             /// Every key that was set, with its latest text; `None` if that value was typed.
             pub(super) given: BTreeMap<String, Option<Secret>>,
             pub(super) assignors: Vec<Assignor>,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 
+use super::producer::keys::advice_for_member;
 use super::property::{Known, keys};
 use super::strays::Previous;
 use super::{
@@ -57,6 +58,11 @@ impl ConsumerConfigBuilder {
             let (key, text) = (key_of(rest), value.as_ref().to_string_lossy());
             let is_known = keys().any(|known| known == key) || !matches!(Known::of(&key), Known::No);
             if !is_known && (prefix.is_empty() || text.is_empty() || is_of_a_service(&name, &text)) {
+                // a producer reads the text, and a member gets no warning
+                if !text.is_empty() && advice_for_member(&key).is_some() {
+                    self.given.insert(key.clone(), Some(text.as_ref().into()));
+                    self.variables.by_key.insert(key, (name, text.as_ref().into()));
+                }
                 continue;
             }
             self.previous = Previous::Irrelevant;

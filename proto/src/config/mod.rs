@@ -35,6 +35,7 @@ pub mod java_properties;
 mod nearest;
 mod offset_reset;
 mod old_consumer;
+mod producer;
 mod property;
 mod providers;
 mod security;
@@ -56,6 +57,9 @@ pub use iso_duration::parse as parse_duration;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use nearest::nearest;
 pub use offset_reset::OffsetReset;
+pub use producer::ProducerConfig;
+#[doc(hidden)]
+pub use producer::keys::producer_properties;
 pub use property::{Effect, Property, RENAMED, properties};
 pub use security::{
     Credentials, KerberosConfig, OAuthConfig, OAuthToken, SaslConfig, Secret, SecurityConfig, Store,

@@ -8,6 +8,7 @@ use super::errors::PropertyNotice;
 use super::nearest::{nearest, unprefixed};
 use super::offset_reset::OffsetReset;
 use super::old_consumer::NEVER_ACTED_ON;
+use super::producer::keys::{APPLIED, advice_for_member};
 use super::providers::Providers;
 use super::security;
 use super::table::{ConsumerConfigBuilder, TABLE};
@@ -99,8 +100,9 @@ pub(super) fn advice(key: &str) -> Option<String> {
             "the line may be part of a secret; join it to the line before it, or remove it".to_owned(),
         );
     }
-    lookup(NEVER_ACTED_ON, key).map(str::to_owned).or_else(|| {
+    lookup(NEVER_ACTED_ON, key).map(str::to_owned).or_else(|| advice_for_member(key)).or_else(|| {
         let meant = nearest(key, keys()).or_else(|| nearest(&unprefixed(key), keys()));
+        let meant = meant.or_else(|| nearest(key, APPLIED.iter().map(|(key, ..)| *key)));
         meant.filter(|meant| *meant != key).map(|meant| format!("did you mean {meant}?"))
     })
 }

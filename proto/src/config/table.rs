@@ -266,23 +266,23 @@ declare! {
         }
         compression_type: String {
             "compression.type", "none, gzip, snappy, lz4 or zstd", default "none";
-            "The codec of the records that an `Output` writes. gzip replaces zstd for brokers before 2.1, and lz4 for brokers before 0.10. Checked when a member with an `Output` starts."
+            "The codec of the records of an `Output` or a `Producer`, and of dead letters and retries. gzip replaces zstd for brokers before 2.1, and lz4 for brokers before 0.10. A single record that its topic refuses as too large is tried once more with gzip. Checked when a `Producer` or a member with an `Output` starts."
         }
         partitioner: String {
             "partitioner", "murmur2_random or consistent_random", default "murmur2_random";
-            "How an `Output` maps keys to partitions: like the Java producer, or with `consistent_random` like the default of librdkafka. All producers of a topic must agree. Checked when a member with an `Output` starts."
+            "How an `Output` or a `Producer` maps keys to partitions: like the Java producer, or with `consistent_random` like the default of librdkafka. All producers of a topic must agree. Checked when a `Producer` or a member with an `Output` starts."
         }
         output_linger: Duration {
             "troupe.output.linger.ms", "milliseconds", default "5", check checks::millis::<0>;
-            "How long emitted records are gathered before they are sent. The wait ends early once one input partition has emitted 512 KiB. Lower values reduce latency, but send smaller batches and use more CPU time."
+            "How long emitted records are gathered before they are sent. The wait ends early once one input partition has emitted 512 KiB, or when the caller of a `Producer` awaits its record. Lower values reduce latency, but send smaller batches and use more CPU time."
         }
         output_max_bytes: u32 {
             "troupe.output.max.bytes", "bytes", default "33554432", check checks::at_least::<1>;
-            "The emitted bytes per stream that may wait to be stored. A partition stops delivering while its own unstored output exceeds what is left of this."
+            "The emitted bytes per stream that may wait to be stored. A partition stops delivering while its own unstored output exceeds what is left of this. For a `Producer`, the size of its buffer."
         }
         output_record_max_bytes: u32 {
             "troupe.output.record.max.bytes", "bytes", default "1048576", check checks::at_least::<1>;
-            "The maximum size of the key, value and headers of one record of an `Output`, before compression. A larger record is refused at once, so that the failure policy applies to its input."
+            "The maximum size of the key, value and headers of one record of an `Output` or a `Producer`, before compression. A larger record is refused at once, so that the failure policy applies to its input."
         }
     }
     not_acted_on {

@@ -29,6 +29,8 @@ const NEEDED: [&str; 8] = [
 ];
 
 /// The health of a member, for probes and alerts.
+///
+/// A producer is `Suspended` until a broker has responded, then `Healthy` or `Failing`, and `Ended` once it is closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Health {
@@ -94,6 +96,17 @@ impl Health {
         } else {
             Self::Healthy
         }
+    }
+}
+
+/// The health of a producer. `problem` says why it is failing.
+#[doc(hidden)]
+pub fn of_producer(has_connected: bool, is_closed: bool, problem: Option<&str>) -> Health {
+    match problem {
+        _ if is_closed => Health::Ended,
+        Some(why) => Health::Failing { why: vec![why.to_owned()] },
+        None if has_connected => Health::Healthy,
+        None => Health::Suspended,
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::config::{ConsumerConfig, ProducerConfig};
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -100,6 +100,14 @@ impl Registry {
         std::thread::Builder::new().name("troupe-schemas".to_owned()).spawn(run).map_err(failed)?;
         let handle = handle.recv().map_err(std::io::Error::other).flatten().map_err(failed)?;
         Ok(Self::new(client, config.capacity, Some((handle, stop))))
+    }
+
+    /// Like [`from_config`](Self::from_config), with the configuration of a producer.
+    ///
+    /// # Errors
+    /// [`AvroError::Config`] if the URL is missing, or if one of the registry's properties is invalid.
+    pub fn from_producer_config(config: &ProducerConfig) -> Result<Self, AvroError> {
+        Self::from_config(config.client())
     }
 
     pub(crate) fn new(

@@ -82,7 +82,7 @@ impl ConsumerConfigBuilder {
     }
 
     /// Whether brokers are named, even by an invalid value.
-    fn has_brokers(&self) -> bool {
+    pub(super) fn has_brokers(&self) -> bool {
         let is_given = self.given.contains_key(BOOTSTRAP_SERVERS);
         self.bootstrap_servers.as_ref().map_or(is_given, |servers| !servers.is_empty())
     }
@@ -225,14 +225,14 @@ impl ConsumerConfigBuilder {
     }
 
     /// Sets `property` to the text that was given for `key`, if any.
-    fn apply(&mut self, key: &str, property: &str) {
+    pub(super) fn apply(&mut self, key: &str, property: &str) {
         if let Some(property) = Known::in_table(property) {
             self.reread(key, property.set);
         }
     }
 
     /// Parses the text of `key` with `set`, whose outcome replaces the key's notices and errors.
-    fn reread(&mut self, key: &str, set: fn(&mut Self, &str) -> Result<(), String>) {
+    pub(super) fn reread(&mut self, key: &str, set: fn(&mut Self, &str) -> Result<(), String>) {
         self.notices.retain(|notice| notice.key() != key);
         let Some(Some(given)) = self.given.get(key).cloned() else { return };
         let given = given.expose();
@@ -252,7 +252,7 @@ impl ConsumerConfigBuilder {
     }
 
     /// Removes the notices and errors of `key`.
-    fn forget(&mut self, key: &str) {
+    pub(super) fn forget(&mut self, key: &str) {
         self.notices.retain(|notice| notice.key() != key);
         self.record(key, Ok(()));
     }

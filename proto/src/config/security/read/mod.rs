@@ -52,6 +52,14 @@ impl SecurityBuilder {
         self.typed.zookeeper != Default::default()
     }
 
+    /// Removes the settings for ZooKeeper.
+    pub fn without_zookeeper(mut self) -> Self {
+        self.typed.zookeeper = Default::default();
+        self.values.retain(|key, _| !key.starts_with("zookeeper."));
+        self.lookalikes.retain(|_, (switch, _)| *switch == PROTOCOL);
+        self
+    }
+
     /// Returns the settings, and a notice for each property that has no effect. Unless the client
     /// `may_use_zookeeper`, an unusable ZooKeeper section of the JAAS file is no error.
     pub fn build(

@@ -1,0 +1,226 @@
+//! What a producer does with each key of Java's `ProducerConfig` and of librdkafka.
+
+use super::values;
+use crate::config::ConsumerConfigBuilder;
+use crate::config::coordination::keys::{ALIASES, ignored, lookup};
+use crate::config::property::{Known, RENAMED};
+
+pub const DELIVERY_TIMEOUT: &str = "delivery.timeout.ms";
+pub const LINGER: &str = "troupe.output.linger.ms";
+const MAX_BLOCK: &str = "max.block.ms";
+const BUFFER: &str = "troupe.output.max.bytes";
+const RECORD_SIZE: &str = "troupe.output.record.max.bytes";
+
+/// The properties of the table that a producer applies too.
+const COMMON: &[&str] = &[
+    "bootstrap.servers",
+    "client.id",
+    "socket.timeout.ms",
+    "refresh.leader.backoff.ms",
+    "troupe.shutdown.timeout.ms",
+    "compression.type",
+    "partitioner",
+    LINGER,
+    BUFFER,
+    RECORD_SIZE,
+];
+
+type Set = fn(&mut ConsumerConfigBuilder, &str) -> Result<(), String>;
+
+/// The keys that only a producer applies, each with its property. Of two keys for one property, the first applies.
+pub const APPLIED: &[(&str, &str, Set)] = &[
+    (DELIVERY_TIMEOUT, DELIVERY_TIMEOUT, values::delivery_timeout),
+    ("message.timeout.ms", DELIVERY_TIMEOUT, values::delivery_timeout),
+    (MAX_BLOCK, MAX_BLOCK, values::max_block),
+    ("linger.ms", LINGER, values::linger),
+    ("queue.buffering.max.ms", LINGER, values::linger),
+    ("buffer.memory", BUFFER, values::buffer::<1>),
+    ("queue.buffering.max.kbytes", BUFFER, values::buffer::<1024>),
+    ("max.request.size", RECORD_SIZE, values::record_size),
+    ("message.max.bytes", RECORD_SIZE, values::record_size),
+    ("compression.codec", "compression.type", values::codec),
+];
+
+/// The response to keys that set nothing.
+pub struct Answer {
+    pub keys: &'static str,
+    /// The values that describe what a producer does anyway.
+    accepted: &'static str,
+    pub otherwise: Otherwise,
+    /// The reason, or the counterpart.
+    pub about: &'static str,
+}
+
+pub enum Otherwise {
+    Warn,
+    /// Ignoring the value would weaken a guarantee, or move keys to other partitions.
+    Fail,
+}
+
+impl Answer {
+    /// An empty value asks for nothing.
+    pub fn accepts(&self, value: &str) -> bool {
+        value.is_empty() || self.accepted.split_whitespace().any(|it| it.eq_ignore_ascii_case(value))
+    }
+}
+
+const fn warn(keys: &'static str, accepted: &'static str, about: &'static str) -> Answer {
+    Answer { keys, accepted, otherwise: Otherwise::Warn, about }
+}
+
+const fn fail(keys: &'static str, accepted: &'static str, about: &'static str) -> Answer {
+    Answer { keys, accepted, otherwise: Otherwise::Fail, about }
+}
+
+const NO_TRANSACTIONS: &str =
+    "a Producer has no transactions; a member with troupe.exactly.once writes its Output in them";
+const OWN_PARTITIONS: &str =
+    "a key decides its partition; set partitioner, or each record's partition with Outgoing::partition";
+
+pub const ANSWERS: &[Answer] = &[
+    fail("transactional.id", "", NO_TRANSACTIONS),
+    fail("transaction.two.phase.commit.enable", "false", NO_TRANSACTIONS),
+    fail(
+        "partitioner.class",
+        "org.apache.kafka.clients.producer.internals.DefaultPartitioner",
+        OWN_PARTITIONS,
+    ),
+    fail("partitioner.ignore.keys", "false", OWN_PARTITIONS),
+    fail(
+        "enable.gapless.guarantee",
+        "false",
+        "a rejected record fails alone; to stop at the first failure, await each send",
+    ),
+    warn(
+        "acks request.required.acks",
+        "all -1",
+        "every record waits for all in-sync replicas; to continue without waiting, call enqueue",
+    ),
+    warn("enable.idempotence", "true", "writes are idempotent whenever the brokers support it"),
+    warn("retries message.send.max.retries", "2147483647", "a record is retried until delivery.timeout.ms"),
+    warn(
+        "max.in.flight.requests.per.connection max.in.flight",
+        "5",
+        "up to five batches per partition are in flight, and retries keep their order",
+    ),
+    warn("queuing.strategy", "fifo", "each partition's records are stored in order"),
+    warn("transaction.timeout.ms", "", NO_TRANSACTIONS),
+    warn(
+        "batch.size batch.num.messages queue.buffering.backpressure.threshold",
+        "",
+        "batches grow with the load; to gather records for longer, raise linger.ms",
+    ),
+    warn(
+        "queue.buffering.max.messages buffer.memory.allocation.strategy message.copy.max.bytes",
+        "",
+        "records are copied to a buffer whose only limit is buffer.memory",
+    ),
+    warn(
+        "compression.level compression.gzip.level compression.lz4.level compression.zstd.level",
+        "",
+        "each codec has a fixed level; choose the codec with compression.type",
+    ),
+    warn(
+        "sticky.partitioning.linger.ms partitioner.adaptive.partitioning.enable \
+         partitioner.availability.timeout.ms partitioner.rack.aware client.rack",
+        "",
+        "the producer spreads records without a key; to choose their partition, call Outgoing::partition",
+    ),
+    warn("key.serializer value.serializer", "", "pass bytes to Outgoing, for example from an avro::Encoder"),
+    warn(
+        "delivery.report.only.error produce.offset.report",
+        "",
+        "await a Delivery for its offset, or drop it and let flush count the failures",
+    ),
+    warn("allow.auto.create.topics", "false", "a producer never creates a topic; use troupe topics create"),
+    warn(
+        "interceptor.classes plugin.library.paths",
+        "",
+        "interceptors are not supported; change the record before you send it",
+    ),
+    warn(
+        "metadata.max.age.ms metadata.max.idle.ms topic.metadata.refresh.interval.ms \
+         topic.metadata.refresh.sparse topic.metadata.propagation.max.ms topic.blacklist",
+        "",
+        "a producer refreshes the metadata of its topics at a fixed interval, and after errors",
+    ),
+    warn(
+        "reconnect.backoff.ms reconnect.backoff.max.ms reconnect.backoff.jitter.ms retry.backoff.max.ms \
+         topic.metadata.refresh.fast.interval.ms topic.metadata.refresh.fast.cnt",
+        "",
+        "use retry.backoff.ms",
+    ),
+    warn("api.version.request.timeout.ms bootstrap.resolve.timeout.ms", "", "use request.timeout.ms"),
+    warn("socket.receive.buffer.bytes", "", "the operating system sizes socket buffers"),
+    warn(
+        "receive.message.max.bytes socket.blocking.max.ms socket.max.fails broker.address.ttl",
+        "",
+        "this part of connection handling is not configurable",
+    ),
+    warn(
+        "builtin.features enabled_events enable.random.seed internal.termination.signal log.queue log.thread.name",
+        "",
+        "it concerns only the internals of librdkafka",
+    ),
+];
+
+/// The keys of other consumers that a member does not apply.
+const OF_CONSUMERS: &str = "key.deserializer value.deserializer max.poll.records enable.partition.eof \
+    queued.min.messages queued.max.messages.kbytes default.api.timeout.ms fetch.error.backoff.ms \
+    fetch.queue.backoff.ms coordinator.query.interval.ms group.protocol.type";
+
+fn answer(key: &str) -> Option<&'static Answer> {
+    ANSWERS.iter().find(|answer| answer.keys.split_whitespace().any(|it| it == key))
+}
+
+/// Whether a member and a producer both apply the key.
+pub fn is_common(key: &str) -> bool {
+    COMMON.contains(&lookup(ALIASES, key).unwrap_or(key))
+}
+
+/// Whether the key is meant for a member. Where there is a group, that includes what only a member applies but other
+/// producers also have, such as `client.rack`.
+pub fn is_for_member(key: &str, has_group: bool) -> bool {
+    if is_common(key) || (!has_group && answer(key).is_some()) {
+        return false;
+    }
+    Known::in_table(key).is_some()
+        || lookup(ALIASES, key).is_some()
+        || key.starts_with("zookeeper.")
+        || RENAMED.iter().any(|(old, _)| *old == key)
+        || OF_CONSUMERS.split_whitespace().any(|it| it == key)
+}
+
+/// Tells a member about a key that only a producer knows.
+pub fn advice_for_member(key: &str) -> Option<String> {
+    match APPLIED.iter().find(|(applied, ..)| *applied == key) {
+        Some((_, property, _)) if is_common(property) => {
+            Some(format!("only a Producer applies it; for a member's output, use {property}"))
+        }
+        Some(_) => Some("only a Producer applies it".to_owned()),
+        None if ignored().any(|(ignored, _)| ignored == key) => None,
+        None => answer(key).map(|_| "a member has no such setting".to_owned()),
+    }
+}
+
+/// The rows of the manual: keys, separated by white space, and what a producer does with them.
+pub fn producer_properties() -> impl Iterator<Item = (String, String)> {
+    let common = (COMMON.join(" "), "Applied.".to_owned());
+    let aliases = ALIASES.iter().copied().filter(|(key, _)| is_common(key));
+    let aliases = aliases
+        .chain(APPLIED.iter().map(|&(key, property, _)| (key, property)))
+        .filter(|(key, property)| key != property)
+        .map(|(key, property)| (key.to_owned(), format!("Applied as `{property}`.")));
+    let answers = ANSWERS.iter().map(|answer| {
+        let verdict = match answer.otherwise {
+            Otherwise::Warn => "Warning",
+            Otherwise::Fail => "Error",
+        };
+        let unless = match answer.accepted {
+            "" => String::new(),
+            values => format!(", unless `{}`", values.replace(' ', "` or `")),
+        };
+        (answer.keys.to_owned(), format!("{verdict}{unless}: {}.", answer.about))
+    });
+    [common].into_iter().chain(aliases).chain(answers)
+}

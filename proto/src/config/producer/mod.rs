@@ -1,0 +1,216 @@
+//! The configuration of a producer that belongs to no group.
+//!
+//! The builder reads every key as a member does, and keeps its text. A producer drops the group's keys, and reads its
+//! own again.
+
+pub(super) mod keys;
+mod values;
+
+use std::time::Duration;
+
+use self::keys::{ANSWERS, APPLIED, DELIVERY_TIMEOUT, LINGER, Otherwise};
+use super::coordination::keys::BROKER_LIST;
+use super::coordination::name_aliases;
+use super::errors::Unreported;
+use super::{
+    BOOTSTRAP_SERVERS, ConfigError, ConfigErrors, ConsumerConfig, ConsumerConfigBuilder, Coordination,
+    Parsed, PropertyNotice,
+};
+
+const DEFAULT_CLIENT_ID: &str = "troupe-producer";
+const DEFAULT_DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
+const DEFAULT_MAX_BLOCK: Duration = Duration::from_secs(60);
+const EXACTLY_ONCE: &str = "troupe.exactly.once";
+
+/// A validated configuration of a `Producer`, from [`ConsumerConfigBuilder::build_producer`].
+///
+/// ```
+/// use kafka_troupe_proto::config::ProducerConfig;
+///
+/// let config = ProducerConfig::builder()
+///     .bootstrap_servers("kafka1:9092,kafka2:9092")
+///     .property("delivery.timeout.ms", "30000")
+///     .build_producer()?;
+/// # Ok::<(), kafka_troupe_proto::config::ConfigErrors>(())
+/// ```
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ProducerConfig {
+    client: ConsumerConfig,
+    delivery_timeout: Duration,
+    max_block: Duration,
+}
+
+impl ProducerConfig {
+    /// Starts a configuration, with the builder that members also use. It needs only `bootstrap_servers`.
+    pub fn builder() -> ConsumerConfigBuilder {
+        ConsumerConfigBuilder::default()
+    }
+
+    /// The settings that a producer has in common with a member. Those of the group are placeholders.
+    #[doc(hidden)]
+    pub fn client(&self) -> &ConsumerConfig {
+        &self.client
+    }
+
+    /// Lets the testkit replace the servers.
+    #[doc(hidden)]
+    pub fn client_mut(&mut self) -> &mut ConsumerConfig {
+        &mut self.client
+    }
+
+    /// How long an enqueued record may take to be stored.
+    #[doc(hidden)]
+    pub fn delivery_timeout(&self) -> Duration {
+        self.delivery_timeout
+    }
+
+    /// How long a record may wait for room in the buffer.
+    #[doc(hidden)]
+    pub fn max_block(&self) -> Duration {
+        self.max_block
+    }
+}
+
+impl TryFrom<ConsumerConfigBuilder> for ProducerConfig {
+    type Error = ConfigErrors;
+
+    fn try_from(builder: ConsumerConfigBuilder) -> Result<Self, ConfigErrors> {
+        builder.build_producer()
+    }
+}
+
+impl ConsumerConfigBuilder {
+    /// Checks the settings of a `Producer`, and reports all problems at once. The producer logs the warnings when it
+    /// starts.
+    ///
+    /// Only `bootstrap.servers` is required. The producer properties of Java and librdkafka apply. A group's properties
+    /// are skipped, even in [strict](Self::strict) mode, so a member and a producer can share a file or an environment.
+    pub fn build_producer(mut self) -> Result<ProducerConfig, ConfigErrors> {
+        self.apply(EXACTLY_ONCE, EXACTLY_ONCE);
+        let has_transactions = self.exactly_once == Some(true);
+        let mut builder = self.without_group();
+        let variables = builder.take_variables();
+        let aliases = builder.apply_producer_keys();
+        builder.answer_producer_keys();
+        let delivery_timeout = builder.delivery_timeout.unwrap_or(DEFAULT_DELIVERY_TIMEOUT);
+        let max_block = builder.max_block.unwrap_or(DEFAULT_MAX_BLOCK);
+        let lacks_brokers = !builder.has_brokers() && !builder.given.contains_key(BROKER_LIST);
+
+        let (Parsed { config, mut report }, mut problems) = builder.finish();
+        if lacks_brokers {
+            problems.retain(|problem| problem.property() != Some(BOOTSTRAP_SERVERS));
+            problems.push(ConfigError::Missing { property: BOOTSTRAP_SERVERS });
+        }
+        problems.extend(check(&config, delivery_timeout));
+        name_aliases(&mut problems, &aliases);
+        variables.name_in(&mut problems, &mut report);
+        if !problems.is_empty() {
+            return Err(ConfigErrors(problems));
+        }
+        report.extend(has_transactions.then_some(PropertyNotice::NotActedOn {
+            key: EXACTLY_ONCE,
+            about: "a Producer writes outside a member's transactions; to write within them, emit to its Output",
+        }));
+        let client = ConsumerConfig { unreported: Unreported(report), ..config };
+        Ok(ProducerConfig { client, delivery_timeout, max_block })
+    }
+
+    /// Replaces the group's settings with valid placeholders, and drops their errors and warnings.
+    fn without_group(mut self) -> Self {
+        let has_group = self.given.contains_key("group.id");
+        let stays = |key: &str| !keys::is_for_member(key, has_group);
+        self.given.retain(|key, _| stays(key));
+        self.deferred.retain(|key, _| keys::is_common(key));
+        self.problems.retain(|problem| problem.property().is_none_or(stays));
+        self.notices.retain(|notice| stays(notice.key()));
+        Self {
+            coordination: Some(Coordination::Kafka),
+            // the default of `client.id`
+            group_id: Some(DEFAULT_CLIENT_ID.to_owned()),
+            // fits any request timeout
+            fetch_wait_max: Some(Duration::ZERO),
+            bootstrap_servers: self.bootstrap_servers,
+            client_id: self.client_id,
+            socket_timeout: self.socket_timeout,
+            refresh_leader_backoff: self.refresh_leader_backoff,
+            shutdown_timeout: self.shutdown_timeout,
+            compression_type: self.compression_type,
+            partitioner: self.partitioner,
+            output_linger: self.output_linger,
+            output_max_bytes: self.output_max_bytes,
+            output_record_max_bytes: self.output_record_max_bytes,
+            security: self.security.without_zookeeper(),
+            providers: self.providers,
+            given: self.given,
+            deferred: self.deferred,
+            problems: self.problems,
+            notices: self.notices,
+            variables: self.variables,
+            strict: self.strict,
+            ..Self::default()
+        }
+    }
+
+    /// Applies the keys that only a producer knows. Returns each applied key with its property.
+    fn apply_producer_keys(&mut self) -> Vec<(&'static str, &'static str)> {
+        let mut applied: Vec<(&str, &str)> = Vec::new();
+        for &(key, property, set) in APPLIED {
+            if !self.given.contains_key(key) {
+                continue;
+            }
+            let own_name = (key != property && self.given.contains_key(property)).then_some(property);
+            let earlier = applied.iter().find(|(_, of)| *of == property).map(|(key, _)| *key);
+            if let Some(by) = own_name.or(earlier) {
+                self.forget(key);
+                self.notices.push(PropertyNotice::Overridden { key, by });
+            } else {
+                self.reread(key, set);
+                applied.push((key, property));
+            }
+        }
+        applied
+    }
+
+    /// Accepts, explains or refuses the keys that set nothing.
+    fn answer_producer_keys(&mut self) {
+        for answer in ANSWERS {
+            for key in answer.keys.split_whitespace() {
+                let Some(given) = self.given.remove(key) else { continue };
+                self.forget(key);
+                let value = given.and_then(|given| self.providers.resolve(given.expose()).ok());
+                if value.is_some_and(|value| answer.accepts(value.trim())) {
+                    continue;
+                }
+                match answer.otherwise {
+                    Otherwise::Warn => {
+                        self.notices.push(PropertyNotice::NotActedOn { key, about: answer.about });
+                    }
+                    Otherwise::Fail => {
+                        self.record(key, Err(format!("not supported, so remove it: {}", answer.about)));
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Checks what a member leaves open until it writes, and that a record has time to be sent.
+fn check(config: &ConsumerConfig, delivery_timeout: Duration) -> Vec<ConfigError> {
+    let mut problems = Vec::new();
+    let codec = config.compression_type.trim().to_ascii_lowercase();
+    if !["none", "gzip", "snappy", "lz4", "zstd"].contains(&codec.as_str()) {
+        problems.push(ConfigError::invalid("compression.type", "expected none, gzip, snappy, lz4 or zstd"));
+    }
+    if !["murmur2_random", "consistent_random"].contains(&config.partitioner.trim()) {
+        let why = "expected murmur2_random (as in Java) or consistent_random (as in librdkafka); for another \
+                   mapping, set each record's partition with Outgoing::partition";
+        problems.push(ConfigError::invalid("partitioner", why));
+    }
+    if delivery_timeout <= config.output_linger {
+        let (timeout, linger) = (delivery_timeout.as_millis(), config.output_linger.as_millis());
+        let why = format!("{timeout} ms must be more than the {linger} ms of {LINGER}");
+        problems.push(ConfigError::invalid(DELIVERY_TIMEOUT, why));
+    }
+    problems
+}

@@ -1,0 +1,56 @@
+//! Parses the values of producer properties, whose ranges in Java and librdkafka are wider than Troupe's.
+
+use std::time::Duration;
+
+use crate::config::ConsumerConfigBuilder;
+
+type Outcome = Result<(), String>;
+
+/// The largest size or number of milliseconds.
+const MAX: u32 = i32::MAX as u32;
+
+/// Parses a count of `unit`, and lowers the product to [`MAX`]. Java's users write `Long.MAX_VALUE` for no limit.
+fn capped(text: &str, unit: u64) -> Result<u32, String> {
+    let count: u64 =
+        text.parse().map_err(|_| format!("{text:?} is not a whole number from 0 to {}", i64::MAX))?;
+    Ok(u32::try_from(count.saturating_mul(unit)).map_or(MAX, |it| it.min(MAX)))
+}
+
+/// librdkafka allows fractions of a millisecond.
+pub fn linger(builder: &mut ConsumerConfigBuilder, text: &str) -> Outcome {
+    let linger = text.parse().ok().and_then(|millis| Duration::try_from_secs_f64(millis).ok());
+    let linger = linger.ok_or_else(|| format!("{text:?} is not a number of milliseconds from 0 to {MAX}"))?;
+    builder.output_linger = Some(linger / 1000);
+    Ok(())
+}
+
+pub fn buffer<const UNIT: u64>(builder: &mut ConsumerConfigBuilder, text: &str) -> Outcome {
+    builder.output_max_bytes = Some(capped(text, UNIT)?);
+    Ok(())
+}
+
+pub fn record_size(builder: &mut ConsumerConfigBuilder, text: &str) -> Outcome {
+    builder.output_record_max_bytes = Some(capped(text, 1)?);
+    Ok(())
+}
+
+/// `inherit` is librdkafka's word for the default.
+pub fn codec(builder: &mut ConsumerConfigBuilder, text: &str) -> Outcome {
+    builder.compression_type = Some(text.to_ascii_lowercase()).filter(|codec| codec != "inherit");
+    Ok(())
+}
+
+/// In librdkafka, 0 means no limit.
+pub fn delivery_timeout(builder: &mut ConsumerConfigBuilder, text: &str) -> Outcome {
+    let millis = match capped(text, 1)? {
+        0 => MAX,
+        millis => millis,
+    };
+    builder.delivery_timeout = Some(Duration::from_millis(millis.into()));
+    Ok(())
+}
+
+pub fn max_block(builder: &mut ConsumerConfigBuilder, text: &str) -> Outcome {
+    builder.max_block = Some(Duration::from_millis(capped(text, 1)?.into()));
+    Ok(())
+}
