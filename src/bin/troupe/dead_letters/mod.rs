@@ -1,13 +1,18 @@
 //! `troupe dead-letters`: shows and redrives the records that a group gave up.
 
+mod checkpoint;
 mod checkpoints;
 mod list;
+mod mix;
+mod placement;
 mod plan;
 mod redrive;
 
 use kafka_troupe::admin::KafkaAdmin;
 use kafka_troupe::proto::letters::{self, StoredLetter};
 use kafka_troupe::{Record, TopicPartition};
+
+pub use checkpoints::commits_of_reset;
 
 use crate::exit::{Failure, Outcome};
 use crate::output::Output;
@@ -49,6 +54,10 @@ fn letter_in(record: &Record) -> Option<StoredLetter> {
 /// Spring does not always name the group, so a letter without one belongs to any.
 fn belongs_to(stored: &StoredLetter, group: &str) -> bool {
     stored.letter.group.is_empty() || stored.letter.group == group
+}
+
+fn partition_of(record: &Record) -> TopicPartition {
+    TopicPartition::new(record.topic(), record.partition())
 }
 
 fn place(record: &Record) -> String {

@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_troupe::Record;
 use kafka_troupe::admin::KafkaAdmin;
+use kafka_troupe::proto::schemas::dead_letter::v1::DeadLetter;
 use serde::Serialize;
 
+use super::mix::Mix;
+use super::placement::Placement;
 use super::redrive::Args;
 use super::{letter_in, partitions, place};
 use crate::exit::Failure;
@@ -42,22 +45,34 @@ impl Row for PlanRow {
 #[derive(Default)]
 pub struct Plan {
     counts: BTreeMap<Route, u64>,
-    /// For each target, the partitions to which letters return because they came from there.
-    targets: BTreeMap<String, BTreeSet<i32>>,
+    /// The partition count of each topic in the cluster.
+    sizes: BTreeMap<String, usize>,
+    /// The topics to which letters return because they came from there.
+    sources: BTreeMap<String, Placement>,
+    mix: Mix,
     /// Where the first record that is not a letter is.
     stray: Option<String>,
 }
 
 impl Plan {
-    pub fn add(&mut self, args: &Args, record: &Record) -> Result<(), Failure> {
+    pub async fn new(admin: &KafkaAdmin) -> Result<Self, Failure> {
+        let sizes =
+            admin.topics().await?.into_iter().map(|(name, it)| (name.to_string(), it.partitions.len()));
+        Ok(Self { sizes: sizes.collect(), ..Self::default() })
+    }
+
+    pub fn add(&mut self, args: &Args, record: &Record, is_finished: bool) -> Result<(), Failure> {
+        let stored = letter_in(record).inspect(|it| self.mix.add(args, it, is_finished));
+        if is_finished {
+            return Ok(());
+        }
         let mut route = Route::default();
-        if let Some(stored) = letter_in(record) {
+        if let Some(stored) = stored {
             let (to, letter) = (args.target(record, &stored)?.map(str::to_owned), stored.letter);
-            if let Some(to) = &to {
-                self.targets
-                    .entry(to.clone())
-                    .or_default()
-                    .extend((*to == letter.topic).then_some(letter.partition));
+            if to.as_ref() == Some(&letter.topic) {
+                let size = self.sizes.get(&letter.topic).copied().unwrap_or(0);
+                let placement = Placement::new(size, args.partitioner);
+                self.sources.entry(letter.topic.clone()).or_insert(placement).add(&letter);
             }
             route = Route {
                 group: Some(letter.group).filter(|it| !it.is_empty()),
@@ -103,25 +118,20 @@ impl Plan {
         Ok(())
     }
 
-    /// Checks that the targets exist, and warns of what the user may not expect.
-    pub async fn check_routes(&self, admin: &KafkaAdmin) -> Result<(), Failure> {
+    /// Checks that the targets exist and suit their letters, and warns of what the user may not expect.
+    pub async fn check_routes(&self, admin: &KafkaAdmin, args: &Args) -> Result<(), Failure> {
         if let Some(first) = &self.stray {
             say!("warning: records that are not dead letters are left out; the first is {first}");
         }
-        for (to, needed) in &self.targets {
-            let existing = partitions(admin, "the target", to).await?;
-            if let Some(gone) = needed.iter().find(|it| existing.iter().all(|key| key.partition != **it)) {
-                return Err(Failure::No(format!(
-                    "a letter came from partition {gone} of {to}, which does not exist: add it, or use another --to"
-                )));
-            }
-            if !needed.is_empty() {
-                say!("warning: every group that consumes {to} receives the redriven records");
-                if self.counts.keys().any(|it| it.to.as_ref() == Some(to) && it.source != it.to) {
-                    say!("warning: {to} also receives letters that came from other topics");
-                }
-            }
+        self.mix.check(args)?;
+        for to in BTreeSet::from_iter(self.counts.keys().filter_map(|it| it.to.as_ref())) {
+            partitions(admin, "the target", to).await?;
         }
-        Ok(())
+        self.sources.iter().try_for_each(|(topic, placement)| placement.check(topic))
+    }
+
+    /// The partition in which a letter returns to its source.
+    pub fn partition_of(&self, letter: &DeadLetter) -> i32 {
+        self.sources.get(&letter.topic).map_or(letter.partition, |it| it.partition_of(letter))
     }
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use clap::builder::NonEmptyStringValueParser;
 use futures_util::future::join_all;
-use kafka_troupe::Record;
 use kafka_troupe::admin::KafkaAdmin;
 use kafka_troupe::proto::letters::{self, StoredLetter};
+use kafka_troupe::{Partitioner, Record};
 
-use super::checkpoints::{self, Checkpoints};
+use super::checkpoints::Checkpoints;
 use super::plan::Plan;
-use super::{belongs_to, letter_in, partitions, place};
+use super::{belongs_to, letter_in, partition_of, partitions, place, placement};
 use crate::exit::{Failure, Outcome, finish, outcome};
 use crate::output::{Output, diagnostics};
 use crate::reading::{Purpose, Reading};
@@ -35,7 +35,17 @@ pub struct Args {
     /// Where to write (default: the group's first retry topic). Writing to the source topic repeats the records for
     /// every group that consumes it
     #[arg(long, value_name = "TOPIC", value_parser = NonEmptyStringValueParser::new())]
-    to: Option<String>,
+    pub to: Option<String>,
+    /// Return each letter to the topic that it came from, where every group receives it again
+    #[arg(long, conflicts_with = "to")]
+    to_source: bool,
+    /// In a source topic, choose the partition by the key: murmur2_random (as in Java and Troupe) or consistent_random
+    /// (as in librdkafka). Default: the original partition
+    #[arg(long, value_name = "NAME", value_parser = placement::partitioner)]
+    pub partitioner: Option<Partitioner>,
+    /// Write to --to even if that mixes the records of several topics, or it is another group's retry topic
+    #[arg(long, requires = "to")]
+    pub force: bool,
     /// Write the letters
     #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
@@ -51,15 +61,16 @@ impl Args {
         record: &Record,
         stored: &'a StoredLetter,
     ) -> Result<Option<&'a str>, Failure> {
-        match self.to.as_deref().or(stored.retry_topic.as_deref()) {
+        let source = self.to_source.then_some(stored.letter.topic.as_str());
+        match self.to.as_deref().or(source).or(stored.retry_topic.as_deref()) {
             _ if !belongs_to(stored, &self.group) => Ok(None),
             Some(to) if to != self.topic => Ok(Some(to)),
             Some(to) => {
                 Err(Failure::usage(format!("{to} is the dead-letter topic itself: use another --to")))
             }
             None => Err(Failure::usage(format!(
-                "the letter at {} names no retry topic: add --to with a topic that the group consumes. `--to {}` \
-                 repeats the record for every group that consumes that topic",
+                "the letter at {} names no retry topic: add `--to-source` to return each letter to its own topic \
+                 (this one to {}), where every group receives it again, or name another topic with --to",
                 place(record),
                 stored.letter.topic
             ))),
@@ -74,16 +85,14 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     }
     let checkpoints = Checkpoints::load(&admin, &args.topic, &args.group).await?;
     let mut reading = Reading::start(&admin, checkpoints.starts(), Purpose::Process, true).await;
-    let mut plan = Plan::default();
+    let mut plan = Plan::new(&admin).await?;
     while let Some(record) = reading.next().await {
-        if !checkpoints.is_finished(&record)? {
-            plan.add(&args, &record)?;
-        }
+        plan.add(&args, &record, checkpoints.is_finished(&record)?)?;
     }
     if checkpoints.is_first_run && reading.unread().is_none() {
         plan.check_names(&admin, &args).await?;
     }
-    plan.check_routes(&admin).await?;
+    plan.check_routes(&admin, &args).await?;
     // the warnings must not mix with the table or the progress bar
     diagnostics::flush();
     let printed = output.print(&plan.rows());
@@ -102,7 +111,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         say!("waiting for the writes in flight; interrupt again to exit at once");
         signals.next().await;
     };
-    let mut redrive = Redrive { args: &args, admin: &admin, checkpoints, written: 0 };
+    let mut redrive = Redrive { args: &args, admin: &admin, plan: &plan, checkpoints, written: 0 };
     let result = tokio::select! {
         result = redrive.write(reading, &is_stopped) => result,
         () = signals => Err(Failure::work("interrupted: the next run may repeat the last writes")),
@@ -114,6 +123,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
 struct Redrive<'a> {
     args: &'a Args,
     admin: &'a KafkaAdmin,
+    plan: &'a Plan,
     checkpoints: Checkpoints,
     written: u64,
 }
@@ -145,25 +155,31 @@ impl Redrive<'_> {
         Err(Failure::work("interrupted: run the command again to continue"))
     }
 
-    /// Writes a window, and commits each partition up to its first letter that was not stored.
+    /// Writes a window, and commits which of its letters were stored.
     async fn store(&mut self, out: &kafka_troupe::Output, window: &[Record]) -> Result<(), Failure> {
         let results = join_all(window.iter().map(|record| self.send(out, record))).await;
-        let mut failures = BTreeMap::new();
+        let mut failed_offsets = BTreeMap::<i32, Vec<i64>>::new();
+        let mut first_failure = None;
         for (record, result) in window.iter().zip(results) {
-            self.written += u64::from(matches!(result, Ok(true)));
+            let failed = failed_offsets.entry(record.partition()).or_default();
             match result {
-                _ if failures.contains_key(&record.partition()) => {}
-                Ok(_) => self.checkpoints.set(checkpoints::after(record)),
-                Err(why) => drop(failures.insert(record.partition(), (record, why))),
+                Ok(is_letter) => {
+                    self.written += u64::from(is_letter);
+                    self.checkpoints.finish(record, failed);
+                }
+                Err(why) => {
+                    failed.push(record.offset());
+                    first_failure.get_or_insert((record, why));
+                }
             }
         }
         let committed = self.checkpoints.commit(self.admin).await;
-        let Some((record, why)) = failures.into_values().next() else { return committed };
+        let Some((record, why)) = first_failure else { return committed };
         let failed = format!("cannot redrive the letter at {}: {why}", place(record));
         committed.map_err(|it| it.map_message(|why| format!("{failed}; {why}")))?;
-        let (key, next, _) = checkpoints::after(record);
-        let skip = self.checkpoints.reset_command(&key, format!("--to-offset {next}"));
-        Err(Failure::work(format!("{failed}. The next run starts at this letter; to skip it, run {skip}")))
+        let next = record.offset() + 1;
+        let skip = self.checkpoints.reset_command(&partition_of(record), format!("--to-offset {next}"));
+        Err(Failure::work(format!("{failed}. The next run tries it again; to skip it, run {skip}")))
     }
 
     /// Returns whether the record was a letter to write.
@@ -171,7 +187,7 @@ impl Redrive<'_> {
         let Some(stored) = letter_in(record) else { return Ok(false) };
         let outgoing = match self.args.target(record, &stored)? {
             Some(to) if to == stored.letter.topic => {
-                letters::original(&stored.letter, to).partition(stored.letter.partition)
+                letters::original(&stored.letter, to).partition(self.plan.partition_of(&stored.letter))
             }
             Some(to) => letters::with_origin(&stored.letter, to),
             None => return Ok(false),

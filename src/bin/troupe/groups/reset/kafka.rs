@@ -4,6 +4,7 @@ use kafka_troupe::admin::{KafkaAdmin, KafkaGroup};
 use kafka_troupe::proto::group::reset::StoredOffsets;
 
 use super::plan::{Found, Plan, Written};
+use crate::dead_letters::commits_of_reset;
 use crate::exit::Failure;
 use crate::groups::described;
 
@@ -42,7 +43,11 @@ pub async fn users(kafka: &KafkaAdmin, group: &str) -> Result<(Option<String>, V
 
 /// Sets the offsets in Kafka.
 pub async fn write(kafka: &KafkaAdmin, plan: &Plan, written: &mut Written) {
-    match kafka.commit(&plan.group, &plan.offsets()).await {
+    let commit = async {
+        let commits = commits_of_reset(kafka, &plan.group, &plan.offsets()).await?;
+        kafka.commit_with_metadata(&plan.group, &commits).await
+    };
+    match commit.await {
         Ok(answers) => {
             if answers.values().any(Result::is_err) {
                 written.failures.push("Kafka rejected some offsets".to_owned());

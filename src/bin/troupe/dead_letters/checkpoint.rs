@@ -1,0 +1,120 @@
+//! How far one partition has been redriven, and its form as a committed offset.
+//!
+//! The offset is that of the first unfinished record. The metadata is `CHECKSUM`, or `CHECKSUM END GAP...` if later
+//! records are finished. The running sums of the gaps are the offsets of the unfinished records before `END`.
+
+use std::collections::BTreeSet;
+
+use kafka_troupe::Record;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Checkpoint {
+    /// The offset after the last finished record.
+    pub end: i64,
+    /// The checksum of that record, or empty if it is unknown. It reveals a log that was truncated or recreated and
+    /// has grown again.
+    checksum: String,
+    /// The letters before `end` that were not stored. They are never more than one window.
+    failed: BTreeSet<i64>,
+}
+
+impl Checkpoint {
+    pub fn at(end: i64) -> Self {
+        Self { end, ..Self::default() }
+    }
+
+    pub fn decode(offset: i64, metadata: &str) -> Self {
+        let plain = || Self { checksum: metadata.to_owned(), ..Self::at(offset) };
+        Self::with_gaps(metadata).map_or_else(plain, |it| it.skip_to(offset))
+    }
+
+    fn with_gaps(metadata: &str) -> Option<Self> {
+        let mut words = metadata.split(' ');
+        let checksum = words.next()?.to_owned();
+        let end = words.next()?.parse().ok()?;
+        let mut failed = BTreeSet::new();
+        for gap in words {
+            failed.insert(gap.parse::<i64>().ok()?.checked_add(failed.last().copied().unwrap_or(0))?);
+        }
+        Some(Self { end, checksum, failed })
+    }
+
+    /// Whether `offset` is past a failed letter that committed metadata names.
+    pub fn skips_letter(metadata: &str, offset: i64) -> bool {
+        Self::with_gaps(metadata).is_some_and(|it| it.offset() < offset)
+    }
+
+    /// The offset of the first unfinished record.
+    pub fn offset(&self) -> i64 {
+        self.failed.first().copied().unwrap_or(self.end)
+    }
+
+    pub fn metadata(&self) -> String {
+        if self.failed.is_empty() {
+            return self.checksum.clone();
+        }
+        let previous = [&0].into_iter().chain(&self.failed);
+        let gaps: Vec<_> =
+            self.failed.iter().zip(previous).map(|(it, previous)| (it - previous).to_string()).collect();
+        format!("{} {} {}", self.checksum, self.end, gaps.join(" "))
+    }
+
+    /// Forgets the records before `offset`.
+    pub fn skip_to(mut self, offset: i64) -> Self {
+        self.failed.retain(|it| *it >= offset);
+        if offset < self.end { self } else { Self::at(offset) }
+    }
+
+    /// Reading includes the last finished record where there is a checksum to verify.
+    pub fn read_from(&self) -> i64 {
+        self.offset().min(self.end - i64::from(!self.checksum.is_empty()))
+    }
+
+    pub fn is_finished(&self, offset: i64) -> bool {
+        offset < self.end && !self.failed.contains(&offset)
+    }
+
+    /// Whether an earlier run saw another record at this one's offset.
+    pub fn contradicts(&self, record: &Record) -> bool {
+        record.offset() + 1 == self.end && !self.checksum.is_empty() && self.checksum != checksum(record)
+    }
+
+    /// Finishes all records up to this one, except those at the offsets `failed`.
+    pub fn finish(&mut self, record: &Record, failed: &[i64]) {
+        self.failed.retain(|it| *it > record.offset());
+        self.failed.extend(failed);
+        if record.offset() >= self.end {
+            self.end = record.offset() + 1;
+            self.checksum = checksum(record);
+        }
+    }
+}
+
+fn checksum(record: &Record) -> String {
+    let bytes = record.key().into_iter().chain(record.value()).flatten();
+    let sum = bytes.fold(record.timestamp().unwrap_or(0), |sum, it| sum.wrapping_mul(31) ^ i64::from(*it));
+    format!("{sum:x}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_stored_form_names_the_unfinished_records() {
+        for (stored, read_from, unfinished, next) in [
+            ((7, ""), 7, &[7, 8][..], (7, "")),
+            ((7, "1234"), 6, &[7, 8], (7, "1234")),
+            ((2, "fe 8 2 3"), 2, &[2, 5, 8], (2, "fe 8 2 3")),
+            // after `groups reset`
+            ((3, "fe 8 2 3"), 5, &[5, 8], (5, "fe 8 5")),
+            ((6, "fe 8 2 3"), 7, &[8], (8, "fe")),
+            ((9, "fe 8 2 3"), 9, &[], (9, "")),
+        ] {
+            let checkpoint = Checkpoint::decode(stored.0, stored.1);
+            assert_eq!(checkpoint.read_from(), read_from, "{stored:?}");
+            assert_eq!(Vec::from_iter((0..9).filter(|it| !checkpoint.is_finished(*it))), unfinished);
+            assert_eq!((checkpoint.offset(), checkpoint.metadata().as_str()), next);
+        }
+    }
+}
