@@ -158,6 +158,10 @@ error_codes! {
     53 TransactionalIdAuthorizationFailed Fatal "Access to the transactional id is denied: an ACL is missing.";
     90 ProducerFenced Fatal "The transaction has timed out, or another producer uses the transactional id.";
     120 TransactionAbortable Fatal "The transaction must be aborted.";
+    36 TopicAlreadyExists Fatal "The topic exists already.";
+    37 InvalidPartitions Fatal "The partition count is invalid.";
+    38 InvalidReplicationFactor Fatal "The replication factor must be between 1 and the number of brokers.";
+    40 InvalidConfig Fatal "A setting of the topic is unknown or has an invalid value.";
 }
 
 impl ErrorCode {

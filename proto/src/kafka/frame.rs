@@ -63,6 +63,8 @@ pub enum ApiKey {
     EndTxn = 26,
     /// Commits offsets in a transaction.
     TxnOffsetCommit = 28,
+    /// Creates topics.
+    CreateTopics = 19,
 }
 
 impl ApiKey {

@@ -48,11 +48,13 @@ pub mod records;
 pub mod sasl;
 pub mod wire;
 
-// Group membership and producer ids; public only for Troupe's own crates.
+// Group membership, producer ids and topics; public only for Troupe's own crates.
 #[doc(hidden)]
 pub mod consumer_group_heartbeat;
 #[doc(hidden)]
 pub mod consumer_protocol;
+#[doc(hidden)]
+pub mod create_topics;
 #[doc(hidden)]
 pub mod describe_configs;
 #[doc(hidden)]

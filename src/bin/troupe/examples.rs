@@ -12,6 +12,12 @@ troupe consume --bootstrap-server kafka:9092 --topic orders --group billing
 troupe consume --bootstrap-server kafka:9092 --topic orders --from-beginning --property print.key=true
 # Print the last 10 records of a partition, and exit
 troupe consume --bootstrap-server kafka:9092 --topic orders --partition 0 --offset latest-10 --no-wait-at-logend
+# Create a topic
+troupe topics create --bootstrap-server kafka:9092 --topic orders --partitions 4
+# Create a compacted topic, unless it exists
+troupe topics create --bootstrap-server kafka:9092 --topic prices --config cleanup.policy=compact --if-not-exists
+# List the topics
+troupe topics list --bootstrap-server kafka:9092
 # Show a group's offsets and lag
 troupe groups describe --zookeeper zk:2181/kafka --group billing
 # Show the members of a group that Kafka coordinates
@@ -60,8 +66,8 @@ troupe offsets copy --zookeeper zk:2181/kafka --group billing --from zookeeper -
 troupe dead-letters list --bootstrap-server kafka:9092 --topic orders-dlt --group billing
 # Preview a redrive to the group's first retry topic
 troupe dead-letters redrive --bootstrap-server kafka:9092 --topic orders-dlt --group billing
-# Redrive to the source topic, where every group receives the records again
-troupe dead-letters redrive --bootstrap-server kafka:9092 --topic orders-dlt --group billing --to orders --execute
+# Return each letter to its source topic, where every group receives it again
+troupe dead-letters redrive --bootstrap-server kafka:9092 --topic orders-dlt --group billing --to-source --execute
 # Check a group after a deployment
 troupe verify --zookeeper zk:2181/kafka --group billing
 # Check the configuration of a Scala consumer before migrating it

@@ -24,6 +24,7 @@ mod consume;
 mod dead_letters;
 mod examples;
 mod exit;
+mod flag_values;
 mod groups;
 mod input_file;
 mod offset_row;
@@ -35,6 +36,7 @@ mod reading;
 mod servers;
 mod shutdown_signals;
 mod time;
+mod topics;
 mod verify;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -69,6 +71,9 @@ enum Command {
     /// Replaces kafka-console-consumer.sh (kafka.tools.ConsoleConsumer) and kafka-simple-consumer-shell.sh
     /// (kafka.tools.SimpleConsumerShell), and accepts their flags.
     Consume(Box<consume::Args>),
+    /// Manage topics: create, list
+    #[command(subcommand)]
+    Topics(topics::Command),
     /// Manage consumer groups: list, describe, delete, reset, set-cluster, move, watch
     ///
     /// Replaces kafka-consumer-groups.sh (kafka.admin.ConsumerGroupCommand) and kafka-consumer-offset-checker.sh
@@ -115,6 +120,7 @@ fn main() -> std::process::ExitCode {
     let code = exit::code(actix::System::new().block_on(async {
         match command {
             Command::Consume(args) => consume::run(*args, output).await,
+            Command::Topics(command) => command.run(output).await,
             Command::Groups(command) => command.run(output).await,
             Command::Offsets(command) => command.run(output).await,
             Command::DeadLetters(command) => command.run(output).await,
@@ -173,6 +179,8 @@ mod tests {
         flags(&Cli::command(), &mut found);
         // a destination is a store or a topic
         assert_eq!(found.remove("to").unwrap(), ["TOPIC", "zookeeper|kafka"].map(String::from).into());
+        // as in Kafka's tools, this is a count for a new topic and otherwise a list
+        assert_eq!(found.remove("partitions").unwrap().len(), 2);
         assert!(found.contains_key("group") && found.values().all(|values| values.len() == 1), "{found:#?}");
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use kafka_troupe::admin::StartAt;
 use kafka_troupe::{ConsumerHandle, KafkaStream, TopicFilter, TopicFilterError};
 
+use crate::flag_values::key_value;
 use crate::servers::Servers;
 
 const HELP: &str = "\
@@ -129,11 +130,6 @@ impl Topics {
 /// Whether all characters are legal in a topic name.
 fn is_name(topic: &str) -> bool {
     topic.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
-}
-
-fn key_value(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("must be KEY=VALUE")?;
-    Ok((key.trim().to_owned(), value.to_owned()))
 }
 
 /// The flags for reading without a group.

@@ -1,0 +1,88 @@
+//! CreateTopics 0 to 4 (Kafka 0.10.1 and later): creates a topic at the controller.
+
+use super::error_code::ErrorCode;
+use super::frame::{ApiKey, Request, Response, VersionRange};
+use super::wire::{Reader, WireError, Writer};
+use bytes::Bytes;
+use std::sync::Arc;
+
+/// The first version in which the brokers supply a missing partition count or replication factor (KIP-464).
+pub const DEFAULTS_FROM: i16 = 4;
+
+/// A topic to create.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewTopic {
+    /// The topic name.
+    pub name: Arc<str>,
+    /// The partition count; `None` needs version [`DEFAULTS_FROM`].
+    pub partitions: Option<i32>,
+    /// The replicas of each partition; `None` needs version [`DEFAULTS_FROM`].
+    pub replication_factor: Option<i16>,
+    /// The topic's settings, such as `retention.ms`.
+    pub configs: Vec<(String, String)>,
+}
+
+/// Creates one topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CreateTopicsRequest {
+    /// The topic.
+    pub topic: NewTopic,
+    /// How long the controller may wait for the creation, in ms.
+    pub timeout_ms: i32,
+}
+
+/// The result for each topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CreateTopicsResponse {
+    /// How long to wait before the next request, in ms; 0 below version 2.
+    pub throttle_ms: i32,
+    /// Error codes and, from version 1, the broker's messages.
+    pub results: Vec<(ErrorCode, Option<Arc<str>>)>,
+}
+
+impl Request for CreateTopicsRequest {
+    const API: ApiKey = ApiKey::CreateTopics;
+    const NAME: &'static str = "CreateTopicsRequest";
+    const VERSIONS: VersionRange = VersionRange::new(0, 4);
+    type Response = CreateTopicsResponse;
+
+    fn encode(&self, version: i16, out: &mut Writer) {
+        out.array("CreateTopicsRequest.topics", &[&self.topic], |out, topic| {
+            out.string("CreateTopicsRequest.topics.name", &topic.name);
+            out.i32(topic.partitions.unwrap_or(-1));
+            out.i16(topic.replication_factor.unwrap_or(-1));
+            out.i32(0); // assignments: an empty array
+            out.array("CreateTopicsRequest.topics.configs", &topic.configs, |out, (name, value)| {
+                out.string("CreateTopicsRequest.topics.configs.name", name);
+                out.string("CreateTopicsRequest.topics.configs.value", value);
+            });
+        });
+        out.i32(self.timeout_ms);
+        if version >= 1 {
+            out.bool(false); // validate_only
+        }
+    }
+}
+
+impl Response for CreateTopicsResponse {
+    fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
+        CreateTopicsRequest::VERSIONS.check("CreateTopicsResponse", version)?;
+        let mut r = Reader::new(body);
+        let throttle_ms = if version >= 2 { r.i32("CreateTopicsResponse.throttle_time_ms")? } else { 0 };
+        let results = r.array("CreateTopicsResponse.topics", 4, |r| {
+            r.string("CreateTopicsResponse.topics.name")?;
+            let error = r.i16("CreateTopicsResponse.topics.error_code")?.into();
+            let message = match version {
+                1.. => r.nullable_string("CreateTopicsResponse.topics.error_message")?,
+                _ => None,
+            };
+            Ok((error, message))
+        })?;
+        r.finish("CreateTopicsResponse")?;
+        Ok(Self { throttle_ms, results })
+    }
+
+    fn throttle_ms(&self) -> i32 {
+        self.throttle_ms
+    }
+}
