@@ -55,8 +55,13 @@ impl Client {
         body.string("*"); // any host
         body.i8(operation as i8);
         body.i8(3); // allow
+        self.alter(api, name, &body.0)
+    }
+
+    /// Sends any broker a change that may be repeated, and whose response has one result.
+    pub(crate) fn alter(&self, api: Api, name: &str, body: &[u8]) -> Result<(), ClusterError> {
         until(&format!("{} for {name}", api.name), || {
-            let result = self.any()?.call(api, &body.0).and_then(|response| {
+            let result = self.any()?.call(api, body).and_then(|response| {
                 let mut response = Reader(&response);
                 response.i32()?; // throttle time
                 response.i32()?; // one result

@@ -35,6 +35,8 @@ impl Api {
     pub(crate) const CREATE_ACLS: Self = Self { name: "CreateAcls", key: 30, version: 1 };
     /// From 2.0 on.
     pub(crate) const DELETE_ACLS: Self = Self { name: "DeleteAcls", key: 31, version: 1 };
+    /// From 2.6 on.
+    pub(crate) const ALTER_CLIENT_QUOTAS: Self = Self { name: "AlterClientQuotas", key: 49, version: 0 };
 
     pub(crate) fn at(self, version: i16) -> Self {
         Self { version, ..self }

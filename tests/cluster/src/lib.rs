@@ -77,6 +77,7 @@ mod process;
 mod produce;
 mod properties;
 mod proxy;
+mod quotas;
 mod registry;
 mod running;
 mod samples;

@@ -23,6 +23,10 @@ impl Writer {
         self.0.extend(value.to_be_bytes());
     }
 
+    pub(crate) fn f64(&mut self, value: f64) {
+        self.0.extend(value.to_be_bytes());
+    }
+
     /// The length of an array or of bytes.
     pub(crate) fn len(&mut self, length: usize) {
         self.i32(i32::try_from(length).unwrap_or(i32::MAX));
