@@ -47,7 +47,7 @@
 //! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
 //! | Keep state per partition, and query it | [`Subscription::handle_partitions`], and `docs/state.md` in the package |
-//! | Produce records, and use retry topics | [`Output`], and `docs/producing.md` in the package |
+//! | Produce records, and use retry topics | [`Producer`], [`Output`], and `docs/producing.md` in the package |
 //! | Read and write Avro with a schema registry | The module `avro`, and `docs/avro.md` in the package |
 //! | Run without ZooKeeper | [`broker_groups`] |
 //! | Retry, skip or dead-letter records | [`FailurePolicy`] |
@@ -132,15 +132,15 @@ pub use kafka_troupe_actors::rebalance_listener::{
 pub use kafka_troupe_actors::{
     AckToken, AckTokenError, Attach, BlockingStream, CommitError, CommitOutcome, CommittedOffset,
     ConsumeError, ConsumerHandle, ConsumerSystem, DeadLetterError, DeadLetterProblem, DecodeError,
-    DecodedStream, Flush, Gathered, GroupViewError, HandlerError, HandlerResult, Header, KafkaStream,
-    MarkError, MarkedError, Output, OutputError, OutputStatus, PartitionClaim, PullError, Receipt, Record,
-    RecordBatch, ShutdownOutcome, StartError, Subscription, TimestampType, ToCommit, TransactionStatus,
-    Written, on_runtime,
+    DecodedStream, Delivery, Flush, Gathered, GroupViewError, HandlerError, HandlerResult, Header,
+    KafkaStream, MarkError, MarkedError, Output, OutputError, OutputStatus, PartitionClaim, Producer,
+    ProducerStatus, PullError, Receipt, Record, RecordBatch, ShutdownOutcome, StartError, Subscription,
+    TimestampType, ToCommit, TransactionStatus, Undelivered, Written, on_runtime,
 };
 pub use kafka_troupe_proto::config::{
     Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupProtocol, KerberosConfig,
-    OAuthConfig, OAuthToken, OffsetReset, SaslConfig, Secret, SecurityConfig, Store, TlsConfig, TlsVersion,
-    TokenEndpoint, ZooKeeperSasl, ZooKeeperSecurity,
+    OAuthConfig, OAuthToken, OffsetReset, ProducerConfig, SaslConfig, Secret, SecurityConfig, Store,
+    TlsConfig, TlsVersion, TokenEndpoint, ZooKeeperSasl, ZooKeeperSecurity,
 };
 pub use kafka_troupe_proto::health::Health;
 pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;

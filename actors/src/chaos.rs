@@ -32,6 +32,12 @@ pub fn send_plain_commits() {
     crate::actors::offset_committer::PLAIN_PROOFS.store(true, std::sync::atomic::Ordering::SeqCst);
 }
 
+/// Makes the writer of a producer panic.
+#[doc(hidden)]
+pub fn crash_writer(producer: &crate::system::producer::Producer) {
+    producer.writer().slot.do_send(Crash);
+}
+
 /// Makes the receiving actor panic.
 #[derive(Message, Clone, Copy, Debug)]
 #[rtype(result = "()")]

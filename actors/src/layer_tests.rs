@@ -13,7 +13,7 @@ const ORDER: &str = "
     services::avro
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator
-    system::subscription system::group_view system::consumer_system
+    system::threads system::subscription system::group_view system::consumer_system system::producer
     compat chaos testkit";
 
 /// The production code of a file or folder, without comments.
@@ -113,7 +113,8 @@ fn each_part_of_a_partition_is_used_only_by_the_actors_that_need_it() {
         assert_eq!(users_of(part), "registry broker_fetcher fetcher_manager stream_queue consumer_system");
     }
     // Every actor reads the gate and the positions, but only the stream delivers.
-    for update in [".gate.enter(", ".positions.advance_delivered(", ".positions.ack("] {
+    for update in [".gate.enter(", ".positions.advance_delivered(", ".positions.ack(", ".positions.ack_each("]
+    {
         assert_eq!(users_of(update), "stream_queue");
     }
     assert_eq!(users_of(".commits.set_in_"), "offset_committer");

@@ -53,12 +53,15 @@ pub use fetcher_manager::BrokerAddress;
 pub use group_view::GroupViewError;
 pub use offset_committer::{CommitError, CommitOutcome, CommittedOffset, ToCommit};
 pub use record_batch::RecordBatch;
-pub use services::writer::{Output, OutputError, OutputStatus, TransactionStatus, Written};
+pub use services::writer::{
+    Delivery, Output, OutputError, OutputStatus, TransactionStatus, Undelivered, Written,
+};
 pub use stream_queue::{
     AckToken, AckTokenError, Attach, BlockingStream, DecodedStream, Flush, KafkaStream, PartitionClaim,
     PullError, ReadOptions, Receipt,
 };
 pub use subscription::{Subscription, on_runtime};
+pub use system::producer::{Producer, ProducerStatus};
 pub use topic_metadata::KnownTopic;
 
 #[doc(hidden)]

@@ -4,24 +4,17 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::kafka::records::Header;
+use crate::producer::letter_fields::{CLASS, MESSAGE, is_of_failure};
+pub use crate::producer::letter_fields::{RETRY_TOPIC, shortened};
 use crate::producer::{Outgoing, is_topic_name};
 use crate::schemas::dead_letter::v1::{self, DeadLetter};
 
-/// Names the first retry topic of the letter's subscription, to which a redrive writes by default.
-pub const RETRY_TOPIC: &str = "troupe_retry-topic";
+/// The group in which the record has failed.
+const GROUP: &str = "kafka_dlt-original-consumer-group";
 /// The time at which a record in a retry topic is due, for Spring Kafka.
 pub const DUE: &str = "retry_topic-backoff-timestamp";
 /// The number of the record's next delivery, so one more than its failed attempts.
 const ATTEMPTS: &str = "retry_topic-attempts";
-/// The beginnings of the headers that describe a failure. They are replaced, so that a record does not grow with each.
-const PREFIXES: [&str; 6] = [
-    "kafka_dlt-",
-    "kafka_original-",
-    "kafka_exception-",
-    "kafka_key-exception-",
-    "retry_topic-",
-    RETRY_TOPIC,
-];
 
 /// How a failed record is stored in a dead-letter topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -124,7 +117,7 @@ fn failure_in(headers: &[Header<'_>]) -> Option<DeadLetter> {
         log_append_time: get("original-timestamp-type") == Some(b"LogAppendTime"),
         reason: reasons.into_iter().find_map(get).map(text).unwrap_or_default(),
         attempts: next.saturating_sub(1),
-        group: last(headers, "kafka_dlt-original-consumer-group").map(text).unwrap_or_default(),
+        group: last(headers, GROUP).map(text).unwrap_or_default(),
         ..DeadLetter::default()
     })
 }
@@ -137,8 +130,17 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
+/// The headers of an earlier failure are replaced, so that a record does not grow with each.
 fn is_own(header: &Header<'_>) -> bool {
-    !PREFIXES.iter().any(|prefix| header.key.starts_with(prefix.as_bytes()))
+    !is_of_failure(header.key)
+}
+
+/// The group in which a record of a retry topic has failed, unless that is `own` or unknown. Spring Kafka names another
+/// group with each of its retry topics, and any of them counts.
+pub fn other_group<'a>(headers: impl Iterator<Item = Header<'a>>, own: &str) -> Option<String> {
+    let groups = headers.filter(|it| it.key == GROUP.as_bytes()).filter_map(|it| it.value);
+    let groups: Vec<_> = groups.filter(|it| !it.is_empty()).collect();
+    groups.last().filter(|_| !groups.contains(&own.as_bytes())).map(|it| text(it))
 }
 
 /// Copies a header for an envelope.
@@ -174,10 +176,10 @@ pub fn with_origin<'a>(letter: &'a DeadLetter, topic: &'a str) -> Outgoing<'a> {
         .header("kafka_dlt-original-offset", letter.offset.to_be_bytes())
         .header("kafka_dlt-original-timestamp", letter.timestamp.unwrap_or(-1).to_be_bytes())
         .header("kafka_dlt-original-timestamp-type", timestamp_type)
-        .header("kafka_dlt-original-consumer-group", &letter.group)
-        .header("kafka_dlt-exception-message", &letter.reason)
+        .header(GROUP, &letter.group)
+        .header(MESSAGE, &letter.reason)
         // a Spring listener fails if a header that it names is missing
-        .header("kafka_dlt-exception-fqcn", "kafka_troupe::HandlerError")
+        .header(CLASS.0, CLASS.1)
         .header("kafka_dlt-exception-stacktrace", "")
         .header(ATTEMPTS, letter.attempts.saturating_add(1).to_be_bytes())
 }

@@ -1,5 +1,7 @@
-//! Assembles the actors into a member, supervises them and serves the application.
+//! Assembles the actors into a member or a producer, supervises them and serves the application.
 
 pub mod consumer_system;
 pub mod group_view;
+pub(crate) mod producer;
 pub mod subscription;
+mod threads;

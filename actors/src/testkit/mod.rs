@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use brokers::{
-    BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, OffsetStored, OffsetsFault, RequestSeen,
-    RequestWatch, ScriptedRequest, Spoilt, StoredRecord, TopicAccess,
+    BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, OffsetStored, OffsetsFault, Quota,
+    RequestSeen, RequestWatch, ScriptedRequest, Spoilt, StoredRecord, TopicAccess,
 };
 use kafka_troupe_proto::config::ConsumerConfig;
 #[cfg(feature = "avro")]

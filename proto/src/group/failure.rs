@@ -27,7 +27,7 @@ pub enum Then {
     StopStream,
     /// Count, report and acknowledge the record.
     Skip,
-    /// Write the record, its origin and the error to this topic, and acknowledge it once the broker has stored it.
+    /// Write the record, its origin and the error to this topic. No commit passes the record until that is stored.
     DeadLetter(Arc<str>),
 }
 
@@ -73,6 +73,7 @@ pub struct FailurePolicy {
     most: Duration,
     then: Then,
     undecodable: Option<Then>,
+    rejected: Then,
     retry_topics: Vec<(Arc<str>, Duration)>,
     allows_reordering: bool,
     letters: LetterFormat,
@@ -94,6 +95,7 @@ impl FailurePolicy {
             most: MOST,
             then,
             undecodable,
+            rejected: Then::StopPartition,
             retry_topics,
             allows_reordering,
             letters,
@@ -122,6 +124,18 @@ impl FailurePolicy {
     /// Sets the action for a decode error, which is never retried. The default is that of [`then`](Self::then).
     pub fn undecodable(mut self, then: Then) -> Self {
         self.undecodable = Some(then);
+        self
+    }
+
+    /// Sets the action for a record whose output, retry or dead letter its topic rejects, for example as too large. With the
+    /// default, [`Then::StopPartition`], the partition waits while the write is retried. The start refuses
+    /// [`Then::StopStream`].
+    ///
+    /// Without transactions, the record's other output can still be stored. A batch handler or a partition's actor, and any
+    /// handler with transactions, receives the partition's other uncommitted records again. A missing topic or ACL is no
+    /// fault of a record, and always makes the partition wait.
+    pub fn rejected_output(mut self, then: Then) -> Self {
+        self.rejected = then;
         self
     }
 
@@ -168,7 +182,7 @@ impl FailurePolicy {
         (&self.then).into()
     }
 
-    /// The delay after `failures` consecutive failures to handle or dead-letter a record.
+    /// The delay after `failures` consecutive failures to handle a record.
     pub fn pause_after(&self, failures: u32) -> Duration {
         let doubled = 2u32.saturating_pow(failures.saturating_sub(1));
         self.first.saturating_mul(doubled).min(self.most)
@@ -176,10 +190,12 @@ impl FailurePolicy {
 
     /// The policy's dead-letter topics, possibly with duplicates.
     pub fn dead_letter_topics(&self) -> impl Iterator<Item = &Arc<str>> {
-        [Some(&self.then), self.undecodable.as_ref()].into_iter().flatten().filter_map(|then| match then {
-            Then::DeadLetter(topic) => Some(topic),
-            _ => None,
-        })
+        [Some(&self.then), self.undecodable.as_ref(), Some(&self.rejected)].into_iter().flatten().filter_map(
+            |then| match then {
+                Then::DeadLetter(topic) => Some(topic),
+                _ => None,
+            },
+        )
     }
 }
 
@@ -188,6 +204,11 @@ impl FailurePolicy {
     /// The retry topics with their delays.
     pub fn stages(&self) -> &[(Arc<str>, Duration)] {
         &self.retry_topics
+    }
+
+    /// The action for a record whose output is rejected.
+    pub fn on_rejection(&self) -> &Then {
+        &self.rejected
     }
 
     pub fn allows_reordering(&self) -> bool {

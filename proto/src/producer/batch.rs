@@ -1,13 +1,13 @@
 //! Records that are gathered for one partition, and their encoding in each message format.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::outgoing::Target;
-use super::{Packing, Ticket};
+use super::{Ticket, letter_fields};
 use crate::kafka::compression::{Compression, compress};
 use crate::kafka::produce::{WITH_ZSTD, magic_of};
-use crate::kafka::records::{BatchHeader, NewRecord, Sequence, TRANSACTIONAL, legacy_set};
+use crate::kafka::records::{BatchHeader, Header, NewRecord, Sequence, TRANSACTIONAL, legacy_set};
 use crate::kafka::wire::varint;
 
 /// The most bytes of a record's length, attributes, timestamp and offset.
@@ -22,7 +22,6 @@ pub(super) struct Queued<'a> {
     pub(super) ticket: Ticket,
     pub(super) target: Target,
     pub(super) timestamp: i64,
-    pub(super) packing: Packing,
     /// The key, the value and the headers, as in a record of magic 2.
     pub(super) body: &'a [u8],
 }
@@ -31,6 +30,17 @@ impl<'a> Queued<'a> {
     #[inline(always)]
     pub(super) fn key(mut self) -> Option<&'a [u8]> {
         take_field(&mut self.body)
+    }
+
+    /// The body of a dead letter or a retry without the details that it can spare, if that is shorter.
+    fn abridged(self) -> Option<Vec<u8>> {
+        let rest = &mut { self.body };
+        let (key, value, count) = (take_field(rest), take_field(rest), take_length(rest)?);
+        let headers =
+            (0..count).map_while(|_| Some(Header { key: take_field(rest)?, value: take_field(rest) }));
+        let mut body = Vec::new();
+        letter_fields::abridged(key, value, headers.collect())?.encode_body(&mut body);
+        (body.len() < self.body.len()).then_some(body)
     }
 
     /// The record for magic 0 and 1, or `None` if it would lose headers there.
@@ -69,7 +79,8 @@ struct Item {
 /// Consecutive records for one partition. A batch is never empty.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    packing: Packing,
+    /// The topic has refused the batch as too large, so it is compressed whatever the producer's codec.
+    is_squeezed: bool,
     items: Vec<Item>,
     /// The records in the format of magic 2.
     payload: Vec<u8>,
@@ -112,15 +123,31 @@ impl Batch {
         Self { is_closed: true, ..self }
     }
 
-    /// Switches to gzip, or returns `false` if the batch has it already.
-    pub(super) fn compress(&mut self) -> bool {
-        std::mem::replace(&mut self.packing.codec, Compression::Gzip) != Compression::Gzip
+    /// Whether the first record is a dead letter or a retry.
+    pub(super) fn is_letter(&self) -> bool {
+        matches!(self.items[0].target, Target::Letter(_))
+    }
+
+    /// The next form to try for a single record that is too large: first gzip, and then an abridged letter.
+    pub(super) fn smaller(&self) -> Option<Self> {
+        if !self.is_squeezed {
+            return Some(Self { is_squeezed: true, ..self.clone() });
+        }
+        let record = self.records().next().filter(|_| self.is_letter())?;
+        let mut smaller = Self { items: Vec::new(), payload: Vec::new(), ..*self };
+        smaller.push(Queued { body: &record.abridged()?, ..record });
+        Some(smaller)
+    }
+
+    /// The codec of this batch in a producer whose codec is `usual`.
+    pub(super) fn codec(&self, usual: Compression) -> Compression {
+        if self.is_squeezed { Compression::Gzip } else { usual }
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Queued<'_>> {
         self.items.iter().map(|&Item { ticket, target, timestamp, ref body }| {
             let body = &self.payload[body.start as usize..body.end as usize];
-            Queued { ticket, target, timestamp, packing: self.packing, body }
+            Queued { ticket, target, timestamp, body }
         })
     }
 
@@ -134,11 +161,6 @@ impl Batch {
         self.payload.len()
     }
 
-    /// Whether [`encode`](Self::encode) may compress, and so take long.
-    pub fn is_compressed(&self) -> bool {
-        self.packing.codec != Compression::None
-    }
-
     /// Whether a record would lose headers in a format before magic 2.
     pub fn has_headers(&self) -> bool {
         self.records().any(|it| it.without_headers().is_none())
@@ -148,12 +170,12 @@ impl Batch {
     pub fn encode(
         &self,
         version: i16,
+        codec: Compression,
         sequence: Option<Sequence>,
         in_transaction: bool,
     ) -> Option<RecordSet> {
         let magic = magic_of(version);
-        let codec = match self.packing.codec {
-            _ if magic < self.packing.from_magic => Compression::None,
+        let codec = match codec {
             Compression::Zstd if version < WITH_ZSTD => Compression::Gzip,
             // these brokers expect an incorrect frame checksum (KAFKA-3160)
             Compression::Lz4 if magic == 0 => Compression::Gzip,
@@ -194,8 +216,8 @@ impl Batches {
     #[inline(always)]
     pub(super) fn push(&mut self, record: Queued<'_>, limit: usize) {
         let fits = |it: &Batch| it.bytes() + FRAMING + record.body.len() <= limit;
-        if !self.queue.back().is_some_and(|it| fits(it) && !it.is_closed && it.packing == record.packing) {
-            self.begin(record.packing, record.timestamp, FRAMING + record.body.len(), limit);
+        if !self.queue.back().is_some_and(|it| fits(it) && !it.is_closed) {
+            self.begin(record.timestamp, FRAMING + record.body.len(), limit);
         }
         if let Some(last) = self.queue.back_mut() {
             last.push(record);
@@ -213,7 +235,7 @@ impl Batches {
 
     /// A batch is expected to resemble its predecessor, because growing it would copy its records again.
     #[inline(never)]
-    fn begin(&mut self, packing: Packing, time: i64, size: usize, limit: usize) {
+    fn begin(&mut self, time: i64, size: usize, limit: usize) {
         let bytes = (2 * self.queue.back().map_or(self.last_bytes, Batch::bytes)).min(limit).max(size);
         let (mut items, mut payload) = match self.spare.take().filter(|it| it.payload.capacity() >= bytes) {
             Some(spare) => (spare.items, spare.payload),
@@ -221,7 +243,13 @@ impl Batches {
         };
         items.clear();
         payload.clear();
-        self.queue.push_back(Batch { packing, items, payload, timestamps: (time, time), is_closed: false });
+        self.queue.push_back(Batch {
+            is_squeezed: false,
+            items,
+            payload,
+            timestamps: (time, time),
+            is_closed: false,
+        });
     }
 
     /// Removes the records, and passes each to `put` with the emptied queue.
@@ -231,23 +259,14 @@ impl Batches {
         }
     }
 
-    /// Keeps only the records of senders that still wait for them.
-    pub(super) fn retain(&mut self, is_waiting: &impl Fn(u64) -> bool, limit: usize) {
-        if self.queue.iter().flat_map(Batch::tickets).any(|it| !is_waiting(it.sender)) {
+    /// Keeps only the records that their senders still wait for.
+    pub(super) fn retain(&mut self, is_waiting: &dyn Fn(Ticket) -> bool, limit: usize) {
+        if self.queue.iter().flat_map(Batch::tickets).any(|it| !is_waiting(it)) {
             self.rebuild(|kept, record| {
-                if is_waiting(record.ticket.sender) {
+                if is_waiting(record.ticket) {
                     kept.push(record, limit);
                 }
             });
         }
     }
-}
-
-/// The first ticket of each sender.
-pub(super) fn first_tickets<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> Vec<Ticket> {
-    let mut firsts = BTreeMap::new();
-    for ticket in batches.into_iter().flat_map(Batch::tickets) {
-        firsts.entry(ticket.sender).or_insert(ticket);
-    }
-    firsts.into_values().collect()
 }

@@ -7,15 +7,19 @@
 //! * A batch with an unknown outcome is sent again unchanged, so that the broker recognises it. A broker remembers five
 //!   batches per producer and partition, so no more are ever unconfirmed.
 //! * Batches change only under a new epoch, which begins at sequence 0. Brokers keep the epoch per partition, and accept
-//!   a higher one from any producer without a transactional id (KIP-360).
+//!   a higher one from any producer without a transactional id (KIP-360). If a broker refuses that, a new producer id
+//!   replaces each new epoch.
+//! * A partition whose leader refuses compression gets its batches without it.
 //! * Without a producer id, a partition has one batch in flight: a retry can duplicate records, but none overtakes another.
 //! * A [transactional](Producer::transactional) producer gets its epochs from the caller, and writes to a partition only
 //!   once that was added to the transaction. Where it would need a new epoch, it reports a failure, and the caller aborts.
 
 mod batch;
+pub(crate) mod letter_fields;
 #[cfg(test)]
 mod model;
 mod outgoing;
+pub mod pace;
 mod partition;
 mod problem;
 #[cfg(test)]
@@ -56,20 +60,13 @@ pub struct Ticket {
     pub number: u64,
 }
 
-/// How a record's batch is compressed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Packing {
-    pub codec: Compression,
-    /// Earlier message formats are not compressed.
-    pub from_magic: i8,
-}
-
 /// A batch of a Produce request.
 #[derive(Clone, Debug)]
 pub struct Sending {
     pub partition: TopicPartition,
     pub batch: Arc<Batch>,
     pub sequence: Option<Sequence>,
+    pub codec: Compression,
     /// The broker would convert the batch to a format without headers.
     pub is_legacy: bool,
 }
@@ -80,7 +77,7 @@ pub enum Outcome {
     /// All in-sync replicas have the batch, at this offset if the broker named it.
     Stored(Option<i64>),
     Failed(OutputProblem),
-    /// A reused connection was closed, probably for being idle. The first such failure needs no backoff.
+    /// A failure that healthy brokers cause too, such as closing an idle connection. The first needs no backoff.
     Stale(OutputProblem),
 }
 
@@ -104,12 +101,18 @@ pub enum Effect {
         partition: TopicPartition,
         offset: Option<i64>,
     },
-    /// An attempt has failed and will be repeated. `tickets` has the first affected record of each sender.
+    /// An attempt has failed and will be repeated. `tickets` has the affected records, in order for each sender.
     Failed {
         topic: Arc<str>,
         tickets: Vec<Ticket>,
         problem: OutputProblem,
     },
+    /// A failed attempt may have stored this batch.
+    InDoubt(Arc<Batch>),
+    /// The topic's leader has refused compression, and stores batches without it.
+    Uncompressed(Arc<str>),
+    /// Drop all unanswered requests, and report no outcome for them.
+    Disconnect,
 }
 
 #[derive(Clone, Copy)]
@@ -127,6 +130,9 @@ enum Identity {
 struct Shared {
     now: u64,
     partitioner: Partitioner,
+    codec: Compression,
+    /// No broker has refused an epoch that the producer has chosen itself.
+    raises_epochs: bool,
     first_backoff_ms: u64,
     identity: Identity,
     effects: Vec<Effect>,
@@ -159,7 +165,7 @@ impl Shared {
     fn next_epoch(&mut self) {
         match &mut self.identity {
             _ if self.transaction.is_some() => {}
-            Identity::Known(first) if first.epoch < i16::MAX - 1 => first.epoch += 1,
+            Identity::Known(first) if self.raises_epochs && first.epoch < i16::MAX - 1 => first.epoch += 1,
             Identity::Known(_) => self.forget_producer(),
             _ => {}
         }
@@ -195,11 +201,13 @@ pub struct Producer {
 }
 
 impl Producer {
-    pub fn new(partitioner: Partitioner, first_backoff_ms: u64) -> Self {
+    pub fn new(partitioner: Partitioner, codec: Compression, first_backoff_ms: u64) -> Self {
         let identity = Identity::Absent { until: 0 };
         let shared = Shared {
             now: 0,
             partitioner,
+            codec,
+            raises_epochs: true,
             first_backoff_ms,
             identity,
             effects: Vec::new(),
@@ -219,7 +227,7 @@ impl Producer {
     }
 
     /// Queues [encoded](Outgoing::encode) records, whose tickets count up from `next`. `timestamp` is their default.
-    pub fn push(&mut self, next: &mut Ticket, mut records: &[u8], packing: Packing, timestamp: i64) {
+    pub fn push(&mut self, next: &mut Ticket, mut records: &[u8], timestamp: i64) {
         // a ticket that is reloaded from memory would make each record wait for the copy of the previous one
         let Ticket { sender, mut number } = *next;
         while let Some(Encoded { topic: name, .. }) = Encoded::take(&mut { records }) {
@@ -237,15 +245,15 @@ impl Producer {
                 && its == name
             {
                 let (ticket, timestamp) = (Ticket { sender, number }, own.unwrap_or(timestamp));
-                topic.push(Queued { ticket, target, timestamp, packing, body }, self.shared.partitioner);
+                topic.push(Queued { ticket, target, timestamp, body }, self.shared.partitioner);
                 (records, number) = (rest, number + 1);
             }
         }
         next.number = number;
     }
 
-    /// Drops the records of senders that no longer wait. Records that a broker may have received can still be stored.
-    pub fn retain(&mut self, is_waiting: impl Fn(u64) -> bool) {
+    /// Drops the records that their senders no longer wait for. Records that a broker may have received can still be stored.
+    pub fn retain(&mut self, is_waiting: impl Fn(Ticket) -> bool) {
         self.topics.values_mut().for_each(|topic| topic.retain(&is_waiting, &mut self.shared));
     }
 
@@ -306,9 +314,34 @@ impl Producer {
         self.topics.values().flat_map(Topic::batches)
     }
 
+    /// The batches that are not stored, with their topics.
+    pub fn by_topic(&self) -> impl Iterator<Item = (&Arc<str>, impl Iterator<Item = &Batch>)> {
+        self.topics.iter().map(|(name, topic)| (name, topic.batches()))
+    }
+
+    /// The number of requests that the longest queue of a partition needs.
+    pub fn depth(&self) -> usize {
+        self.topics.values().map(Topic::depth).max().unwrap_or(0)
+    }
+
+    /// Whether the record's topic has rejected it, and no further attempt has begun.
+    pub fn is_rejected(&self, ticket: Ticket) -> bool {
+        self.topics.values().flat_map(|it| &it.partitions).any(|it| it.is_rejected(ticket))
+    }
+
+    /// Makes the next poll try all rejected records again.
+    pub fn retry_rejected(&mut self) {
+        self.topics.values_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.unpark_at = 0);
+    }
+
     /// Whether a topic in use has a message format that allows no idempotence.
     pub fn has_legacy_topic(&self) -> bool {
         self.topics.values().flat_map(|it| &it.partitions).any(|it| it.is_legacy)
+    }
+
+    /// Returns the effects of the inputs so far, and begins no request.
+    pub fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.shared.effects)
     }
 
     /// Returns what to do now, and when to call again if no input comes first.
@@ -342,7 +375,7 @@ impl Producer {
                 shared.effects.push(Effect::Produce { broker, batches });
             }
         }
-        (std::mem::take(&mut shared.effects), next)
+        (self.take_effects(), next)
     }
 }
 
@@ -352,8 +385,9 @@ impl Producer {
     /// [identified](Self::identified).
     pub fn transactional(&mut self) {
         self.topics.clear();
-        self.shared.effects.clear();
-        self.requests.values_mut().flatten().for_each(Vec::clear);
+        // the requests of an aborted transaction would use up the time of the next
+        self.shared.effects = vec![Effect::Disconnect];
+        self.requests.clear();
         (self.shared.identity, self.shared.transaction) = (Identity::Requested, Some(Enlisted::default()));
     }
 

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use bytes::{Buf, Bytes};
 
 use super::OutputProblem;
+use super::letter_fields::{is_by_troupe, is_of_failure};
 use crate::kafka::records::Header;
 use crate::kafka::wire::varint;
 
@@ -66,6 +67,8 @@ pub(super) enum Target {
     ByKey,
     Exactly(i32),
     Modulo(i32),
+    /// Like `Modulo`, for a dead letter or a retry.
+    Letter(i32),
 }
 
 /// A record to write to a topic. Its key and value are null until they are set, so a record with only a key is a
@@ -76,7 +79,7 @@ pub(super) enum Target {
 /// let invoice = Outgoing::to("invoices").key("customer-7").value(format!("{} EUR", 12)).header("source", "billing");
 /// ```
 #[derive(Clone, Debug)]
-#[must_use = "pass the record to Output::emit or Output::send"]
+#[must_use = "pass the record to Output::emit, Output::send or Producer::send"]
 pub struct Outgoing<'a> {
     topic: Cow<'a, str>,
     target: Target,
@@ -115,9 +118,15 @@ impl<'a> Outgoing<'a> {
         self
     }
 
-    /// Appends the headers of a consumed record.
+    /// Appends the headers of a consumed record, except those with which Troupe has described a failure of that record in
+    /// a retry or dead-letter topic. They would give the new record the origin of the old one. To copy them too, pass each
+    /// to [`header`](Self::header).
     pub fn headers(mut self, headers: impl IntoIterator<Item = Header<'a>>) -> Self {
-        self.headers.extend(headers.into_iter().map(|it| (it.key.into(), it.value.into_field())));
+        let start = self.headers.len();
+        headers.into_iter().for_each(|it| self.add_raw_header(it.key, it.value));
+        if self.headers[start..].iter().any(|(name, value)| is_by_troupe(name, value.as_deref())) {
+            self.headers.extract_if(start.., |(name, _)| is_of_failure(name)).for_each(drop);
+        }
         self
     }
 
@@ -143,6 +152,16 @@ impl<'a> Outgoing<'a> {
 impl<'a> Outgoing<'a> {
     pub fn add_header(&mut self, name: impl Into<Cow<'a, str>>, value: impl IntoField<'a>) {
         self.headers.push((name.into().into_field().unwrap_or_default(), value.into_field()));
+    }
+
+    pub(super) fn add_raw_header(&mut self, name: &'a [u8], value: Option<&'a [u8]>) {
+        self.headers.push((name.into(), value.into_field()));
+    }
+
+    /// Marks a dead letter or a retry of a record of this partition. If it is too large, it is compressed and abridged.
+    pub fn letter_from(mut self, partition: i32) -> Self {
+        self.target = Target::Letter(partition);
+        self
     }
 
     /// Sets the partition to `number` modulo the topic's partition count.
@@ -181,6 +200,7 @@ impl<'a> Outgoing<'a> {
             Target::ByKey => (0, 0),
             Target::Exactly(partition) => (1, partition),
             Target::Modulo(number) => (2, number),
+            Target::Letter(number) => (3, number),
         };
         let start = out.len();
         out.extend_from_slice(&[0; HEAD]);
@@ -190,6 +210,13 @@ impl<'a> Outgoing<'a> {
         head[10..].copy_from_slice(&self.timestamp.unwrap_or(-1).to_le_bytes());
         out.extend_from_slice(self.topic.as_bytes());
         let body = out.len();
+        self.encode_body(out);
+        let length = (out.len() - body) as u32;
+        out[start..start + 4].copy_from_slice(&length.to_le_bytes());
+    }
+
+    #[inline(always)]
+    pub(super) fn encode_body(&self, out: &mut Vec<u8>) {
         put_field(out, self.key.as_deref());
         put_field(out, self.value.as_deref());
         varint::push(out, self.headers.len() as i64);
@@ -197,8 +224,6 @@ impl<'a> Outgoing<'a> {
             put_field(out, Some(name));
             put_field(out, value.as_deref());
         }
-        let length = (out.len() - body) as u32;
-        out[start..start + 4].copy_from_slice(&length.to_le_bytes());
     }
 }
 
@@ -246,7 +271,8 @@ impl<'a> Encoded<'a> {
         let target = match (head.get_u8(), head.get_i32_le()) {
             (0, _) => Target::ByKey,
             (1, partition) => Target::Exactly(partition),
-            (_, number) => Target::Modulo(number),
+            (2, number) => Target::Modulo(number),
+            (_, number) => Target::Letter(number),
         };
         let timestamp = Some(head.get_i64_le()).filter(|it| *it >= 0);
         Some(Self { topic: bytes.split_off(..topic)?, target, timestamp, body: bytes.split_off(..body)? })

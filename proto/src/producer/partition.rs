@@ -10,11 +10,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::batch::{Batch, Batches, Queued, first_tickets};
-use super::{BATCH_BYTES, Backoff, Effect, IN_FLIGHT, Outcome, OutputProblem, Sending, Shared};
-use crate::TopicPartition;
+use super::batch::{Batch, Batches, Queued};
+use super::{BATCH_BYTES, Backoff, Effect, IN_FLIGHT, Outcome, OutputProblem, Sending, Shared, Ticket};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::records::Sequence;
+use crate::{Compression, TopicPartition};
 
 /// How long after a stored batch the leader is trusted to remember the producer.
 const REMEMBERED_MS: u64 = 10_000;
@@ -31,7 +31,7 @@ pub(super) struct Partition {
     window: VecDeque<Sent>,
     /// By sender, a rejected record and those that must follow it.
     parked: BTreeMap<u64, Batches>,
-    unpark_at: u64,
+    pub(super) unpark_at: u64,
     /// The sequence of the next new batch; `None` before the first of an epoch, and without idempotence.
     next: Option<Sequence>,
     /// Until when batches may overlap. A broker accepts any sequence from a producer that it does not know, so a second
@@ -42,9 +42,21 @@ pub(super) struct Partition {
     batch_bytes: usize,
     /// The topic's message format has neither sequences nor headers.
     pub(super) is_legacy: bool,
-    has_reconnected: bool,
+    compressing: Compressing,
+    /// Each of these remedies is tried once between two successes without a backoff or a report.
+    has_retried_at_once: bool,
+    has_changed_id: bool,
     /// The partition's place in the order of sending.
     pub(super) turn: u64,
+}
+
+/// What is known of the leader's support for compression.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Compressing {
+    Accepted,
+    /// The leader has refused a compressed batch, and has yet to store an uncompressed one.
+    Suspected,
+    Refused,
 }
 
 struct Sent {
@@ -77,7 +89,9 @@ impl Partition {
             restart: None,
             batch_bytes: BATCH_BYTES,
             is_legacy: false,
-            has_reconnected: false,
+            compressing: Compressing::Accepted,
+            has_retried_at_once: false,
+            has_changed_id: false,
             turn: 0,
         }
     }
@@ -147,7 +161,9 @@ impl Partition {
         let sent = self.window.iter_mut().find(|it| it.state == State::Waiting)?;
         sent.state = State::InFlight { broker };
         let (partition, batch) = (self.key.clone(), Arc::clone(&sent.batch));
-        Some(Sending { partition, batch, sequence: sent.sequence, is_legacy: self.is_legacy })
+        let is_compressed = self.compressing == Compressing::Accepted;
+        let codec = if is_compressed { batch.codec(shared.codec) } else { Compression::None };
+        Some(Sending { partition, batch, codec, sequence: sent.sequence, is_legacy: self.is_legacy })
     }
 
     /// Applies the outcome of the earliest batch in flight.
@@ -162,20 +178,24 @@ impl Partition {
                 let (partition, batch) = (self.key.clone(), Arc::clone(&sent.batch));
                 shared.effects.push(Effect::Stored { batch, partition, offset });
                 if at == 0 {
+                    if self.compressing == Compressing::Suspected {
+                        self.compressing = Compressing::Refused;
+                        shared.effects.push(Effect::Uncompressed(Arc::clone(&self.key.topic)));
+                    }
                     self.known_until = sent.sequence.map_or(0, |_| shared.now + REMEMBERED_MS);
-                    (self.backoff, self.has_reconnected) = (Backoff::default(), false);
+                    self.backoff = Backoff::default();
+                    (self.has_retried_at_once, self.has_changed_id) = (false, false);
                     self.window
                         .drain(..self.window.iter().take_while(|it| it.state == State::Stored).count());
                 }
             }
             Outcome::Stale(problem) | Outcome::Failed(problem) => {
                 (sent.state, self.known_until) = (State::Waiting, 0);
-                sent.is_in_doubt |= match problem {
-                    OutputProblem::Refused { error, .. } => error != ErrorCode::OutOfOrderSequenceNumber,
-                    _ => matches!(problem, OutputProblem::NoAnswer { .. }),
-                };
+                if problem.leaves_doubt() && !std::mem::replace(&mut sent.is_in_doubt, true) {
+                    shared.effects.push(Effect::InDoubt(Arc::clone(&sent.batch)));
+                }
                 // a later batch fails because of the first, and is simply sent after it
-                if at == 0 && (!is_stale || std::mem::replace(&mut self.has_reconnected, true)) {
+                if at == 0 && (!is_stale || std::mem::replace(&mut self.has_retried_at_once, true)) {
                     self.first_failed(problem, shared);
                 }
             }
@@ -198,6 +218,20 @@ impl Partition {
                 false => self.fail(problem, shared),
             };
         };
+        let was_compressed = self.compressing == Compressing::Accepted
+            && self.window[0].batch.codec(shared.codec) != Compression::None;
+        match error {
+            UnsupportedForMessageFormat | UnsupportedCompressionType if was_compressed => {
+                return self.compressing = Compressing::Suspected;
+            }
+            UnsupportedForMessageFormat | UnsupportedCompressionType
+                if self.compressing == Compressing::Suspected =>
+            {
+                self.compressing = Compressing::Accepted;
+            }
+            _ => {}
+        }
+        let begins_own_epoch = self.window[0].sequence.is_some_and(|it| it.epoch > 0 && it.base == 0);
         match error {
             _ if shared.transaction.is_some() => {}
             UnsupportedForMessageFormat if !self.is_legacy => {
@@ -205,8 +239,20 @@ impl Partition {
                 return;
             }
             // the leader has lost what it knew of the producer
-            OutOfOrderSequenceNumber | UnknownProducerId => self.restart = Some(problem.clone()),
-            InvalidProducerEpoch | ClusterAuthorizationFailed => {
+            OutOfOrderSequenceNumber | UnknownProducerId if !begins_own_epoch => {
+                self.restart = Some(problem.clone())
+            }
+            OutOfOrderSequenceNumber
+            | UnknownProducerId
+            | InvalidProducerEpoch
+            | ProducerFenced
+            | InvalidProducerIdMapping => {
+                (self.restart, shared.raises_epochs) = (Some(problem.clone()), false);
+                if !std::mem::replace(&mut self.has_changed_id, true) {
+                    return;
+                }
+            }
+            ClusterAuthorizationFailed => {
                 self.restart = Some(problem.clone());
                 shared.forget_producer();
             }
@@ -222,7 +268,7 @@ impl Partition {
 
     /// Reports a failure to all senders, and backs off before a new lookup.
     pub(super) fn fail(&mut self, problem: OutputProblem, shared: &mut Shared) {
-        let tickets = first_tickets(self.batches());
+        let tickets = self.batches().flat_map(Batch::tickets).collect();
         shared.effects.push(Effect::Failed { topic: Arc::clone(&self.key.topic), tickets, problem });
         self.leader = None;
         self.backoff.failed(shared);
@@ -244,13 +290,14 @@ impl Partition {
 
     /// Halves the first batch, which the leader has rejected, or parks it if it has one record.
     fn isolate(&mut self, problem: OutputProblem, shared: &mut Shared) {
-        let Some(mut batch) = self.unsent.queue.pop_front() else { return };
+        let Some(batch) = self.unsent.queue.pop_front() else { return };
         let tickets: Vec<_> = batch.tickets().collect();
         if let [ticket] = tickets[..] {
-            // in a transaction, nobody else can try a smaller form of a dead letter
-            let is_large = shared.transaction.is_some() && matches!(problem, OutputProblem::TooLarge { .. });
-            if is_large && batch.compress() {
-                return self.unsent.queue.push_front(batch.closed());
+            if matches!(problem, OutputProblem::TooLarge { .. })
+                && (batch.is_letter() || shared.transaction.is_some())
+                && let Some(smaller) = batch.smaller()
+            {
+                return self.unsent.queue.push_front(smaller.closed());
             }
             self.parked.entry(ticket.sender).or_default().queue.push_back(batch.closed());
             if self.unpark_at <= shared.now {
@@ -277,9 +324,13 @@ impl Partition {
         std::mem::take(&mut self.unsent).rebuild(|_, record| self.push(record));
     }
 
-    /// Drops the records of senders that no longer wait, except where that could duplicate the record of another.
-    pub(super) fn retain(&mut self, is_waiting: &impl Fn(u64) -> bool, shared: &mut Shared) {
-        let has = |sent: &Sent, waiting| sent.batch.tickets().any(|it| is_waiting(it.sender) == waiting);
+    pub(super) fn is_rejected(&self, ticket: Ticket) -> bool {
+        self.parked.get(&ticket.sender).and_then(first_of) == Some(ticket)
+    }
+
+    /// Drops the records that nobody waits for, except where that could duplicate another record.
+    pub(super) fn retain(&mut self, is_waiting: &dyn Fn(Ticket) -> bool, shared: &mut Shared) {
+        let has = |sent: &Sent, waiting| sent.batch.tickets().any(|it| is_waiting(it) == waiting);
         let may_change = |sent: &Sent| !sent.is_in_doubt || !has(sent, true);
         if self.awaited().is_none()
             && self.window.iter().any(|it| has(it, false))
@@ -287,8 +338,14 @@ impl Partition {
         {
             self.take_back(shared);
         }
+        self.parked.retain(|_, parked| {
+            let stays = first_of(parked).is_some_and(is_waiting);
+            if !stays {
+                self.unsent.queue.extend(parked.queue.drain(..).skip(1));
+            }
+            stays
+        });
         self.unsent.retain(is_waiting, self.batch_bytes);
-        self.parked.retain(|sender, _| is_waiting(*sender));
         if !self.has_work() {
             self.backoff = Backoff::default();
         }
@@ -300,4 +357,8 @@ impl Partition {
         self.tick(u64::MAX);
         self.unsent
     }
+}
+
+fn first_of(batches: &Batches) -> Option<Ticket> {
+    batches.queue.front()?.tickets().next()
 }

@@ -1,5 +1,7 @@
 //! Why a record is not stored.
 
+use std::time::Duration;
+
 use crate::kafka::error_code::{Disposition, ErrorCode};
 
 /// Why a produced record is not stored.
@@ -89,6 +91,38 @@ pub enum OutputProblem {
     /// The member has not started or has shut down, or its writer is being restarted.
     #[error("the writer is not running: the member has not started, has shut down or is restarting it")]
     NotRunning,
+    /// The producer is closed.
+    #[error("the producer is closed")]
+    Closed,
+    /// The producer's buffer had no room for the record in time.
+    #[error(
+        "the buffer has had no room for {waited:?} (max.block.ms); check the producer's health, or raise buffer.memory"
+    )]
+    #[non_exhaustive]
+    BufferFull {
+        /// How long the record has waited.
+        waited: Duration,
+    },
+    /// The leader could not confirm with the transaction coordinator that its partition is part of the transaction.
+    #[error("{broker} could not verify the transaction: {why}")]
+    #[non_exhaustive]
+    Unverified {
+        /// The broker's address.
+        broker: String,
+        /// The broker's explanation.
+        why: String,
+    },
+    /// The output of one input, batch or window is more than the brokers store within one transaction.
+    #[error(
+        "at least {bytes} bytes of output must commit together, and were not stored within {timeout:?}; raise transaction.timeout.ms or the client's quota, or emit less for one input, batch or window"
+    )]
+    #[non_exhaustive]
+    ExceedsTransaction {
+        /// A lower bound of the output's size before compression.
+        bytes: usize,
+        /// The value of `transaction.timeout.ms`.
+        timeout: Duration,
+    },
 }
 
 #[doc(hidden)]
@@ -103,12 +137,56 @@ impl OutputProblem {
         }
     }
 
+    /// The problem of a record that has found no room for this long.
+    pub fn buffer_full(waited: Duration) -> Self {
+        Self::BufferFull { waited }
+    }
+
+    /// The problem of a leader that explains a failed verification with `why`.
+    pub fn unverified(broker: &str, why: &str) -> Self {
+        Self::Unverified { broker: broker.to_owned(), why: why.to_owned() }
+    }
+
+    /// The problem of indivisible output that has outlasted its transaction.
+    pub fn exceeds_transaction(bytes: usize, timeout: Duration) -> Self {
+        Self::ExceedsTransaction { bytes, timeout }
+    }
+
+    /// Whether an attempt that has failed in this way may have appended its batch. A leader can lose its leadership or
+    /// its replicas after the append, so only the errors of its earlier checks rule that out.
+    pub fn leaves_doubt(&self) -> bool {
+        use ErrorCode::*;
+        match self {
+            Self::Refused { error, .. } => {
+                !error.ends_transaction()
+                    && !matches!(
+                        error,
+                        NotEnoughReplicas
+                            | UnsupportedForMessageFormat
+                            | UnsupportedCompressionType
+                            | PolicyViolation
+                    )
+            }
+            _ => matches!(self, Self::NoAnswer { .. }),
+        }
+    }
+
+    /// Whether the topic has examined the record and refuses it.
+    pub fn is_rejection(&self) -> bool {
+        matches!(self, Self::TooLarge { .. } | Self::Rejected { .. })
+    }
+
     /// Whether the record itself is the cause, so that others can still be written to its topic.
     pub fn is_of_record(&self) -> bool {
         use OutputProblem::*;
         matches!(
             self,
-            Invalid { .. } | AboveLimit { .. } | TooLarge { .. } | Rejected { .. } | UnknownPartition { .. }
+            Invalid { .. }
+                | AboveLimit { .. }
+                | TooLarge { .. }
+                | Rejected { .. }
+                | UnknownPartition { .. }
+                | ExceedsTransaction { .. }
         )
     }
 

@@ -24,26 +24,23 @@ struct World {
 impl World {
     fn new() -> Self {
         let (now, has_left, rejected, requests, appended, log, confirmed) = Default::default();
-        let (producer, next) =
-            (Producer::new(Partitioner::Murmur2, 100), [0, 1, 2].map(|sender| Ticket { sender, number: 0 }));
+        let (producer, next) = (
+            Producer::new(Partitioner::Murmur2, Compression::None, 100),
+            [0, 1, 2].map(|sender| Ticket { sender, number: 0 }),
+        );
         Self { producer, now, next, has_left, rejected, requests, appended, log, confirmed }
     }
 
     fn push(&mut self, sender: usize) {
         let mut record = Vec::new();
         Outgoing::to("t").value("x").encode(&mut record);
-        self.producer.push(
-            &mut self.next[sender],
-            &record,
-            Packing { codec: Compression::None, from_magic: 0 },
-            0,
-        );
+        self.producer.push(&mut self.next[sender], &record, 0);
     }
 
     fn wait(&mut self, millis: u64) {
         self.now += millis;
         self.producer.set_time(self.now);
-        self.producer.retain(|sender| sender > 0 || !self.has_left);
+        self.producer.retain(|it| it.sender > 0 || !self.has_left);
         while let Some(effects) = Some(self.producer.poll().0).filter(|it| !it.is_empty()) {
             for effect in effects {
                 match effect {
@@ -55,7 +52,7 @@ impl World {
                         self.confirmed.extend(batch.tickets());
                         self.producer.recycle(&partition, batch);
                     }
-                    Effect::Failed { .. } => {}
+                    _ => {}
                 }
             }
         }

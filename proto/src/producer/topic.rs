@@ -3,10 +3,10 @@
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use super::batch::{Batch, Batches, Queued, first_tickets};
+use super::batch::{Batch, Batches, Queued};
 use super::outgoing::Target;
 use super::partition::Partition;
-use super::{BATCH_BYTES, Backoff, Effect, Leaders, OutputProblem, Shared};
+use super::{BATCH_BYTES, Backoff, Effect, Leaders, OutputProblem, Shared, Ticket};
 use crate::{Partitioner, TopicPartition};
 
 /// The age at which the metadata of a topic in use is refreshed.
@@ -46,7 +46,9 @@ impl Topic {
         let count = NonZeroU32::new(self.partitions.len() as u32)?;
         let index = match (record.target, record.key()) {
             (Target::Exactly(partition), _) => partition,
-            (Target::Modulo(number), _) => number.rem_euclid(count.get().cast_signed()),
+            (Target::Modulo(number) | Target::Letter(number), _) => {
+                number.rem_euclid(count.get().cast_signed())
+            }
             (Target::ByKey, Some(key)) if !key.is_empty() || partitioner != Partitioner::Crc32 => {
                 partitioner.partition_of(key, count)
             }
@@ -92,6 +94,10 @@ impl Topic {
         self.partitions.iter().flat_map(Partition::batches).chain(&self.unrouted.queue)
     }
 
+    pub(super) fn depth(&self) -> usize {
+        self.partitions.iter().map(|it| it.batches().count()).max().unwrap_or(0) + self.unrouted.queue.len()
+    }
+
     fn is_due(&self, now: u64) -> bool {
         !self.unrouted.queue.is_empty() && self.backoff.until <= now
     }
@@ -117,8 +123,8 @@ impl Topic {
         if self.is_due(shared.now) {
             let problem =
                 leaders.map_or_else(|it| it, |it| OutputProblem::UnknownPartition { partitions: it.len() });
-            let (topic, tickets) = (Arc::clone(&self.name), first_tickets(&self.unrouted.queue));
-            shared.effects.push(Effect::Failed { topic, tickets, problem });
+            let tickets = self.unrouted.queue.iter().flat_map(Batch::tickets).collect();
+            shared.effects.push(Effect::Failed { topic: Arc::clone(&self.name), tickets, problem });
             self.backoff.failed(shared);
         }
     }
@@ -143,7 +149,7 @@ impl Topic {
         }
     }
 
-    pub(super) fn retain(&mut self, is_waiting: &impl Fn(u64) -> bool, shared: &mut Shared) {
+    pub(super) fn retain(&mut self, is_waiting: &dyn Fn(Ticket) -> bool, shared: &mut Shared) {
         self.partitions.iter_mut().for_each(|it| it.retain(is_waiting, shared));
         self.unrouted.retain(is_waiting, BATCH_BYTES);
         if self.unrouted.queue.is_empty() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// How many records are remembered after they have finished, for actors that start at an earlier offset.
 const MOST_FINISHED: usize = 1 << 10;
-/// The limit for all records. One that is forgotten is delivered again, and meets the failure policy again.
+/// The limit for delivered records. One that is forgotten is delivered again, and meets the failure policy again.
 const MOST: usize = 1 << 16;
 
 /// A record that is given up.
@@ -14,7 +14,7 @@ pub struct Omission {
     pub next: i64,
     /// The record's leader epoch. After a truncation, another record can have the same offset.
     pub epoch: Option<i32>,
-    /// The record's dead letter is output of the claim, which an aborted transaction loses.
+    /// The record's dead letter is output of the claim, which loses it unless it is stored or its transaction commits.
     pub has_staged_letter: bool,
 }
 
@@ -33,13 +33,17 @@ impl GivenUp {
         self.0.contains_key(&offset)
     }
 
-    pub(super) fn insert(&mut self, offset: i64, omission: Omission, finished: i64) {
+    pub(super) fn insert(&mut self, offset: i64, omission: Omission, finished: i64, is_delivered: bool) {
         while self.0.len() >= MOST_FINISHED && self.first_from(i64::MIN) < Some(finished) {
             self.0.pop_first();
         }
-        if self.0.len() < MOST || self.first_from(i64::MIN) > Some(offset) {
+        if !is_delivered || self.0.len() < MOST || self.first_from(i64::MIN) > Some(offset) {
             self.0.entry(offset).or_insert(omission);
         }
+    }
+
+    pub(super) fn letter_stored(&mut self, offset: i64) {
+        self.0.entry(offset).and_modify(|it| it.has_staged_letter = false);
     }
 
     pub(super) fn confirm(&mut self, offset: i64, epoch: Option<i32>) -> Option<i64> {

@@ -13,7 +13,7 @@
 //!   input, because one record can summarise a batch or all deferred inputs.
 //! - A *cut* hands the released records to a transaction, with the position before which they are exactly the output.
 //! - A *replay* delivers finished records again, and drops their output.
-//! - A record that is *given up* is not delivered again.
+//! - A record that is *given up* is not delivered again. Its dead letter or retry is its output.
 //!
 //! The caller may report acknowledgements late, as long as [`Progress::advance`] precedes every other call. A handler that
 //! neither emits nor defers therefore never needs the machine.
@@ -59,12 +59,10 @@ pub enum Caller {
 /// Released records for the writer.
 #[derive(Debug, Default)]
 pub struct Taken {
-    /// The number of the first record.
-    pub number: u64,
+    /// The numbers of the records.
+    pub numbers: Range<u64>,
     /// The encoded records.
     pub blocks: Vec<Vec<u8>>,
-    /// The number of the first record that a cut has left behind.
-    pub withheld: Option<u64>,
 }
 
 /// What the running call of a partition's actor has done for other records than its own, and anything after that.
@@ -136,7 +134,7 @@ impl Progress {
         renewed
     }
 
-    /// Takes over what an earlier claim has given up, except for the dead letters that it has not committed.
+    /// Takes over what an earlier claim has given up, except for the dead letters that are lost with it.
     pub fn inherit(&mut self, earlier: &GivenUp) {
         self.given_up = earlier.without_letters_from(self.acked);
     }
@@ -343,24 +341,26 @@ impl Progress {
 
     /// Keeps the record at `offset` from being delivered again.
     pub fn give_up(&mut self, offset: i64, omission: Omission) {
-        self.given_up.insert(offset, omission, self.finished());
+        self.given_up.insert(offset, omission, self.finished(), true);
     }
 
-    /// With transactions: gives up the record at `input`, whose output is this dead letter.
+    /// Keeps a fetched record from being delivered at all.
+    pub fn exclude(&mut self, offset: i64, epoch: Option<i32>) {
+        let omission = Omission { next: offset + 1, epoch, has_staged_letter: false };
+        self.given_up.insert(offset, omission, self.finished(), false);
+    }
+
+    /// Gives up the unacknowledged record at `input`, whose output is this dead letter or retry.
     ///
     /// # Errors
     /// Refuses the letter if a commit that names its offset has passed the record.
-    pub fn stage_letter(
-        &mut self,
-        input: i64,
-        epoch: Option<i32>,
-        encode: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<(), Refusal> {
+    pub fn stage_letter(&mut self, input: i64, epoch: Option<i32>, letter: &[u8]) -> Result<(), Refusal> {
         if self.is_cut_after(input) {
             return Err(Refusal::Acknowledged);
         }
         if input >= self.replayed() {
-            self.staging.stage(input, encode);
+            self.staging.stage_letter(input, letter);
+            self.succeed(input..input + 1);
         }
         self.give_up(input, Omission { next: input + 1, epoch, has_staged_letter: true });
         Ok(())
@@ -381,22 +381,24 @@ impl Progress {
 
 /// What the writer and the transactor do.
 impl Progress {
-    /// Hands over the released records. With transactions this is a cut, which ends before the records that were released
-    /// together with the output of the input `suspect`.
-    pub fn take(&mut self, suspect: Option<i64>) -> Taken {
-        let withheld = suspect.and_then(|input| self.released.group_of(input));
-        let (numbers, bytes) = self.released.take(withheld.map(|(number, _)| number));
+    /// Hands over the released records before the number `end`, or all. With transactions this is a cut, and `end` must come
+    /// from [`Released::group_of`] or [`Released::group_after`].
+    pub fn take(&mut self, end: Option<u64>) -> Taken {
+        let (numbers, bytes) = self.released.take(end);
         if let Some(cuts) = &mut self.cuts {
-            cuts.cut = withheld.map_or(cuts.released, |(_, position)| position);
+            cuts.cut = self.released.position_of(numbers.end).unwrap_or(cuts.released);
             cuts.has_output |= !numbers.is_empty();
         }
-        let blocks = if withheld.is_some() { self.staging.take_bytes(bytes) } else { self.staging.take() };
-        Taken { number: numbers.start, blocks, withheld: withheld.map(|(number, _)| number) }
+        Taken { numbers, blocks: self.staging.take(bytes) }
     }
 
-    /// The brokers have stored the records with these numbers.
-    pub fn stored(&mut self, numbers: impl Iterator<Item = u64>) {
-        self.released.stored(numbers);
+    /// The brokers have stored the records with these numbers. Returns the inputs of the letters among them.
+    pub fn stored(&mut self, numbers: impl Iterator<Item = u64>) -> Vec<i64> {
+        let letters = self.released.stored(numbers);
+        if self.cuts.is_none() {
+            letters.iter().for_each(|input| self.given_up.letter_stored(*input));
+        }
+        letters
     }
 
     /// The transaction with the last cut has committed.
@@ -486,6 +488,11 @@ impl Progress {
     #[inline]
     pub fn awaits_ack(&self) -> bool {
         self.staged_memory() > 0 || !self.actions.is_empty()
+    }
+
+    /// The first input whose staged output another input has overtaken.
+    pub fn first_overtaken(&self) -> Option<i64> {
+        self.staging.first_overtaken()
     }
 
     /// The attempt to which a record belongs that is delivered now.
@@ -606,6 +613,7 @@ impl Progress {
 
     #[inline]
     fn release_inputs(&mut self, inputs: Range<i64>, held: i64) {
-        self.staging.release(inputs, |input, size| self.released.push(input, held, size));
+        self.staging
+            .release(inputs, |input, size, is_letter| self.released.push(input, held, size, is_letter));
     }
 }

@@ -95,7 +95,7 @@ enum Step {
         keeps_open: bool,
     },
     Take {
-        suspect: Option<i64>,
+        end: Option<u64>,
     },
     Store(u64),
     Commit,
@@ -293,8 +293,12 @@ impl Model for Scenario {
             steps.extend([false, true].map(|keeps_open| Step::Flush { keeps_open }));
         }
         steps.extend(claim.unstored.keys().copied().map(Step::Store));
-        steps.extend([Step::Take { suspect: None }, Step::Commit, Step::Timer, Step::Stray]);
-        steps.extend(self.is_transactional.then_some(Step::Take { suspect: Some(1) }));
+        steps.extend([Step::Take { end: None }, Step::Commit, Step::Timer, Step::Stray]);
+        if self.is_transactional {
+            let released = claim.progress.released();
+            let ends = [released.group_of(1), released.group_after(0), released.group_after(1)];
+            steps.extend(ends.into_iter().filter(Option::is_some).map(|end| Step::Take { end }));
+        }
         steps.extend(
             failed().flat_map(|input| [false, true].map(|has_letter| Step::GiveUp { input, has_letter })),
         );
@@ -344,15 +348,15 @@ impl Model for Scenario {
                 if self.mutation == Some(Mutation::LetterSurvivesAbort) {
                     claim.give_up(input);
                 }
-                match has_letter && self.is_transactional {
-                    true => claim.progress.stage_letter(input, None, |out| out.push(1 << input)).unwrap(),
+                match has_letter {
+                    true => claim.progress.stage_letter(input, None, &[1 << input]).unwrap(),
                     false => world.skip(input),
                 }
                 world.claim.finish(input);
             }
-            Step::Take { suspect } => {
-                let Taken { number, blocks, .. } = claim.progress.take(suspect);
-                claim.unstored.extend((number..).zip(blocks.concat()));
+            Step::Take { end } => {
+                let Taken { numbers, blocks } = claim.progress.take(end);
+                claim.unstored.extend(numbers.zip(blocks.concat()));
             }
             Step::Store(number) => {
                 let record = claim.unstored.remove(&number)?;

@@ -1,6 +1,6 @@
 //! The output that is released and not stored yet.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use super::OVERHEAD;
@@ -14,6 +14,8 @@ pub struct Released {
     records: VecDeque<Entry>,
     /// The size of each record, or 0 once it is stored. Every stored batch scans these, so they are kept dense.
     sizes: VecDeque<u32>,
+    /// The inputs of the unstored dead letters and retries, by their numbers.
+    letters: BTreeMap<u64, i64>,
     first: u64,
     /// The number of the first record that the writer has not taken.
     taken: u64,
@@ -55,6 +57,22 @@ impl Released {
         Some(candidates.find(|(it, size)| **size > 0 && it.input < offset)?.0.input)
     }
 
+    /// The inputs of the unstored dead letters and retries, by their numbers.
+    #[inline]
+    pub fn letters(&self) -> &BTreeMap<u64, i64> {
+        &self.letters
+    }
+
+    /// Whether every unstored record is a dead letter or a retry.
+    pub fn has_only_letters(&self) -> bool {
+        self.sizes.iter().filter(|size| **size > 0).count() == self.letters.len()
+    }
+
+    /// The number of the first untaken record that is a letter, or that is no letter.
+    pub fn next_untaken(&self, is_letter: bool) -> Option<u64> {
+        (self.taken..self.numbers().end).find(|number| self.letters.contains_key(number) == is_letter)
+    }
+
     /// The memory of the records, here or in the writer.
     #[inline]
     pub fn memory(&self) -> usize {
@@ -68,7 +86,10 @@ impl Released {
     }
 
     #[inline]
-    pub(super) fn push(&mut self, input: i64, holds: i64, size: usize) {
+    pub(super) fn push(&mut self, input: i64, holds: i64, size: usize, is_letter: bool) {
+        if is_letter {
+            self.letters.insert(self.numbers().end, input);
+        }
         self.records.push_back(Entry { input, holds });
         self.sizes.push_back(size as u32);
         self.untaken_bytes += size;
@@ -79,25 +100,57 @@ impl Released {
         self.records.iter_mut().for_each(|it| it.holds = position);
     }
 
-    /// The number of the first untaken record that was released together with the output of `input`, and the position
-    /// before those records.
-    pub(super) fn group_of(&self, input: i64) -> Option<(u64, i64)> {
-        let mut untaken = self.records.iter().zip(self.first..).skip((self.taken - self.first) as usize);
+    /// The number of the first untaken record that was released together with the output of `input`.
+    pub fn group_of(&self, input: i64) -> Option<u64> {
+        let mut untaken = self.records.range(self.index(self.taken)..).zip(self.taken..);
         let holds = untaken.clone().find(|(it, _)| it.input >= input)?.0.holds;
-        Some((untaken.find(|(it, _)| it.holds == holds)?.1, holds))
+        Some(untaken.find(|(it, _)| it.holds == holds)?.1)
+    }
+
+    /// The number of the first record after at least `bytes` of the untaken ones, before which a cut may end.
+    pub fn group_after(&self, mut bytes: usize) -> Option<u64> {
+        if self.untaken_bytes <= bytes {
+            return None;
+        }
+        let (start, mut group) = (self.index(self.taken), None);
+        for ((record, size), number) in
+            self.records.range(start..).zip(self.sizes.range(start..)).zip(self.taken..)
+        {
+            if group.replace(record.holds) != Some(record.holds) && bytes == 0 {
+                return Some(number);
+            }
+            bytes = bytes.saturating_sub(*size as usize);
+        }
+        None
+    }
+
+    /// The position before the records that were released together with this one.
+    pub fn position_of(&self, number: u64) -> Option<i64> {
+        Some(self.records.get(number.checked_sub(self.first)? as usize)?.holds)
+    }
+
+    fn index(&self, number: u64) -> usize {
+        (number - self.first) as usize
     }
 
     /// Hands over the records before the number `end`, or all. Returns their numbers and their size.
     pub(super) fn take(&mut self, end: Option<u64>) -> (Range<u64>, usize) {
         let numbers = self.taken..end.unwrap_or(self.numbers().end);
-        let left = self.sizes.range((numbers.end - self.first) as usize..).map(|size| *size as usize).sum();
+        let sizes = self.sizes.range(self.index(numbers.start)..self.index(numbers.end));
+        let bytes = end.map_or(self.untaken_bytes, |_| sizes.map(|size| *size as usize).sum());
         self.taken = numbers.end;
-        (numbers, std::mem::replace(&mut self.untaken_bytes, left) - left)
+        self.untaken_bytes -= bytes;
+        (numbers, bytes)
     }
 
-    pub(super) fn stored(&mut self, numbers: impl Iterator<Item = u64>) {
+    /// Returns the inputs of the letters among these records.
+    pub(super) fn stored(&mut self, numbers: impl Iterator<Item = u64>) -> Vec<i64> {
+        let mut letters = Vec::new();
         for number in numbers {
             self.memory -= std::mem::take(&mut self.sizes[(number - self.first) as usize]) as usize;
+            if !self.letters.is_empty() {
+                letters.extend(self.letters.remove(&number));
+            }
         }
         let done = self.sizes.iter().take_while(|size| **size == 0).count();
         self.sizes.drain(..done);
@@ -108,5 +161,6 @@ impl Released {
         }
         self.first += done as u64;
         self.memory -= done * OVERHEAD;
+        letters
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! If inputs finish in the order in which they emit, a release only moves a mark in the buffer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::mem::{replace, take};
 use std::ops::Range;
 
@@ -10,17 +10,22 @@ use super::OVERHEAD;
 
 /// The size at which a buffer is handed over instead of grown.
 const BLOCK: usize = 56 << 10;
+/// The place of a dead letter or a retry among the records of its input.
+const LETTER: u32 = 0;
+
+/// The input offset of a record, and its order within that input.
+type Place = (i64, u32);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Staging {
-    full: Vec<Vec<u8>>,
+    full: VecDeque<Vec<u8>>,
     /// Released records, followed by those of `tail`.
     buffer: Vec<u8>,
     released: usize,
     /// The input offset and the size of each staged record in `buffer`.
     tail: Vec<(i64, usize)>,
-    /// Staged records that another input has overtaken, by input offset and their order within that input.
-    overtaken: BTreeMap<(i64, u32), Box<[u8]>>,
+    /// Staged records that another input has overtaken, and letters.
+    overtaken: BTreeMap<Place, Box<[u8]>>,
     overtaken_bytes: usize,
 }
 
@@ -28,22 +33,35 @@ impl Staging {
     #[inline]
     pub(super) fn stage(&mut self, input: i64, encode: impl FnOnce(&mut Vec<u8>)) {
         if self.released >= BLOCK && self.tail.is_empty() {
-            self.full.push(replace(&mut self.buffer, Vec::with_capacity(BLOCK.next_power_of_two())));
-            self.released = 0;
+            self.next_block();
         }
         let start = self.buffer.len();
         encode(&mut self.buffer);
         self.tail.push((input, self.buffer.len() - start));
     }
 
-    /// Releases the records of these inputs, and calls `released` with the input and the size of each.
+    fn next_block(&mut self) {
+        self.full.push_back(replace(&mut self.buffer, Vec::with_capacity(BLOCK.next_power_of_two())));
+        self.released = 0;
+    }
+
+    pub(super) fn stage_letter(&mut self, input: i64, letter: &[u8]) {
+        self.overtaken_bytes += letter.len();
+        self.overtaken_bytes -=
+            self.overtaken.insert((input, LETTER), letter.into()).map_or(0, |it| it.len());
+    }
+
+    /// Releases the records of these inputs. `released` gets the input and the size of each, and whether it is a letter.
     #[inline]
-    pub(super) fn release(&mut self, inputs: Range<i64>, mut released: impl FnMut(i64, usize)) {
+    pub(super) fn release(&mut self, inputs: Range<i64>, mut released: impl FnMut(i64, usize, bool)) {
         if self.overtaken.is_empty() && self.tail.iter().all(|(input, _)| inputs.contains(input)) {
-            self.tail.drain(..).for_each(|(input, size)| released(input, size));
+            self.tail.drain(..).for_each(|(input, size)| released(input, size, false));
         } else {
-            for (input, record) in self.remove(inputs, &|_| false) {
-                released(input, record.len());
+            for ((input, index), record) in self.remove(inputs, &|_| false) {
+                released(input, record.len(), index == LETTER);
+                if self.buffer.len() >= BLOCK {
+                    self.next_block();
+                }
                 self.buffer.extend_from_slice(&record);
             }
         }
@@ -60,7 +78,7 @@ impl Staging {
         let mut at = self.released;
         for (input, size) in self.tail.drain(..) {
             let last = self.overtaken.range((input, 0)..(input + 1, 0)).next_back();
-            let index = last.map_or(0, |((_, index), _)| index + 1);
+            let index = last.map_or(LETTER, |((_, index), _)| *index) + 1;
             self.overtaken.insert((input, index), self.buffer[at..at + size].into());
             at += size;
         }
@@ -68,12 +86,12 @@ impl Staging {
         self.buffer.truncate(self.released);
     }
 
-    fn remove(&mut self, inputs: Range<i64>, is_kept: &dyn Fn(i64) -> bool) -> Vec<(i64, Box<[u8]>)> {
+    fn remove(&mut self, inputs: Range<i64>, is_kept: &dyn Fn(i64) -> bool) -> Vec<(Place, Box<[u8]>)> {
         self.sort();
         let (mut removed, mut from) = (Vec::new(), (inputs.start, 0));
         while let Some((&key, _)) = self.overtaken.range(from..(inputs.end, 0)).find(|(it, _)| !is_kept(it.0))
         {
-            removed.extend(self.overtaken.remove(&key).map(|record| (key.0, record)));
+            removed.extend(self.overtaken.remove(&key).map(|record| (key, record)));
             from = key;
         }
         self.overtaken_bytes -= removed.iter().map(|(_, record)| record.len()).sum::<usize>();
@@ -92,6 +110,11 @@ impl Staging {
         self.overtaken_bytes + self.buffer.len() - self.released + records * OVERHEAD
     }
 
+    /// The first input whose records another input has overtaken.
+    pub(super) fn first_overtaken(&self) -> Option<i64> {
+        self.overtaken.keys().next().map(|(input, _)| *input)
+    }
+
     /// The last input that `counts` and has staged a record.
     pub(super) fn last_input(&self, counts: impl Fn(i64) -> bool) -> Option<i64> {
         let overtaken = self.overtaken.keys().map(|(input, _)| *input).rfind(|input| counts(*input));
@@ -99,19 +122,20 @@ impl Staging {
     }
 
     /// Removes the first `bytes` of the released records.
-    pub(super) fn take_bytes(&mut self, bytes: usize) -> Vec<Vec<u8>> {
-        if bytes == 0 {
-            return Vec::new();
+    pub(super) fn take(&mut self, mut bytes: usize) -> Vec<Vec<u8>> {
+        let mut taken = Vec::new();
+        while bytes > 0 {
+            let mut block = self.full.pop_front().unwrap_or_else(|| {
+                assert!(bytes <= self.released, "only released records are taken");
+                let staged = self.buffer.split_off(take(&mut self.released));
+                replace(&mut self.buffer, staged)
+            });
+            if bytes < block.len() {
+                self.full.push_front(block.split_off(bytes));
+            }
+            bytes -= block.len();
+            taken.push(block);
         }
-        let mut taken = self.take().concat();
-        self.full.push(taken.split_off(bytes));
-        vec![taken]
-    }
-
-    /// Removes the released records.
-    pub(super) fn take(&mut self) -> Vec<Vec<u8>> {
-        let staged = self.buffer.split_off(take(&mut self.released));
-        self.full.push(replace(&mut self.buffer, staged));
-        take(&mut self.full)
+        taken
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, ArbiterHandle, Context, Handler, Message};
+use kafka_troupe_proto::config::IsolationLevel;
 
 use super::sharing::{FetcherId, Sharing};
 use super::{BrokerAddress, BrokerStatus, FetchSettings, FetcherManager};
@@ -54,7 +55,8 @@ impl Fetchers {
     }
 
     pub(super) fn sharing(&self) -> Sharing {
-        Sharing(self.settings.fetchers)
+        let apart = if self.settings.read_committed() { &[][..] } else { &self.settings.retry_topics };
+        Sharing { fetchers: self.settings.fetchers, apart: apart.into() }
     }
 
     /// Starts a fetcher for the broker at `address`, unless it is already running.
@@ -78,12 +80,17 @@ impl Fetchers {
         self.last_life += 1;
         let life = self.last_life;
         let guard = ExitGuard::new(self.sharing().name_of(id), life, manager.clone().recipient());
+        let (settings, budget) = if self.sharing().is_apart(id.index) {
+            let settings =
+                FetchSettings { isolation: IsolationLevel::ReadCommitted, ..(*self.settings).clone() };
+            (Arc::new(settings), Arc::new(Budget::new(1)))
+        } else {
+            let new_budget = || Arc::new(Budget::new(self.settings.fetchers));
+            (Arc::clone(&self.settings), Arc::clone(self.budgets.entry(id.broker).or_insert_with(new_budget)))
+        };
         let history = self.histories.entry(id).or_default();
         history.address = address.address().to_string();
-        let new_budget = || Arc::new(Budget::new(self.settings.fetchers));
-        let budget = Arc::clone(self.budgets.entry(id.broker).or_insert_with(new_budget));
-        let (broker, settings, stats) =
-            (address.clone(), Arc::clone(&self.settings), Arc::clone(&history.stats));
+        let (broker, stats) = (address.clone(), Arc::clone(&history.stats));
         let manager = manager.clone().into();
         let fetcher = BrokerFetcher::new(broker, id.index, settings, manager, guard, stats, budget);
         let addr = BrokerFetcher::start_in_arbiter(&self.arbiter, |_| fetcher);

@@ -3,35 +3,48 @@
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::java::{java_hash, java_index};
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
 /// One of a broker's fetchers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FetcherId {
     pub(super) broker: i32,
-    /// The old consumer's `fetcherId`, below `num.consumer.fetchers`.
+    /// The old consumer's `fetcherId`, below `num.consumer.fetchers`; or that number, for retry topics.
     pub(super) index: u32,
 }
 
 /// How many fetchers share a broker's partitions.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Sharing(pub(super) u32);
+#[derive(Clone, Debug)]
+pub(super) struct Sharing {
+    pub(super) fetchers: u32,
+    /// The retry topics, if only they are read committed. A request has one isolation level, so they need another fetcher.
+    pub(super) apart: Arc<[Arc<str>]>,
+}
 
 impl Sharing {
     /// The fetcher that is responsible for `partition` at `broker`.
-    pub(super) fn fetcher_of(self, broker: i32, partition: &TopicPartition) -> FetcherId {
-        FetcherId { broker, index: self.index_of(partition) }
+    pub(super) fn fetcher_of(&self, broker: i32, partition: &TopicPartition) -> FetcherId {
+        let is_apart = self.apart.contains(&partition.topic);
+        FetcherId { broker, index: if is_apart { self.fetchers.max(1) } else { self.index_of(partition) } }
+    }
+
+    /// Whether the fetcher with this index reads the retry topics.
+    pub(super) fn is_apart(&self, index: u32) -> bool {
+        index >= self.fetchers.max(1)
     }
 
     /// Hashes with Java's wrapping 32-bit arithmetic.
-    fn index_of(self, partition: &TopicPartition) -> u32 {
+    fn index_of(&self, partition: &TopicPartition) -> u32 {
         let hash = java_hash(&partition.topic).wrapping_mul(31).wrapping_add(partition.partition);
-        NonZeroU32::new(self.0).map_or(0, |fetchers| java_index(hash, fetchers))
+        NonZeroU32::new(self.fetchers).map_or(0, |fetchers| java_index(hash, fetchers))
     }
 
     /// The fetcher's name in metrics. The ids are ordered as in the Scala consumer's thread names,
     /// `ConsumerFetcherThread-<consumerId>-<fetcherId>-<brokerId>`.
-    pub(super) fn name_of(self, FetcherId { broker, index }: FetcherId) -> String {
-        if self.0 <= 1 {
+    pub(super) fn name_of(&self, FetcherId { broker, index }: FetcherId) -> String {
+        if self.is_apart(index) {
+            format!("broker-fetcher/retries-{broker}")
+        } else if self.fetchers <= 1 {
             format!("broker-fetcher/{broker}")
         } else {
             format!("broker-fetcher/{index}-{broker}")
@@ -43,11 +56,15 @@ impl Sharing {
 mod tests {
     use super::*;
 
+    fn sharing(fetchers: u32) -> Sharing {
+        Sharing { fetchers, apart: Arc::default() }
+    }
+
     /// By `Utils.abs(31 * topic.hashCode + partition) % n` of the Scala consumer.
     #[test]
     fn partitions_are_shared_out_as_the_old_consumer_does() {
         let index = |topic: &str, partition: i32, fetchers: u32| {
-            Sharing(fetchers).fetcher_of(7, &TopicPartition::new(topic, partition)).index
+            sharing(fetchers).fetcher_of(7, &TopicPartition::new(topic, partition)).index
         };
         // "orders".hashCode is -1008770331, and 31 times that wraps to -1207109189
         let of_orders = [2, 1, 0, 2, 1, 0];
@@ -60,7 +77,7 @@ mod tests {
     #[test]
     fn a_name_has_an_index_only_with_several_fetchers() {
         let third = FetcherId { broker: 7, index: 2 };
-        assert_eq!(Sharing(1).name_of(FetcherId { index: 0, ..third }), "broker-fetcher/7");
-        assert_eq!(Sharing(3).name_of(third), "broker-fetcher/2-7");
+        assert_eq!(sharing(1).name_of(FetcherId { index: 0, ..third }), "broker-fetcher/7");
+        assert_eq!(sharing(3).name_of(third), "broker-fetcher/2-7");
     }
 }

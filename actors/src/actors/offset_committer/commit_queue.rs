@@ -159,18 +159,16 @@ impl CommitQueue {
         });
         let outcome: CommitOutcome = outcomes.collect();
         let written = outcome.iter().filter(|(_, it)| it.as_ref().is_ok_and(|it| it.written)).count();
-        if self.stores.kafka.as_ref().is_none_or(|it| it.transactions.is_none()) {
-            self.commits.fetch_add(written as u64, Relaxed);
-        }
+        self.commits.fetch_add(written as u64, Relaxed);
         tracing::debug!(written, why, "offsets committed");
         outcome
     }
 
-    /// Counts an offset that a transaction has committed.
-    pub(super) fn committed(&self, claim: &OwnedPartition) {
+    /// Counts an offset that a transaction has committed. A commit that `is_requested` also returns to this queue.
+    pub(super) fn committed(&self, claim: &OwnedPartition, is_requested: bool) {
         self.failing().remove(&claim.topic_partition);
         claim.commits.set_committed_now();
-        self.commits.fetch_add(1, Relaxed);
+        self.commits.fetch_add((!is_requested).into(), Relaxed);
         self.stores.kafka.iter().for_each(|it| _ = it.written.fetch_add(1, Relaxed));
     }
 

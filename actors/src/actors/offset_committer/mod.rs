@@ -20,12 +20,13 @@
 //!
 //! Commits run one at a time, and reply once the stores have responded. A commit that is queued behind a seek or a
 //! reset writes the resulting position. Every offset is written through a sink (`sink.rs`), of which each store is one.
-//! With `troupe.exactly.once`, the transactor (`transactor/`) makes all writes, and replaces the periodic commit.
+//! With `troupe.exactly.once`, the transactor (`transactor/`) is the only sink, and replaces the periodic commit.
 
 mod commit_lock;
 mod commit_queue;
 mod commit_span;
 mod error;
+mod kafka_sink;
 mod kafka_store;
 mod member;
 mod offsets_channel;
@@ -50,18 +51,18 @@ use tokio::time::Instant;
 
 pub use commit_lock::Inherited;
 pub use error::CommitError;
-#[cfg(feature = "chaos")]
-pub(crate) use kafka_store::PLAIN_PROOFS;
 pub(crate) use member::GroupMember;
 pub use offsets_channel::ChannelSettings;
 pub use outcome::{CommitOutcome, CommittedOffset, ToCommit};
 pub(crate) use reading::{Found, ReadStores};
 pub use reading::{ReadPosition, Stored, TopicNodes};
 pub use resetting::CommitReset;
+#[cfg(feature = "chaos")]
+pub(crate) use rewriting::PLAIN_PROOFS;
 pub(crate) use rewriting::{ProveMembership, TagOffsets};
 pub use seeking::CommitSeek;
 pub(crate) use seeking::{CommitSkip, CommitSought, CommitStart};
-pub(crate) use transactor::{Rewind, TransactorSetup};
+pub(crate) use transactor::{Rewind, Transacting, TransactorSetup};
 
 use crate::actors::zk_session::ZkSession;
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
@@ -192,8 +193,10 @@ pub struct OffsetCommitter {
     parts: CommitterSetup,
     queue: Arc<CommitQueue>,
     rewriter: Arc<Rewriter>,
-    /// The tasks of the offsets channel and the transactor, until they are spawned.
+    /// The background tasks, until they are spawned.
     tasks: Vec<LocalBoxFuture<'static, ()>>,
+    /// The least time for a final commit, if the sink does not end its retries at a drain's deadline by itself.
+    final_commit_limit: Option<Duration>,
     /// Whether a periodic commit is queued or running.
     is_committing: bool,
     messages: u64,
@@ -213,14 +216,24 @@ impl OffsetCommitter {
         let mut tasks = Vec::from_iter(task.map(FutureExt::boxed_local));
         let queue = Arc::new(CommitQueue::new(stores, Arc::clone(&parts.lost), Arc::clone(&parts.inherited)));
         let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&parts.registry)));
+        let mut final_commit_limit = None;
         if let (Some(setup), Some(requests), Some(channel), Some(member)) =
             (parts.transactions.clone(), requests, channel, parts.member.clone())
         {
             let transactor =
                 Transactor::new(setup, Arc::clone(&queue), channel, Arc::clone(&parts.registry), member);
             tasks.push(transactor.run(requests).boxed_local());
+            final_commit_limit = Some(LAST_TRANSACTION);
+        } else if parts.kafka.is_some() && parts.interval.is_none_or(|interval| interval > REFRESH * 2) {
+            let (queue, registry) = (Arc::clone(&queue), Arc::clone(&parts.registry));
+            tasks.push(Box::pin(async move {
+                loop {
+                    tokio::time::sleep(REFRESH).await;
+                    queue.refresh(&registry).await;
+                }
+            }));
         }
-        Self { parts, queue, rewriter, tasks, is_committing: false, messages: 0 }
+        Self { parts, queue, rewriter, tasks, final_commit_limit, is_committing: false, messages: 0 }
     }
 
     fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
@@ -241,16 +254,6 @@ impl Actor for OffsetCommitter {
         for task in std::mem::take(&mut self.tasks) {
             // spawned in this context, so that a panic in a task restarts the committer
             ctx.spawn(task.into_actor(self));
-        }
-        let commits_rarely = self.parts.interval.is_none_or(|interval| interval > REFRESH * 2);
-        if self.parts.kafka.is_some() && self.parts.transactions.is_none() && commits_rarely {
-            let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
-            ctx.spawn(fut::wrap_future(async move {
-                loop {
-                    tokio::time::sleep(REFRESH).await;
-                    queue.refresh(&registry).await;
-                }
-            }));
         }
         if let (Some(member), Some(kafka)) = (&self.parts.member, &self.parts.kafka) {
             if self.parts.automatic {
@@ -309,13 +312,11 @@ impl Handler<FlushGeneration> for OffsetCommitter {
         self.messages += 1;
         let queue = Arc::clone(&self.queue);
         let automatic = self.parts.automatic;
-        let is_transactional = self.parts.transactions.is_some();
+        let limit = self.final_commit_limit;
         Box::pin(async move {
             let partitions = if automatic { flush.partitions } else { Vec::new() };
-            if !is_transactional {
-                return queue.flush(partitions, flush.until).await;
-            }
-            let deadline = flush.until.max(Instant::now() + LAST_TRANSACTION);
+            let Some(limit) = limit else { return queue.flush(partitions, flush.until).await };
+            let deadline = flush.until.max(Instant::now() + limit);
             let _ = tokio::time::timeout_at(deadline, queue.flush(partitions, flush.until)).await;
         })
     }

@@ -19,6 +19,10 @@ use super::{CommitError, OffsetCommitter};
 use crate::data::membership::Membership;
 use crate::data::registry::TopicRegistry;
 
+/// Breaks exactly-once delivery, to show that a checker notices.
+#[cfg(feature = "chaos")]
+pub(crate) static PLAIN_PROOFS: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
+
 /// Reports a new claim. The committer proves the membership if the lease needs that, and a bridge tags the offset.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -53,9 +57,11 @@ impl Rewriter {
             let (now, period) = (Instant::now(), identity.session_timeout / 6);
             let mut next = kafka.channel.last_accepted(identity.session).map_or(now, |sent| sent + period);
             #[cfg(feature = "chaos")]
-            if super::PLAIN_PROOFS.load(std::sync::atomic::Ordering::Relaxed) {
+            if PLAIN_PROOFS.load(std::sync::atomic::Ordering::Relaxed) {
+                use super::sink::Sink as _;
+                let plain = super::kafka_sink::KafkaSink { carrier: Arc::clone(kafka), is_only_store: true };
                 sleep(Duration::from_millis(2)).await;
-                futures_util::future::join_all(self.registry.all().iter().map(|it| kafka.prove(it))).await;
+                futures_util::future::join_all(self.registry.all().iter().map(|it| plain.prove(it))).await;
                 continue;
             }
             if next <= now {
@@ -65,7 +71,8 @@ impl Rewriter {
                 claims.dedup_by(|a, b| !is_failing || a.topic_partition.topic == b.topic_partition.topic);
                 next = now + period;
                 if !claims.is_empty() {
-                    let proofs = select_ok(claims.iter().map(|claim| Box::pin(kafka.prove(claim))));
+                    let proofs =
+                        select_ok(claims.iter().map(|claim| Box::pin(self.queue.stores.prove(claim))));
                     let outcome = timeout(period, proofs).await.map(|outcome| outcome.map(drop));
                     let has_failed = !matches!(outcome, Ok(Ok(())));
                     if std::mem::replace(&mut is_failing, has_failed) && has_failed {

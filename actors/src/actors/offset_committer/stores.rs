@@ -17,6 +17,7 @@ use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::{self, Evidence, InKafka, InZookeeper, Stamp};
 
+use super::kafka_sink::KafkaSink;
 use super::kafka_store::KafkaStore;
 use super::offsets_channel::OffsetsChannel;
 use super::sink::Sink;
@@ -70,10 +71,15 @@ impl Stores {
         dual: bool,
     ) -> Self {
         let (zookeeper, in_zookeeper) = (zookeeper.map(Arc::new), dual || channel.is_none());
-        let kafka = channel.map(|channel| Arc::new(KafkaStore::new(channel, transactions, !in_zookeeper)));
+        let kafka = channel.map(KafkaStore::new);
         let mut sinks = Vec::<Arc<dyn Sink>>::new();
         sinks.extend(zookeeper.clone().filter(|_| in_zookeeper).map(|it| it as _));
-        sinks.extend(kafka.clone().map(|it| it as _));
+        let is_only_store = !in_zookeeper;
+        match (transactions, kafka.clone()) {
+            (Some(carrier), _) => sinks.push(Arc::new(KafkaSink { carrier, is_only_store })),
+            (None, Some(carrier)) => sinks.push(Arc::new(KafkaSink { carrier, is_only_store })),
+            (None, None) => {}
+        }
         Self { zookeeper, kafka, in_zookeeper, sinks }
     }
 
@@ -141,6 +147,14 @@ impl Stores {
             join_all(writes).await;
         }
         outcomes
+    }
+
+    /// Rewrites the claim's stored offset to prove the membership.
+    pub(super) async fn prove(&self, claim: &Arc<OwnedPartition>) -> Result<(), CommitError> {
+        for sink in &self.sinks {
+            sink.prove(claim).await?;
+        }
+        Ok(())
     }
 
     /// For a claim without a position, reads any late commit that the previous owner made in Kafka for this topic.

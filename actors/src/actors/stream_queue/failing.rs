@@ -61,10 +61,10 @@ pub struct Skipped(pub Failure);
 #[rtype(result = "()")]
 pub struct DeadLettered(pub Failure);
 
-/// The record was written to a retry topic, and is acknowledged.
+/// The record at this offset has a dead letter or a retry, and is not delivered again.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub(super) struct Postponed(pub(super) Failure);
+pub(super) struct GivenUp(pub(super) Arc<OwnedPartition>, pub(super) i64);
 
 /// A halt was added to or removed from these partitions.
 #[derive(Message)]
@@ -240,12 +240,12 @@ impl Handler<DeadLettered> for StreamQueue {
     }
 }
 
-impl Handler<Postponed> for StreamQueue {
+impl Handler<GivenUp> for StreamQueue {
     type Result = ();
 
-    fn handle(&mut self, Postponed(failure): Postponed, _: &mut Self::Context) {
+    fn handle(&mut self, GivenUp(claim, offset): GivenUp, _: &mut Self::Context) {
         self.report.count_message();
-        self.known.take_at(&failure.partition, failure.offset);
+        self.known.take_at(&claim, offset);
     }
 }
 

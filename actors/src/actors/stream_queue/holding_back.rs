@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_proto::Then;
 use kafka_troupe_proto::kafka::records::first_later;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::turn::{TURN, Wait};
-use super::{FetchedChunk, StreamQueue};
+use super::{FetchedChunk, HandlerFactory, StreamQueue};
 use crate::base::clock;
 use crate::data::registry::{Delayed, OwnedPartition};
 
@@ -36,10 +37,17 @@ impl StreamQueue {
             self.hold_back(&chunk, room_for_output(Arc::clone(&chunk.partition), i64::MAX), ctx);
             return None;
         }
-        match self.parts.handler.as_ref().and_then(|it| it.handling().delay()) {
-            Some(delay) => self.admit_due(chunk, delay, ctx),
-            None => Some(chunk),
+        let Some(handling) = self.parts.handler.as_ref().map(HandlerFactory::handling) else {
+            return Some(chunk);
+        };
+        if matches!(handling.on_failure.on_rejection(), Then::DeadLetter(_)) {
+            chunk.partition.stage_replacements(chunk.fetch_offset..chunk.next_offset);
         }
+        let Some(delay) = handling.delay() else { return Some(chunk) };
+        let group = Arc::clone(&handling.group);
+        let mut due = self.admit_due(chunk, delay, ctx)?;
+        self.exclude_foreign_retries(&mut due, &group);
+        Some(due)
     }
 
     fn admit_due(

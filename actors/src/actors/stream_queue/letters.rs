@@ -1,109 +1,147 @@
-//! Writes the dead letter or the retry of a failed record, for both drivers.
+//! Makes a dead letter or a retry the output of its failed record, for both drivers.
 
-use std::pin::Pin;
-use std::task::{Context as Task, Poll, ready};
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
-use futures_util::future::BoxFuture;
-use kafka_troupe_proto::group::FailurePolicy;
+use kafka_troupe_proto::OutputProblem;
+use kafka_troupe_proto::letters::shortened;
 
-use super::failing::Postponed;
+use super::failing::GivenUp;
+use super::hold::Hold;
 use super::turn::Wait;
 use super::{DeadLettered, Failure, StreamQueue};
+use crate::base::clock;
 use crate::data::record::Record;
-use crate::services::dead_letters::{DeadLetterError, DeadLetters, Route, Written};
+use crate::data::registry::{LetterNote, OwnedPartition};
+use crate::services::dead_letters::{Address, DeadLetterError, DeadLetters, EncodedLetter, REASON, Route};
 
-/// A dead letter, or a record for a retry topic, that must be stored before its record is acknowledged.
-#[derive(Clone)]
-pub(super) struct PendingLetter {
-    letters: DeadLetters,
-    route: Route,
-    pub(super) failure: Failure,
-    /// Failed attempts to write the letter.
-    tries: u32,
+/// The time between attempts at a letter that is no output of its record.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The dead-letter or retry topic that the failure policy has chosen.
+pub(crate) struct Destination {
+    pub(super) letters: DeadLetters,
+    pub(super) route: Route,
 }
 
-impl PendingLetter {
-    pub(super) fn new(letters: DeadLetters, route: Route, failure: Failure) -> Self {
-        Self { letters, route, failure, tries: 0 }
+impl Destination {
+    /// Fails if no topic could store the letter.
+    pub(crate) fn letter(
+        &self,
+        record: &Record,
+        failure: &Failure,
+        queue: &Addr<StreamQueue>,
+    ) -> Result<Letter, DeadLetterError> {
+        let (why, attempts) = (shortened(&failure.why, REASON), failure.attempts);
+        let encoded = self.letters.encode(&self.route, record, &failure.why, attempts)?;
+        let address = encoded.address.clone();
+        let note = Note {
+            address,
+            offset: record.offset(),
+            why,
+            attempts,
+            since: clock::now(),
+            queue: queue.downgrade(),
+        };
+        Ok(Letter { letters: self.letters.clone(), encoded, note: Arc::new(note) })
     }
 
-    pub(super) fn write(&self, record: &Record, queue: &Addr<StreamQueue>) -> Writing {
-        let write =
-            Box::pin(self.letters.write_to(&self.route, record, &self.failure.why, self.failure.attempts));
-        let resets = self.failure.partition.positions.resets();
-        Writing(Some(Unanswered { letter: self.clone(), resets, write }), queue.clone())
-    }
-
-    /// Gives up the record, and tells the stream that its letter is stored.
-    pub(super) fn report(&self, queue: &Addr<StreamQueue>) {
-        self.failure.partition.give_up(self.failure.offset);
-        let (failure, Route { topic, delay, .. }) = (self.failure.clone(), &self.route);
-        let Some(delay) = delay else { return queue.do_send(DeadLettered(failure)) };
-        tracing::warn!(%failure, %topic, ?delay, "the record could not be handled, and was moved to a retry topic");
-        queue.do_send(Postponed(failure));
-    }
-
-    /// Reports a failed write, and returns the backoff before the next.
-    pub(super) fn failed(&mut self, error: &DeadLetterError, policy: &FailurePolicy) -> Duration {
-        self.failure.name();
-        self.tries = self.tries.saturating_add(1);
-        let delay = policy.pause_after(self.tries);
-        tracing::error!(%error, tries = self.tries, ?delay, "a dead letter could not be written; retrying");
-        delay
-    }
-
-    /// Continues with the next record of a failed batch.
-    pub(super) fn advance(&mut self, offset: i64) {
-        (self.failure.offset, self.tries) = (offset, 0);
-    }
-}
-
-/// A write whose result has not arrived. As a message, it has outlived its driver.
-#[derive(Message)]
-#[rtype(result = "()")]
-struct Unanswered {
-    letter: PendingLetter,
-    /// The partition's count of resets when the write began.
-    resets: u64,
-    write: BoxFuture<'static, Result<Written, DeadLetterError>>,
-}
-
-/// One attempt to write a letter. If the handler ends meanwhile, the stream completes the attempt, because the next
-/// handler would otherwise write the letter again.
-pub(super) struct Writing(Option<Unanswered>, Addr<StreamQueue>);
-
-impl Future for Writing {
-    type Output = Result<Written, DeadLetterError>;
-
-    fn poll(mut self: Pin<&mut Self>, task: &mut Task<'_>) -> Poll<Self::Output> {
-        let Some(unanswered) = &mut self.0 else { return Poll::Pending };
-        let result = ready!(unanswered.write.as_mut().poll(task));
-        self.0 = None;
-        Poll::Ready(result)
-    }
-}
-
-impl Drop for Writing {
-    fn drop(&mut self) {
-        if let Some(unanswered) = self.0.take().filter(|it| !it.letter.failure.partition.gate.is_closed()) {
-            self.1.do_send(unanswered);
+    /// Gives up a record, which may be acknowledged afterwards. The error is the failure with which its partition must stop.
+    pub(super) fn send(
+        &self,
+        record: &Record,
+        failure: &Failure,
+        queue: &Addr<StreamQueue>,
+    ) -> Result<(), Failure> {
+        let (claim, offset) = (&failure.partition, record.offset());
+        let stop = |error| Failure { offset, why: format!("{}; {error}", failure.why), ..failure.clone() };
+        let letter = self.letter(record, failure, queue).map_err(stop)?;
+        queue.do_send(GivenUp(Arc::clone(claim), offset));
+        if !letter.stage(claim) {
+            letter.write_alone(Arc::clone(claim), queue);
         }
+        Ok(())
     }
 }
 
-impl Handler<Unanswered> for StreamQueue {
-    type Result = ();
+/// The dead letter or the retry of one record.
+pub(crate) struct Letter {
+    letters: DeadLetters,
+    encoded: EncodedLetter,
+    note: Arc<Note>,
+}
 
-    fn handle(&mut self, Unanswered { letter, resets, write }: Unanswered, ctx: &mut Self::Context) {
-        let queue = ctx.address();
-        let wait = Wait::begin(&letter.failure.partition, &queue);
-        ctx.spawn(fut::wrap_future(async move {
-            if write.await.is_ok() && letter.failure.partition.positions.resets() == resets {
-                letter.report(&queue);
+impl Letter {
+    /// Adds the letter to the claim's output. Returns `false` if a transaction has already committed a later offset.
+    pub(crate) fn stage(&self, claim: &Arc<OwnedPartition>) -> bool {
+        self.letters.stage(claim, self.note.offset, &self.encoded, Arc::clone(&self.note) as _)
+    }
+
+    /// Writes the letter outside the claim's output and its transactions.
+    pub(crate) async fn write(&self, claim: &Arc<OwnedPartition>) -> Result<(), DeadLetterError> {
+        self.letters.write_encoded(self.encoded.clone()).await.map(|_| self.note.stored(claim))
+    }
+
+    /// No commit can wait for this letter any more, so the partition and its drain do.
+    fn write_alone(self, claim: Arc<OwnedPartition>, queue: &Addr<StreamQueue>) {
+        let (wait, mut hold) =
+            (Wait::begin(&claim, queue), Hold::new(Arc::clone(&claim), claim.gate.round()));
+        hold.open();
+        claim.give_up(self.note.offset);
+        actix::spawn(async move {
+            while let Err(error) = self.write(&claim).await {
+                if claim.gate.has_ended() {
+                    return tracing::error!(%error, "a letter is lost, because its handler had committed the record");
+                }
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
-            drop(wait);
-        }));
+            drop((wait, hold));
+        });
+    }
+}
+
+/// A [`Failure`] without its claim, which holds the note.
+struct Note {
+    address: Address,
+    offset: i64,
+    why: String,
+    attempts: u32,
+    since: SystemTime,
+    queue: actix::WeakAddr<StreamQueue>,
+}
+
+impl LetterNote for Note {
+    fn topic(&self) -> &Arc<str> {
+        &self.address.topic
+    }
+
+    fn is_retry(&self) -> bool {
+        self.address.delay.is_some()
+    }
+
+    fn since(&self) -> SystemTime {
+        self.since
+    }
+
+    fn reason(&self) -> &str {
+        &self.why
+    }
+
+    fn error(&self, problem: &OutputProblem) -> String {
+        self.address.error(problem.clone()).to_string()
+    }
+
+    fn stored(&self, claim: &Arc<OwnedPartition>) {
+        let Self { address, offset, why, attempts, .. } = self;
+        let failure =
+            Failure { partition: Arc::clone(claim), offset: *offset, why: why.clone(), attempts: *attempts };
+        if let Some(delay) = address.delay {
+            return tracing::warn!(%failure, topic = %address.topic, ?delay, "the record could not be handled, and was moved to a retry topic");
+        }
+        address.log_written();
+        if let Some(queue) = self.queue.upgrade() {
+            queue.do_send(DeadLettered(failure));
+        }
     }
 }

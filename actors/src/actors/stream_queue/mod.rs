@@ -23,7 +23,7 @@
 //! - **Turns.** Partitions take turns, round-robin. A turn ends with its chunk, or before the first record or batch that
 //!   would begin after 100 ms. The consumer returns an unfinished chunk, and the next turn resumes at the partition's
 //!   position. Between turns the thread runs its other tasks. Records that have waited for their key take turns too.
-//! - **Waits.** A partition that waits for a retry, a dead letter, its decoder or its output gets no turn and is not
+//! - **Waits.** A partition that waits for a retry, its decoder or its output gets no turn and is not
 //!   fetched.
 //! - **Memory.** Each partition queues up to `queued.max.message.chunks`, and all share `troupe.queued.max.bytes`. When
 //!   slow or waiting partitions hold all those bytes while another has nothing, the stream lowers the fetch size to a
@@ -39,6 +39,7 @@ mod decoded;
 mod driver;
 mod ending;
 mod failing;
+mod foreign_retries;
 mod handler_span;
 mod hold;
 mod holding_back;
@@ -100,6 +101,7 @@ use crate::base::supervise::{ExitGuard, RestartBudget, Slot};
 use crate::data::record::ConsumeError;
 use crate::data::registry::{Halt, HaltReason, Joint, OwnedPartition, TopicRegistry};
 use crate::services::dead_letters::DeadLetters;
+pub(crate) use letters::Letter;
 
 /// Requests the next chunk. The reply waits until a chunk is ready, and is `None` at the end of the stream.
 #[derive(Message)]

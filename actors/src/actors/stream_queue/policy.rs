@@ -10,7 +10,7 @@ use kafka_troupe_proto::group::{Decision, FailurePolicy, Gather, InFlight};
 
 use super::Failure;
 use super::answer::is_cancellable;
-use super::letters::PendingLetter;
+use super::letters::Destination;
 use super::meter::Meter;
 use crate::data::record::{Detached, ErrorKind, HandlerError};
 use crate::services::dead_letters::{DeadLetters, Route};
@@ -67,7 +67,7 @@ pub(super) struct Marks {
 pub(super) enum Action {
     RetryAfter(Duration),
     Skip,
-    DeadLetter(PendingLetter),
+    DeadLetter(Destination),
     StopPartition,
     StopStream,
 }
@@ -84,12 +84,18 @@ impl Handling {
         Some(self.on_failure.stages().get(self.stage.checked_sub(1)?)?.1)
     }
 
-    fn route(&self, topic: Arc<str>) -> Route {
+    /// Whether the output of one record may be the result of others too.
+    pub(crate) fn may_summarise(&self) -> bool {
+        self.batched || self.gather.is_some() || self.per_partition
+    }
+
+    pub(crate) fn destination(&self, letters: &DeadLetters, topic: Arc<str>) -> Destination {
         let stages = self.on_failure.stages();
         let delay = stages.iter().find(|(its, _)| *its == topic).map(|(_, delay)| *delay);
         let format = if delay.is_some() { LetterFormat::Spring } else { self.on_failure.letter_format() };
         let first_retry = stages.first().map(|(first, _)| Arc::clone(first));
-        Route { topic, format, delay, first_retry, is_retried: self.stage > 0 }
+        let route = Route { topic, format, delay, first_retry, is_retried: self.stage > 0 };
+        Destination { letters: letters.clone(), route }
     }
 
     /// Resolves a failure, and adds it to `marks`. `error` is absent if the record ended the handler.
@@ -129,7 +135,7 @@ impl Handling {
             }
             (Decision::Skip, _) => Action::Skip,
             (Decision::DeadLetter(topic), Some(letters)) => {
-                Action::DeadLetter(PendingLetter::new(letters.clone(), self.route(topic), failure.clone()))
+                Action::DeadLetter(self.destination(letters, topic))
             }
             (Decision::StopStream, _) => Action::StopStream,
             // Includes a dead letter without a writer: continuing would acknowledge a record that is stored nowhere.

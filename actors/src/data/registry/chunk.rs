@@ -28,6 +28,8 @@ pub struct FetchedChunk {
     on_the_way: bool,
     /// The chunk has had a turn that did not finish it.
     returned: bool,
+    /// The stream has looked for records that must not be delivered.
+    pub(crate) is_screened: bool,
     charge: Arc<Charge>,
 }
 
@@ -75,6 +77,7 @@ impl FetchedChunk {
             round,
             on_the_way: true,
             returned: false,
+            is_screened: false,
             charge,
         }
     }

@@ -27,7 +27,8 @@ pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
 pub(crate) use partition::{
-    ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterInFlight, Outbox, Unanswered,
+    ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterNote, Outbox, Rejection,
+    Unanswered,
 };
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
@@ -54,7 +55,7 @@ pub struct TopicRegistry {
     /// The number of partitions of each topic that the member has read, 0 if it does not exist.
     pub(crate) partition_counts: DashMap<Arc<str>, u32>,
     /// With `troupe.exactly.once`, identifies the writer whose transactions all claims take part in.
-    pub(crate) transactional_writer: std::sync::OnceLock<usize>,
+    pub(crate) transactional_writer: std::sync::OnceLock<u32>,
 }
 
 impl TopicRegistry {

@@ -2,18 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
-use kafka_troupe_proto::{Compression, Partitioner, TopicPartition};
+use kafka_troupe_proto::{Compression, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
 use super::kafka::BACKOFF;
 use super::{AdminError, KafkaAdmin};
+use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{Acl, BrokerAddress, Connection, LeaderConnection, Leaders, Listed};
-use crate::services::writer::{Output, Writer, WriterSetup};
+use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
 
 /// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
 pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
@@ -85,9 +87,12 @@ impl KafkaAdmin {
     /// fit that were compressed when they were first produced.
     #[doc(hidden)]
     pub fn output(&self) -> Output {
-        let output = Output::unlimited(Compression::Gzip);
-        let setup = WriterSetup::new(output.clone(), self.client.clone(), Partitioner::default(), BACKOFF);
-        output.started(actix::Actor::start(Writer::with(setup, None)));
+        let buffer = Buffer::new(Slot::default(), Limits::AWAITED);
+        let collector = Collector::new(buffer.writer().clone(), Duration::ZERO, 0);
+        let setup = WriterSetup::of(&buffer, self.client.clone(), Settings::new(Compression::Gzip, BACKOFF));
+        setup.with(Arc::clone(&collector) as _).start(&actix::Arbiter::current(), None);
+        let output = Output::new(collector, buffer, usize::MAX, false);
+        output.set_running(true);
         output
     }
 

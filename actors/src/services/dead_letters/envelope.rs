@@ -3,24 +3,34 @@
 use std::fmt::Display;
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
-use kafka_troupe_proto::{LetterFormat, TopicPartition, letters};
+use kafka_troupe_proto::{LetterFormat, OutputProblem, letters};
 
-use super::{DeadLetterError, DeadLetterProblem, DeadLetterWriter, Route, WriteLetter, Written};
+use super::writing::AddSource;
+use super::{DeadLetterError, DeadLetterWriter, EncodedLetter, Route, Written};
 use crate::base::clock;
 use crate::base::supervise::Slot;
 use crate::data::record::{Record, TimestampType};
-use crate::data::registry::LetterInFlight;
-use crate::services::writer::WriterSetup;
+use crate::data::registry::{LetterNote, OwnedPartition};
+use crate::services::writer::{Collector, Output};
+
+/// The length in bytes at which a reason is truncated, because an error message may quote the whole record.
+pub(crate) const REASON: usize = 8 << 10;
 
 /// The handle through which a member's streams reach its [`DeadLetterWriter`]. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct DeadLetters {
+    /// Takes the letters that are output of claims.
+    collector: Arc<Collector>,
+    /// Takes the letters that a caller awaits.
     writer: Slot<DeadLetterWriter>,
-    /// The writer, if it is transactional.
-    transactional: Option<Arc<WriterSetup>>,
+    /// No member has introduced the collector to the writer.
+    is_standalone: bool,
+    /// A partition delivers nothing while one of its letters is not stored.
+    waits: bool,
     group: Arc<str>,
     consumer_id: Arc<str>,
 }
@@ -28,12 +38,22 @@ pub struct DeadLetters {
 impl DeadLetters {
     /// Creates a handle whose dead letters carry the given group and consumer id.
     pub fn new(writer: Slot<DeadLetterWriter>, group: &str, consumer_id: &str) -> Self {
-        Self { writer, transactional: None, group: group.into(), consumer_id: consumer_id.into() }
+        let collector = Collector::new(writer.clone(), Duration::ZERO, usize::MAX);
+        let (group, consumer_id) = (group.into(), consumer_id.into());
+        Self { collector, writer, is_standalone: true, waits: true, group, consumer_id }
     }
 
-    /// Makes letters part of the writer's transactions, if it has any.
-    pub(crate) fn through(self, writer: &WriterSetup) -> Self {
-        Self { transactional: writer.direct.is_some().then(|| Arc::new(writer.clone())), ..self }
+    /// The handle of a member, whose letters go where its output goes. With `waits`, a partition waits for each.
+    pub(crate) fn of_member(output: &Output, waits: bool, group: &str, consumer_id: &str) -> Self {
+        let (collector, writer) = (Arc::clone(output.collector()), output.buffer().writer().clone());
+        Self {
+            collector,
+            writer,
+            is_standalone: false,
+            waits,
+            group: group.into(),
+            consumer_id: consumer_id.into(),
+        }
     }
 
     /// Writes `record` to the dead-letter `topic`, with the `reason` for its failure and the number of `attempts`.
@@ -48,56 +68,51 @@ impl DeadLetters {
         reason: &dyn Display,
         attempts: u32,
     ) -> impl Future<Output = Result<Written, DeadLetterError>> + 'static + use<> {
-        self.write_to(&Route { topic: Arc::clone(topic), ..Route::default() }, record, reason, attempts)
+        let route = Route { topic: Arc::clone(topic), ..Route::default() };
+        let (this, letter) = (self.clone(), self.encode(&route, record, &reason.to_string(), attempts));
+        async move { this.write_encoded(letter?).await }
     }
 
-    /// Like [`write`](Self::write), in either format or to a retry topic.
-    pub(crate) fn write_to(
+    pub(crate) fn encode(
         &self,
         route: &Route,
         record: &Record,
-        reason: &dyn Display,
+        reason: &str,
         attempts: u32,
-    ) -> impl Future<Output = Result<Written, DeadLetterError>> + 'static + use<> {
-        let (topic, original) = (&route.topic, original(record, route.is_retried));
+    ) -> Result<EncodedLetter, DeadLetterError> {
+        let original = original(record, route.is_retried);
         let letter = DeadLetter {
-            reason: shortened(reason.to_string()),
+            reason: letters::shortened(reason, REASON),
             attempts: attempts.saturating_add(original.attempts),
             group: self.group.to_string(),
             consumer_id: self.consumer_id.to_string(),
             given_up_ms: clock::millis(clock::now()),
             ..original
         };
-        let lost = DeadLetterError {
-            topic: Arc::clone(topic),
-            partition: TopicPartition::new(letter.topic.as_str(), letter.partition),
-            offset: letter.offset,
-            problem: DeadLetterProblem::NotRunning,
-        };
-        let claim = record.claim();
-        let under_way = claim.map(|claim| LetterInFlight::begin(claim, record.offset(), topic));
-        let write = WriteLetter(route.clone(), letter);
-        let sent = match self.transactional.as_deref().zip(claim) {
-            // a commit that names a later offset has passed the record, so the letter commits on its own
-            Some((writer, claim)) if claim.positions.progress(|it| it.is_cut_after(record.offset())) => {
-                Err(writer.direct.as_deref().unwrap_or(writer).output.writer().send(write))
-            }
-            Some((writer, claim)) => Ok(write.stage(writer, claim, record.offset())),
-            None => Err(self.writer.send(write)),
-        };
-        async move {
-            let result = match sent {
-                Ok(staged) => staged.map_err(|it| DeadLetterError {
-                    problem: DeadLetterProblem::of(it, &lost.topic),
-                    ..lost
-                }),
-                Err(sent) => sent.await.unwrap_or(Err(lost)),
-            };
-            if let (Err(error), Some(under_way)) = (&result, under_way) {
-                under_way.failed(error.to_string(), !error.problem.is_transient());
-            }
-            result
+        EncodedLetter::new(route, &letter)
+    }
+
+    pub(crate) async fn write_encoded(&self, letter: EncodedLetter) -> Result<Written, DeadLetterError> {
+        let lost = letter.address.error(OutputProblem::NotRunning);
+        self.writer.send(letter).await.unwrap_or(Err(lost))
+    }
+
+    /// Makes a letter the output of the record at `input`. Returns `false` if a transaction has passed that record.
+    pub(crate) fn stage(
+        &self,
+        claim: &Arc<OwnedPartition>,
+        input: i64,
+        letter: &EncodedLetter,
+        note: Arc<dyn LetterNote>,
+    ) -> bool {
+        if self.is_standalone {
+            self.writer.do_send(AddSource(Arc::clone(&self.collector) as _));
         }
+        let epoch = claim.evidence.epoch_before(input + 1);
+        claim.positions.with(|outbox| {
+            outbox.bind_letters(self.collector.id(), || self.collector.bind(claim), self.waits);
+            outbox.stage_letter(input, epoch, &letter.bytes, note)
+        })
     }
 }
 
@@ -120,16 +135,4 @@ fn original(record: &Record, is_retried: bool) -> DeadLetter {
         headers: record.headers().map(letters::owned).collect(),
         ..DeadLetter::default()
     }
-}
-
-/// The length in bytes at which a reason is truncated, because an error message may quote the whole record.
-const REASON: usize = 8 << 10;
-
-fn shortened(mut reason: String) -> String {
-    if reason.len() > REASON {
-        let end = (0..=REASON).rev().find(|at| reason.is_char_boundary(*at));
-        reason.truncate(end.unwrap_or_default());
-        reason.push('…');
-    }
-    reason
 }

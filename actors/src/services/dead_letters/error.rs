@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::{OutputProblem, TopicPartition};
 
-/// Writing a dead letter failed or was not confirmed. The source partition waits while the stream retries the write.
+/// Writing a dead letter failed or was not confirmed. No commit passes its record while the write is retried.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot write the dead letter of {partition} at offset {offset} to topic {topic}: {problem}")]
 #[non_exhaustive]
@@ -108,18 +108,6 @@ impl DeadLetterProblem {
             Unreached { why } => Self::Unreached { why },
             NotRunning => Self::NotRunning,
             other => Self::Unwritable(other),
-        }
-    }
-
-    /// Whether the problem usually clears without an operator.
-    pub(super) fn is_transient(&self) -> bool {
-        match self {
-            Self::Refused { error, .. } => error.disposition() != Disposition::Fatal,
-            Self::NoLeader { .. } | Self::NoAnswer { .. } | Self::Unreached { .. } | Self::NotRunning => true,
-            Self::UnknownTopic { .. }
-            | Self::TooLarge { .. }
-            | Self::NotAuthorized { .. }
-            | Self::Unwritable(_) => false,
         }
     }
 }

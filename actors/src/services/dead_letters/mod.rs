@@ -1,24 +1,20 @@
 //! # Dead letters: stores failed records in Kafka
 //!
-//! A letter holds the whole record and the reason for its failure. Streams send it through [`DeadLetters`] to the
-//! member's writer, which confirms it once all in-sync replicas have it. Only then is the record acknowledged, so no
-//! commit covers a record that is neither handled nor stored. A record reaches a retry topic in the same way.
+//! A letter holds the whole record and the reason for its failure. Streams make it the output of that record through
+//! [`DeadLetters`], so no commit covers a record that is neither handled nor stored. A record reaches a retry topic in the
+//! same way.
 //!
 //! # Rules
-//! * **At least once.** A letter is submitted again after four failed attempts, any of which may have stored it. Its
+//! * **At least once.** A record that is delivered again can get a second letter, unless transactions are used. The
 //!   original topic, partition and offset identify duplicates.
-//! * No letter is dropped. The stream retries a failed write indefinitely, with its policy's backoff. Only the source
-//!   partition waits, and its handler does not count as stuck.
-//! * For health checks, the source partition tracks its pending letters until they are written or it is halted, revoked
-//!   or rewound. The writer's last error is unsuitable: it may be obsolete, or hide another topic's failure.
-//! * With `troupe.exactly.once`, a letter is output of its record, and commits with that record's offset.
+//! * The partition continues while its letters are written, unless the application may store offsets itself. Such an
+//!   offset would not wait for the letter.
 //! * A letter has the record's key. Its partition is the source partition modulo the dead-letter topic's partition count,
 //!   which preserves order.
 //! * A letter's timestamp is the time of dead-lettering. With the record's timestamp, retention might delete it at
 //!   once, or the broker might reject it (`message.timestamp.difference.max.ms`).
-//! * A letter of 1 KiB or more is compressed with gzip. For brokers before 0.10 a letter is compressed only if they refuse
-//!   it as too large. If a compressed envelope is too large as well, a long key is replaced with
-//!   `topic-partition@offset`; the envelope always holds the original key.
+//! * A letter has the member's `compression.type`. If its topic refuses it as too large, the producer tries gzip, and then
+//!   shortens its reason and the key of an envelope.
 
 mod envelope;
 mod error;
@@ -28,22 +24,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_proto::Compression;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::schemas::status::v1 as status;
-use kafka_troupe_proto::{Compression, Partitioner};
 
 pub use crate::services::writer::{Stop, Writer as DeadLetterWriter, Written};
 pub use envelope::DeadLetters;
+pub(crate) use envelope::REASON;
 pub use error::{DeadLetterError, DeadLetterProblem};
-pub(crate) use writing::Route;
-use writing::WriteLetter;
+pub(crate) use writing::{Address, EncodedLetter, Route};
 
-use crate::base::supervise::ExitGuard;
+use crate::base::supervise::{ExitGuard, Slot};
 use crate::base::sync::lock;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::{ClusterClient, KnownBrokers};
-use crate::services::writer::{Output, OutputStatus, WriterSetup};
+use crate::services::writer::{Buffer, Limits, OutputStatus, Settings, WriterSetup};
 
 /// Writes a dead letter. Succeeds once all in-sync replicas have it.
 #[derive(Clone, Debug, Message)]
@@ -88,6 +84,16 @@ pub struct WriterStatus {
     pub(crate) output: OutputStatus,
 }
 
+impl WriterStatus {
+    /// Adds the counts of the member's second writer.
+    pub(crate) fn add(&mut self, other: &WriterSetup) {
+        let other = lock(&other.ledger);
+        self.output.add(other.describe());
+        self.letters.written += other.letters.written;
+        self.letters.failures += other.letters.failures;
+    }
+}
+
 /// The arguments of [`DeadLetterWriter::new`].
 pub struct WriterParts {
     /// The subscriptions' dead-letter topics, as listed in the status.
@@ -104,9 +110,9 @@ impl DeadLetterWriter {
     /// Creates a writer for dead letters alone, without starting it.
     pub fn new(parts: WriterParts) -> Self {
         let WriterParts { topics, settings, brokers, guard } = parts;
-        let (output, client) =
-            (Output::unlimited(Compression::None), ClusterClient::new(&brokers, settings.connect));
-        let setup = WriterSetup::new(output, client, Partitioner::default(), settings.backoff);
+        let buffer = Buffer::new(Slot::default(), Limits::AWAITED);
+        let client = ClusterClient::new(&brokers, settings.connect);
+        let setup = WriterSetup::of(&buffer, client, Settings::new(Compression::None, settings.backoff));
         lock(&setup.ledger).letters.topics = topics;
         Self::with(setup, Some(guard))
     }
@@ -116,7 +122,9 @@ impl Handler<Write> for DeadLetterWriter {
     type Result = ResponseFuture<Result<Written, DeadLetterError>>;
 
     fn handle(&mut self, Write { topic, letter }: Write, ctx: &mut Self::Context) -> Self::Result {
-        self.handle(WriteLetter(Route { topic, ..Route::default() }, letter), ctx)
+        let written =
+            EncodedLetter::new(&Route { topic, ..Route::default() }, &letter).map(|it| self.handle(it, ctx));
+        Box::pin(async { written?.await })
     }
 }
 
@@ -125,7 +133,11 @@ impl Handler<Describe> for DeadLetterWriter {
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
         self.messages += 1;
-        let letters = lock(&self.setup.ledger).letters.clone();
-        MessageResult(WriterStatus { letters, messages: self.messages, output: self.setup.describe() })
+        let ledger = lock(&self.setup.ledger);
+        MessageResult(WriterStatus {
+            letters: ledger.letters.clone(),
+            messages: self.messages,
+            output: ledger.describe(),
+        })
     }
 }

@@ -1,25 +1,21 @@
-//! Encodes a dead letter as a record, in smaller forms if the topic's size limit requires it, and submits it.
+//! Encodes a dead letter as a record, and writes one that is no output of a claim.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe_proto::producer::{LARGEST_RECORD, Packing};
+use kafka_troupe_proto::producer::LARGEST_RECORD;
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
-use kafka_troupe_proto::{Compression, LetterFormat, Outgoing, OutputProblem, TopicPartition, letters};
+use kafka_troupe_proto::{LetterFormat, Outgoing, OutputProblem, TopicPartition, letters};
 use prost::Message as _;
+use tokio::time::timeout;
 
 use super::{DeadLetterError, DeadLetterProblem, Written};
 use crate::base::sync::lock;
-use crate::clients::brokers::MEMORY;
-use crate::data::registry::OwnedPartition;
-use crate::services::writer::{Submission, Writer, WriterSetup};
+use crate::services::writer::{Buffer, Delivery, REVIEW, Source, Writer};
 
 /// The number of attempts before the sender gets an error; enough to outlast a leader change.
 const TRIES: u32 = 4;
-/// A letter of fewer bytes gains too little from compression.
-const SMALL: usize = 1024;
-const GZIP_WINDOW: usize = 32 << 10;
 
 /// Where a failed record goes, and in which form.
 #[derive(Clone, Debug, Default)]
@@ -34,124 +30,40 @@ pub(crate) struct Route {
     pub(crate) is_retried: bool,
 }
 
-/// Writes a failed record. Succeeds once all in-sync replicas have it.
-#[derive(Message)]
+/// A letter's topic, and where its record was first consumed.
+#[derive(Clone)]
+pub(crate) struct Address {
+    pub(crate) topic: Arc<str>,
+    pub(crate) delay: Option<Duration>,
+    partition: TopicPartition,
+    offset: i64,
+}
+
+impl Address {
+    pub(crate) fn error(&self, problem: OutputProblem) -> DeadLetterError {
+        let Self { topic, partition, offset, .. } = self.clone();
+        DeadLetterError { problem: DeadLetterProblem::of(problem, &topic), topic, partition, offset }
+    }
+
+    pub(crate) fn log_written(&self) {
+        tracing::info!(topic = %self.topic, partition = %self.partition, offset = self.offset, "dead letter written");
+    }
+}
+
+/// A dead letter or a retry. As a message, it succeeds once all in-sync replicas have the letter.
+#[derive(Clone, Message)]
 #[rtype(result = "Result<Written, DeadLetterError>")]
-pub(super) struct WriteLetter(pub(super) Route, pub(super) DeadLetter);
-
-/// The forms of a letter's record, in the order in which they are tried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
-    /// Compressed unless it is small or has message format 0: Kafka 0.8 cannot compact compressed messages.
-    Usual,
-    Compressed,
-    /// A compressed envelope that is keyed by its position. The original key is then stored once: gzip's window of 32 KiB
-    /// cannot remove the second copy of a longer key.
-    ShortKey,
+pub(crate) struct EncodedLetter {
+    pub(crate) address: Address,
+    pub(super) bytes: Vec<u8>,
 }
 
-impl Handler<WriteLetter> for Writer {
-    type Result = ResponseFuture<Result<Written, DeadLetterError>>;
-
-    fn handle(&mut self, write: WriteLetter, ctx: &mut Self::Context) -> Self::Result {
-        Box::pin(write.run(ctx.address(), self.setup.clone()))
-    }
-}
-
-impl WriteLetter {
-    async fn run(self, writer: Addr<Writer>, setup: WriterSetup) -> Result<Written, DeadLetterError> {
-        let Self(Route { topic, .. }, letter) = &self;
-        let (partition, offset) =
-            (TopicPartition::new(letter.topic.as_str(), letter.partition), letter.offset);
-        let failed = |problem| {
-            let problem = DeadLetterProblem::of(problem, topic);
-            let error =
-                DeadLetterError { topic: Arc::clone(topic), partition: partition.clone(), offset, problem };
-            if setup.client.cluster.is_news(topic, &error.problem.to_string(), MEMORY) {
-                tracing::warn!(why = %error, "dead letter not written yet; retrying");
-            }
-            let letters = &mut lock(&setup.ledger).letters;
-            (letters.failures, letters.last_error) = (letters.failures + 1, error.to_string());
-            error
-        };
-        let (mut form, mut tries) = (Form::Usual, 0);
-        let mut submission = self.submit(form, &writer).map_err(failed)?;
-        let written = loop {
-            match (submission.attempt().await, self.smaller(form)) {
-                (Ok(written), _) => break written,
-                (Err(OutputProblem::TooLarge { .. }), Some(smaller)) => {
-                    drop(submission);
-                    (form, submission) = (smaller, self.submit(smaller, &writer).map_err(failed)?);
-                }
-                (Err(problem), _) => {
-                    tries += 1;
-                    let is_last =
-                        tries == TRIES || problem.is_lasting() || problem == OutputProblem::NotRunning;
-                    let error = failed(problem);
-                    if is_last {
-                        return Err(error);
-                    }
-                }
-            }
-        };
-        self.count(&setup, written, form);
-        Ok(written)
-    }
-
-    /// Adds the letter to the output of the record at `input`, which a transaction commits. Its form is final.
-    pub(super) fn stage(
-        &self,
-        setup: &WriterSetup,
-        claim: &Arc<OwnedPartition>,
-        input: i64,
-    ) -> Result<Written, OutputProblem> {
-        let has_long_key = self.1.key.as_ref().is_some_and(|key| key.len() > GZIP_WINDOW);
-        let form = if has_long_key { Form::ShortKey } else { Form::Usual };
-        let (record, epoch) = (self.record(form)?, claim.evidence.epoch_before(input + 1));
-        setup.output.stage(claim, |it| it.stage_letter(input, epoch, |out| record.encode(out)))?;
-        let written = Written { partition: self.1.partition, offset: None };
-        self.count(setup, written, form);
-        Ok(written)
-    }
-
-    fn count(&self, setup: &WriterSetup, written: Written, form: Form) {
-        let Self(Route { topic, delay, .. }, DeadLetter { topic: source, partition, offset, .. }) = self;
-        let partition = TopicPartition::new(source.as_str(), *partition);
-        let mut ledger = lock(&setup.ledger);
-        ledger.letters.last_error.clear();
-        if delay.is_some() {
-            ledger.status.retry_records += 1;
-        } else {
-            ledger.letters.written += 1;
-            tracing::info!(%topic, ?written, %partition, offset, ?form, "dead letter written");
-        }
-    }
-
-    /// A key that is unique to the failed record, so a compacted topic accepts the letter and keeps it.
-    fn position(&self) -> String {
-        format!("{}-{}@{}", self.1.topic, self.1.partition, self.1.offset)
-    }
-
-    /// The form to try after the broker has refused `form` as too large.
-    fn smaller(&self, form: Form) -> Option<Form> {
-        let has_long_key = || self.1.key.as_ref().is_some_and(|key| key.len() > self.position().len());
-        match form {
-            Form::Usual => Some(Form::Compressed),
-            Form::Compressed if self.0.format == LetterFormat::Envelope && has_long_key() => {
-                Some(Form::ShortKey)
-            }
-            _ => None,
-        }
-    }
-
-    fn record(&self, form: Form) -> Result<Outgoing<'_>, OutputProblem> {
-        let Self(Route { topic, format, delay, first_retry, .. }, letter) = self;
-        let envelope =
-            || Outgoing::to(&**topic).value(letter.encode_to_vec()).partition_modulo(letter.partition);
+impl EncodedLetter {
+    pub(super) fn new(route: &Route, letter: &DeadLetter) -> Result<Self, DeadLetterError> {
+        let Route { topic, format, delay, first_retry, .. } = route;
         let record = match format {
             LetterFormat::Spring => letters::with_origin(letter, topic),
-            _ if form == Form::ShortKey => envelope().key(self.position()),
-            _ => envelope().key(letter.key.as_ref()),
+            _ => Outgoing::to(&**topic).key(letter.key.as_ref()).value(letter.encode_to_vec()),
         };
         let record = match (delay, first_retry) {
             (Some(delay), _) => {
@@ -160,19 +72,70 @@ impl WriteLetter {
             (None, Some(first)) => record.header(letters::RETRY_TOPIC, &**first),
             (None, None) => record,
         };
-        let record = record.timestamp(letter.given_up_ms.max(0));
-        record.check(LARGEST_RECORD).map(|()| record)
+        let record = record.timestamp(letter.given_up_ms.max(0)).letter_from(letter.partition);
+        let partition = TopicPartition::new(letter.topic.as_str(), letter.partition);
+        let address = Address { topic: Arc::clone(topic), delay: *delay, partition, offset: letter.offset };
+        record.check(LARGEST_RECORD).map_err(|problem| address.error(problem))?;
+        let mut bytes = Vec::new();
+        record.encode(&mut bytes);
+        Ok(Self { address, bytes })
     }
+}
 
-    fn submit(&self, form: Form, writer: &Addr<Writer>) -> Result<Submission, OutputProblem> {
-        let mut encoded = Vec::new();
-        self.record(form)?.encode(&mut encoded);
-        let is_plain = form == Form::Usual && self.1.encoded_len() < SMALL;
-        let codec = if is_plain { Compression::None } else { Compression::Gzip };
-        Ok(Submission::new(
-            writer.clone(),
-            encoded,
-            Packing { codec, from_magic: (form == Form::Usual).into() },
-        ))
+impl Handler<EncodedLetter> for Writer {
+    type Result = ResponseFuture<Result<Written, DeadLetterError>>;
+
+    fn handle(
+        &mut self,
+        EncodedLetter { address, bytes }: EncodedLetter,
+        ctx: &mut Self::Context,
+    ) -> Self::Result {
+        let buffer = self.setup.buffer.clone().ok_or(OutputProblem::NotRunning);
+        let queued = buffer.and_then(|buffer| Ok((buffer.enqueue(&bytes)?.cancelling(), buffer)));
+        self.collect(ctx);
+        let ledger = Arc::clone(&self.setup.ledger);
+        Box::pin(async move {
+            let result = match queued {
+                Ok((delivery, buffer)) => within_tries(delivery, &buffer, &address.topic).await,
+                Err(problem) => Err(problem),
+            };
+            let result = result.map_err(|problem| address.error(problem));
+            match &result {
+                Ok(_) => lock(&ledger).letter_stored(address.delay.is_some()),
+                Err(error) => lock(&ledger).letter_failed(&address.topic, error.to_string()),
+            }
+            result
+        })
+    }
+}
+
+async fn within_tries(
+    mut delivery: Delivery,
+    buffer: &Buffer,
+    topic: &str,
+) -> Result<Written, OutputProblem> {
+    let before = buffer.trouble(topic).map_or(0, |it| it.attempts);
+    loop {
+        if let Ok(result) = timeout(REVIEW, &mut delivery).await {
+            return result.map_err(|it| it.problem);
+        }
+        if let Some(trouble) = buffer.trouble(topic).filter(|it| it.attempts >= before + TRIES) {
+            return Err(trouble.problem);
+        }
+    }
+}
+
+/// Gives a writer that no member has started a further source, unless it has that one.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct AddSource(pub(super) Arc<dyn Source>);
+
+impl Handler<AddSource> for Writer {
+    type Result = ();
+
+    fn handle(&mut self, AddSource(source): AddSource, _: &mut Self::Context) {
+        if !self.setup.sources.iter().any(|it| Arc::ptr_eq(it, &source)) {
+            self.setup.sources.push(source);
+        }
     }
 }

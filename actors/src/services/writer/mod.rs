@@ -1,123 +1,143 @@
-//! # Writer: produces a member's output, dead letters and retries
+//! # Writer: produces the records of its sources
 //!
-//! The decisions are those of [`Producer`](kafka_troupe_proto::producer::Producer). This actor supplies its records,
-//! timers and connections. Every request has `acks=all`, and none creates a topic.
+//! The decisions are those of [`Producer`]. This actor supplies its timers and connections. Every request has `acks=all`,
+//! and none creates a topic.
 //!
-//! - *Mailbox*: `Announced` (a claim's outbox has records), `Submit` and `Abandon` (one record that a caller awaits),
-//!   `Answered`, [`Stop`], and the messages of `dead_letters`. Emitted records pass through the outboxes, so they cost a
-//!   message per `troupe.output.linger.ms` or per 512 KiB, and not per record.
+//! | Writer of | [Sources](Source) |
+//! |---|---|
+//! | A stand-alone producer | A [`Buffer`], whose records belong to no input |
+//! | A member | A buffer, and the [`Collector`] of the claims' outboxes |
+//! | A member with `troupe.exactly.once` | The offset committer's open transaction; a second writer has the buffer |
+//!
+//! - *Mailbox*: `Announced` (a source has records), `Answered`, [`Stop`], and the messages of `dead_letters`. Records cost
+//!   a message per linger or per 512 KiB, and not each their own.
 //! - *State*: the [`Ledger`], and a link to each broker that has unanswered requests.
-//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The ledger survives, and unanswered batches are sent
-//!   again under their sequence numbers.
-//! - *Talks to*: brokers (Metadata, InitProducerId, Produce). Runs only in a member that has something to write.
-//!
-//! The writer takes a claim's output only under its lease, and drops what is unsent when the claim ends. With
-//! `troupe.exactly.once` it writes only within the transactions that the offset committer runs, and a second writer serves
-//! [`Output::send`].
+//! - *Supervision*: restarted by its member or producer after a panic. The ledger and the sources survive, and unanswered
+//!   batches are sent again under their sequence numbers.
+//! - *Talks to*: brokers (Metadata, InitProducerId, Produce).
 
+mod buffer;
+mod collector;
+mod error;
 mod ledger;
 mod output;
 mod requests;
-mod submission;
-mod trace_context;
-mod transaction;
+mod settings;
+mod source;
+mod status;
+pub(crate) mod trace_context;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe_proto::Partitioner;
-use kafka_troupe_proto::producer::{Effect, Outcome, Sending, Ticket};
+use kafka_troupe_proto::OutputProblem;
+use kafka_troupe_proto::producer::{Effect, Outcome, Producer, Sending};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
+pub(crate) use buffer::{Buffer, Limits};
+pub use buffer::{Delivery, Written};
+pub(crate) use collector::{Collector, REVIEW};
+use error::Failed;
+pub use error::{OutputError, Undelivered};
 pub(crate) use ledger::Ledger;
-pub use ledger::OutputStatus;
-pub use output::{Output, OutputError};
+pub use output::Output;
 use requests::Link;
-pub(crate) use submission::Submission;
-pub use submission::Written;
-pub use transaction::TransactionStatus;
+pub(crate) use settings::Settings;
+pub(crate) use source::Source;
+pub use status::{OutputStatus, TransactionStatus};
 
-use crate::base::supervise::ExitGuard;
+use crate::base::supervise::{ExitGuard, Slot};
 use crate::base::sync::lock;
 use crate::clients::brokers::{ClusterClient, MEMORY, Topics};
-use crate::data::registry::Outbox;
-
-/// How often claims with unstored output are checked for their end or a renewed lease.
-const REVIEW: Duration = Duration::from_millis(100);
 
 /// Stops the writer. Records that are not stored yet may be lost.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// The first claim since the last collection has released records, or a claim has released enough to end the linger.
+/// A source has records, which the writer must collect within `linger`.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Announced {
-    may_linger: bool,
+    linger: Duration,
+}
+
+impl Announced {
+    const NOW: Self = Self { linger: Duration::ZERO };
 }
 
 /// The outcomes of a broker's earliest unanswered request.
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Answered(i32, Vec<Outcome>);
+struct Answered {
+    broker: i32,
+    outcomes: Vec<Outcome>,
+    throttle: Duration,
+    /// The writer's count of disconnects when the request was sent.
+    disconnects: u64,
+}
 
 /// What the successive instances of a [`Writer`] share.
 #[derive(Clone)]
 pub(crate) struct WriterSetup {
-    pub(crate) output: Output,
+    pub(crate) slot: Slot<Writer>,
     pub(crate) client: ClusterClient,
     pub(crate) ledger: Arc<Mutex<Ledger>>,
-    /// The writer without transactions that a transactional one has beside it.
-    pub(crate) direct: Option<Box<Self>>,
-}
-
-impl std::fmt::Debug for WriterSetup {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.output.fmt(f)
-    }
+    pub(crate) sources: Vec<Arc<dyn Source>>,
+    /// The source that takes single records.
+    pub(crate) buffer: Option<Arc<Buffer>>,
+    /// The id that Produce requests carry.
+    pub(crate) transactional_id: Option<Arc<str>>,
 }
 
 impl WriterSetup {
-    pub(crate) fn new(
-        output: Output,
-        client: ClusterClient,
-        partitioner: Partitioner,
-        backoff: Duration,
-    ) -> Self {
-        let direct =
-            output.direct().map(|it| Box::new(Self::new(it.clone(), client.clone(), partitioner, backoff)));
-        let mut ledger = Ledger::new(partitioner, backoff);
-        if let Some(id) = output.transactional_id() {
-            (ledger.is_transactional, ledger.transaction.status.id) = (true, id.to_string());
-            ledger.producer.transactional();
-        }
-        Self { output, client, ledger: Arc::new(ledger.into()), direct }
+    /// A writer without a source.
+    pub(crate) fn new(slot: Slot<Writer>, client: ClusterClient, settings: Settings) -> Self {
+        let backoff_ms = settings.backoff.as_millis().clamp(1, u32::MAX.into()) as u64;
+        let producer = Producer::new(settings.partitioner, settings.codec, backoff_ms);
+        let ledger = Arc::new(Ledger::new(producer, Arc::clone(&client.cluster)).into());
+        Self { slot, client, ledger, sources: Vec::new(), buffer: None, transactional_id: None }
     }
 
-    /// The status of this writer and its direct one.
-    pub(crate) fn describe(&self) -> OutputStatus {
-        let mut status = lock(&self.ledger).describe();
-        if let Some(direct) = self.direct.as_ref().map(|it| it.describe()) {
-            status.records += direct.records;
-            status.bytes += direct.bytes;
-            status.failures += direct.failures;
-            status.unstored_records += direct.unstored_records;
-            status.unstored_bytes += direct.unstored_bytes;
-            status.last_error = status.last_error.or(direct.last_error);
+    /// The writer of a buffer.
+    pub(crate) fn of(buffer: &Arc<Buffer>, client: ClusterClient, settings: Settings) -> Self {
+        let setup = Self::new(buffer.writer().clone(), client, settings).with(Arc::clone(buffer) as _);
+        Self { buffer: Some(Arc::clone(buffer)), ..setup }
+    }
+
+    pub(crate) fn with(mut self, source: Arc<dyn Source>) -> Self {
+        self.sources.push(source);
+        self
+    }
+
+    /// Starts the next instance.
+    pub(crate) fn start(&self, arbiter: &ArbiterHandle, guard: Option<ExitGuard>) {
+        let setup = self.clone();
+        self.slot.set(Writer::start_in_arbiter(arbiter, move |_| Writer::with(setup, guard)));
+        // an announcement may have gone to the previous instance
+        self.slot.do_send(Announced::NOW);
+    }
+
+    /// Stops the writer for good, and fails the records of its buffer.
+    pub(crate) fn stop(&self, why: &'static str) {
+        if let Some(buffer) = &self.buffer {
+            buffer.close(OutputProblem::NotRunning);
+            buffer.give_up(&mut lock(&self.ledger), u64::MAX, why);
         }
-        status
+        self.slot.do_send(Stop);
+        self.slot.clear();
     }
 }
 
-/// The actor that produces a member's output, dead letters and retries.
+/// The actor that produces records: the output, dead letters and retries of a member, or those of a producer.
 pub struct Writer {
     pub(crate) setup: WriterSetup,
-    links: BTreeMap<i32, UnboundedSender<Vec<Sending>>>,
-    /// When the outboxes are collected next, and when the producer's next wait ends.
+    links: BTreeMap<i32, (UnboundedSender<Vec<Sending>>, SpawnHandle)>,
+    disconnects: u64,
+    /// When the sources are collected next, and when the producer's next wait ends.
     timers: [Option<(Instant, SpawnHandle)>; 2],
     will_poll: bool,
     guard: Option<ExitGuard>,
@@ -132,18 +152,30 @@ enum Timer {
 
 impl Writer {
     pub(crate) fn with(setup: WriterSetup, guard: Option<ExitGuard>) -> Self {
-        Self { setup, links: BTreeMap::new(), timers: [None; 2], will_poll: false, guard, messages: 0 }
+        Self {
+            setup,
+            links: BTreeMap::new(),
+            disconnects: 0,
+            timers: [None; 2],
+            will_poll: false,
+            guard,
+            messages: 0,
+        }
     }
 
     /// Applies an input. The producer is polled once the mailbox is empty, so that inputs share their requests.
-    fn input<T>(&mut self, ctx: &mut Context<Self>, input: impl FnOnce(&mut Ledger) -> T) -> T {
+    fn input<T>(
+        &mut self,
+        ctx: &mut Context<Self>,
+        input: impl FnOnce(&mut Ledger, &[Arc<dyn Source>]) -> T,
+    ) -> T {
         if !std::mem::replace(&mut self.will_poll, true) {
             ctx.spawn(fut::ready(()).map(|(), this: &mut Self, ctx| this.poll(ctx)));
         }
         let ledger = &mut *lock(&self.setup.ledger);
-        ledger.producer.set_time(ledger.began.elapsed().as_millis() as u64);
+        ledger.producer.set_time(ledger.now().as_millis() as u64);
         self.messages += 1;
-        input(ledger)
+        input(ledger, &self.setup.sources)
     }
 
     /// Makes a timer ring at `at` at the latest.
@@ -156,74 +188,105 @@ impl Writer {
             this.timers[timer as usize] = None;
             match timer {
                 Timer::Collect => this.collect(ctx),
-                Timer::Poll => this.input(ctx, |_| {}),
+                Timer::Poll => this.input(ctx, |_, _| {}),
             }
         };
         slot.get_or_insert_with(|| (at, ctx.run_later(at.saturating_duration_since(Instant::now()), ring)));
     }
 
-    /// Takes the released records of all claims whose lease is live.
-    fn collect(&mut self, ctx: &mut Context<Self>) {
-        let (announced, packing) = (self.setup.output.take_announced(), self.setup.output.packing());
-        let has_claims = self.input(ctx, |ledger| {
-            ledger.claims.extend(announced);
-            ledger.review_claims();
-            for claim in ledger.claims.clone().into_values() {
-                let Some(claim) = claim.upgrade().filter(|it| it.gate.is_leased()) else { continue };
-                if ledger.is_transactional {
-                    ledger.admit(&claim, packing);
-                } else if let Some((sender, taken)) = claim.positions.with(Outbox::take) {
-                    ledger.push(Ticket { sender, number: taken.number }, taken.blocks, packing);
-                }
-            }
-            !ledger.claims.is_empty()
-        });
-        if has_claims {
-            self.set(Timer::Collect, Instant::now() + REVIEW, ctx);
+    pub(crate) fn collect(&mut self, ctx: &mut Context<Self>) {
+        // a linger must not cut short that of later records
+        if let Some((_, timer)) = self.timers[Timer::Collect as usize].take() {
+            ctx.cancel_future(timer);
+        }
+        let again =
+            self.input(ctx, |ledger, sources| sources.iter().filter_map(|it| it.collect(ledger)).min());
+        if let Some(delay) = again {
+            self.set(Timer::Collect, Instant::now() + delay, ctx);
+        }
+    }
+
+    fn collect_within(&mut self, delay: Duration, ctx: &mut Context<Self>) {
+        if delay.is_zero() {
+            self.collect(ctx)
+        } else {
+            self.set(Timer::Collect, Instant::now() + delay, ctx)
         }
     }
 
     fn poll(&mut self, ctx: &mut Context<Self>) {
         self.will_poll = false;
         let ledger = Arc::clone(&self.setup.ledger);
+        let mut ledger = lock(&ledger);
+        // a source that drops a failed record lets those behind it proceed
+        let next = loop {
+            let (effects, next) = ledger.producer.poll();
+            let has_failed = effects.iter().any(|it| matches!(it, Effect::Failed { .. }));
+            self.perform(effects, &mut ledger, ctx);
+            if !has_failed {
+                break next;
+            }
+        };
+        if let Some(next) = next {
+            self.set(Timer::Poll, ledger.began + Duration::from_millis(next), ctx);
+        }
+        let again = self.setup.sources.iter().filter_map(|it| it.polled(&mut ledger)).min();
+        drop(ledger);
+        if let Some(delay) = again {
+            self.collect_within(delay, ctx);
+        }
+    }
+
+    /// Applies an input that can change the fate of records. The sources learn that under the same lock, or a record that
+    /// is given up meanwhile would get the wrong outcome.
+    fn outcome(&mut self, ctx: &mut Context<Self>, input: impl FnOnce(&mut Ledger, &[Arc<dyn Source>])) {
+        self.input(ctx, |_, _| {});
+        let ledger = Arc::clone(&self.setup.ledger);
         let ledger = &mut *lock(&ledger);
-        let (effects, next) = ledger.poll();
+        input(ledger, &self.setup.sources);
+        self.perform(ledger.producer.take_effects(), ledger, ctx);
+    }
+
+    fn perform(&mut self, effects: Vec<Effect>, ledger: &mut Ledger, ctx: &mut Context<Self>) {
         let mut topics = Topics::new();
         for effect in effects {
+            let sources = self.setup.sources.iter();
             match effect {
                 Effect::LookUp(topic) => _ = topics.insert(topic),
                 Effect::Identify => self.identify(ctx),
                 Effect::Produce { broker, batches } => self.produce(broker, batches, ledger, ctx),
                 Effect::Stored { batch, partition: key, offset } => {
-                    ledger.stored(&batch, &key.topic, key.partition, offset);
+                    ledger.stored(&batch, &key.topic);
+                    sources.for_each(|it| it.stored(ledger, &batch, &key, offset));
                     ledger.producer.recycle(&key, batch);
                 }
                 Effect::Failed { topic, tickets, problem } => {
-                    let is_news = || self.setup.client.cluster.is_news(&topic, &problem.to_string(), MEMORY);
-                    if ledger.failed(&tickets, &topic, &problem) && is_news() {
-                        tracing::warn!(%topic, why = %problem, "output is not stored yet; retrying");
+                    ledger.failed(&topic, &problem);
+                    sources.for_each(|it| it.failed(ledger, &topic, &tickets, &problem));
+                }
+                Effect::InDoubt(batch) => sources.for_each(|it| it.in_doubt(&batch)),
+                Effect::Uncompressed(topic) => {
+                    if self.setup.client.cluster.is_news(&topic, "compression", MEMORY) {
+                        tracing::warn!(%topic, "the broker refuses compressed records, and gets them uncompressed; check compression.type");
                     }
+                }
+                Effect::Disconnect => {
+                    self.disconnects += 1;
+                    std::mem::take(&mut self.links)
+                        .into_values()
+                        .for_each(|(_, task)| _ = ctx.cancel_future(task));
                 }
             }
         }
-        let open = &ledger.transaction;
-        let needs_step =
-            || !open.machine.is_open() || open.failure.is_some() || !ledger.producer.wanted().is_empty();
-        if open.began.is_some() && needs_step() {
-            open.changed.notify_one();
-        }
         if !topics.is_empty() {
             self.look_up(topics, ctx);
-        }
-        if let Some(next) = next {
-            self.set(Timer::Poll, ledger.began + Duration::from_millis(next), ctx);
         }
     }
 
     fn look_up(&self, topics: Topics, ctx: &mut Context<Self>) {
         let found = self.setup.client.clone().leaders(topics.clone(), BTreeSet::new());
         ctx.spawn(found.into_actor(self).map(move |found, this, ctx| {
-            this.input(ctx, |ledger| {
+            this.input(ctx, |ledger, _| {
                 ledger.brokers.extend(found.iter().flat_map(|it| &it.brokers).map(|it| (it.id, it.clone())));
                 topics
                     .iter()
@@ -234,7 +297,7 @@ impl Writer {
 
     fn identify(&self, ctx: &mut Context<Self>) {
         ctx.spawn(requests::identify(self.setup.client.clone()).into_actor(self).map(|answer, this, ctx| {
-            this.input(ctx, |ledger| {
+            this.input(ctx, |ledger, _| {
                 if let Ok(id) = &answer
                     && ledger.status.is_idempotent.replace(id.is_ok()) != Some(false)
                     && let Err(why) = id
@@ -247,15 +310,18 @@ impl Writer {
     }
 
     fn produce(&mut self, broker: i32, batches: Vec<Sending>, ledger: &Ledger, ctx: &mut Context<Self>) {
-        if self.links.get(&broker).is_none_or(UnboundedSender::is_closed) {
-            let ((link, requests), writer) = (unbounded_channel(), ctx.address());
-            let id = self.setup.output.transactional_id().cloned();
-            let task = Link::new(requests, id, move |outcomes| writer.do_send(Answered(broker, outcomes)));
-            ctx.spawn(task.run(self.setup.client.clone(), ledger.brokers[&broker].clone()).into_actor(self));
-            self.links.insert(broker, link);
+        if self.links.get(&broker).is_none_or(|(link, _)| link.is_closed()) {
+            let ((link, requests), writer, disconnects) =
+                (unbounded_channel(), ctx.address(), self.disconnects);
+            let answered = move |outcomes, throttle| {
+                writer.do_send(Answered { broker, outcomes, throttle, disconnects })
+            };
+            let task = Link::new(requests, self.setup.transactional_id.clone(), answered);
+            let task = task.run(self.setup.client.clone(), ledger.brokers[&broker].clone());
+            self.links.insert(broker, (link, ctx.spawn(fut::wrap_future(task))));
         }
         // the link runs in this context, so it cannot have ended since the check
-        let _ = self.links[&broker].send(batches);
+        let _ = self.links[&broker].0.send(batches);
     }
 }
 
@@ -263,31 +329,33 @@ impl Actor for Writer {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.input(ctx, |ledger| ledger.producer.restart());
+        self.outcome(ctx, |ledger, _| ledger.producer.restart());
     }
 }
 
 impl Handler<Announced> for Writer {
     type Result = ();
 
-    fn handle(&mut self, Announced { may_linger }: Announced, ctx: &mut Self::Context) {
-        match self.setup.output.linger() {
-            linger if may_linger && !linger.is_zero() => {
-                self.set(Timer::Collect, Instant::now() + linger, ctx);
-            }
-            _ => self.collect(ctx),
-        }
+    fn handle(&mut self, Announced { linger }: Announced, ctx: &mut Self::Context) {
+        self.collect_within(linger, ctx);
     }
 }
 
 impl Handler<Answered> for Writer {
     type Result = ();
 
-    fn handle(&mut self, Answered(broker, outcomes): Answered, ctx: &mut Self::Context) {
-        self.input(ctx, |ledger| {
-            // a sender may have left while its batch was in flight
-            ledger.has_orphans |= outcomes.iter().any(|it| !matches!(it, Outcome::Stored(_)));
+    fn handle(
+        &mut self,
+        Answered { broker, outcomes, throttle, disconnects }: Answered,
+        ctx: &mut Self::Context,
+    ) {
+        if disconnects != self.disconnects {
+            return;
+        }
+        self.outcome(ctx, |ledger, sources| {
+            let has_failed = outcomes.iter().any(|it| !matches!(it, Outcome::Stored(_)));
             ledger.producer.answered(broker, outcomes);
+            sources.iter().for_each(|it| it.answered(ledger, has_failed, throttle));
         });
     }
 }
@@ -297,7 +365,7 @@ impl Handler<Stop> for Writer {
 
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
         self.guard.iter_mut().for_each(ExitGuard::dismiss);
-        lock(&self.setup.ledger).callers.clear();
+        self.setup.stop("the writer has stopped");
         ctx.stop();
     }
 }

@@ -1,30 +1,16 @@
 //! The handle through which an application produces records.
 
-use std::error::Error;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
 
-use actix::Addr;
-use kafka_troupe_proto::config::ConsumerConfig;
-use kafka_troupe_proto::kafka::compression::compress;
-use kafka_troupe_proto::producer::{LARGEST_RECORD, Packing};
+use kafka_troupe_proto::producer::LARGEST_RECORD;
 use kafka_troupe_proto::progress::{Attempt, Progress, Refusal};
-use kafka_troupe_proto::{Compression, CompressionError, Outgoing, OutputProblem, Partitioner};
-use tokio::time::{Instant, timeout_at};
+use kafka_troupe_proto::{Outgoing, OutputProblem};
 
-use super::submission::new_sender;
-use super::{Announced, Stop, Submission, Writer, Written, trace_context};
-use crate::base::supervise::Slot;
-use crate::base::sync::lock;
-use crate::data::record::{MarkedError, Record};
-use crate::data::registry::{Binding, OwnedPartition};
-
-/// How long [`Output::send`] retries: the Java producer's default `delivery.timeout.ms`.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long [`Output::send`] waits for a new topic or partition to appear in the metadata.
-const PROPAGATION: Duration = Duration::from_secs(1);
+use super::{Buffer, Collector, OutputError, Written, trace_context};
+use crate::data::record::Record;
+use crate::data::registry::OwnedPartition;
 
 /// Writes records with a member's brokers and security settings. Get it from
 /// [`Builder::output`](crate::consumer_system::Builder::output); clones are cheap and share one producer.
@@ -43,16 +29,14 @@ const PROPAGATION: Duration = Duration::from_secs(1);
 pub struct Output(Arc<Shared>);
 
 struct Shared {
-    writer: Slot<Writer>,
     is_running: AtomicBool,
-    /// The claims that have released records since the last collection, with their sender numbers.
-    announced: Mutex<Vec<(u64, Weak<OwnedPartition>)>>,
-    codec: Compression,
-    linger: Duration,
-    max_bytes: usize,
+    /// Takes the records of `emit`.
+    collector: Arc<Collector>,
+    /// Takes the records of `send`.
+    buffer: Arc<Buffer>,
     record_max_bytes: usize,
-    /// With `troupe.exactly.once`: the transactional id, and the output that sends records outside the transactions.
-    transactional: Option<(Arc<str>, Output)>,
+    /// The value that an input's claim must have in its field of this name.
+    transactional_writer: Option<u32>,
 }
 
 impl fmt::Debug for Output {
@@ -114,21 +98,22 @@ impl Output {
 
     /// Binds a claim to this writer, and lets `stage` add to its output.
     #[inline]
-    pub(crate) fn stage(
+    fn stage(
         &self,
         claim: &Arc<OwnedPartition>,
         stage: impl FnOnce(&mut Progress) -> Result<(), Refusal>,
     ) -> Result<(), OutputProblem> {
-        let writer = self.id();
+        let collector = &self.0.collector;
         if !self.0.is_running.load(Relaxed) {
             return Err(OutputProblem::NotRunning);
         }
-        if claim.transactional_writer.get() != self.direct().and(Some(&writer)) {
+        if claim.transactional_writer.get() != self.0.transactional_writer.as_ref() {
             let why = "with troupe.exactly.once, an input and its Output must belong to the same member";
             return Err(OutputProblem::Invalid { why });
         }
-        let staged =
-            claim.positions.with(|it| it.bind(writer, || self.bind(claim)).then(|| stage(&mut it.progress)));
+        let staged = claim
+            .positions
+            .with(|it| it.bind(collector.id(), || collector.bind(claim)).then(|| stage(&mut it.progress)));
         let why = match staged {
             Some(Ok(())) => return Ok(()),
             Some(Err(Refusal::Acknowledged)) => {
@@ -144,197 +129,55 @@ impl Output {
         Err(OutputProblem::Invalid { why })
     }
 
-    #[cold]
-    fn bind(&self, claim: &Arc<OwnedPartition>) -> Binding {
-        let (shared, entry) = (Arc::clone(&self.0), (new_sender(), Arc::downgrade(claim)));
-        let sender = entry.0;
-        let announce = Box::new(move |may_linger: bool| {
-            let mut announced = lock(&shared.announced);
-            announced.push(entry.clone());
-            if announced.len() == 1 || !may_linger {
-                shared.writer.do_send(Announced { may_linger });
-            }
-        });
-        Binding { writer: self.id(), sender, announce, max_bytes: self.0.max_bytes }
-    }
-
     /// Writes a record that belongs to no input, and waits until all in-sync replicas have it. The future needs a tokio
     /// runtime. Records are queued in the order in which their futures are first polled, and concurrent ones share
     /// batches. If the future is dropped, the record may or may not be stored. It is never part of a transaction.
     ///
     /// # Errors
     /// Fails promptly if the record is refused, the topic is missing, an ACL is missing or the member is not running.
-    /// Other problems are retried for two minutes. An attempt without a response may have stored the record.
+    /// Other problems are retried for two minutes. [`OutputError::may_be_stored`] says whether an attempt may have succeeded.
     pub fn send(
         &self,
         mut record: Outgoing<'_>,
     ) -> impl Future<Output = Result<Written, OutputError>> + Send + use<> {
         trace_context::add(&mut record, std::iter::empty());
-        let (this, topic, mut encoded) =
-            (self.direct().unwrap_or(self).clone(), record.topic().to_owned(), Vec::new());
-        let checked = record.check(self.0.record_max_bytes).map(|()| record.encode(&mut encoded));
-        let written = async move {
-            let writer = checked.and(this.0.writer.get().ok_or(OutputProblem::NotRunning))?;
-            let (mut submission, began) = (Submission::new(writer, encoded, this.packing()), Instant::now());
-            let mut last = None;
-            while let Ok(attempt) = timeout_at(began + DELIVERY_TIMEOUT, submission.attempt()).await {
-                use OutputProblem::*;
-                match attempt {
-                    Err(UnknownTopic { .. } | UnknownPartition { .. }) if began.elapsed() < PROPAGATION => {}
-                    Err(problem) if !problem.is_lasting() && problem != NotRunning => last = Some(problem),
-                    ended => return ended,
-                }
-            }
-            Err(last.unwrap_or_else(|| OutputProblem::NoAnswer {
-                why: format!("waited {DELIVERY_TIMEOUT:?} for the brokers"),
-            }))
-        };
-        async move { written.await.map_err(|problem| OutputError::new(&topic, problem)) }
+        let (this, topic, mut encoded) = (Arc::clone(&self.0), record.topic().to_owned(), Vec::new());
+        let checked = record.check(this.record_max_bytes).map(|()| record.encode(&mut encoded));
+        async move {
+            let running = this.is_running.load(Relaxed).then_some(()).ok_or(OutputProblem::NotRunning);
+            let delivery = checked.and(running).and_then(|()| this.buffer.enqueue(&encoded));
+            drop(encoded);
+            delivery.map_err(|problem| OutputError::new(&topic, problem))?.cancelling().await
+        }
     }
 }
 
 impl Output {
-    /// The output of a member. An invalid codec is left to [`check`](Self::check).
-    pub(crate) fn of(config: &ConsumerConfig) -> Self {
-        let codec = codec(config).unwrap_or(Compression::None);
+    /// An output that is not running yet. It `is_transactional` if the collector's records go to transactions.
+    pub(crate) fn new(
+        collector: Arc<Collector>,
+        buffer: Arc<Buffer>,
+        record_max_bytes: usize,
+        is_transactional: bool,
+    ) -> Self {
         Self(Arc::new(Shared {
-            transactional: config.exactly_once.then(|| (transactional_id(config), Self::unlimited(codec))),
-            linger: config.output_linger,
-            max_bytes: config.output_max_bytes as usize,
-            record_max_bytes: LARGEST_RECORD.min(config.output_record_max_bytes as usize),
-            ..Shared::new(codec)
+            is_running: AtomicBool::new(false),
+            transactional_writer: is_transactional.then_some(collector.id()),
+            collector,
+            buffer,
+            record_max_bytes: record_max_bytes.min(LARGEST_RECORD),
         }))
     }
 
-    /// An output for [`send`](Self::send) alone, which leaves the size limit to the brokers.
-    pub(crate) fn unlimited(codec: Compression) -> Self {
-        Self(Arc::new(Shared::new(codec)))
+    pub(crate) fn collector(&self) -> &Arc<Collector> {
+        &self.0.collector
     }
 
-    /// Validates the properties that a configuration may also hold for another producer.
-    pub(crate) fn check(config: &ConsumerConfig) -> Result<Partitioner, String> {
-        codec(config)?;
-        match config.partitioner.trim() {
-            "murmur2_random" => Ok(Partitioner::Murmur2),
-            "consistent_random" => Ok(Partitioner::Crc32),
-            other => Err(format!(
-                "partitioner is {other:?}; set murmur2_random (as in Java) or consistent_random (as in librdkafka)"
-            )),
-        }
+    pub(crate) fn buffer(&self) -> &Arc<Buffer> {
+        &self.0.buffer
     }
 
-    pub(crate) fn writer(&self) -> &Slot<Writer> {
-        &self.0.writer
-    }
-
-    /// Tells outputs apart.
-    pub(crate) fn id(&self) -> usize {
-        Arc::as_ptr(&self.0).addr()
-    }
-
-    pub(super) fn transactional_id(&self) -> Option<&Arc<str>> {
-        self.0.transactional.as_ref().map(|(id, _)| id)
-    }
-
-    pub(super) fn direct(&self) -> Option<&Self> {
-        self.0.transactional.as_ref().map(|(_, direct)| direct)
-    }
-
-    /// Makes the writer collect and send now.
-    pub(crate) fn wake(&self) {
-        self.0.writer.do_send(Announced { may_linger: false });
-    }
-
-    pub(crate) fn started(&self, writer: Addr<Writer>) {
-        self.0.writer.set(writer);
-        self.0.is_running.store(true, Relaxed);
-        // an announcement may have gone to the previous instance
-        self.0.writer.do_send(Announced { may_linger: true });
-    }
-
-    pub(crate) fn stop(&self) {
-        self.0.is_running.store(false, Relaxed);
-        self.0.writer.do_send(Stop);
-        self.0.writer.clear();
-        self.direct().into_iter().for_each(Self::stop);
-    }
-
-    pub(super) fn take_announced(&self) -> Vec<(u64, Weak<OwnedPartition>)> {
-        std::mem::take(&mut lock(&self.0.announced))
-    }
-
-    pub(crate) fn packing(&self) -> Packing {
-        Packing { codec: self.0.codec, from_magic: 0 }
-    }
-
-    pub(super) fn linger(&self) -> Duration {
-        self.0.linger
-    }
-}
-
-impl Shared {
-    fn new(codec: Compression) -> Self {
-        let (writer, is_running, announced, linger, max_bytes, transactional) = Default::default();
-        Self {
-            writer,
-            is_running,
-            announced,
-            codec,
-            linger,
-            max_bytes,
-            record_max_bytes: LARGEST_RECORD,
-            transactional,
-        }
-    }
-}
-
-/// A static member's id outlives the process, so that its successor aborts the open transaction at once.
-fn transactional_id(config: &ConsumerConfig) -> Arc<str> {
-    let random = || format!("{:016x}", std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ()));
-    let prefix = config.transactional_id_prefix.as_deref().unwrap_or_default();
-    format!("{prefix}{}-{}", config.group_id, config.group_instance_id.clone().unwrap_or_else(random)).into()
-}
-
-fn codec(config: &ConsumerConfig) -> Result<Compression, String> {
-    let name = config.compression_type.trim();
-    let mut codecs = (0..).map_while(|number| Compression::from_attributes(number).ok());
-    match codecs.find(|it| it.to_string().eq_ignore_ascii_case(name)) {
-        Some(codec) if codec == Compression::None || compress(codec, &[]).is_some() => Ok(codec),
-        Some(codec) => Err(format!("compression.type: {}", CompressionError::NotBuilt(codec))),
-        None => Err(format!("compression.type is {name:?}; set none, gzip, snappy, lz4 or zstd")),
-    }
-}
-
-/// An [`Output`] did not accept or store a record.
-///
-/// If a handler returns this error, it counts as [permanent](crate::HandlerError::permanent) where the record itself is
-/// the cause, and otherwise as [transient](crate::HandlerError::transient).
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct OutputError {
-    /// The topic that the record was addressed to.
-    pub topic: String,
-    /// What went wrong.
-    pub problem: OutputProblem,
-    mark: MarkedError,
-}
-
-impl OutputError {
-    #[cold]
-    fn new(topic: &str, problem: OutputProblem) -> Self {
-        let mark = if problem.is_of_record() { MarkedError::permanent } else { MarkedError::transient };
-        Self { topic: topic.to_owned(), mark: mark(problem.clone()), problem }
-    }
-}
-
-impl fmt::Display for OutputError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cannot write to topic {}: {}", self.topic.escape_debug(), self.problem)
-    }
-}
-
-impl Error for OutputError {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.mark.source()
+    pub(crate) fn set_running(&self, is_running: bool) {
+        self.0.is_running.store(is_running, Relaxed);
     }
 }

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::join_all;
 use kafka_troupe_proto::kafka::init_producer_id::InitProducerIdRequest;
 use kafka_troupe_proto::kafka::produce::{ProduceRequest, ProduceResponse};
 use kafka_troupe_proto::producer::{Leaders, Outcome, RecordSet, Sending};
-use kafka_troupe_proto::{ErrorCode, OutputProblem as Problem, TopicPartition};
+use kafka_troupe_proto::{Compression, ErrorCode, OutputProblem as Problem, TopicPartition};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::clients::broker_connection::ConnectionError;
@@ -76,8 +77,8 @@ pub(super) struct Link<F> {
     answered: F,
 }
 
-impl<F: Fn(Vec<Outcome>)> Link<F> {
-    /// `answered` gets the outcomes of each request, in order.
+impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
+    /// `answered` gets the outcomes of each request, in order, with the time for which the connection is muted.
     pub(super) fn new(
         requests: UnboundedReceiver<Vec<Sending>>,
         transactional_id: Option<Arc<str>>,
@@ -100,7 +101,7 @@ impl<F: Fn(Vec<Outcome>)> Link<F> {
         };
         let unsent = std::iter::from_fn(|| self.requests.try_recv().ok().map(|it| it.len()));
         for batches in self.unanswered.iter().map(|it| it.batches.len()).chain(unsent) {
-            (self.answered)(vec![failure.clone(); batches]);
+            (self.answered)(vec![failure.clone(); batches], Duration::ZERO);
         }
     }
 
@@ -113,7 +114,7 @@ impl<F: Fn(Vec<Outcome>)> Link<F> {
                     Err(_) => return Ok(()),
                 },
                 Some(None) => {
-                    self.answer(None, connection.address());
+                    self.answer(None, connection);
                     continue;
                 }
                 Some(Some(id)) => tokio::select! {
@@ -121,7 +122,7 @@ impl<F: Fn(Vec<Outcome>)> Link<F> {
                     begun = connection.response_begun(&mut head) => {
                         begun?;
                         let response = connection.receive_produce(&mut head, version, id).await?;
-                        self.answer(Some(response), connection.address());
+                        self.answer(Some(response), connection);
                         continue;
                     }
                     Some(batches) = self.requests.recv(), if connection.can_pipeline() => batches,
@@ -157,8 +158,9 @@ impl<F: Fn(Vec<Outcome>)> Link<F> {
         id.map(drop)
     }
 
-    fn answer(&mut self, response: Option<ProduceResponse>, broker: &str) {
+    fn answer(&mut self, response: Option<ProduceResponse>, connection: &Connection) {
         use ErrorCode::*;
+        let broker = connection.address();
         let topics = response.iter().flat_map(|it| &it.topics);
         let results = topics.flat_map(|topic| {
             topic.partitions.iter().map(move |it| ((&*topic.topic, it.partition), (topic, it)))
@@ -168,24 +170,35 @@ impl<F: Fn(Vec<Outcome>)> Link<F> {
             let omitted = || Problem::NoAnswer { why: format!("{broker} omitted {key} from its response") };
             let (bytes, (topic, result)) =
                 (bytes?, *results.get(&(&*key.topic, key.partition)).ok_or_else(omitted)?);
+            let message = topic.messages.iter().find(|(partition, _)| *partition == key.partition);
+            let message = message.map(|(_, message)| &**message);
             match result.error {
                 None | DuplicateSequenceNumber => Ok(result.base_offset),
                 error @ (MessageTooLarge | RecordListTooLarge) => Err(Problem::TooLarge { bytes, error }),
                 // brokers before 2.4 report an invalid record as corrupt
                 error @ (InvalidRecord | InvalidTimestamp | CorruptMessage) => {
-                    let message = topic.messages.iter().find(|(partition, _)| *partition == key.partition);
                     let usual =
                         "check the record's timestamp, and that it has a key if the topic is compacted";
-                    let why = message.map_or(usual, |(_, message)| message).to_owned();
+                    let why = message.unwrap_or(usual).to_owned();
                     Err(Problem::Rejected { broker: broker.to_owned(), error, why })
                 }
-                error => Err(Problem::refused(broker, error)),
+                // Kafka gives a failed verification this code, because old clients retry it
+                NotEnoughReplicas if message.is_some_and(|it| it.contains("transaction")) => {
+                    Err(Problem::unverified(broker, message.unwrap_or_default()))
+                }
+                error => {
+                    tracing::debug!(broker, partition = %key, %error, explanation = message, "a batch was refused");
+                    Err(Problem::refused(broker, error))
+                }
             }
         };
         let batches = self.unanswered.pop_front().into_iter().flat_map(|it| it.batches);
-        (self.answered)(
-            batches.map(|it| outcome(it).map_or_else(Outcome::Failed, Outcome::Stored)).collect(),
-        );
+        let outcomes = batches.map(|it| match outcome(it) {
+            Ok(offset) => Outcome::Stored(offset),
+            Err(problem @ Problem::Unverified { .. }) => Outcome::Stale(problem),
+            Err(problem) => Outcome::Failed(problem),
+        });
+        (self.answered)(outcomes.collect(), connection.deaf_for());
     }
 }
 
@@ -196,18 +209,18 @@ async fn encode(
     in_transaction: bool,
     broker: &str,
 ) -> Result<RecordSet, Problem> {
-    let (batch, sequence) = (Arc::clone(&sending.batch), sending.sequence);
+    let (batch, codec, sequence) = (Arc::clone(&sending.batch), sending.codec, sending.sequence);
     let error = ErrorCode::UnsupportedForMessageFormat;
     if sending.is_legacy && batch.has_headers() {
         let why = "headers need brokers and a message.format.version of 0.11 or later".to_owned();
         return Err(Problem::Rejected { broker: broker.to_owned(), error, why });
     }
-    let set = if batch.is_compressed() && batch.bytes() >= SMALL {
-        tokio::task::spawn_blocking(move || batch.encode(version, sequence, in_transaction))
+    let set = if codec != Compression::None && batch.bytes() >= SMALL {
+        tokio::task::spawn_blocking(move || batch.encode(version, codec, sequence, in_transaction))
             .await
             .or(Err(Problem::NotRunning))?
     } else {
-        batch.encode(version, sequence, in_transaction)
+        batch.encode(version, codec, sequence, in_transaction)
     };
     set.ok_or_else(|| Problem::refused(broker, error))
 }

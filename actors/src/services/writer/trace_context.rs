@@ -7,7 +7,7 @@ use crate::data::record::Header;
 
 /// Adds the context of the current span, or else that in the `input`'s headers, unless the record has its own.
 #[inline]
-pub(super) fn add<'a>(record: &mut Outgoing<'a>, input: impl Iterator<Item = Header<'a>>) {
+pub(crate) fn add<'a>(record: &mut Outgoing<'a>, input: impl Iterator<Item = Header<'a>>) {
     if record.has_header(TRACE_HEADERS[0]) {
         return;
     }

@@ -5,7 +5,7 @@ use tokio::runtime::Handle;
 
 use super::StartError;
 use super::life::Life;
-use super::threads::{HOST, Thread};
+use crate::system::threads::{HOST, Thread};
 
 pub(super) struct Application {
     /// What handlers see as `System::current()`. The member leaves its group when this stops.

@@ -35,7 +35,7 @@ use crate::services::writer::Output;
 use crate::system::subscription::subscribed::{self, Subscribed};
 use crate::system::subscription::{Subscription, retry_topics};
 
-/// Why a member could not start. A failed start leaves nothing running.
+/// Why a member or a producer could not start. A failed start leaves nothing running.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -60,7 +60,8 @@ pub enum StartError {
     /// A security setting cannot be used, or the brokers refuse it. The text names the cause and the setting.
     #[error("{0}")]
     Security(String),
-    /// A property of the [`Output`] is invalid, or the brokers refuse `troupe.exactly.once`. The text names the remedy.
+    /// A property of the [`Output`] or the producer is invalid, the brokers refuse `troupe.exactly.once`, or a producer reaches
+    /// no broker. The text names the remedy.
     #[error("{0}")]
     Output(String),
 }
@@ -193,7 +194,7 @@ impl Builder {
     /// Returns a handle for producing records with this member's brokers and security settings. Handlers can be given it
     /// now; it works from the member's start until its shutdown.
     pub fn output(&self) -> Output {
-        self.output.get_or_init(|| Output::of(&self.config)).clone()
+        self.output.get_or_init(|| Writing::output(&self.config)).clone()
     }
 
     /// Commits after every `records` acknowledged records, counted over all streams of the member. The default, 0,
@@ -290,7 +291,7 @@ impl Builder {
         let config = Arc::new(self.config);
         let registry = Arc::new(TopicRegistry::default());
         if config.exactly_once {
-            registry.transactional_writer.get_or_init(|| writing.setup.output.id());
+            registry.transactional_writer.get_or_init(|| writing.output.collector().id());
         }
         let consumer_id = consumer_id(&config);
         #[cfg(feature = "testkit")]
@@ -319,7 +320,7 @@ impl Builder {
             fetchers: Slot::default(),
             committer: Slot::default(),
             group_reader: Slot::default(),
-            writer: writing.setup.output.writer().clone(),
+            writer: writing.setup.slot.clone(),
             writing,
             inherited: Arc::new(Inherited::new(&brokers)),
             brokers,

@@ -23,7 +23,6 @@ use crate::clients::zookeeper::SessionConfig;
 use crate::data::record::ReadOptions;
 use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::{Changes, TopicMetadata, TopicMetadataParts};
-use crate::services::writer::{Writer, WriterSetup};
 use crate::system::group_view::{GroupReader, ReaderParts};
 
 // the children's names as the status shows them; `proto::health` lists the essential ones
@@ -190,8 +189,9 @@ impl ConsumerSystem {
             lost: parts.coordinator.inbox(),
             interval: (config.auto_commit_enable && !config.exactly_once)
                 .then_some(config.auto_commit_interval),
-            transactions: config.exactly_once.then(|| TransactorSetup {
-                writer: parts.writing.setup.clone(),
+            transactions: parts.writing.transactions.clone().map(|shared| TransactorSetup {
+                shared,
+                client: parts.writing.setup.client.clone(),
                 group: config.group_id.as_str().into(),
                 interval: config.transaction_interval,
                 timeout: config.transaction_timeout,
@@ -227,18 +227,15 @@ impl ConsumerSystem {
 
     fn start_writer(&mut self, ctx: &mut Context<Self>) {
         let Some(name) = self.parts.writing.name else { return };
-        self.launch_writer(name, self.parts.writing.setup.clone(), ctx);
+        let guard = self.guard(name, ctx);
+        self.parts.writing.setup.start(&self.parts.fetching, Some(guard));
+        self.parts.writing.output.set_running(true);
     }
 
     fn start_direct_writer(&mut self, ctx: &mut Context<Self>) {
-        let Some(setup) = self.parts.writing.setup.direct.clone() else { return };
-        self.launch_writer(DIRECT_WRITER, *setup, ctx);
-    }
-
-    fn launch_writer(&mut self, name: &str, setup: WriterSetup, ctx: &mut Context<Self>) {
-        let (guard, output) = (self.guard(name, ctx), setup.output.clone());
-        let start = move |_: &mut Context<Writer>| Writer::with(setup, Some(guard));
-        output.started(Writer::start_in_arbiter(&self.parts.fetching, start));
+        let Some(setup) = self.parts.writing.direct.clone() else { return };
+        let guard = self.guard(DIRECT_WRITER, ctx);
+        setup.start(&self.parts.fetching, Some(guard));
     }
 
     fn start_group_reader(&mut self, ctx: &mut Context<Self>) {
@@ -261,13 +258,16 @@ impl ConsumerSystem {
         let guard = self.guard(&format!("{STREAM}{}", stream.name), ctx);
         let report = self.parts.streams.report_of(&stream.name);
         let handler = self.parts.handlers.get(&stream.name);
+        let mut options = ReadOptions::from(&*self.parts.config);
+        // an earlier member may have written retries in a transaction that was aborted
+        options.read_committed |= handler.is_some_and(|it| it.handling().stage > 0);
         let parts = StreamParts {
             name: stream.name.clone(),
             credit: Arc::clone(&stream.credit),
-            options: ReadOptions::from(&*self.parts.config),
+            options,
             handler: handler.map(|it| it.for_stream(&self.parts.config.group_id, &report.meter)),
             commit_after: self.parts.commit_after.clone(),
-            letters: self.parts.dead_letters(),
+            letters: handler.and_then(|it| self.parts.dead_letters(it.handling())),
             registry: Arc::clone(&self.parts.registry),
             fetchers: self.parts.fetchers.clone(),
             guard,

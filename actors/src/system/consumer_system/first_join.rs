@@ -58,7 +58,7 @@ impl Handler<WatchJoin> for ConsumerSystem {
                 ctx.notify(Shutdown { within: None, why: "the start failed" });
             }
             if joined.is_ok() {
-                this.check_retry_topics(ctx);
+                this.check_letter_topics(ctx);
                 this.stop_if_refused(ctx);
             }
             life.joined.send_replace(Some(joined));
@@ -77,9 +77,6 @@ async fn registered(parts: Arc<Parts>) -> Result<(), JoinError> {
     match parts.security_check.get() {
         Some(Err(why)) => return Err(JoinError::Security(why.clone())),
         _ => registered.map(drop).map_err(JoinError::Group)?,
-    }
-    if !parts.config.exactly_once {
-        return Ok(());
     }
     // a transaction coordinator that is merely unavailable may come later
     let verdict = tokio::time::timeout(parts.config.socket_timeout, parts.verdict(|_| true)).await;

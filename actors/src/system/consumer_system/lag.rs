@@ -32,8 +32,8 @@ type Claims = Vec<Arc<OwnedPartition>>;
 pub(super) struct LagRefresh {
     client: ClusterClient,
     is_looking_up: bool,
-    /// Brokers with a request in flight.
-    busy: BTreeSet<i32>,
+    /// Brokers with a request in flight, and whether that asks for stable offsets.
+    busy: BTreeSet<(i32, bool)>,
 }
 
 impl LagRefresh {
@@ -64,7 +64,8 @@ impl ConsumerSystem {
             return;
         }
         let topics = claims.iter().map(|claim| Arc::clone(&claim.topic_partition.topic)).collect();
-        let lookup = self.lag.client.clone().leaders(topics, self.lag.busy.clone());
+        let lookup =
+            self.lag.client.clone().leaders(topics, self.lag.busy.iter().map(|(id, _)| *id).collect());
         ctx.spawn(lookup.into_actor(self).map(|found, this, ctx| {
             this.lag.is_looking_up = false;
             match found {
@@ -76,18 +77,23 @@ impl ConsumerSystem {
 
     /// Sends a request to each leader that has a partition due and no request in flight.
     fn refresh_ends(&mut self, ctx: &mut Context<Self>) {
-        let mut by_leader = BTreeMap::<i32, (BrokerAddress, Claims)>::new();
+        let mut by_leader = BTreeMap::<_, (BrokerAddress, Claims)>::new();
         // partitions that are not due yet share the request, so that they need none of their own
         for claim in self.parts.registry.all().into_iter().filter(|it| it.log.high_watermark_age() >= CHECK) {
             let leaders = self.lag.client.cluster.leaders(&claim.topic_partition.topic, MEMORY);
             if let Some(Ok((_, broker))) = leaders.as_ref().map(|it| it.broker_of(&claim.topic_partition)) {
-                by_leader.entry(broker.id).or_insert_with(|| (broker.clone(), Vec::new())).1.push(claim);
+                let read_committed = self.parts.config.isolation_level == IsolationLevel::ReadCommitted
+                    || self.parts.writing.delays.contains_key(&claim.topic_partition.topic);
+                by_leader
+                    .entry((broker.id, read_committed))
+                    .or_insert_with(|| (broker.clone(), Vec::new()))
+                    .1
+                    .push(claim);
             }
         }
-        let read_committed = self.parts.config.isolation_level == IsolationLevel::ReadCommitted;
-        for (id, (broker, claims)) in by_leader {
+        for (key @ (id, read_committed), (broker, claims)) in by_leader {
             let is_due = claims.iter().any(|claim| claim.log.high_watermark_age() >= REFRESH_AFTER);
-            if !is_due || !self.lag.busy.insert(id) {
+            if !is_due || !self.lag.busy.insert(key) {
                 continue;
             }
             let client = self.lag.client.clone();
@@ -97,7 +103,7 @@ impl ConsumerSystem {
                     tracing::debug!(broker = id, %why, "request for end offsets failed");
                 }
             };
-            ctx.spawn(refreshed.into_actor(self).map(move |(), this, _| _ = this.lag.busy.remove(&id)));
+            ctx.spawn(refreshed.into_actor(self).map(move |(), this, _| _ = this.lag.busy.remove(&key)));
         }
     }
 }

@@ -12,11 +12,11 @@ use tokio::sync::watch;
 
 use super::application::Application;
 use super::first_join::JoinError;
-use super::threads::{Thread, has_ended};
 use super::{ConsumerSystem, Shutdown};
 use crate::actors::stream_queue::{Stop, Streams};
 use crate::base::deadline::Deadline;
 use crate::base::sync::lock;
+use crate::system::threads::{Thread, has_ended};
 
 /// The result of a member's shutdown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -56,6 +56,7 @@ impl Handler<GetStatus> for ConsumerSystem {
         let committer = ask(parts.committer.send(offset_committer::Describe));
         let fetchers = ask(parts.fetchers.send(fetcher_manager::Describe));
         let letters = ask(parts.writer.send(dead_letters::Describe));
+        let direct = parts.writing.direct.clone();
         let reader = ask(parts.group_reader.send(group_view::Describe));
         let (own, config) = (begin(parts), Arc::clone(&parts.config));
         let mut snapshot = own.snapshot;
@@ -67,7 +68,10 @@ impl Handler<GetStatus> for ConsumerSystem {
         let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
         Box::pin(async move {
             let all = join!(session, member, topics, group, committer, fetchers, letters, reader, added);
-            let (session, member, topics, group, committer, fetchers, letters, reader, added) = all;
+            let (session, member, topics, group, committer, fetchers, mut letters, reader, added) = all;
+            if let (Some((status, _)), Some(direct)) = (&mut letters, &direct) {
+                status.add(direct);
+            }
             let asked =
                 Replies { session, member, topics, group, committer, fetchers, letters, reader, streams };
             snapshot.actors =

@@ -32,6 +32,7 @@ mod offsets;
 mod partition_status;
 mod pausing;
 mod ports;
+mod rejections;
 mod rewinding;
 mod seeking;
 mod sessions;
@@ -41,7 +42,6 @@ mod stalls;
 mod status;
 mod stuck;
 mod terminated;
-mod threads;
 mod writing;
 
 use std::collections::BTreeMap;
@@ -75,7 +75,7 @@ use crate::actors::coordinator::RebalanceCoordinator;
 use crate::actors::fetcher_manager::FetcherManager;
 use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::{CommitError, CommitOutcome, Inherited, OffsetCommitter, ToCommit};
-use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
+use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Handling, Streams};
 use crate::actors::zk_session::{ClientHolder, ZkSession};
 use crate::base::supervise::{ChildExited, RestartBudget, Slot};
 use crate::clients::broker_connection::ConnectOptions;
@@ -164,7 +164,7 @@ impl Parts {
 
     #[cfg(feature = "chaos")]
     pub(crate) fn direct_writer(&self) -> Option<&Slot<Writer>> {
-        self.writing.setup.direct.as_ref().map(|it| it.output.writer())
+        self.writing.direct.as_ref().map(|it| &it.slot)
     }
 
     fn commits_automatically(&self) -> bool {
@@ -172,10 +172,13 @@ impl Parts {
     }
 
     /// A stream's handle for dead letters, if a failure policy needs one.
-    fn dead_letters(&self) -> Option<DeadLetters> {
-        let letters =
-            || DeadLetters::new(self.writer.clone(), &self.config.group_id, self.consumer_id.as_str());
-        self.writing.has_letters.then(|| letters().through(&self.writing.setup))
+    fn dead_letters(&self, handling: &Handling) -> Option<DeadLetters> {
+        // An offset that the application stores itself would pass an unstored letter. With transactions, none skips records.
+        let may_store_offsets =
+            handling.per_partition || self.listener.is_some() || !self.commits_automatically();
+        let waits = may_store_offsets && self.writing.transactions.is_none();
+        let (group, id) = (&self.config.group_id, self.consumer_id.as_str());
+        self.writing.has_letters.then(|| DeadLetters::of_member(&self.writing.output, waits, group, id))
     }
 }
 
@@ -222,6 +225,7 @@ impl Actor for ConsumerSystem {
         self.parts.offsets.set(ctx.address());
         self.start_all(ctx);
         self.look_for_stuck_handlers(ctx);
+        self.watch_for_rejections(ctx);
         Self::watch_for_stalls(ctx);
         Self::keep_lag_fresh(ctx);
     }

@@ -53,7 +53,8 @@ pub(super) fn describe_retried(parts: &Parts, partition: &OwnedPartition) -> Opt
         partition.overdue_acknowledgement().filter(|it| !limit.is_zero() && it.began.elapsed() >= limit);
     let of_handler = of_handler.or(overdue.map(|it| (true, it)));
     let of_output = partition.positions.with(|outbox| {
-        let ((mut report, is_stuck), key) = (outbox.report()?, &partition.topic_partition);
+        let ((mut report, is_stuck), key) =
+            (outbox.report().filter(|_| !outbox.reports_letter())?, &partition.topic_partition);
         if outbox.blames_record() {
             report.why = format!("{}; {}", report.why, skip_advice(&key.topic, key.partition, report.offset));
         }
@@ -82,7 +83,8 @@ pub(super) fn describe_unwritten(snapshot: &mut StatusSnapshot, registry: &Topic
 }
 
 fn unwritten(partition: &OwnedPartition) -> Vec<status::UnwrittenLetter> {
-    let letters = partition.unwritten_letters().into_iter();
+    let (letters, key) = (partition.unwritten_letters().into_iter(), &partition.topic_partition);
+    let blames_record = partition.positions.with(|it| it.blames_record());
     letters
         .map(|(offset, letter)| status::UnwrittenLetter {
             topic: partition.topic_partition.topic.to_string(),
@@ -90,7 +92,12 @@ fn unwritten(partition: &OwnedPartition) -> Vec<status::UnwrittenLetter> {
             offset,
             dead_letter_topic: letter.topic.to_string(),
             since_ms: millis(letter.since),
-            why: letter.why.unwrap_or_default(),
+            why: match letter.why {
+                Some(why) if blames_record => {
+                    format!("{why}; {}", skip_advice(&key.topic, key.partition, offset))
+                }
+                why => why.unwrap_or_default(),
+            },
             lasting: letter.is_lasting,
         })
         .collect()

@@ -9,9 +9,9 @@ use actix::Arbiter;
 use actix::{ArbiterHandle, System};
 
 use super::life::Life;
-use super::threads::{CONTROL, FETCHING, Thread};
 use crate::clients::broker_connection::Transport;
 use crate::clients::zookeeper::{ZooKeeperAsync, port::ZkConnector};
+use crate::system::threads::{CONTROL, FETCHING, Thread};
 
 #[derive(Clone)]
 pub(super) struct Ports {

@@ -7,7 +7,6 @@ use actix::prelude::*;
 use super::{ConsumerSystem, Parts, Shutdown};
 use crate::actors::offset_committer::Rewind;
 use crate::actors::stream_queue::Clear;
-use crate::base::sync::lock;
 use crate::data::registry::HaltReason;
 
 impl Handler<Rewind> for ConsumerSystem {
@@ -37,13 +36,14 @@ impl Handler<Rewind> for ConsumerSystem {
 }
 
 impl Parts {
-    /// Waits until the transaction coordinator's verdict on the member `is_awaited`.
+    /// Waits until the transaction coordinator's verdict on the member `is_awaited`, if it has such a coordinator.
     pub(super) fn verdict(
         &self,
         is_awaited: fn(&Result<(), String>) -> bool,
     ) -> impl Future<Output = Result<(), String>> + use<> {
-        let mut verdicts = lock(&self.writing.setup.ledger).transaction.verdict.subscribe();
+        let verdicts = self.writing.transactions.as_ref().map(|it| it.verdict.subscribe());
         async move {
+            let Some(mut verdicts) = verdicts else { return Ok(()) };
             let verdict = verdicts.wait_for(|it| it.as_ref().is_some_and(is_awaited)).await;
             verdict.ok().and_then(|it| it.clone()).unwrap_or(Ok(()))
         }

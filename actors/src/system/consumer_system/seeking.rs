@@ -220,7 +220,7 @@ async fn reposition(parts: &Parts, claim: &Arc<OwnedPartition>, offset: i64) -> 
     // in this order, because a late handler may still advance both
     let (handled, deferred) = (claim.positions.handled(), claim.positions.finished());
     if let Some(held) = claim.positions.held_by_output().filter(|held| *held < offset)
-        && !claim.positions.with(|it| it.is_rejected())
+        && !claim.positions.with(|it| it.is_rejected() || it.progress.released().has_only_letters())
     {
         return Err(SeekError::OutputNotStored { partition, offset: held });
     }

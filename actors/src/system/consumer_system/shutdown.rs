@@ -93,7 +93,7 @@ impl ConsumerSystem {
                 this.alive.life().cut_off(what);
             }
             // last, because the added members' handlers may emit through this member
-            this.parts.writing.setup.output.stop();
+            this.parts.writing.stop();
             this.alive.left();
             ctx.stop();
         }))

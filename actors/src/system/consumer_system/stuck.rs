@@ -57,9 +57,9 @@ impl StuckHandlers {
     }
 }
 
-/// Whether the partition waits for its handler. Waits for a dead letter or a retry are reported separately.
+/// Whether the partition waits for its handler. The wait for a retry is reported separately.
 fn is_with_handler(claim: &OwnedPartition) -> bool {
-    claim.gate.is_held() && !claim.problems.has_letter_in_flight() && !claim.waits_for_retry()
+    claim.gate.is_held() && !claim.waits_for_retry()
 }
 
 impl Waiting {

@@ -1,24 +1,31 @@
-//! Decides whether a member needs a writer, and checks the settings of its retry topics.
+//! Assembles a member's writers, and checks the settings of its retry and dead-letter topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe_proto::Partitioner;
 use kafka_troupe_proto::config::ConsumerConfig;
 
 use super::ConsumerSystem;
 use super::children::{LETTERS, WRITER};
+use crate::actors::offset_committer::Transacting;
+use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 use crate::clients::brokers::ClusterClient;
 use crate::services::admin::KafkaAdmin;
-use crate::services::writer::{Output, WriterSetup};
+use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
 use crate::system::subscription::subscribed::{Subscribed, dead_letter_topics};
 
 /// What a member writes.
 pub(super) struct Writing {
+    pub(super) output: Output,
+    /// The writer of the claims' outboxes.
     pub(super) setup: WriterSetup,
+    /// Set if that writer uses transactions.
+    pub(super) transactions: Option<Arc<Transacting>>,
+    /// The writer that such a member needs for `Output::send`.
+    pub(super) direct: Option<WriterSetup>,
     /// The writer's name in the status; `None` if the member needs no writer.
     pub(super) name: Option<&'static str>,
     /// A failure policy names a dead-letter or retry topic.
@@ -38,7 +45,7 @@ impl Writing {
         if let Some((property, why)) = config.refuses_transactions() {
             return Err(format!("{property}: {why}"));
         }
-        let partitioner = output.map_or(Ok(Partitioner::default()), |_| Output::check(config))?;
+        let settings = if output.is_some() { Settings::of(config)? } else { Settings::for_letters(config) };
         let handlers = subscribed.iter().filter_map(|it| it.handler.as_ref());
         let delays: BTreeMap<_, _> =
             handlers.flat_map(|it| it.handling().on_failure.stages()).cloned().collect();
@@ -50,16 +57,65 @@ impl Writing {
         } else {
             LETTERS
         });
-        let output = output.cloned().unwrap_or_else(|| Output::of(config));
-        let setup = WriterSetup::new(output, client, partitioner, config.refresh_leader_backoff);
+        let output = output.cloned().unwrap_or_else(|| Self::output(config));
+        let (plain, collector) =
+            (WriterSetup::of(output.buffer(), client.clone(), settings), output.collector());
+        let (setup, transactions, direct) = if config.exactly_once {
+            let mut setup = WriterSetup::new(collector.writer().clone(), client, settings);
+            let transactions = Transacting::install(
+                &mut setup,
+                collector,
+                transactional_id(config),
+                config.transaction_timeout,
+            );
+            (setup, Some(transactions), Some(plain))
+        } else {
+            (plain.with(Arc::clone(collector) as _), None, None)
+        };
         lock(&setup.ledger).letters.topics = topics;
-        Ok(Self { setup, name, has_letters, delays })
+        Ok(Self { output, setup, transactions, direct, name, has_letters, delays })
+    }
+
+    /// The handle that the application may ask for before the writers exist.
+    pub(super) fn output(config: &ConsumerConfig) -> Output {
+        let writer = Slot::default();
+        let direct = if config.exactly_once { Slot::default() } else { writer.clone() };
+        let collector = Collector::new(writer, config.output_linger, config.output_max_bytes as usize);
+        let buffer = Buffer::new(direct, Limits::AWAITED);
+        Output::new(collector, buffer, config.output_record_max_bytes as usize, config.exactly_once)
+    }
+
+    pub(super) fn stop(&self) {
+        self.output.set_running(false);
+        self.direct.iter().chain([&self.setup]).for_each(|writer| writer.stop("the member has shut down"));
     }
 }
 
+/// A member that ends without a shutdown must not leave the callers of `Output::send` waiting.
+impl Drop for Writing {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// A static member's id outlives the process, so that its successor aborts the open transaction at once.
+fn transactional_id(config: &ConsumerConfig) -> Arc<str> {
+    let random = || format!("{:016x}", std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ()));
+    let prefix = config.transactional_id_prefix.as_deref().unwrap_or_default();
+    format!("{prefix}{}-{}", config.group_id, config.group_instance_id.clone().unwrap_or_else(random)).into()
+}
+
 impl ConsumerSystem {
-    /// Reports retry topics that could delete a record before it is due.
-    pub(super) fn check_retry_topics(&self, ctx: &mut Context<Self>) {
+    /// Reports dead-letter and retry topics that could delete a record before it is used.
+    pub(super) fn check_letter_topics(&self, ctx: &mut Context<Self>) {
+        for topic in lock(&self.parts.writing.setup.ledger).letters.topics.clone() {
+            let brokers = KafkaAdmin::with(self.parts.client());
+            ctx.spawn(fut::wrap_future(async move {
+                if brokers.is_compacted(&topic).await == Ok(true) {
+                    tracing::error!(%topic, "the dead-letter topic is compacted, so it keeps only the last letter of each key; set cleanup.policy=delete");
+                }
+            }));
+        }
         for (topic, delay) in self.parts.writing.delays.clone() {
             let brokers = KafkaAdmin::with(self.parts.client());
             ctx.spawn(fut::wrap_future(async move {

@@ -4,6 +4,7 @@ use std::any::Any;
 use std::collections::BTreeSet;
 use std::fmt;
 
+use kafka_troupe_proto::Then;
 use kafka_troupe_proto::zk::registration::Subscription;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
@@ -98,6 +99,12 @@ pub(crate) fn check(all: &[Subscribed]) -> Result<(), String> {
         if handling.is_some_and(|handling| handling.flush_after.is_some_and(|age| age.is_zero())) {
             return Err(format!(
                 "{topics}: flush_after is zero; set a longer time, or store each record instead of deferring it"
+            ));
+        }
+        if handling.is_some_and(|handling| *handling.on_failure.on_rejection() == Then::StopStream) {
+            return Err(format!(
+                "{topics}: rejected output stops only its own partition; pass Then::StopPartition, Skip or DeadLetter \
+                 to rejected_output"
             ));
         }
         let gather = handling.and_then(|handling| handling.gather);

@@ -78,7 +78,7 @@ impl MemoryBrokers {
             ApiKey::OffsetForLeaderEpoch => wire::OffsetForLeaderEpochRequest::decode(&mut request, version)
                 .and_then(|request| view.state().epoch_ends(broker, request).encode(&mut out, version)),
             ApiKey::Produce => match wire::ProduceRequest::decode(&mut request, version) {
-                Ok(request) => match self.produce(broker, request, version) {
+                Ok(request) => match self.produce(broker, request, version, fate) {
                     Some(answer) => answer.encode(&mut out, version),
                     None => return Ok(None),
                 },

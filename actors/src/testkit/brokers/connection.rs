@@ -111,6 +111,9 @@ async fn serve(
             }
         }
         stream.write_all(&answer).await?;
+        if let Fate::Throttle(time) = fate {
+            tokio::time::sleep(time).await;
+        }
         if fate == Fate::RespondAndClose {
             return Ok(());
         }

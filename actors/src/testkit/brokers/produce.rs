@@ -48,6 +48,7 @@ impl MemoryBrokers {
         broker: i32,
         request: wire::ProduceRequest,
         version: i16,
+        fate: Fate,
     ) -> Option<wire::ProduceResponse> {
         let mut state = self.state();
         state.acks_seen.insert(request.acks);
@@ -55,9 +56,13 @@ impl MemoryBrokers {
         let topics: Vec<_> = request
             .topic_data
             .into_iter()
-            .map(|topic| state.append_all(broker, id, topic, version))
+            .map(|topic| state.append_all(broker, id, topic, version, fate))
             .collect();
-        let throttle = if version >= 1 { state.throttle_ms } else { 0 };
+        let throttle = match fate {
+            _ if version == 0 => 0,
+            Fate::Throttle(time) => i32::try_from(time.as_millis()).unwrap_or(i32::MAX),
+            _ => state.throttle_ms,
+        };
         let observer = state.produce_observer.clone();
         drop(state);
         self.shared().changed.notify_waiters();
@@ -82,13 +87,18 @@ impl State {
         transactional_id: Option<&str>,
         topic: wire::produce_request::TopicProduceData,
         version: i16,
+        fate: Fate,
     ) -> wire::produce_response::TopicProduceResponse {
         let partitions = topic.partition_data.iter().map(|data| {
-            let appended = self.append(broker, transactional_id, &topic.name, data, version);
+            let (appended, message) = match fate {
+                Fate::RefuseProduce(code, message) => (Err(code), Some(message.into())),
+                _ => (self.append(broker, transactional_id, &topic.name, data, version), None),
+            };
             let (code, offset) = appended.map_or_else(|code| (code, -1), |offset| (0, offset));
             wire::produce_response::PartitionProduceResponse::default()
                 .with_index(data.index)
                 .with_error_code(code)
+                .with_error_message(message)
                 .with_base_offset(offset)
                 .with_log_append_time_ms(-1)
         });

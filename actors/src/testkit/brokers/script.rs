@@ -59,6 +59,10 @@ pub enum Fate {
     RespondLate(Duration),
     /// Applies the request, and sends the response at this many bytes per millisecond.
     RespondSlowly(usize),
+    /// Applies a Produce request, reports this throttle time, and reads nothing from the connection for that long.
+    Throttle(Duration),
+    /// Fails each partition of a Produce request with this error code and message.
+    RefuseProduce(i16, &'static str),
 }
 
 impl Fate {

@@ -3,8 +3,8 @@
 //! A task in the committer's context, which performs the steps of
 //! [`Transaction`](kafka_troupe_proto::producer::transaction::Transaction) one at a time.
 //!
-//! - The writer adds each claim's output to the open transaction as it is released. At every interval, and for every
-//!   request, the transactor makes a last cut of all claims and commits the positions of those cuts.
+//! - The writer adds each claim's output to the open transaction as fast as the brokers store it. At every interval, and
+//!   for every request, the transactor makes a last cut of all claims and commits the positions of those cuts.
 //! - Every write of an offset is such a request: commits, resets, seeks and the lease's proofs. A plain commit that
 //!   landed before the commit marker would discard the transaction's offset.
 //! - A claim whose last cut did not commit is [void](OwnedPartition::is_void), and is [rewound](Rewind). That also
@@ -13,6 +13,7 @@
 //!   the member may have rejoined.
 
 mod offsets;
+mod open;
 mod requests;
 
 use std::sync::Arc;
@@ -25,14 +26,16 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::commit_queue::CommitQueue;
+use super::kafka_sink::Carrier;
 use super::offsets_channel::{Commit, OffsetsChannel};
 use super::{CommitError, GroupMember};
 use crate::base::supervise::Inbox;
-use crate::base::sync::lock;
-use crate::clients::brokers::MEMORY;
+use crate::clients::brokers::{ClusterClient, MEMORY};
 use crate::data::registry::{Outbox, OwnedPartition, TopicRegistry};
-use crate::services::writer::{Ledger, WriterSetup};
+use crate::services::writer::Ledger;
 use offsets::Offer;
+pub(crate) use open::Transacting;
+use open::{Open, unstored_bytes};
 use requests::Trouble;
 
 /// Asks for claims to be delivered again from their committed positions. Their gates are closed.
@@ -43,7 +46,8 @@ pub(crate) struct Rewind(pub(crate) Vec<Arc<OwnedPartition>>);
 /// The settings and dependencies of the transactor.
 #[derive(Clone)]
 pub(crate) struct TransactorSetup {
-    pub(crate) writer: WriterSetup,
+    pub(crate) shared: Arc<Transacting>,
+    pub(crate) client: ClusterClient,
     pub(crate) group: Arc<str>,
     pub(crate) interval: Duration,
     pub(crate) timeout: Duration,
@@ -65,9 +69,11 @@ impl Transactions {
         let (requests, inbox) = mpsc::unbounded_channel();
         (Self { requests, limit: setup.timeout * 2 }, inbox)
     }
+}
 
+impl Carrier for Transactions {
     /// Writes an offset in the next transaction. An ordinary commit writes the claim's last cut instead of its own offset.
-    pub(super) async fn commit(&self, commit: Commit) -> Result<bool, CommitError> {
+    async fn carry(&self, commit: Commit) -> Result<bool, CommitError> {
         let (partition, (reply, replied)) = (commit.claim.topic_partition.clone(), oneshot::channel());
         let _ = self.requests.send((commit, reply));
         let why = format!("no transaction has committed in {:?} (twice transaction.timeout.ms)", self.limit);
@@ -104,20 +110,20 @@ impl Transactor {
         registry: Arc<TopicRegistry>,
         member: GroupMember,
     ) -> Self {
-        let transactional_id = lock(&setup.writer.ledger).transaction.status.id.as_str().into();
+        let transactional_id = Arc::clone(&setup.shared.id);
         let (producer, seal_at) = (TxnProducer { transactional_id, id: -1, epoch: -1 }, Instant::now());
         let (waiting, offers, cause, aborts) = Default::default();
         Self { setup, queue, channel, registry, member, producer, waiting, offers, cause, aborts, seal_at }
     }
 
-    fn ledger<T>(&self, update: impl FnOnce(&mut Ledger) -> T) -> T {
-        update(&mut lock(&self.setup.writer.ledger))
+    fn with<T>(&self, step: impl FnOnce(&mut Ledger, &mut Open) -> T) -> T {
+        self.setup.shared.with(step)
     }
 
     /// Runs until the transaction coordinator refuses the member for good.
     pub(super) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<(Commit, Reply)>) {
         self.restart();
-        let (changed, mut failures) = (self.ledger(|it| Arc::clone(&it.transaction.changed)), 0);
+        let (shared, mut failures) = (Arc::clone(&self.setup.shared), 0);
         loop {
             self.waiting.extend(std::iter::from_fn(|| inbox.try_recv().ok()));
             let Some(step) = self.next_step() else {
@@ -125,7 +131,7 @@ impl Transactor {
                 tokio::select! {
                     biased;
                     Some(request) = inbox.recv() => self.waiting.push(request),
-                    () = changed.notified() => {}
+                    () = shared.changed.notified() => {}
                     () = sleep_until(at) => {}
                 }
                 continue;
@@ -133,7 +139,7 @@ impl Transactor {
             let (setback, why) = match self.perform(step).await {
                 Ok(()) => {
                     failures = 0;
-                    self.advance(step);
+                    shared.with(|ledger, open| self.advance(step, ledger, open));
                     if matches!(step, Step::Fence | Step::Resolve) {
                         self.rewind_void_claims();
                     }
@@ -141,13 +147,13 @@ impl Transactor {
                 }
                 Err(Trouble::Fatal(why)) => {
                     self.abort(why.clone());
-                    self.ledger(|it| it.transaction.verdict.send_replace(Some(Err(why))));
+                    shared.verdict.send_replace(Some(Err(why)));
                     return;
                 }
                 Err(Trouble::Busy) => (Setback::Retriable, None),
                 Err(Trouble::Setback(setback, why)) => (setback, Some(why)),
             };
-            if !self.ledger(|it| it.transaction.machine.answered(step, Err(setback))) {
+            if !self.with(|_, open| open.machine.answered(step, Err(setback))) {
                 self.abort(why.unwrap_or_default());
                 continue;
             }
@@ -158,16 +164,16 @@ impl Transactor {
 
     /// Gives up what an earlier instance has left.
     fn restart(&mut self) {
-        let claims = self.ledger(|it| it.transaction.claims.clone());
+        let claims = self.with(|_, open| open.claims.clone());
         self.offers = claims.values().map(Offer::progress).collect();
-        if self.ledger(|it| it.transaction.verdict.borrow().is_some()) {
+        if self.setup.shared.verdict.borrow().is_some() {
             self.abort("the offset committer was restarted".to_owned());
         }
     }
 
     fn next_step(&mut self) -> Option<Step> {
         self.waiting.retain(|(_, reply)| !reply.is_closed());
-        if let Some(why) = self.ledger(|it| self.obstacle(it)) {
+        if let Some(why) = self.with(|ledger, open| self.obstacle(ledger, open)) {
             self.abort(why);
         }
         let is_due = self.seal_at <= Instant::now();
@@ -175,12 +181,12 @@ impl Transactor {
             self.seal_at = Instant::now() + self.setup.interval;
             self.rewind_void_claims();
         }
-        if (is_due || !self.waiting.is_empty()) && self.ledger(|it| it.transaction.machine.is_open()) {
-            self.seal();
+        if (is_due || !self.waiting.is_empty()) && self.with(|_, open| open.machine.is_open()) {
+            Arc::clone(&self.setup.shared).with(|ledger, open| self.seal(ledger, open));
         }
-        self.ledger(|ledger| {
-            ledger.transaction.machine.step(Contents {
-                has_begun: ledger.transaction.began.is_some(),
+        self.with(|ledger, open| {
+            open.machine.step(Contents {
+                has_begun: open.began.is_some(),
                 lacks_partitions: !ledger.producer.wanted().is_empty(),
                 is_stored: ledger.producer.batches().next().is_none(),
             })
@@ -188,46 +194,50 @@ impl Transactor {
     }
 
     /// Why the current transaction cannot commit.
-    fn obstacle(&self, ledger: &mut Ledger) -> Option<String> {
-        let open = &mut ledger.transaction;
+    fn obstacle(&self, ledger: &Ledger, open: &mut Open) -> Option<String> {
         let is_late = open.began?.elapsed() >= self.setup.timeout;
         let offered = self.offers.iter().filter(|it| it.commit.repositions()).map(|it| &it.commit.claim);
         if let Some(lost) = open.claims.values().chain(offered).find(|it| it.commits.is_superseded()) {
             return Some(format!("the member no longer owns {}", lost.topic_partition));
         }
         open.failure.take().or_else(|| {
-            let last = ledger.status.last_error.as_ref().map(|it| format!("; {it}")).unwrap_or_default();
-            is_late.then(|| format!("it has lasted {:?} (transaction.timeout.ms){last}", self.setup.timeout))
+            is_late.then_some(())?;
+            let cause = match (&ledger.status.last_error, unstored_bytes(ledger)) {
+                (Some(error), _) => format!("; {error}"),
+                (None, 0) => String::new(),
+                (None, bytes) => format!(" with {bytes} bytes unstored; if that repeats, raise this timeout"),
+            };
+            Some(format!("it has lasted {:?} (transaction.timeout.ms){cause}", self.setup.timeout))
         })
     }
 
     /// Applies the success of a step. The ledger stays locked, because the writer may add to a reopened transaction.
-    fn advance(&mut self, step: Step) {
-        let ledger = Arc::clone(&self.setup.writer.ledger);
-        let ledger = &mut *lock(&ledger);
-        let _ = ledger.transaction.machine.answered(step, Ok(()));
+    fn advance(&mut self, step: Step, ledger: &mut Ledger, open: &mut Open) {
+        let _ = open.machine.answered(step, Ok(()));
         match step {
             Step::Fence => {
                 ledger.producer.transactional();
                 ledger.producer.identified(Ok(Some((self.producer.id, self.producer.epoch))));
                 ledger.status.is_idempotent = Some(true);
-                ledger.transaction.verdict.send_replace(Some(Ok(())));
-                if ledger.transaction.machine.is_open() {
-                    self.conclude(ledger, false);
+                self.setup.shared.verdict.send_replace(Some(Ok(())));
+                if open.machine.is_open() {
+                    self.conclude(ledger, open, false);
                 }
             }
-            Step::Resolve => self.conclude(ledger, self.offers.iter().any(|it| it.is_confirmed)),
-            Step::End => self.conclude(ledger, true),
+            Step::Resolve => self.conclude(ledger, open, self.offers.iter().any(|it| it.is_confirmed)),
+            Step::End => self.conclude(ledger, open, true),
             Step::AddPartitions => {}
             Step::AddGroup | Step::SendOffsets => return,
         }
-        self.setup.writer.output.wake();
+        self.setup.shared.collector.wake();
     }
 
     /// Gives up the current transaction. Its requests are answered once the coordinator has ended it.
     fn abort(&mut self, why: String) {
-        let had_begun = self.ledger(|ledger| {
-            let open = &mut ledger.transaction;
+        let had_begun = self.with(|ledger, open| {
+            if open.began.is_some_and(|at| at.elapsed() >= self.setup.timeout) {
+                open.timed_out(ledger, self.setup.timeout);
+            }
             open.machine.abort();
             open.claims.values().for_each(|it| it.positions.with(Outbox::aborted));
             if !open.machine.is_in_doubt() {
@@ -244,9 +254,8 @@ impl Transactor {
     }
 
     fn rewind_void_claims(&self) {
-        let mut void = self.ledger(|ledger| {
-            let is_decided =
-                |it: &OwnedPartition| !ledger.transaction.claims.contains_key(&it.topic_partition);
+        let mut void = self.with(|_, open| {
+            let is_decided = |it: &OwnedPartition| !open.claims.contains_key(&it.topic_partition);
             let mut claims = self.registry.matching(OwnedPartition::is_void);
             claims.extend(self.registry.unflushed());
             claims.retain(|it| it.is_void() && is_decided(it));
@@ -265,7 +274,7 @@ impl Transactor {
 
     /// Shows a failed attempt in the status of the partitions that wait for a commit.
     fn report_delay(&self, why: &str) {
-        if self.setup.writer.client.cluster.is_news("transaction", why, MEMORY) {
+        if self.setup.client.cluster.is_news("transaction", why, MEMORY) {
             tracing::warn!(why, "a request to the transaction coordinator has failed; retrying");
         }
         for claim in self.registry.matching(OwnedPartition::is_uncommitted) {

@@ -7,11 +7,10 @@ use futures_util::future::join_all;
 use kafka_troupe_proto::producer::transaction::Setback;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Reply, Transactor, Trouble};
+use super::{Open, Reply, Transactor, Trouble};
 use crate::actors::offset_committer::CommitError;
 use crate::actors::offset_committer::offsets_channel::{Commit, InTransaction};
 use crate::actors::offset_committer::stores::Purpose;
-use crate::base::sync::lock;
 use crate::data::registry::OwnedPartition;
 use crate::services::writer::Ledger;
 
@@ -24,11 +23,20 @@ pub(super) struct Offer {
     /// A read has shown that the offset is committed.
     pub(super) is_confirmed: bool,
     replies: Vec<Reply>,
+    /// One of the replies goes to an ordinary commit.
+    is_requested: bool,
 }
 
 impl Offer {
     fn new(commit: Commit, is_required: bool) -> Self {
-        Self { commit, is_required, refusal: None, is_confirmed: false, replies: Vec::new() }
+        Self {
+            commit,
+            is_required,
+            refusal: None,
+            is_confirmed: false,
+            replies: Vec::new(),
+            is_requested: false,
+        }
     }
 
     /// Commits the claim's last cut.
@@ -40,18 +48,19 @@ impl Offer {
 
 impl Transactor {
     /// Makes the last cuts, and begins to commit unless there is nothing to write.
-    pub(super) fn seal(&mut self) {
-        let (ledger, packing) = (Arc::clone(&self.setup.writer.ledger), self.setup.writer.output.packing());
-        let ledger = &mut *lock(&ledger);
-        for claim in self.registry.matching(|it| it.is_uncommitted() && !it.gate.has_ended()) {
-            ledger.admit(&claim, packing);
-        }
+    pub(super) fn seal(&mut self, ledger: &mut Ledger, open: &mut Open) {
+        let mut claims = self.registry.matching(|it| it.is_uncommitted() && !it.gate.has_ended());
+        let requested = self.waiting.iter().filter(|(commit, _)| commit.purpose != Purpose::Proof);
+        claims.extend(requested.map(|(commit, _)| Arc::clone(&commit.claim)));
+        open.fill(ledger, claims.clone());
+        // inputs without output need no room
+        claims.iter().for_each(|claim| _ = open.cut(ledger, claim, 0));
         let mut requests = Vec::new();
         for (commit, reply) in std::mem::take(&mut self.waiting) {
             let claim = &commit.claim;
-            if commit.purpose == Purpose::Proof || ledger.admit(claim, packing) {
+            if commit.purpose == Purpose::Proof || open.cut(ledger, claim, 0).is_some() {
                 requests.push((commit, reply));
-            } else if ledger.transaction.claims.contains_key(&claim.topic_partition) {
+            } else if open.claims.contains_key(&claim.topic_partition) {
                 self.waiting.push((commit, reply));
             } else {
                 let why =
@@ -60,7 +69,7 @@ impl Transactor {
             }
         }
         // the output of a deleted topic's records commits without an offset
-        let claims = ledger.transaction.claims.iter().filter(|(_, it)| !it.commits.incarnation.is_outdated());
+        let claims = open.claims.iter().filter(|(_, it)| !it.commits.incarnation.is_outdated());
         let mut offers: BTreeMap<_, _> =
             claims.map(|(key, claim)| (key.clone(), Offer::progress(claim))).collect();
         for (mut commit, reply) in requests {
@@ -69,24 +78,24 @@ impl Transactor {
             }
             let key = commit.claim.topic_partition.clone();
             let offer = offers.entry(key).or_insert_with(|| Offer::new(commit.clone(), false));
+            offer.is_requested |= commit.purpose == Purpose::Commit;
             if commit.repositions() || offer.commit.purpose == Purpose::Proof {
                 offer.commit = commit;
             }
             offer.replies.push(reply);
         }
         self.offers = offers.into_values().collect();
-        if !self.offers.is_empty() || ledger.transaction.began.is_some() {
-            ledger.transaction.began.get_or_insert_with(Instant::now);
-            ledger.transaction.machine.seal();
-            self.setup.writer.output.wake();
+        if !self.offers.is_empty() || open.began.is_some() {
+            open.began.get_or_insert_with(Instant::now);
+            open.machine.seal();
+            self.setup.shared.collector.wake();
         }
     }
 
     pub(super) async fn send_offsets(&mut self) -> Result<(), Trouble> {
         let transaction =
             Arc::new(InTransaction { producer: self.producer.clone(), is_in_doubt: false.into() });
-        let deadline =
-            self.ledger(|it| it.transaction.began).unwrap_or_else(Instant::now) + self.setup.timeout;
+        let deadline = self.with(|_, open| open.began).unwrap_or_else(Instant::now) + self.setup.timeout;
         let commits =
             self.offers.iter().map(|it| self.channel.commit(it.commit.clone().within(&transaction)));
         let late = "the group coordinator has not accepted the offsets within transaction.timeout.ms";
@@ -121,21 +130,21 @@ impl Transactor {
     }
 
     /// Applies the outcome of the last transaction, if there was one, and answers its requests.
-    pub(super) fn conclude(&mut self, ledger: &mut Ledger, has_committed: bool) {
-        let (open, cause) = (&mut ledger.transaction, self.cause.take());
-        let claims = std::mem::take(&mut open.claims);
-        (open.began, self.seal_at) = (None, Instant::now() + self.setup.interval);
+    pub(super) fn conclude(&mut self, ledger: &mut Ledger, open: &mut Open, has_committed: bool) {
+        let (claims, cause) = (open.end(), self.cause.take());
+        let status = ledger.status.transactions.get_or_insert_default();
+        self.seal_at = Instant::now() + self.setup.interval;
         ledger.producer.next_transaction();
         if has_committed {
             claims.values().for_each(|claim| claim.cut_committed());
-            (open.status.committed, self.aborts) = (open.status.committed + 1, 0);
+            (status.committed, self.aborts) = (status.committed + 1, 0);
         } else if let Some(why) = &cause {
             tracing::warn!(why, "the transaction was aborted; its inputs are delivered again");
-            (open.status.aborted, open.status.last_abort) = (open.status.aborted + 1, Some(why.clone()));
+            (status.aborted, status.last_abort) = (status.aborted + 1, Some(why.clone()));
             self.aborts += 1;
         }
         let why = format!("the transaction was aborted: {}", cause.unwrap_or_default());
-        for Offer { commit, refusal, replies, .. } in std::mem::take(&mut self.offers) {
+        for Offer { commit, refusal, replies, is_requested, .. } in std::mem::take(&mut self.offers) {
             let (claim, partition) = (&commit.claim, commit.claim.topic_partition.clone());
             let result = match refusal {
                 None if has_committed => Ok(true),
@@ -144,7 +153,7 @@ impl Transactor {
             };
             if result.is_ok() && commit.purpose == Purpose::Commit {
                 claim.commits.set_in_kafka(commit.offset);
-                self.queue.committed(claim);
+                self.queue.committed(claim, is_requested);
             } else if result.is_err() && replies.is_empty() {
                 self.fail(claim, why.clone());
             }

@@ -50,8 +50,8 @@ impl Transactor {
     }
 
     async fn fence(&mut self) -> Result<(), Trouble> {
-        let client = &self.setup.writer.client;
-        if self.ledger(|it| it.transaction.verdict.borrow().is_none()) {
+        let client = &self.setup.client;
+        if self.setup.shared.verdict.borrow().is_none() {
             let is_recent =
                 |it: Connection| async move { Ok(it.version_of::<TxnOffsetCommit<'_>>().is_ok()) };
             if let (broker, false) =
@@ -78,13 +78,13 @@ impl Transactor {
     }
 
     async fn add_partitions(&self) -> Result<(), Trouble> {
-        let wanted = self.ledger(|it| it.producer.wanted());
+        let wanted = self.with(|ledger, _| ledger.producer.wanted());
         let verdict = |response: &ByPartition<3>| {
             let mut errors = response.0.topics.iter().flat_map(|it| &it.partitions).map(|(_, error)| *error);
             errors.find(|error| !is_of_partition(*error)).unwrap_or(ErrorCode::None)
         };
         let response = self.ask(&AddPartitionsToTxn(&self.producer, &wanted), verdict).await?;
-        self.ledger(|ledger| {
+        self.with(|ledger, _| {
             for topic in response.0.topics {
                 for (partition, error) in topic.partitions {
                     let result =
@@ -106,7 +106,7 @@ impl Transactor {
         request: &R,
         error_of: impl Fn(&R::Response) -> ErrorCode,
     ) -> Result<R::Response, Trouble> {
-        let (client, limit) = (&self.setup.writer.client, self.setup.timeout / 3);
+        let (client, limit) = (&self.setup.client, self.setup.timeout / 3);
         let key = CoordinatorKey::Transaction(Arc::clone(&self.producer.transactional_id));
         let found = timeout(limit, client.coordinator(&key)).await;
         let broker =

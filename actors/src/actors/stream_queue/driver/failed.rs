@@ -9,9 +9,10 @@ use tokio::time::Instant;
 use super::Driver;
 use super::feed::Feed;
 use crate::actors::stream_queue::known_failures::FailedWith;
+use crate::actors::stream_queue::letters::Destination;
 use crate::actors::stream_queue::not_ready::AwaitDecoder;
 use crate::actors::stream_queue::policy::{Action, HANDLER_ENDED};
-use crate::actors::stream_queue::{Failure, PartitionFailed, StreamFailed};
+use crate::actors::stream_queue::{Failure, PartitionFailed, Skipped, StreamFailed};
 use crate::data::record::{Detached, HandlerError};
 
 impl<H: Actor, F: Feed> Driver<H, F> {
@@ -101,8 +102,8 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         }
         match self.handling.resolve(&failure, error, &mut failed.marks, self.letters.as_ref()) {
             Action::RetryAfter(delay) => self.retry_after(delay.saturating_sub(at.elapsed())),
-            Action::Skip => self.skip(failure, next),
-            Action::DeadLetter(letter) => self.dead_letter(letter, next),
+            Action::Skip => self.give_up(&failure, next, None),
+            Action::DeadLetter(destination) => self.give_up(&failure, next, Some(&destination)),
             Action::StopStream => {
                 self.queue.do_send(StreamFailed(failure));
                 self.stop();
@@ -114,7 +115,30 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         }
     }
 
-    pub(super) fn resume_at(&mut self, offset: i64) {
+    /// Acknowledges the failed records before `next`, each of which gets a letter or is reported as skipped. Stops early at an
+    /// unreadable record, which the reader reports later.
+    fn give_up(&mut self, failure: &Failure, next: i64, destination: Option<&Destination>) {
+        let Some(reader) = &self.reader else { return };
+        let (records, next) = reader.records_between(&mut self.decompressor, failure.offset, next);
+        for record in &records {
+            match destination.map(|it| it.send(record, failure, &self.queue)) {
+                Some(Ok(())) => {}
+                Some(Err(failure)) => {
+                    self.queue.do_send(PartitionFailed(failure));
+                    return self.stop();
+                }
+                None => {
+                    failure.partition.give_up(record.offset());
+                    self.queue.do_send(Skipped(Failure { offset: record.offset(), ..failure.clone() }));
+                }
+            }
+        }
+        self.failing = None;
+        self.resume_at(next);
+        self.tally.add_all(u32::try_from(records.len()).unwrap_or(u32::MAX));
+    }
+
+    fn resume_at(&mut self, offset: i64) {
         if let Some(reader) = &mut self.reader {
             F::resume_at(reader, offset);
         }

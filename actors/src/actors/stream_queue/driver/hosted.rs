@@ -107,7 +107,7 @@ where
         is_full
     }
 
-    /// Lets the running call and any dead letter finish, and starts neither.
+    /// Lets the running call finish, and starts no other.
     fn finish_record(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
         if matches!(self.driver.state, State::Handling(_)) {
             let _ = Driver::wait(&mut self.driver, act, ctx, task);

@@ -2,7 +2,6 @@
 //! the previous one has finished, which keeps acknowledgements and retries in order.
 
 mod attach;
-mod dead_lettering;
 mod factory;
 mod failed;
 mod feed;
@@ -23,7 +22,7 @@ use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::sync::oneshot;
 
 use super::answer::{Answer, Later};
-use super::hold::{Delay, FENCED_RETRY, while_fenced};
+use super::hold::{Delay, while_fenced};
 use super::known_failures::FailedWith;
 use super::meter::Stopwatch;
 use super::policy::Handling;
@@ -75,7 +74,7 @@ struct Driver<H: Actor, F: Feed> {
     known: KnownFailures,
     /// The failed records of the other partitions.
     unfinished: BTreeMap<TopicPartition, Unfinished>,
-    /// The backoffs and dead letters that partitions wait for.
+    /// The backoffs that partitions wait for.
     waiting: FuturesUnordered<Waiting>,
     letters: Option<DeadLetters>,
     /// The stream ended normally. Otherwise, dropping the driver sends `HandlerGone`.

@@ -1,4 +1,4 @@
-//! Partitions that wait for a retry or a dead letter while the driver serves the others.
+//! Partitions that wait for a retry while the driver serves the others.
 
 use std::sync::Arc;
 use std::task::{Context as Task, Poll};
@@ -10,22 +10,18 @@ use futures_util::future::LocalBoxFuture;
 use tokio::time::timeout;
 
 use super::Driver;
-use super::dead_lettering::{Attempt, LetterJob};
 use super::feed::Feed;
 use crate::actors::stream_queue::known_failures::FailedWith;
 use crate::actors::stream_queue::turn::Wait;
-use crate::data::registry::{OwnedPartition, Round};
 
-/// A backoff, or an attempt to write dead letters. It holds the [`Wait`] of its partition.
-pub(super) type Waiting = LocalBoxFuture<'static, Option<Attempt>>;
+/// A backoff, which holds the [`Wait`] of its partition.
+pub(super) type Waiting = LocalBoxFuture<'static, ()>;
 
 /// What a partition's next turn must know about its failed record or batch. It holds no records, so that the stream
 /// can evict the partition's chunks meanwhile.
 pub(super) struct Unfinished {
     pub(super) failed: FailedWith,
     known_batch: (i64, u32),
-    /// The dead letters that are still to be written.
-    pub(super) letter_job: Option<LetterJob>,
 }
 
 impl<H: Actor, F: Feed> Driver<H, F> {
@@ -34,7 +30,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let (Some(failed), Some(reader)) = (self.failing.take(), &self.reader) else { return };
         let key = failed.partition.topic_partition.clone();
         self.unfinished.retain(|_, it| !it.failed.partition.gate.is_closed());
-        self.unfinished.insert(key, Unfinished { failed, known_batch: reader.known_batch, letter_job: None });
+        self.unfinished.insert(key, Unfinished { failed, known_batch: reader.known_batch });
     }
 
     /// Continues with the failure that the partition of the beginning turn has left, if there is one.
@@ -42,36 +38,25 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let Some(reader) = &mut self.reader else { return };
         let unfinished = self.unfinished.remove(&reader.partition().topic_partition);
         let unfinished = unfinished.filter(|it| it.failed.is_of(reader.partition()));
-        let Some(Unfinished { failed, known_batch, letter_job }) = unfinished else { return };
+        let Some(Unfinished { failed, known_batch }) = unfinished else { return };
         (self.failing, reader.known_batch) = (Some(failed), known_batch);
-        if let Some(letter_job) = letter_job.filter(|letter_job| letter_job.round == reader.chunk().round()) {
-            self.write_letters(letter_job);
-        }
     }
 
     /// Ends the turn; the partition gets its next one after `delay`.
     pub(super) fn retry_after(&mut self, delay: Duration) {
         let Some(reader) = &self.reader else { return };
-        self.back_off(Arc::clone(reader.partition()), reader.chunk().round(), delay);
-        self.end_turn();
-    }
-
-    pub(super) fn back_off(&self, partition: Arc<OwnedPartition>, round: Round, delay: Duration) {
+        let (partition, round) = (Arc::clone(reader.partition()), reader.chunk().round());
         let wait = Wait::begin(&partition, &self.queue);
         self.waiting.push(Box::pin(async move {
             // a pause or a revocation ends the backoff early
             let _ = timeout(delay, partition.gate.round_ended(round)).await;
             drop(wait);
-            None
         }));
+        self.end_turn();
     }
 
     #[cold]
     pub(super) fn poll_waiting(&mut self, task: &mut Task<'_>) {
-        while let Poll::Ready(Some(attempt)) = self.waiting.poll_next_unpin(task) {
-            if let Some(attempt) = attempt {
-                self.attempted(attempt);
-            }
-        }
+        while let Poll::Ready(Some(())) = self.waiting.poll_next_unpin(task) {}
     }
 }

@@ -105,7 +105,11 @@ impl ClaimProgress {
     }
 
     fn acknowledge(&self) {
-        self.partition.positions.ack(self.tracker.acked());
+        // the output of a gathered record may summarise others
+        match self.is_buffered {
+            true => self.partition.positions.ack(self.tracker.acked()),
+            false => self.partition.positions.ack_each(self.tracker.acked()),
+        }
     }
 
     fn take_unreadable(&mut self) -> Option<ChunkFailed> {
@@ -213,6 +217,11 @@ impl Claims {
             claim.running -= 1;
             self.running.fetch_sub(1, Relaxed);
         }
+    }
+
+    /// Whether the result of a record from this origin still counts.
+    pub(super) fn is_current(&mut self, origin: Origin) -> bool {
+        self.current(origin).is_some()
     }
 
     /// Marks a record as finished. Returns how many records that acknowledges, or `None` if the result is stale.

@@ -38,10 +38,6 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
         if let Some(error) = taken.error.take() {
             return self.answered(taken, Err(error));
         }
-        if taken.letter_job.is_some() {
-            self.write_letter(taken);
-            return None;
-        }
         // the stream withholds a full partition's turns, but a record that has waited for its key needs none
         if self.handling.in_flight.is_by_key() && lacks_room(&taken.claim, taken.record.offset()) {
             self.claims.answered(taken.origin);
@@ -91,7 +87,7 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
                 self.answered(taken, result)
             }
             Outcome::Time => Some(taken),
-            Outcome::Letter(result) => self.letter_answered(taken, result),
+            Outcome::Letter => self.retire(taken),
         };
         self.windows.make_ready(next);
     }

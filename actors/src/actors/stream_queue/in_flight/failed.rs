@@ -15,7 +15,6 @@ use crate::actors::stream_queue::{Failure, PartitionFailed, Skipped, StreamFaile
 use crate::data::record::HandlerError;
 use crate::data::record::decoder::Decoder;
 use crate::data::registry::{Halt, HaltReason};
-use crate::services::dead_letters::{DeadLetterError, Written};
 
 impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
     /// Applies the policy to a handler error. Returns the record that can start next, if any.
@@ -49,10 +48,22 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
                 self.wait_for(delay, taken);
                 return None;
             }
-            Action::DeadLetter(letter) => {
-                taken.letter_job = Some(Box::new(letter));
-                return Some(taken);
-            }
+            // the record was rewound meanwhile, and is delivered again
+            Action::DeadLetter(_) if !self.claims.is_current(taken.origin) => {}
+            Action::DeadLetter(destination) => match destination.send(&taken.record, &failure, &self.queue) {
+                Ok(()) => {
+                    self.finish(&taken);
+                    if taken.claim.positions.with(|it| it.awaits_letter()) {
+                        let letter = Awaited::letter(&taken);
+                        self.wait(taken, letter);
+                        return None;
+                    }
+                }
+                Err(failure) => {
+                    halt(&failure);
+                    self.queue.do_send(PartitionFailed(failure));
+                }
+            },
             Action::Skip => {
                 // the skip is reported even if the claim has closed and the record may be redelivered
                 if self.finish(&taken) {
@@ -86,34 +97,6 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
         self.wait(taken, time);
     }
 
-    /// Starts writing a dead letter. The partition is held until [`letter_answered`](Self::letter_answered).
-    #[cold]
-    pub(super) fn write_letter(&mut self, taken: Taken) {
-        let Some(letter) = taken.letter_job.as_deref() else { return };
-        let letter = letter.write(&taken.record, &self.queue);
-        self.wait(taken, Awaited::Letter(Box::pin(letter)));
-    }
-
-    /// Acknowledges the record if its dead letter was stored, and otherwise schedules another write.
-    #[cold]
-    pub(super) fn letter_answered(
-        &mut self,
-        mut taken: Taken,
-        result: Result<Written, DeadLetterError>,
-    ) -> Option<Taken> {
-        self.claims.answered(taken.origin);
-        let letter_job = taken.letter_job.as_mut()?;
-        if let Err(error) = result {
-            let delay = letter_job.failed(&error, &self.handling.on_failure);
-            self.wait_for(delay, taken);
-            return None;
-        }
-        if self.finish(&taken) {
-            taken.letter_job.as_ref()?.report(&self.queue);
-        }
-        self.retire(taken)
-    }
-
     /// The failures to pass to the next handler instance. The handler's end is blamed on the record being called or
     /// polled, on the only one in flight, or on its batch. Records that await a retry are included, or a handler that returns an
     /// error and then stops would never exhaust its retries.
@@ -134,11 +117,7 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
                 let records = u32::try_from(taken.batch_limit).unwrap_or(u32::MAX).saturating_mul(2);
                 Some(FailedWith { records, ..failed_with(taken, false) })
             }
-            // the policy must decide again about a dead letter that was not written
-            _ => {
-                let ended_handler = taken.ended_handler || taken.letter_job.is_some();
-                Some(FailedWith { ended_handler, ..failed_with(taken, false) })
-            }
+            _ => Some(FailedWith { ended_handler: taken.ended_handler, ..failed_with(taken, false) }),
         });
         let records = u32::try_from(self.batch.records.len()).unwrap_or(u32::MAX);
         let batch = self.batch.records.iter().map(|taken| FailedWith { records, ..failed_with(taken, true) });

@@ -15,11 +15,9 @@ use super::memory::OVERHEAD;
 use crate::actors::stream_queue::answer::Later;
 use crate::actors::stream_queue::holding_back::room_for_output;
 use crate::actors::stream_queue::known_failures::FailedWith;
-use crate::actors::stream_queue::letters::PendingLetter;
 use crate::actors::stream_queue::policy::Marks;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 use crate::data::registry::OwnedPartition;
-use crate::services::dead_letters::{DeadLetterError, Written};
 
 /// A record that has been read from its chunk and has not finished. It is a copy, because any call may hang, and the
 /// handler's record would then keep the chunk's memory.
@@ -40,8 +38,6 @@ pub(super) struct Taken {
     pub(super) batch_limit: usize,
     /// An error of this record alone, which meets the policy once the partition's earlier records are handled.
     pub(super) error: Option<HandlerError>,
-    /// Set once the policy has decided to dead-letter the record.
-    pub(super) letter_job: Option<Box<PendingLetter>>,
     pub(super) claim: Arc<OwnedPartition>,
 }
 
@@ -60,7 +56,6 @@ impl Taken {
             ended_handler: false,
             batch_limit: usize::MAX,
             error: None,
-            letter_job: None,
             claim: Arc::clone(claim),
         }
     }
@@ -113,15 +108,15 @@ pub(super) enum Awaited<H: Actor> {
     /// A backoff after a failure, or the wait for the lease, the decoder or room. A pause or a revocation ends it early, because
     /// the record occupies its window while it waits.
     Time(Pin<Box<dyn Future<Output = ()>>>),
-    /// The write of the record's dead letter.
-    Letter(Pin<Box<dyn Future<Output = Result<Written, DeadLetterError>>>>),
+    /// The write of the record's letter, if later records must wait for that.
+    Letter(Pin<Box<dyn Future<Output = ()>>>),
 }
 
 /// The result of an [`Awaited`] event.
 pub(super) enum Outcome {
     Answer(HandlerResult),
     Time,
-    Letter(Result<Written, DeadLetterError>),
+    Letter,
 }
 
 impl<H: Actor> Awaited<H> {
@@ -145,6 +140,18 @@ impl<H: Actor> Awaited<H> {
         }))
     }
 
+    /// Waits until the partition's letters are stored, or its claim has ended.
+    pub(super) fn letter(taken: &Taken) -> Self {
+        let claim = Arc::clone(&taken.claim);
+        Self::Letter(Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = claim.gate.drain_ended() => {}
+                () = claim.positions.until(|it| !it.with(|outbox| outbox.awaits_letter())) => {}
+            }
+        }))
+    }
+
     pub(super) fn poll(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Outcome>
     where
         H: Actor<Context = Context<H>>,
@@ -152,7 +159,7 @@ impl<H: Actor> Awaited<H> {
         match self {
             Self::Answer(later) => later.poll(act, ctx, task).map(Outcome::Answer),
             Self::Time(time) => time.as_mut().poll(task).map(|()| Outcome::Time),
-            Self::Letter(letter) => letter.as_mut().poll(task).map(Outcome::Letter),
+            Self::Letter(letter) => letter.as_mut().poll(task).map(|()| Outcome::Letter),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod portion;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use kafka_troupe_proto::kafka::compression::Decompressor;
@@ -297,29 +298,17 @@ impl ChunkReader {
     ) -> (Vec<Record>, i64) {
         // a chunk that was fetched again may end earlier than the one that failed
         let next = next.min(self.chunk.next_offset);
-        let mut batches = RecordBatches::new(self.chunk.records.clone(), offset, self.options.decode);
-        let (mut filter, mut records) = (filter(&self.chunk, &self.options), Vec::new());
-        while let Some(batch) = batches.next_batch(decompressor) {
-            let batch = match batch {
-                Ok(batch) if batch.base_offset < next => batch,
-                Ok(_) => break,
-                Err(error) => return (records, next.min(error.offset)),
-            };
-            if filter.as_mut().is_some_and(|filter| !filter.admits(&batch)) || batch.next_offset <= offset {
-                continue;
-            }
-            // the cursor yields no records for a control batch
-            let (mut cursor, partition) = (batch.records(), Arc::clone(&self.chunk.partition));
-            let batch = Arc::new(SharedBatch { batch, from: partition.into() });
-            loop {
-                match next_unusual(&mut cursor) {
-                    Ok(Some(raw)) if raw.offset < next => records.push(Record::new(Arc::clone(&batch), raw)),
-                    Ok(_) => break,
-                    Err(error) => return (records, next.min(error.offset)),
-                }
-            }
-        }
-        (records, next)
+        let mut records = Vec::new();
+        let mut keep = |record| records.push(record);
+        // decoding the batch again would cost more than all its records
+        let current = self.current.as_ref().filter(|(it, _)| {
+            self.held.is_some_and(|held| held.offset == offset) && next <= it.batch.next_offset
+        });
+        let end = match current {
+            Some((batch, _)) => visit_batch(batch, offset..next, &mut keep),
+            None => for_each_record(&self.chunk, &self.options, decompressor, offset..next, keep),
+        };
+        (records, end)
     }
 
     /// Repositions the reader at `offset`.
@@ -342,6 +331,47 @@ impl ChunkReader {
         }
         let why = why_unreadable(&error.problem);
         Step::Failed(ConsumeError::new(&partition.topic_partition, error.offset, error.resume_at, why))
+    }
+}
+
+/// Visits a chunk's records at these offsets, without delivering them. Returns their end, or the first unreadable offset.
+pub(super) fn for_each_record(
+    chunk: &FetchedChunk,
+    options: &ReadOptions,
+    decompressor: &mut Decompressor,
+    Range { start, mut end }: Range<i64>,
+    mut visit: impl FnMut(Record),
+) -> i64 {
+    let mut batches = RecordBatches::new(chunk.records.clone(), start, options.decode);
+    let mut filter = filter(chunk, options);
+    while let Some(batch) = batches.next_batch(decompressor) {
+        let batch = match batch {
+            Ok(batch) if batch.base_offset < end => batch,
+            Ok(_) => break,
+            Err(error) => return end.min(error.offset),
+        };
+        let next = batch.next_offset;
+        if filter.as_mut().is_none_or(|filter| filter.admits(&batch)) && next > start {
+            let batch = Arc::new(SharedBatch { batch, from: Arc::clone(&chunk.partition).into() });
+            end = visit_batch(&batch, start..end, &mut visit);
+        }
+        if next >= end {
+            break;
+        }
+    }
+    end
+}
+
+fn visit_batch(batch: &Arc<SharedBatch>, offsets: Range<i64>, visit: &mut dyn FnMut(Record)) -> i64 {
+    // the cursor yields no records for a control batch
+    let mut cursor = batch.batch.records();
+    loop {
+        match cursor.next_usual().map_or_else(|| next_unusual(&mut cursor), |raw| Ok(Some(raw))) {
+            Ok(Some(raw)) if raw.offset < offsets.start => {}
+            Ok(Some(raw)) if raw.offset < offsets.end => visit(Record::new(Arc::clone(batch), raw)),
+            Ok(_) => return offsets.end,
+            Err(error) => return offsets.end.min(error.offset),
+        }
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kafka_troupe_proto::progress::Omission;
 use kafka_troupe_proto::{OutputProblem, TopicPartition};
 use tokio::time::Instant;
 
+use super::outbox::Replacement;
 use super::{HaltReason, OwnedPartition, Retried};
 use crate::base::sync::lock;
 
@@ -24,6 +25,14 @@ pub(crate) struct Blocker {
     pub(crate) attempts: u32,
     epoch: Option<i32>,
     stage: Stage,
+}
+
+/// A record whose output a topic has rejected.
+pub(crate) struct Rejection {
+    pub(crate) blocker: Blocker,
+    pub(crate) topic: Arc<str>,
+    /// The output is the record's dead letter or retry.
+    pub(crate) is_letter: bool,
 }
 
 /// Where a record has failed.
@@ -63,10 +72,16 @@ impl OwnedPartition {
         named.push_front((Instant::now(), blocker));
     }
 
-    /// Notes a failed attempt at the output record with this number.
-    pub(crate) fn output_failed(&self, number: u64, topic: &str, problem: &OutputProblem) {
-        self.positions.report(|it| it.failed(number, topic, problem));
+    /// Notes a failed attempt at the output record with this number. Returns the error of a letter.
+    pub(crate) fn output_failed(
+        &self,
+        number: u64,
+        topic: &Arc<str>,
+        problem: &OutputProblem,
+    ) -> Option<String> {
+        let error = self.positions.report(|it| it.failed(number, topic, problem));
         self.refused_output().into_iter().for_each(|it| self.name(it));
+        error
     }
 
     fn blocker_of(&self, report: &Retried) -> Blocker {
@@ -84,13 +99,11 @@ impl OwnedPartition {
             stop.filter_map(|(_, it)| it.offset.map(|at| self.blocker(at..at + 1, &it.why, it.attempts)));
         let retries =
             self.problems.first_retry(self.positions.acked()).into_iter().chain(self.problems.first_wait());
-        let letters = self.unwritten_letters().into_iter();
-        let letters = letters.map(|(at, _)| self.blocker(at..at + 1, "its dead letter is not stored", 0));
         let named = self.named.get().and_then(|it| lock(&it.0).get(&self.topic_partition).cloned());
         let named =
             named.into_iter().flatten().filter(|(at, _)| at.elapsed() < REMEMBERED.1).map(|(_, it)| it);
         let all = self.refused_output().into_iter().chain(stop).chain(retries.map(|it| self.blocker_of(&it)));
-        all.chain(letters).chain(named).filter(|it| self.is_held_up_by(it))
+        all.chain(named).filter(|it| self.is_held_up_by(it))
     }
 
     /// The record at `offset`, if the application has received it and has not acknowledged it.
@@ -141,6 +154,49 @@ impl OwnedPartition {
             it.progress.give_up(offsets.start, omission);
         });
         self
+    }
+
+    /// Makes a new copy of a transactional claim commit a dead letter instead of delivering a record.
+    pub(crate) fn replacing(self, Blocker { offsets, .. }: &Blocker, letter: Replacement) -> Self {
+        self.gate.lift(&[HaltReason::Failed]);
+        self.positions.with(|it| {
+            it.forget_suspect();
+            it.replacements.insert(offsets.start, letter);
+        });
+        self
+    }
+
+    /// Stages the letters of [`replacing`](Self::replacing) for the records at these offsets, before they are read.
+    pub(crate) fn stage_replacements(self: &Arc<Self>, offsets: Range<i64>) {
+        for (offset, stage) in self.positions.with(|it| it.replacements.clone()) {
+            if offsets.contains(&offset) && self.omits(offset).is_none() {
+                stage(self);
+            }
+        }
+    }
+
+    /// The first record whose output is rejected, unless the failure policy has settled that.
+    pub(crate) fn rejection(&self) -> Option<Rejection> {
+        let failure = self.positions.with(|it| it.lasting_failure().cloned());
+        let failure = failure.filter(|it| it.problem.is_rejection() && !it.is_given_up)?;
+        let mut blocker = Blocker { stage: Stage::Output, ..self.blocker_of(&failure.report) };
+        if let Some(letter) = &failure.letter {
+            blocker.why = format!("{}; {}", letter.reason(), blocker.why);
+        }
+        Some(Rejection { blocker, topic: failure.topic, is_letter: failure.letter.is_some() })
+    }
+
+    /// Gives up the record at `offset`, and lets commits pass its rejected output.
+    pub(crate) fn drop_rejected_output(&self, offset: i64) {
+        self.give_up(offset);
+        self.positions.with(|it| it.drop_rejected(offset));
+    }
+
+    /// Keeps a fetched record from being delivered. Returns `false` if it is already given up.
+    pub(crate) fn exclude(&self, offset: i64) -> bool {
+        let (is_new, epoch) = (self.omits(offset).is_none(), self.evidence.epoch_before(offset + 1));
+        self.positions.progress(|it| it.exclude(offset, epoch));
+        is_new
     }
 
     /// Keeps a record that the failure policy has settled from being delivered again.

@@ -8,7 +8,7 @@
 //! | [`LogState`] | the log's end offset and leader epochs | fetchers |
 //! | [`Commits`] | the committed offsets, and commits with an unknown outcome | offset committer |
 //! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
-//! | [`Problems`] | failed fetches, retried records, unwritten dead letters | whoever meets one |
+//! | [`Problems`] | failed fetches, retried records | whoever meets one |
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
 //!
 //! No part refers to another. The methods in this file, `blockers.rs` and `transacting.rs` span several parts.
@@ -46,18 +46,18 @@ use kafka_troupe_proto::progress::Progress;
 use kafka_troupe_proto::zk::ConsumerThreadId;
 
 pub(crate) use actor::{ActorStep, PartitionActor};
-pub(crate) use blockers::{Blocker, Named};
+pub(crate) use blockers::{Blocker, Named, Rejection};
 pub(crate) use commits::{Commits, Unanswered};
 pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
 pub use halt::{Halt, HaltReason};
 pub(crate) use log_state::LogState;
-pub(crate) use outbox::{Binding, Outbox};
+pub(crate) use outbox::{Binding, LetterNote, Outbox};
 pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;
-pub(crate) use problems::{DecoderWait, Delayed, LetterInFlight, Problems, Retried, SkippedByReset};
+pub(crate) use problems::{DecoderWait, Delayed, Problems, Retried, SkippedByReset};
 
 use super::{Claim, Credit, QueueLoad, Recalled};
 use crate::base::clock;
@@ -106,7 +106,7 @@ pub struct OwnedPartition {
     /// How many `AckToken`s of this claim exist.
     pub(crate) tokens: AtomicUsize,
     /// With `troupe.exactly.once`, identifies the writer whose transactions the claim takes part in.
-    pub(crate) transactional_writer: OnceLock<usize>,
+    pub(crate) transactional_writer: OnceLock<u32>,
     /// The member's memory of named records, set when the claim enters the registry.
     pub(super) named: OnceLock<Arc<Named>>,
 }
@@ -419,9 +419,12 @@ impl OwnedPartition {
         is_drained && !self.expects_acknowledgement()
     }
 
-    /// The dead letters that the partition waits for, by record offset.
+    /// The dead letter that the partition's commit waits for, with the offset of its record. A halted partition has none.
     pub fn unwritten_letters(&self) -> Vec<(i64, UnwrittenLetter)> {
-        let letters = self.problems.letters(|round| self.gate.is_current(round));
-        letters.iter().map(|(offset, letter)| (*offset, letter.clone())).collect()
+        self.positions
+            .with(|it| it.unwritten_letter())
+            .filter(|_| !self.gate.is_halted())
+            .into_iter()
+            .collect()
     }
 }

@@ -2,15 +2,17 @@
 //!
 //! [`Progress`] decides what is written. This file adds what needs a clock or another actor.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use kafka_troupe_proto::OutputProblem;
 use kafka_troupe_proto::health::GRACE;
+use kafka_troupe_proto::producer::Ticket;
 use kafka_troupe_proto::progress::{Progress, Taken};
 use tokio::time::Instant;
 
-use super::Retried;
+use super::{OwnedPartition, Retried, UnwrittenLetter};
 use crate::base::retry::backoff;
 use crate::data::registry::{Credit, Usage};
 
@@ -20,22 +22,47 @@ const ENOUGH: usize = 512 << 10;
 const SUSPECT_WAITS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 
 /// The writer that an outbox is bound to.
+#[derive(Clone)]
 pub(crate) struct Binding {
-    /// Tells writers apart.
-    pub(crate) writer: usize,
+    /// Identifies the writer's collector.
+    pub(crate) collector: u32,
     /// Identifies the claim to the writer.
     pub(crate) sender: u64,
     /// Asks the writer to call [`Outbox::take`], and says whether it may linger first.
-    pub(crate) announce: Box<dyn Fn(bool) + Send>,
+    pub(crate) announce: Arc<dyn Fn(bool) + Send + Sync>,
     /// `troupe.output.max.bytes`.
     pub(crate) max_bytes: usize,
 }
+
+/// What an outbox knows of a dead letter or a retry until that is stored.
+pub(crate) trait LetterNote: Send + Sync {
+    fn topic(&self) -> &Arc<str>;
+    fn is_retry(&self) -> bool;
+    fn since(&self) -> SystemTime;
+    /// Why the letter's record has failed.
+    fn reason(&self) -> &str;
+    /// Describes a failed attempt to write the letter.
+    fn error(&self, problem: &OutputProblem) -> String;
+    /// Logs and counts the stored letter.
+    fn stored(&self, claim: &Arc<OwnedPartition>);
+}
+
+/// Stages the dead letter that takes the place of a record's rejected output.
+pub(crate) type Replacement = Arc<dyn Fn(&Arc<OwnedPartition>) + Send + Sync>;
 
 /// The state behind a claim's one lock.
 pub(crate) struct Outbox {
     pub(crate) progress: Progress,
     /// `None` until the first record is emitted.
-    binding: Option<Binding>,
+    output_binding: Option<Binding>,
+    /// `None` until the first letter. Letters go to the member's own writer, even if output goes to that of another.
+    letter_binding: Option<Binding>,
+    /// The unstored letters, by input.
+    letters: BTreeMap<i64, Arc<dyn LetterNote>>,
+    /// The partition delivers nothing while a letter is not stored.
+    waits_for_letters: bool,
+    /// By input. Unlike a staged letter, these outlive aborts.
+    pub(super) replacements: BTreeMap<i64, Replacement>,
     credit: Arc<Credit>,
     /// What is charged to the stream; `None` once the claim has ended.
     charged: Option<Usage>,
@@ -51,10 +78,14 @@ pub(crate) struct Outbox {
 
 /// The earliest record that has failed and is not stored yet.
 #[derive(Clone)]
-struct Failure {
+pub(super) struct Failure {
     number: u64,
-    problem: OutputProblem,
-    report: Retried,
+    pub(super) topic: Arc<str>,
+    pub(super) problem: OutputProblem,
+    pub(super) report: Retried,
+    pub(super) letter: Option<Arc<dyn LetterNote>>,
+    /// The failure policy has settled the record's input, so the writer must drop the record.
+    pub(super) is_given_up: bool,
 }
 
 /// A record that could not be stored, and so has aborted the transaction of all partitions.
@@ -70,7 +101,11 @@ impl Outbox {
     pub(super) fn new(progress: Progress, credit: Arc<Credit>) -> Self {
         Self {
             progress,
-            binding: None,
+            output_binding: None,
+            letter_binding: None,
+            letters: BTreeMap::new(),
+            waits_for_letters: false,
+            replacements: BTreeMap::new(),
             credit,
             charged: Some(Usage::default()),
             announced: 0,
@@ -85,20 +120,72 @@ impl Outbox {
     pub(super) fn renewed(&self, committed: i64) -> Self {
         let mut renewed = Self::new(self.progress.renewed(committed), Arc::clone(&self.credit));
         renewed.suspect.clone_from(&self.suspect);
+        renewed.replacements.clone_from(&self.replacements);
         renewed
     }
 
-    /// Returns `false` if the outbox is bound to another writer.
+    /// Returns `false` if the output is bound to another collector.
     #[inline]
-    pub(crate) fn bind(&mut self, writer: usize, binding: impl FnOnce() -> Binding) -> bool {
-        self.binding.get_or_insert_with(binding).writer == writer
+    pub(crate) fn bind(&mut self, collector: u32, binding: impl FnOnce() -> Binding) -> bool {
+        if self.output_binding.is_none() {
+            self.output_binding = Some(self.binding_to(collector).cloned().unwrap_or_else(binding));
+        }
+        self.output_binding.as_ref().is_some_and(|it| it.collector == collector)
+    }
+
+    /// Binds the letters, and says whether the partition `waits` for each.
+    pub(crate) fn bind_letters(&mut self, collector: u32, binding: impl FnOnce() -> Binding, waits: bool) {
+        if self.letter_binding.is_none() {
+            self.letter_binding = Some(self.binding_to(collector).cloned().unwrap_or_else(binding));
+            // the new writer has missed the announcements so far
+            (self.waits_for_letters, self.announced) = (waits, 0);
+        }
+    }
+
+    /// The distinct bindings.
+    fn bindings(&self) -> impl Iterator<Item = &Binding> {
+        let output = self.output_binding.as_ref();
+        let letters = self
+            .letter_binding
+            .iter()
+            .filter(move |it| output.is_none_or(|output| output.sender != it.sender));
+        output.into_iter().chain(letters)
+    }
+
+    fn binding_to(&self, collector: u32) -> Option<&Binding> {
+        self.bindings().find(|it| it.collector == collector)
+    }
+
+    fn announce(&self, may_linger: bool) {
+        self.bindings().for_each(|it| (it.announce)(may_linger && !self.awaits_letter()));
+    }
+
+    /// See [`Progress::stage_letter`]. Returns `false` if that refuses the letter.
+    pub(crate) fn stage_letter(
+        &mut self,
+        input: i64,
+        epoch: Option<i32>,
+        letter: &[u8],
+        note: Arc<dyn LetterNote>,
+    ) -> bool {
+        let is_staged = self.progress.stage_letter(input, epoch, letter).is_ok();
+        if is_staged && input >= self.progress.replayed() {
+            self.letters.insert(input, note);
+        }
+        is_staged
+    }
+
+    /// Whether the partition must deliver nothing until a letter is stored.
+    #[inline]
+    pub(crate) fn awaits_letter(&self) -> bool {
+        self.waits_for_letters && !self.progress.released().letters().is_empty()
     }
 
     /// Reports the machine's last step to the stream's budget and to the writer. Returns whether the partition must
     /// deliver nothing for now. Staged output counts for that only if it can leave without another delivery.
     #[inline]
     pub(super) fn publish(&mut self, has_calls: bool) -> bool {
-        let Self { progress, credit, .. } = self;
+        let (progress, credit) = (&self.progress, &self.credit);
         let (released, open, staged) =
             (progress.released(), progress.open_records(), progress.staged_memory());
         if let Some(charged) = &mut self.charged {
@@ -108,17 +195,21 @@ impl Outbox {
             );
         }
         restart_if_changed(&mut self.first_open, open.first().copied());
-        let Some(binding) = &self.binding else { return false };
+        let Some(binding) = self.output_binding.as_ref().or(self.letter_binding.as_ref()) else {
+            return false;
+        };
         restart_if_changed(&mut self.waiting, released.numbers().next());
         let untaken = released.untaken_memory();
         let before = std::mem::replace(&mut self.announced, untaken);
         if (before == 0 && untaken > 0) || (before < ENOUGH && untaken >= ENOUGH) {
-            (binding.announce)(untaken < ENOUGH);
+            self.announce(untaken < ENOUGH);
         }
         let counts_staged = staged > 0 && (has_calls || progress.finished() < progress.acked());
         let own = released.memory() + if counts_staged { staged } else { 0 };
         // a partition may use as much as its stream has left, so partitions whose output is stuck leave room for others
-        own > binding.max_bytes.saturating_sub(credit.output_bytes()) || self.lasting_failure().is_some()
+        own > binding.max_bytes.saturating_sub(credit.output_bytes())
+            || self.lasting_failure().is_some()
+            || self.awaits_letter()
     }
 
     /// Returns the budget of a claim that has ended. Its unstored records still hold the commit.
@@ -128,34 +219,68 @@ impl Outbox {
         }
     }
 
-    /// Hands over the released records, with their sender if there is one. With transactions this is a cut.
-    pub(crate) fn take(&mut self) -> Option<(u64, Taken)> {
+    /// Hands the released records to a collector, with their sender. If two collectors share the outbox, they take turns.
+    pub(crate) fn take(&mut self, collector: u32) -> Option<(u64, Taken)> {
+        let sender = self.binding_to(collector)?.sender;
+        let Some(other) = self.bindings().find(|it| it.collector != collector).cloned() else {
+            return Some((sender, self.progress.take(None)));
+        };
+        let other_has_letters = self.letter_binding.as_ref().is_some_and(|it| it.sender == other.sender);
+        let end = self.progress.released().next_untaken(other_has_letters);
+        let taken = self.progress.take(end);
+        if end.is_some() && !taken.numbers.is_empty() {
+            (other.announce)(false);
+        }
+        Some((sender, taken))
+    }
+
+    /// Makes a cut with the fewest records that reach `bytes`. Returns them with their sender, if there is one.
+    pub(crate) fn cut(&mut self, bytes: usize) -> Option<(u64, Taken)> {
+        let released = self.progress.released();
         let suspect = self.suspect.as_ref().filter(|it| Instant::now() < it.until).map(|it| &it.failure);
-        let taken = self.progress.take(suspect.map(|it| it.report.offset));
-        if let Some((failure, number)) = suspect.zip(taken.withheld) {
+        let withheld = suspect.and_then(|it| released.group_of(it.report.offset));
+        let end = withheld.into_iter().chain(released.group_after(bytes)).min();
+        if let Some((failure, number)) = suspect.zip(withheld) {
             self.waiting = self.waiting.map(|(first, _)| (first, failure.report.began));
             self.failure = Some(Box::new(Failure { number, ..failure.clone() }));
         }
-        Some((self.binding.as_ref()?.sender, taken))
+        let taken = self.progress.take(end);
+        Some((self.bindings().next()?.sender, taken))
     }
 
-    /// Notes that the records with these numbers are stored.
-    pub(crate) fn stored(&mut self, numbers: impl Iterator<Item = u64>) {
-        self.progress.stored(numbers.inspect(|number| _ = self.failure.take_if(|it| it.number == *number)));
+    /// Notes that the records with these numbers are stored, and returns the letters among them.
+    pub(crate) fn stored(&mut self, numbers: impl Iterator<Item = u64>) -> Vec<Arc<dyn LetterNote>> {
+        let numbers = numbers.inspect(|number| _ = self.failure.take_if(|it| it.number == *number));
+        self.progress.stored(numbers).iter().filter_map(|input| self.letters.remove(input)).collect()
     }
 
-    /// Notes a failed attempt at the record with this number.
-    pub(super) fn failed(&mut self, number: u64, topic: &str, problem: &OutputProblem) {
+    /// Notes a failed attempt at the record with this number. Returns the error of a letter.
+    pub(super) fn failed(
+        &mut self,
+        number: u64,
+        topic: &Arc<str>,
+        problem: &OutputProblem,
+    ) -> Option<String> {
+        let letter = self.letter(number).cloned();
+        let error = letter.as_ref().map(|it| it.error(problem));
         // a failure that stands for withheld records gives way to the record that has really failed
         let is_first = |it: &Failure| number <= it.number || self.input_of(it) != Some(it.report.offset);
         if self.failure.as_deref().is_none_or(is_first)
             && let Some(input) = self.progress.released().input_of(number)
         {
-            let earlier = self.failure.take().map(|it| it.report).filter(|it| it.offset == input);
-            let why = format!("its output is not stored: cannot write to topic {topic}: {problem}");
-            let report = Retried::after(earlier, input, why);
-            self.failure = Some(Box::new(Failure { number, problem: problem.clone(), report }));
+            let earlier = self.failure.take().filter(|it| it.report.offset == input);
+            let usual = || format!("its output is not stored: cannot write to topic {topic}: {problem}");
+            let is_given_up = earlier.as_ref().is_some_and(|it| it.is_given_up && it.number == number);
+            let report =
+                Retried::after(earlier.map(|it| it.report), input, error.clone().unwrap_or_else(usual));
+            let (topic, problem) = (Arc::clone(topic), problem.clone());
+            self.failure = Some(Box::new(Failure { number, topic, problem, report, letter, is_given_up }));
         }
+        error
+    }
+
+    fn letter(&self, number: u64) -> Option<&Arc<dyn LetterNote>> {
+        self.letters.get(self.progress.released().letters().get(&number)?)
     }
 
     fn input_of(&self, failure: &Failure) -> Option<i64> {
@@ -166,10 +291,18 @@ impl Outbox {
     pub(crate) fn aborted(&mut self) {
         let taken = self.failure.as_deref().filter(|it| self.progress.released().is_taken(it.number));
         let Some(failure) = taken.cloned() else { return };
-        let earlier = self.suspect.as_ref().filter(|it| it.failure.report.offset == failure.report.offset);
-        let aborts = earlier.map_or(0, |it| it.aborts) + 1;
+        // the input may differ each time, because a redelivery forms other batches
+        let aborts = self.suspect.as_ref().map_or(0, |it| it.aborts) + 1;
         let until = Instant::now() + backoff(SUSPECT_WAITS.0, aborts, SUSPECT_WAITS.1);
         self.suspect = Some(Box::new(Suspect { failure, aborts, until }));
+    }
+
+    /// Notes that the transaction with the last cut has committed.
+    pub(super) fn committed(&mut self) {
+        self.progress.committed();
+        let position = self.progress.last_cut().unwrap_or(i64::MIN);
+        self.suspect.take_if(|it| it.failure.report.offset < position && it.until <= Instant::now());
+        self.replacements.retain(|input, _| *input >= position);
     }
 
     pub(super) fn forget_suspect(&mut self) {
@@ -177,13 +310,55 @@ impl Outbox {
     }
 
     #[inline]
-    fn lasting_failure(&self) -> Option<&Failure> {
+    pub(super) fn lasting_failure(&self) -> Option<&Failure> {
         self.failure.as_deref().filter(|it| it.problem.is_lasting())
     }
 
-    /// The report on an input whose output cannot be stored until an operator intervenes.
+    /// The report on an input whose output cannot be stored until an operator intervenes, or whose letter health names.
     pub(super) fn refused(&self) -> Option<Retried> {
-        self.lasting_failure().map(|it| it.report.clone())
+        let of_letter = || self.report().filter(|(_, is_failing)| *is_failing && self.reports_letter());
+        self.lasting_failure().map(|it| it.report.clone()).or_else(|| Some(of_letter()?.0))
+    }
+
+    /// Makes the writer drop the rejected record of this input.
+    pub(super) fn drop_rejected(&mut self, input: i64) {
+        if let Some(failure) = self.failure.as_mut().filter(|it| it.report.offset == input) {
+            failure.is_given_up = true;
+            self.announce(false);
+        }
+    }
+
+    /// The rejected record that this collector must drop.
+    pub(crate) fn given_up_output(&self, collector: u32) -> Option<Ticket> {
+        let number = self.failure.as_ref().filter(|it| it.is_given_up)?.number;
+        Some(Ticket { sender: self.binding_to(collector)?.sender, number })
+    }
+
+    /// Whether the record that [`report`](Self::report) describes is a letter.
+    pub(crate) fn reports_letter(&self) -> bool {
+        let first = || self.letter(self.progress.released().numbers().start).is_some();
+        self.failure.as_ref().map_or_else(first, |it| it.letter.is_some())
+    }
+
+    /// The letter that has failed, or else the first that is not stored, with its input.
+    pub(super) fn unwritten_letter(&self) -> Option<(i64, UnwrittenLetter)> {
+        let failure = self.failure.as_deref();
+        let (input, note) = match failure {
+            Some(failure) => (failure.report.offset, failure.letter.as_ref()?),
+            None => self
+                .progress
+                .released()
+                .letters()
+                .values()
+                .find_map(|it| Some((*it, self.letters.get(it)?)))?,
+        };
+        let letter = UnwrittenLetter {
+            topic: Arc::clone(note.topic()),
+            since: note.since(),
+            why: failure.map(|it| it.report.why.clone()),
+            is_lasting: self.lasting_failure().is_some(),
+        };
+        Some((input, letter))
     }
 
     /// Whether the commit stays where it is until an operator intervenes.

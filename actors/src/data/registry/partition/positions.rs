@@ -124,6 +124,7 @@ impl Positions {
             if keeps_its_record {
                 outbox.progress.inherit(&given_up);
             } else {
+                outbox.replacements.clear();
                 self.resets.fetch_add(1, AcqRel);
             }
             self.follow(&outbox.progress);
@@ -261,6 +262,19 @@ impl Positions {
         if self.awaits_ack.load(Acquire) {
             self.refresh();
         }
+    }
+
+    /// Like [`ack`](Self::ack), for records that were handled independently. A transaction may end between their outputs.
+    #[inline]
+    pub(crate) fn ack_each(&self, next: i64) {
+        while self.acked() + 1 < next
+            && self.awaits_ack.load(Acquire)
+            && let Some(input) = self.progress(|it| it.first_overtaken())
+            && (self.acked()..next).contains(&input)
+        {
+            self.ack(input + 1);
+        }
+        self.ack(next);
     }
 
     /// Moves the other positions back to the acknowledged one, and returns it.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 
 use tokio::time::Instant;
 
-use super::{Halt, OwnedPartition, Round};
+use super::{Halt, OwnedPartition};
 use crate::base::clock;
 use crate::base::sync::lock;
 
@@ -21,7 +21,6 @@ pub(crate) struct Problems {
     /// The offset up to which the attempts of an unfinished reset have counted skipped records.
     skip_counted_to: Mutex<Option<i64>>,
     retries: Mutex<BTreeMap<i64, Retried>>,
-    letters: Mutex<BTreeMap<i64, UnwrittenLetter>>,
     delayed: Mutex<Option<Delayed>>,
     /// The records whose decoder is not ready, with the causes.
     waits: Mutex<BTreeMap<i64, (Retried, Cause)>>,
@@ -86,8 +85,6 @@ pub struct UnwrittenLetter {
     pub why: Option<String>,
     /// Whether the error persists until an operator intervenes.
     pub is_lasting: bool,
-    round: Round,
-    is_in_flight: bool,
 }
 
 /// A member's count of offset resets that skipped records. All claims share it, so it outlives rebalances.
@@ -230,21 +227,6 @@ impl Problems {
         let (wait, why) = lock(&self.waits).values().next().cloned()?;
         Some(Retried { attempts: 0, why: why.to_string(), ..wait })
     }
-
-    /// The unwritten dead letters, without those whose round ended between two attempts.
-    pub(super) fn letters(
-        &self,
-        is_current: impl Fn(Round) -> bool,
-    ) -> MutexGuard<'_, BTreeMap<i64, UnwrittenLetter>> {
-        let mut letters = lock(&self.letters);
-        letters.retain(|_, letter| letter.is_in_flight || is_current(letter.round));
-        letters
-    }
-
-    /// Whether a dead letter is being written, in which case a held gate does not imply a busy handler.
-    pub(crate) fn has_letter_in_flight(&self) -> bool {
-        lock(&self.letters).values().any(|letter| letter.is_in_flight)
-    }
 }
 
 /// Shows in the status that a record waits for its decoder, until it is dropped.
@@ -265,45 +247,5 @@ impl<'p> DecoderWait<'p> {
 impl Drop for DecoderWait<'_> {
     fn drop(&mut self) {
         lock(&self.0.waits).remove(&self.1);
-    }
-}
-
-/// One attempt to write a dead letter. Dropping it removes the letter from the status, unless it has failed.
-pub(crate) struct LetterInFlight {
-    partition: Arc<OwnedPartition>,
-    offset: i64,
-    has_failed: bool,
-}
-
-impl LetterInFlight {
-    pub(crate) fn begin(partition: &Arc<OwnedPartition>, offset: i64, topic: &Arc<str>) -> Self {
-        let round = partition.gate.round();
-        let mut letters = partition.problems.letters(|round| partition.gate.is_current(round));
-        let letter = letters.entry(offset).or_insert_with(|| UnwrittenLetter {
-            topic: Arc::clone(topic),
-            since: clock::now(),
-            why: None,
-            is_lasting: false,
-            round,
-            is_in_flight: true,
-        });
-        (letter.round, letter.is_in_flight) = (round, true);
-        Self { partition: Arc::clone(partition), offset, has_failed: false }
-    }
-
-    /// Keeps the letter in the status until its next attempt or the end of its round.
-    pub(crate) fn failed(mut self, why: String, is_lasting: bool) {
-        self.has_failed = true;
-        if let Some(letter) = lock(&self.partition.problems.letters).get_mut(&self.offset) {
-            (letter.why, letter.is_lasting, letter.is_in_flight) = (Some(why), is_lasting, false);
-        }
-    }
-}
-
-impl Drop for LetterInFlight {
-    fn drop(&mut self) {
-        if !self.has_failed {
-            lock(&self.partition.problems.letters).remove(&self.offset);
-        }
     }
 }

@@ -1,10 +1,10 @@
 //! What a claim does only with `troupe.exactly.once`.
 
-use super::{NO_OFFSET, OwnedPartition};
+use super::{NO_OFFSET, Outbox, OwnedPartition};
 
 impl OwnedPartition {
     /// Makes a new claim's output and offsets part of the transactions of this writer.
-    pub(in crate::data::registry) fn transact(&self, writer: usize) {
+    pub(in crate::data::registry) fn transact(&self, writer: u32) {
         self.transactional_writer.get_or_init(|| writer);
         self.commits.set_anchor(self.positions.acked());
         self.positions.with(|it| it.progress.transact());
@@ -45,7 +45,7 @@ impl OwnedPartition {
     /// Records that the transaction with the claim's last cut has committed.
     pub(crate) fn cut_committed(&self) {
         self.commits.set_anchor(self.last_cut());
-        self.positions.with(|it| it.progress.committed());
+        self.positions.with(Outbox::committed);
     }
 
     /// Whether the claim's last cut is not committed. Unless the open transaction holds that cut, the claim can never

@@ -1,4 +1,4 @@
-//! Starts and stops a member's threads.
+//! Starts and stops the threads of a member or a producer.
 
 use std::io;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use crate::base::platform;
 pub(super) const CONTROL: &str = "troupe-control";
 pub(super) const FETCHING: &str = "troupe-fetch";
 pub(super) const HOST: &str = "troupe-system";
+pub(super) const PRODUCER: &str = "troupe-producer";
 pub(super) const STREAM: &std::ffi::CStr = c"troupe-stream";
 
 /// A handle for stopping and joining a thread.

@@ -1,0 +1,124 @@
+//! The outcome of one buffered record. Consecutive records share a page of outcomes, so that none needs an allocation.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+
+use super::Buffer;
+use crate::base::sync::lock;
+use crate::services::writer::{Failed, OutputError};
+
+/// The records of a page.
+pub(super) const PAGE: u64 = u64::BITS as u64;
+
+/// The location of a stored record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Written {
+    /// The partition that holds the record.
+    pub partition: i32,
+    /// The record's offset, if the broker reported it.
+    pub offset: Option<i64>,
+}
+
+pub(super) enum Outcome {
+    Pending,
+    Awaited(Waker),
+    /// The record's [`Delivery`] was dropped.
+    Unobserved,
+    Stored(Written),
+    Failed(Arc<Failed>),
+}
+
+pub(super) struct Page {
+    pub(super) outcomes: Mutex<[Outcome; PAGE as usize]>,
+    /// Weak, because the buffer holds its open pages.
+    buffer: std::sync::Weak<Buffer>,
+}
+
+impl Page {
+    pub(super) fn new(buffer: &Arc<Buffer>) -> Arc<Self> {
+        Arc::new(Self {
+            outcomes: Mutex::new([const { Outcome::Pending }; _]),
+            buffer: Arc::downgrade(buffer),
+        })
+    }
+}
+
+/// A future that resolves when an enqueued record is stored by all in-sync replicas, or has failed for good.
+///
+/// Dropping it does not cancel the record. A failure is then logged, and returned by
+/// [`Producer::flush`](crate::Producer::flush) and [`Producer::close`](crate::Producer::close).
+pub struct Delivery {
+    page: Arc<Page>,
+    number: u64,
+    has_ended: bool,
+    cancels: bool,
+}
+
+impl Delivery {
+    pub(super) fn new(page: Arc<Page>, number: u64) -> Self {
+        Self { page, number, has_ended: false, cancels: false }
+    }
+
+    /// Makes dropping this future give up its record, without a report.
+    pub(crate) fn cancelling(mut self) -> Self {
+        self.cancels = true;
+        self
+    }
+
+    fn index(&self) -> usize {
+        (self.number % PAGE) as usize
+    }
+}
+
+impl fmt::Debug for Delivery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Delivery").finish_non_exhaustive()
+    }
+}
+
+impl Future for Delivery {
+    type Output = Result<Written, OutputError>;
+
+    fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
+        let result = match &mut lock(&self.page.outcomes)[self.index()] {
+            Outcome::Stored(written) => Poll::Ready(Ok(*written)),
+            Outcome::Failed(failed) => Poll::Ready(Err(failed.error())),
+            Outcome::Awaited(waker) => {
+                waker.clone_from(task.waker());
+                return Poll::Pending;
+            }
+            outcome => {
+                *outcome = Outcome::Awaited(task.waker().clone());
+                Poll::Pending
+            }
+        };
+        self.has_ended = result.is_ready();
+        if result.is_pending()
+            && let Some(buffer) = self.page.buffer.upgrade()
+        {
+            buffer.awaited(self.number);
+        }
+        result
+    }
+}
+
+impl Drop for Delivery {
+    #[inline]
+    fn drop(&mut self) {
+        if self.has_ended {
+            return;
+        }
+        if self.cancels {
+            return self.page.buffer.upgrade().into_iter().for_each(|buffer| buffer.cancel(self.number));
+        }
+        let outcome = std::mem::replace(&mut lock(&self.page.outcomes)[self.index()], Outcome::Unobserved);
+        if let Outcome::Failed(failed) = outcome
+            && let Some(buffer) = self.page.buffer.upgrade()
+        {
+            buffer.overlooked(&failed);
+        }
+    }
+}

@@ -1,0 +1,425 @@
+//! The records that belong to no input, from the call that enqueues one until its outcome.
+//!
+//! Callers encode their records into shared blocks, so the writer gets a message per linger and not per record. A record
+//! fails when its topic refuses it, or at its delivery timeout. It then leaves the producer, unless a broker may have it.
+
+mod delivery;
+mod unsettled;
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::Waker;
+use std::time::Duration;
+
+use kafka_troupe_proto::health::GRACE;
+use kafka_troupe_proto::producer::{Batch, Ticket};
+use kafka_troupe_proto::{Outgoing, OutputProblem, TopicPartition};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+pub use delivery::{Delivery, Written};
+use delivery::{Outcome, Page};
+use unsettled::Unsettled;
+
+use super::{Announced, Failed, Ledger, Source, Undelivered, Writer};
+use crate::base::supervise::Slot;
+use crate::base::sync::lock;
+
+/// The sender of a buffer's tickets. A writer has one buffer.
+const SENDER: u64 = 0;
+/// The size at which a block is handed over instead of grown, and the capacity of a new one.
+const BLOCK: (usize, usize) = (56 << 10, 64 << 10);
+/// The linger ends once this many blocks are full, which the writer can still read from the processor's cache.
+const ENOUGH: usize = 9;
+/// How long a record waits for a new topic or partition to appear in the metadata.
+const PROPAGATION: Duration = Duration::from_secs(1);
+
+/// The limits of a [`Buffer`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) linger: Duration,
+    pub(crate) max_bytes: usize,
+    pub(crate) delivery_timeout: Duration,
+}
+
+impl Limits {
+    /// For callers that each await their record, and so bound the memory themselves. The timeout is the Java producer's.
+    pub(crate) const AWAITED: Self =
+        Self { linger: Duration::ZERO, max_bytes: usize::MAX, delivery_timeout: Duration::from_secs(120) };
+}
+
+pub(crate) struct Buffer {
+    writer: Slot<Writer>,
+    limits: Limits,
+    state: Mutex<State>,
+    /// Notified when records get their outcomes, and when the buffer closes.
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    unsettled: Unsettled,
+    gathered: Gathered,
+    /// Emptied blocks, because fresh memory costs page faults.
+    spare: Vec<Vec<u8>>,
+    /// The callers that an outcome has woken, and that have not awaited another record yet. The linger ends when all are
+    /// back, so a single caller never lingers, and many share a request.
+    expected_callers: usize,
+    /// Why records are refused.
+    closed: Option<OutputProblem>,
+    /// Records were cancelled since the last collection.
+    has_orphans: bool,
+    /// The topics whose last attempt has failed.
+    troubles: BTreeMap<Arc<str>, Trouble>,
+    failed: Undelivered,
+    unobserved: Undelivered,
+}
+
+/// The records since the last collection.
+#[derive(Default)]
+struct Gathered {
+    first: u64,
+    blocks: Vec<Vec<u8>>,
+    /// How many of them are awaited.
+    callers: usize,
+    is_urgent: bool,
+}
+
+/// The consecutive failures of a topic.
+#[derive(Clone)]
+pub(crate) struct Trouble {
+    pub(crate) problem: OutputProblem,
+    pub(crate) attempts: u32,
+    at: Instant,
+    has_lost_records: bool,
+}
+
+/// What callers do.
+impl Buffer {
+    pub(crate) fn new(writer: Slot<Writer>, limits: Limits) -> Arc<Self> {
+        Arc::new(Self { writer, limits, state: Mutex::default(), changed: Notify::new() })
+    }
+
+    pub(crate) fn writer(&self) -> &Slot<Writer> {
+        &self.writer
+    }
+
+    /// Queues a record that has passed its check, or returns `None` if the buffer is full.
+    #[inline]
+    pub(crate) fn try_enqueue(
+        self: &Arc<Self>,
+        record: &Outgoing<'_>,
+    ) -> Option<Result<Delivery, OutputProblem>> {
+        let state = lock(&self.state);
+        if state.closed.is_none() && state.unsettled.bytes() >= self.limits.max_bytes {
+            self.hurry(state);
+            return None;
+        }
+        Some(self.append(state, |out| record.encode(out)))
+    }
+
+    /// Queues an encoded record, whatever the limit of bytes.
+    pub(crate) fn enqueue(self: &Arc<Self>, record: &[u8]) -> Result<Delivery, OutputProblem> {
+        self.append(lock(&self.state), |out| out.extend_from_slice(record))
+    }
+
+    #[inline]
+    fn append(
+        self: &Arc<Self>,
+        mut state: MutexGuard<'_, State>,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<Delivery, OutputProblem> {
+        let State { closed, unsettled, spare, gathered: Gathered { blocks, .. }, .. } = &mut *state;
+        if let Some(problem) = closed {
+            return Err(problem.clone());
+        }
+        let is_first = blocks.is_empty();
+        if blocks.last().is_none_or(|it| it.len() >= BLOCK.0) {
+            blocks.push(spare.pop().unwrap_or_else(|| Vec::with_capacity(BLOCK.1)));
+            unsettled.stamp(Instant::now());
+        }
+        let last = blocks.len() - 1;
+        let start = blocks[last].len();
+        encode(&mut blocks[last]);
+        let delivery = unsettled.open(blocks[last].len() - start, || Page::new(self));
+        if last >= ENOUGH || self.limits.linger.is_zero() {
+            self.hurry(state);
+        } else if is_first {
+            drop(state);
+            self.writer.do_send(Announced { linger: self.limits.linger });
+        }
+        Ok(delivery)
+    }
+
+    /// Ends the linger.
+    fn hurry(&self, mut state: MutexGuard<'_, State>) {
+        if !std::mem::replace(&mut state.gathered.is_urgent, true) {
+            drop(state);
+            self.writer.do_send(Announced::NOW);
+        }
+    }
+
+    fn awaited(&self, number: u64) {
+        let mut state = lock(&self.state);
+        state.expected_callers = state.expected_callers.saturating_sub(1);
+        if number >= state.gathered.first {
+            state.gathered.callers += 1;
+            if state.expected_callers == 0 {
+                self.hurry(state);
+            }
+        }
+    }
+
+    fn cancel(&self, number: u64) {
+        let mut state = lock(&self.state);
+        let _settled = state.unsettled.settle([(number, Outcome::Unobserved)].into_iter());
+        state.has_orphans = true;
+        self.hurry(state);
+    }
+
+    /// Reports a failure whose [`Delivery`] was dropped afterwards.
+    fn overlooked(&self, failed: &Arc<Failed>) {
+        let mut state = lock(&self.state);
+        let before = take(&mut state.unobserved.last_error);
+        state.unobserved.add(failed, 1);
+        if state.unobserved.last_error != before {
+            tracing::error!(error = state.unobserved.last_error, "records were not delivered");
+        }
+    }
+
+    /// Sends the gathered records now, and returns the number after them.
+    pub(crate) fn flush(&self) -> u64 {
+        let state = lock(&self.state);
+        let end = state.unsettled.next();
+        self.hurry(state);
+        end
+    }
+
+    /// Whether all records before the number `end` have their outcomes.
+    pub(crate) fn is_settled(&self, end: u64) -> bool {
+        lock(&self.state).unsettled.first() >= end
+    }
+
+    /// Repeats `attempt` whenever records get their outcomes or the buffer closes, until it has a result.
+    pub(crate) async fn until<T>(&self, mut attempt: impl FnMut() -> Option<T>) -> T {
+        loop {
+            let changed = self.changed.notified();
+            if let Some(result) = attempt() {
+                return result;
+            }
+            changed.await;
+        }
+    }
+
+    /// Refuses all further records with this problem.
+    pub(crate) fn close(&self, problem: OutputProblem) {
+        lock(&self.state).closed.get_or_insert(problem);
+        self.changed.notify_waiters();
+    }
+
+    /// Fails the open records before the number `end`, because nobody can wait for them any longer.
+    pub(crate) fn give_up(&self, ledger: &mut Ledger, end: u64, why: &'static str) {
+        self.collect(ledger);
+        self.expire(ledger, end, why);
+    }
+}
+
+/// Questions.
+impl Buffer {
+    pub(crate) fn is_closed(&self) -> bool {
+        lock(&self.state).closed.is_some()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        lock(&self.state).unsettled.bytes()
+    }
+
+    /// All records that have failed.
+    pub(crate) fn failures(&self) -> Undelivered {
+        lock(&self.state).failed.clone()
+    }
+
+    /// The failed records whose [`Delivery`] was dropped without returning the error.
+    pub(crate) fn unobserved(&self) -> Undelivered {
+        lock(&self.state).unobserved.clone()
+    }
+
+    pub(crate) fn trouble(&self, topic: &str) -> Option<Trouble> {
+        lock(&self.state).troubles.get(topic).cloned()
+    }
+
+    /// Why records are not stored, if that needs an operator. The report ends by itself, because a service that is not
+    /// ready gets no records with which it could recover.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let state = lock(&self.state);
+        let waited = state.unsettled.age().filter(|age| *age >= GRACE);
+        let mut recent = state.troubles.iter().filter(|(_, it)| it.at.elapsed() < GRACE);
+        let trouble = recent.find(|(_, it)| waited.is_some() || it.has_lost_records);
+        let why = trouble.map(|(topic, it)| format!("cannot write to topic {topic}: {}", it.problem));
+        let Some(waited) = waited else { return why };
+        Some(format!(
+            "a record has waited for {} s: {}",
+            waited.as_secs(),
+            why.as_deref().unwrap_or("no response yet")
+        ))
+    }
+}
+
+/// How records fail.
+impl Buffer {
+    fn expire(&self, ledger: &mut Ledger, end: u64, why: &'static str) {
+        let expired = ledger.producer.by_topic().map(|(topic, batches)| {
+            (Arc::clone(topic), numbers(batches.flat_map(Batch::tickets)).filter(|it| *it < end).collect())
+        });
+        for (topic, numbers) in expired.collect::<Vec<_>>() {
+            let silence =
+                || OutputProblem::NoAnswer { why: "the brokers have not responded in time".to_owned() };
+            let stopped = lock(&self.state).closed.clone().filter(|it| *it == OutputProblem::NotRunning);
+            let problem = stopped.or_else(|| Some(self.trouble(&topic)?.problem)).unwrap_or_else(silence);
+            self.fail(ledger, numbers, &topic, &problem, Some(why));
+        }
+    }
+
+    fn fail(
+        &self,
+        ledger: &mut Ledger,
+        mut failed: Vec<u64>,
+        topic: &Arc<str>,
+        problem: &OutputProblem,
+        limit: Option<&'static str>,
+    ) {
+        let mut guard = lock(&self.state);
+        let (state, mut wakers) = (&mut *guard, Vec::new());
+        failed.retain(|it| state.unsettled.is_open(*it));
+        if failed.is_empty() {
+            return;
+        }
+        failed.sort_unstable();
+        let is_failed = |number: &u64| failed.binary_search(number).is_ok();
+        ledger.producer.retain(|it| {
+            it.sender != SENDER || (!is_failed(&it.number) && state.unsettled.is_open(it.number))
+        });
+        // a batch that a broker may have received cannot change, and may still be stored
+        for number in numbers(ledger.producer.batches().flat_map(Batch::tickets)).filter(is_failed) {
+            state.unsettled.set_in_doubt(number);
+        }
+        let (in_doubt, not_stored): (Vec<_>, Vec<_>) =
+            failed.iter().partition(|it| state.unsettled.is_in_doubt(**it));
+        for (numbers, may_be_stored) in [(not_stored, false), (in_doubt, true)] {
+            let failed = Arc::new(Failed::new(topic, problem, limit, may_be_stored));
+            let settled = state
+                .unsettled
+                .settle(numbers.into_iter().map(|it| (it, Outcome::Failed(Arc::clone(&failed)))));
+            state.failed.add(&failed, settled.records);
+            state.unobserved.add(&failed, settled.unobserved);
+            if settled.unobserved > 0 {
+                tracing::error!(error = %failed.error(), "{} records were not delivered", settled.unobserved);
+            }
+            wakers.extend(settled.wakers);
+        }
+        if !problem.is_of_record() {
+            state.note(topic, problem).has_lost_records = true;
+        }
+        self.publish(guard, wakers);
+    }
+
+    fn publish(&self, mut state: MutexGuard<'_, State>, wakers: Vec<Waker>) {
+        state.expected_callers += wakers.len();
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
+        self.changed.notify_waiters();
+    }
+
+    fn drop_orphans(&self, ledger: &mut Ledger) {
+        let state = lock(&self.state);
+        ledger.producer.retain(|it| it.sender != SENDER || state.unsettled.is_open(it.number));
+    }
+}
+
+impl State {
+    fn note(&mut self, topic: &Arc<str>, problem: &OutputProblem) -> &mut Trouble {
+        let new =
+            Trouble { problem: problem.clone(), attempts: 0, at: Instant::now(), has_lost_records: false };
+        let trouble = self.troubles.entry(Arc::clone(topic)).or_insert_with(|| new.clone());
+        (trouble.problem, trouble.at) = (new.problem, new.at);
+        trouble
+    }
+}
+
+fn numbers(tickets: impl Iterator<Item = Ticket>) -> impl Iterator<Item = u64> {
+    tickets.filter(|it| it.sender == SENDER).map(|it| it.number)
+}
+
+impl Source for Buffer {
+    fn collect(&self, ledger: &mut Ledger) -> Option<Duration> {
+        let (mut state, timeout) = (lock(&self.state), self.limits.delivery_timeout);
+        let next = Gathered { first: state.unsettled.next(), ..Gathered::default() };
+        let Gathered { first, mut blocks, callers, is_urgent } = std::mem::replace(&mut state.gathered, next);
+        if !is_urgent && !blocks.is_empty() {
+            // a linger that has run out shows that most of the others are not coming back
+            state.expected_callers = state.expected_callers.min(4 * callers.saturating_sub(1));
+        }
+        state.troubles.retain(|_, it| it.at.elapsed() < timeout.max(GRACE));
+        let (has_orphans, expired) = (take(&mut state.has_orphans), state.unsettled.older_than(timeout));
+        drop(state);
+        // before the push, so that the backoff of orphans delays no new record, and after it for cancelled new ones
+        has_orphans.then(|| self.drop_orphans(ledger));
+        ledger.push(Ticket { sender: SENDER, number: first }, &blocks);
+        has_orphans.then(|| self.drop_orphans(ledger));
+        if !self.is_settled(expired) {
+            self.expire(ledger, expired, "the delivery timeout has passed");
+        }
+        blocks.retain(|it| it.capacity() == BLOCK.1);
+        blocks.iter_mut().for_each(Vec::clear);
+        let mut state = lock(&self.state);
+        state.spare.extend(blocks);
+        state.spare.truncate(4 * ENOUGH);
+        state.unsettled.age().map(|age| timeout.saturating_sub(age))
+    }
+
+    fn answered(&self, ledger: &mut Ledger, has_failed: bool, _: Duration) {
+        // a record may have failed or been cancelled while its batch was in flight
+        if has_failed {
+            self.drop_orphans(ledger);
+        }
+    }
+
+    fn stored(&self, _: &mut Ledger, batch: &Batch, key: &TopicPartition, first: Option<i64>) {
+        let mut state = lock(&self.state);
+        state.troubles.remove(&key.topic);
+        if state.unsettled.bytes() == 0 {
+            return;
+        }
+        let own = batch.tickets().zip(0..).filter(|(ticket, _)| ticket.sender == SENDER);
+        let written =
+            |index| Written { partition: key.partition, offset: first.map(|it| it.saturating_add(index)) };
+        let settled =
+            state.unsettled.settle(own.map(|(it, index)| (it.number, Outcome::Stored(written(index)))));
+        self.publish(state, settled.wakers);
+    }
+
+    fn failed(&self, ledger: &mut Ledger, topic: &Arc<str>, tickets: &[Ticket], problem: &OutputProblem) {
+        use OutputProblem::*;
+        let mut affected = numbers(tickets.iter().copied()).peekable();
+        if affected.peek().is_none() {
+            return;
+        }
+        if !problem.is_of_record() {
+            lock(&self.state).note(topic, problem).attempts += 1;
+        }
+        let end = match problem {
+            UnknownTopic { .. } | UnknownPartition { .. } => {
+                lock(&self.state).unsettled.older_than(PROPAGATION)
+            }
+            _ if problem.is_lasting() => u64::MAX,
+            _ => return ledger.warn(topic, problem),
+        };
+        self.fail(ledger, affected.filter(|it| *it < end).collect(), topic, problem, None);
+    }
+
+    fn in_doubt(&self, batch: &Batch) {
+        let mut state = lock(&self.state);
+        numbers(batch.tickets()).for_each(|number| state.unsettled.set_in_doubt(number));
+    }
+}

@@ -1,0 +1,54 @@
+//! The properties that decide how records are written.
+
+use std::time::Duration;
+
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::kafka::compression::compress;
+use kafka_troupe_proto::{Compression, CompressionError, Partitioner};
+
+#[derive(Clone, Copy)]
+pub(crate) struct Settings {
+    pub(crate) partitioner: Partitioner,
+    pub(crate) codec: Compression,
+    pub(crate) backoff: Duration,
+}
+
+impl Settings {
+    pub(crate) fn new(codec: Compression, backoff: Duration) -> Self {
+        Self { partitioner: Partitioner::default(), codec, backoff }
+    }
+
+    /// Validates the properties that a configuration may also hold for another producer.
+    pub(crate) fn of(config: &ConsumerConfig) -> Result<Self, String> {
+        Ok(Self {
+            codec: codec(config)?,
+            partitioner: partitioner(config)?,
+            backoff: config.refresh_leader_backoff,
+        })
+    }
+
+    /// For a member without an `Output`, which must start whatever those properties say.
+    pub(crate) fn for_letters(config: &ConsumerConfig) -> Self {
+        Self::new(codec(config).unwrap_or(Compression::None), config.refresh_leader_backoff)
+    }
+}
+
+fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, String> {
+    match config.partitioner.trim() {
+        "murmur2_random" => Ok(Partitioner::Murmur2),
+        "consistent_random" => Ok(Partitioner::Crc32),
+        other => Err(format!(
+            "partitioner is {other:?}; set murmur2_random (as in Java) or consistent_random (as in librdkafka)"
+        )),
+    }
+}
+
+fn codec(config: &ConsumerConfig) -> Result<Compression, String> {
+    let name = config.compression_type.trim();
+    let mut codecs = (0..).map_while(|number| Compression::from_attributes(number).ok());
+    match codecs.find(|it| it.to_string().eq_ignore_ascii_case(name)) {
+        Some(codec) if codec == Compression::None || compress(codec, &[]).is_some() => Ok(codec),
+        Some(codec) => Err(format!("compression.type: {}", CompressionError::NotBuilt(codec))),
+        None => Err(format!("compression.type is {name:?}; set none, gzip, snappy, lz4 or zstd")),
+    }
+}

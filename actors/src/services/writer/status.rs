@@ -1,0 +1,52 @@
+//! What a writer reports of itself.
+
+/// What a producer or a member has written. A member's dead letters and retries count too.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OutputStatus {
+    /// The records that brokers have stored since the start.
+    pub records: u64,
+    /// The size of those records before compression.
+    pub bytes: u64,
+    /// How many of those records went to retry topics.
+    pub retry_records: u64,
+    /// Failed attempts to write a batch or to find its leader.
+    pub failures: u64,
+    /// The records that the writer has taken and brokers have not confirmed.
+    pub unstored_records: u64,
+    /// The size of the unstored records before compression.
+    pub unstored_bytes: u64,
+    /// Whether brokers recognise a batch that is sent again. `None` before the first write.
+    pub is_idempotent: Option<bool>,
+    /// The last failure, until its topic stores a record.
+    pub last_error: Option<String>,
+    /// `None` without `troupe.exactly.once`. The counts above include the records of aborted transactions.
+    pub transactions: Option<TransactionStatus>,
+}
+
+impl OutputStatus {
+    /// Adds the counts of another writer of the same member.
+    pub(crate) fn add(&mut self, other: Self) {
+        self.records += other.records;
+        self.bytes += other.bytes;
+        self.retry_records += other.retry_records;
+        self.failures += other.failures;
+        self.unstored_records += other.unstored_records;
+        self.unstored_bytes += other.unstored_bytes;
+        self.last_error = self.last_error.take().or(other.last_error);
+    }
+}
+
+/// The transactions of a member with `troupe.exactly.once`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TransactionStatus {
+    /// The member's transactional id.
+    pub id: String,
+    /// The transactions that have committed since the member started.
+    pub committed: u64,
+    /// The transactions that were aborted since the member started. Their inputs were delivered again.
+    pub aborted: u64,
+    /// The cause of the last abort.
+    pub last_abort: Option<String>,
+}

@@ -1,0 +1,134 @@
+//! Applies `FailurePolicy::rejected_output` to a record whose output its topic has rejected.
+//!
+//! The stream no longer has that record, so its dead letter is made from a second read. If the rejected output is the
+//! result of that record alone, the writer drops it. If it may summarise others, or has aborted a transaction, the
+//! partition is delivered again without the record, as after a skip.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use futures_util::future::join_all;
+use kafka_troupe_proto::Then;
+use tokio::time::timeout;
+
+use super::{ConsumerSystem, Parts};
+use crate::actors::stream_queue::{Failure, Handling, Letter, Skipped, StreamQueue};
+use crate::clients::brokers::MEMORY;
+use crate::data::record::{ReadOptions, Record};
+use crate::data::registry::{Blocker, OwnedPartition, Rejection};
+use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
+
+/// The time between two looks for rejected output, and after a letter that could not be written.
+const INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+
+impl ConsumerSystem {
+    pub(super) fn watch_for_rejections(&self, ctx: &mut Context<Self>) {
+        if self
+            .parts
+            .handlers
+            .values()
+            .any(|it| *it.handling().on_failure.on_rejection() != Then::StopPartition)
+        {
+            ctx.run_later(INTERVALS.0, Self::settle_rejections);
+        }
+    }
+
+    fn settle_rejections(&mut self, ctx: &mut Context<Self>) {
+        let parts = Arc::clone(&self.parts);
+        let claims = parts.registry.matching(|it| it.positions.is_full() && !it.gate.is_closed());
+        let settled =
+            async move { (join_all(claims.iter().map(|claim| settle(&parts, claim))).await, claims) };
+        ctx.spawn(settled.into_actor(self).map(|(results, claims), this, ctx| {
+            let delay = if results.iter().all(Result::is_ok) { INTERVALS.0 } else { INTERVALS.1 };
+            for (result, claim) in results.into_iter().zip(claims) {
+                let partition = &claim.topic_partition;
+                match result {
+                    Ok(true) => this.restart_delivery(partition),
+                    Err(why) if this.parts.brokers.is_news(partition, &why, MEMORY) => {
+                        tracing::error!(%partition, why, "a record with rejected output is not dead-lettered yet; retrying");
+                    }
+                    _ => {}
+                }
+            }
+            ctx.run_later(delay, Self::settle_rejections);
+        }));
+    }
+}
+
+/// Returns whether the claim was replaced.
+async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<bool, String> {
+    let (Some(rejection), Some((handling, queue))) = (claim.rejection(), stream_of(parts, claim)) else {
+        return Ok(false);
+    };
+    let Rejection { blocker, topic, is_letter } = rejection;
+    let offset = blocker.offsets.start;
+    let is_alone = !claim.is_transactional() && (is_letter || !handling.may_summarise());
+    // an earlier output of the same record was rejected too
+    if is_alone && !is_letter && claim.omits(offset).is_some() {
+        claim.drop_rejected_output(offset);
+        return Ok(false);
+    }
+    let failure = Failure { partition: Arc::clone(claim), offset, why: blocker.why.clone(), attempts: 1 };
+    let letter = match (handling.on_failure.on_rejection(), parts.dead_letters(handling)) {
+        // a timer's output counts as that of the last record, whose omission would not change it
+        _ if !is_letter && claim.omits(offset).is_some() => return Ok(false),
+        (Then::Skip, _) => None,
+        (Then::DeadLetter(to), Some(letters)) if !is_letter || *to != topic => {
+            let (destination, record) =
+                (handling.destination(&letters, Arc::clone(to)), read(parts, claim, offset).await?);
+            Some(destination.letter(&record, &failure, &queue).map_err(|it| it.to_string())?)
+        }
+        _ => return Ok(false),
+    };
+    if claim.gate.is_closed() {
+        return Ok(false);
+    }
+    let is_skipped = letter.is_none();
+    let unwritten = match letter {
+        Some(letter) if !claim.is_transactional() => {
+            letter.write(claim).await.map(|()| None).map_err(|it| it.to_string())?
+        }
+        letter => letter,
+    };
+    let is_replaced = if is_alone {
+        claim.drop_rejected_output(offset);
+        false
+    } else {
+        parts.end_claim(claim).await;
+        parts.registry.renew(claim, Arc::new(without(claim, &blocker, unwritten)))
+    };
+    if is_skipped && (is_alone || is_replaced) {
+        queue.do_send(Skipped(failure));
+    }
+    Ok(is_replaced)
+}
+
+/// Copies a closed claim. The copy omits the record, and has `letter` as its output.
+fn without(claim: &OwnedPartition, record: &Blocker, letter: Option<Letter>) -> OwnedPartition {
+    match letter {
+        Some(letter) => claim.renewed().replacing(record, Arc::new(move |claim| _ = letter.stage(claim))),
+        None => claim.renewed().omitting(record),
+    }
+}
+
+fn stream_of<'a>(parts: &'a Parts, claim: &OwnedPartition) -> Option<(&'a Handling, Addr<StreamQueue>)> {
+    let stream = parts.streams.of(&claim.topic_partition.topic, claim.thread.index())?;
+    Some((parts.handlers.get(&stream.name)?.handling(), stream.queue.get()?))
+}
+
+async fn read(parts: &Parts, claim: &OwnedPartition, offset: i64) -> Result<Record, String> {
+    let read = ReadOptions::from(&*parts.config);
+    let options = PartitionReadOptions { until: ReadUntil::Offset(offset + 1), read, ..Default::default() };
+    let start = [(claim.topic_partition.clone(), StartAt::Offset(offset))];
+    let first = async { KafkaAdmin::with(parts.client()).read_partitions(start, options).await.next().await };
+    let why = match timeout(parts.config.socket_timeout, Box::pin(first)).await {
+        Ok(Some(Ok(record))) if record.offset() == offset && !claim.commits.incarnation.is_outdated() => {
+            return Ok(record);
+        }
+        Ok(Some(Err(error))) => error.to_string(),
+        Ok(_) => "it is no longer in the log; skip it".to_owned(),
+        Err(_) => "its leader has not responded".to_owned(),
+    };
+    Err(format!("the record at offset {offset} cannot be read: {why}"))
+}

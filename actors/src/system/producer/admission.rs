@@ -1,0 +1,56 @@
+//! Lets callers into a full buffer in the order of their arrival.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use kafka_troupe_proto::{Outgoing, OutputProblem};
+use tokio::sync::Mutex;
+use tokio::task::coop::unconstrained;
+use tokio::time::timeout;
+
+use crate::services::writer::{Buffer, Delivery};
+
+pub(super) struct Admission {
+    buffer: Arc<Buffer>,
+    /// `max.block.ms`.
+    limit: Duration,
+    waiters: AtomicUsize,
+    /// Held by the first waiter. Tokio's mutex is fair.
+    turn: Mutex<()>,
+}
+
+struct Waiter<'a>(&'a AtomicUsize);
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, SeqCst);
+    }
+}
+
+impl Admission {
+    pub(super) fn new(buffer: Arc<Buffer>, limit: Duration) -> Self {
+        Self { buffer, limit, waiters: AtomicUsize::new(0), turn: Mutex::new(()) }
+    }
+
+    #[inline]
+    pub(super) async fn enqueue(&self, record: &Outgoing<'_>) -> Result<Delivery, OutputProblem> {
+        if self.waiters.load(SeqCst) == 0
+            && let Some(result) = self.buffer.try_enqueue(record)
+        {
+            return result;
+        }
+        Box::pin(self.wait(record)).await
+    }
+
+    async fn wait(&self, record: &Outgoing<'_>) -> Result<Delivery, OutputProblem> {
+        self.waiters.fetch_add(1, SeqCst);
+        let _waiter = Waiter(&self.waiters);
+        let admitted = async {
+            // without a budget, the lock would not note the caller's place
+            let _turn = unconstrained(self.turn.lock()).await;
+            self.buffer.until(|| self.buffer.try_enqueue(record)).await
+        };
+        timeout(self.limit, admitted).await.unwrap_or(Err(OutputProblem::buffer_full(self.limit)))
+    }
+}

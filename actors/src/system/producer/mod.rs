@@ -1,0 +1,304 @@
+//! A producer that needs no group: a buffer and its writer, on a thread of their own.
+
+mod admission;
+mod exit;
+mod supervisor;
+
+use std::fmt::{self, Display};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::config::ProducerConfig;
+use kafka_troupe_proto::health::{self, Health};
+use kafka_troupe_proto::producer::LARGEST_RECORD;
+use kafka_troupe_proto::{Outgoing, OutputProblem};
+use tokio::time::timeout;
+
+use crate::base::supervise::Slot;
+use crate::base::sync::lock;
+use crate::clients::broker_connection::{ConnectOptions, Transport};
+use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient};
+use crate::services::writer::{
+    Buffer, Delivery, Limits, OutputError, OutputStatus, Settings, Undelivered, WriterSetup, Written,
+    trace_context,
+};
+use crate::system::consumer_system::StartError;
+use crate::system::threads::{PRODUCER, Thread};
+use admission::Admission;
+use exit::Exit;
+use supervisor::{Close, Contact, Shared, Supervisor};
+
+/// The longest that a start waits for a bootstrap server.
+const START_LIMIT: Duration = Duration::from_secs(30);
+
+/// Writes records to Kafka without a group or a subscription, under tokio or actix. Clones are cheap, and share one buffer
+/// and one thread.
+///
+/// Every write waits for all in-sync replicas and is idempotent, so retries neither duplicate nor reorder records. Dropping
+/// the last clone closes the producer. When the runtime that started it ends, as it does when `main` returns, that runtime
+/// waits up to `troupe.shutdown.timeout.ms` for the enqueued records, and any that remain are logged as an error.
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # use kafka_troupe_actors::Producer;
+/// # use kafka_troupe_proto::{Outgoing, config::ProducerConfig};
+/// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+/// let producer = Producer::start(ProducerConfig::builder().bootstrap_servers("localhost:9092")).await?;
+/// producer.send(Outgoing::to("orders").key("7").value("paid")).await?; // waits until it is stored
+/// producer.enqueue(Outgoing::to("clicks").value("/cart")).await?; // waits only for room
+/// producer.close(Duration::from_secs(10)).await?;
+/// # Ok(()) }
+/// ```
+pub struct Producer {
+    running: Arc<Running>,
+    /// The failures that preceded this clone, or that its flushes have returned.
+    reported: Mutex<Undelivered>,
+}
+
+/// Dropped with the last clone.
+struct Running {
+    shared: Arc<Shared>,
+    admission: Admission,
+    config: ProducerConfig,
+    supervisor: Addr<Supervisor>,
+    /// `None` if the actors run on the caller's thread.
+    exit: Option<Arc<Exit>>,
+}
+
+/// The state and the counters of a [`Producer`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProducerStatus {
+    /// The producer's `client.id`.
+    pub client_id: String,
+    /// What the producer has written.
+    pub output: OutputStatus,
+    /// The enqueued records that have failed since the start, and are not in their topics.
+    pub not_stored: u64,
+    /// The enqueued records that have failed since the start, but may be in their topics.
+    pub in_doubt: u64,
+    /// The part of `buffer.memory` that is in use.
+    pub buffered_bytes: u64,
+    /// How often the producer's writer was restarted after a panic.
+    pub restarts: u64,
+    /// Whether any broker has responded since the start.
+    pub has_connected: bool,
+    /// Whether the producer refuses further records.
+    pub is_closed: bool,
+    /// Why the producer is failing: brokers refuse its security settings, a record has waited for 15 s, or a topic has been
+    /// unable to take any record within the last 15 s.
+    pub problem: Option<String>,
+}
+
+/// Starting.
+impl Producer {
+    /// Starts a producer, and waits until a broker has responded. `config` is a [`ProducerConfig`] or its builder.
+    ///
+    /// # Errors
+    /// Fails if there is no runtime, a property is invalid, the brokers refuse the security settings, or no bootstrap server
+    /// responds within `request.timeout.ms` (at most 30 s).
+    pub async fn start(config: impl TryInto<ProducerConfig, Error: Display>) -> Result<Self, StartError> {
+        Self::spawn(config).await?.connected().await
+    }
+
+    /// Starts a producer without waiting for any broker. It accepts records at once, and is not ready until it has connected.
+    ///
+    /// # Errors
+    /// Fails if there is no runtime, a property is invalid, or a security setting is unusable.
+    pub async fn spawn(config: impl TryInto<ProducerConfig, Error: Display>) -> Result<Self, StartError> {
+        let config = checked(config)?;
+        let runtime = tokio::runtime::Handle::try_current().map_err(|_| StartError::NoSystem)?;
+        let shared = prepare(&config, Transport::default()).await?;
+        let thread = Thread::own(PRODUCER, || {}).map_err(StartError::Thread)?;
+        let supervisor = Supervisor::new(Arc::clone(&shared), thread.system());
+        let supervisor = Supervisor::start_in_arbiter(&thread.arbiter(), |_| supervisor);
+        let exit = Exit::watch(Arc::clone(&shared), config.client().shutdown_timeout, &runtime);
+        Ok(Self::new(shared, config, supervisor, Some(exit)))
+    }
+
+    /// Starts a producer for in-memory brokers, whose actors run on the current actix `System`.
+    #[cfg(feature = "testkit")]
+    #[doc(hidden)]
+    pub async fn in_memory(
+        config: impl TryInto<ProducerConfig, Error: Display>,
+        brokers: crate::clients::broker_connection::memory::MemoryBrokers,
+    ) -> Result<Self, StartError> {
+        let config = checked(config)?;
+        System::is_registered().then_some(()).ok_or(StartError::NoSystem)?;
+        let shared =
+            prepare(&config, Transport::Memory { brokers, client: config.client().client_id.clone() })
+                .await?;
+        let supervisor = Supervisor::new(Arc::clone(&shared), None).start();
+        Self::new(shared, config, supervisor, None).connected().await
+    }
+
+    fn new(
+        shared: Arc<Shared>,
+        config: ProducerConfig,
+        supervisor: Addr<Supervisor>,
+        exit: Option<Arc<Exit>>,
+    ) -> Self {
+        let admission = Admission::new(Arc::clone(&shared.buffer), config.max_block());
+        Self {
+            running: Arc::new(Running { shared, admission, config, supervisor, exit }),
+            reported: Mutex::default(),
+        }
+    }
+
+    async fn connected(self) -> Result<Self, StartError> {
+        let limit = self.running.config.client().socket_timeout.min(START_LIMIT);
+        let mut contacts = self.running.shared.contact.subscribe();
+        let _ = timeout(limit, contacts.wait_for(|it| !matches!(it, Contact::Unreached(_)))).await;
+        match contacts.borrow().clone() {
+            Contact::Made => Ok(self),
+            Contact::Refused(why) => Err(StartError::Security(why)),
+            Contact::Unreached(why) => Err(StartError::Output(format!(
+                "no broker has responded in {limit:?}: {why}; check bootstrap.servers"
+            ))),
+        }
+    }
+
+    #[cfg(feature = "chaos")]
+    pub(crate) fn writer(&self) -> &WriterSetup {
+        &self.running.shared.writer
+    }
+}
+
+fn checked(config: impl TryInto<ProducerConfig, Error: Display>) -> Result<ProducerConfig, StartError> {
+    config.try_into().map_err(|error| StartError::Output(error.to_string()))
+}
+
+async fn prepare(config: &ProducerConfig, transport: Transport) -> Result<Arc<Shared>, StartError> {
+    let (delivery_timeout, config) = (config.delivery_timeout(), config.client());
+    config.unreported().iter().for_each(|notice| tracing::warn!("{notice}"));
+    let settings = Settings::of(config).map_err(StartError::Output)?;
+    let mut connect = ConnectOptions::from(config);
+    connect.transport = transport;
+    connect.prepare().await.map_err(StartError::Security)?;
+    let brokers = Cluster::with_seeds(BrokerAddress::seeds(config.bootstrap_servers.addresses()));
+    let limits = Limits {
+        linger: config.output_linger,
+        max_bytes: config.output_max_bytes as usize,
+        delivery_timeout,
+    };
+    let buffer = Buffer::new(Slot::default(), limits);
+    let writer = WriterSetup::of(&buffer, ClusterClient::new(&brokers, connect), settings);
+    Ok(Shared::new(buffer, writer))
+}
+
+/// Writing.
+impl Producer {
+    /// Writes a record, and waits until all in-sync replicas have it. Concurrent calls share their requests. Dropping the
+    /// future does not cancel a record that is already enqueued.
+    ///
+    /// # Errors
+    /// Fails like [`enqueue`](Self::enqueue), and promptly if the topic rejects the record, the topic is missing or an ACL
+    /// is. Other problems are retried for `delivery.timeout.ms`. [`OutputError::may_be_stored`] says whether sending the
+    /// record again can duplicate it.
+    pub async fn send(&self, record: Outgoing<'_>) -> Result<Written, OutputError> {
+        self.enqueue(record).await?.await
+    }
+
+    /// Copies a record into the buffer, and waits only while `buffer.memory` is full. Records are admitted in the order in
+    /// which their futures are first polled, and reach each partition in that order. A record that fails does not stop
+    /// later ones. If the future is dropped, the record is not enqueued.
+    ///
+    /// # Errors
+    /// Fails if the record is invalid or exceeds `max.request.size`, if it has found no room within `max.block.ms`, or if
+    /// the producer is closed. The record is then not stored.
+    #[inline]
+    pub async fn enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
+        trace_context::add(&mut record, std::iter::empty());
+        let Running { admission, config, .. } = &*self.running;
+        let refused = |problem| OutputError::new(record.topic(), problem);
+        record
+            .check(LARGEST_RECORD.min(config.client().output_record_max_bytes as usize))
+            .map_err(refused)?;
+        admission.enqueue(&record).await.map_err(refused)
+    }
+
+    /// Waits until every record that any clone has enqueued so far is stored or has failed.
+    ///
+    /// # Errors
+    /// Counts the failed records whose [`Delivery`] was dropped, since this clone was made or last flushed. Tasks that
+    /// flush independently therefore each need their own clone.
+    pub async fn flush(&self) -> Result<(), Undelivered> {
+        let earlier = lock(&self.reported).clone();
+        self.running.shared.flushed().await;
+        self.report_since(&earlier)
+    }
+
+    /// Refuses further records from all clones, waits up to `within` for the enqueued ones, and fails those that remain.
+    /// The producer closes even if the future is dropped after its first poll.
+    ///
+    /// # Errors
+    /// Counts the failed records whose [`Delivery`] was dropped, like [`flush`](Self::flush).
+    pub async fn close(&self, within: Duration) -> Result<(), Undelivered> {
+        let earlier = lock(&self.reported).clone();
+        self.running.close(within);
+        self.running.shared.ended().await;
+        self.report_since(&earlier)
+    }
+
+    fn report_since(&self, earlier: &Undelivered) -> Result<(), Undelivered> {
+        let mut reported = lock(&self.reported);
+        *reported = self.running.shared.buffer.unobserved();
+        reported.since(earlier)
+    }
+
+    /// Returns the producer's state and counters.
+    pub fn status(&self) -> ProducerStatus {
+        let Shared { buffer, writer, restarts, contact, .. } = &*self.running.shared;
+        let output = lock(&writer.ledger).describe();
+        let contact = if output.records > 0 { Contact::Made } else { contact.borrow().clone() };
+        let Undelivered { not_stored, in_doubt, .. } = buffer.failures();
+        ProducerStatus {
+            client_id: self.running.config.client().client_id.clone(),
+            output,
+            not_stored,
+            in_doubt,
+            buffered_bytes: buffer.bytes() as u64,
+            restarts: restarts.load(Relaxed),
+            has_connected: contact == Contact::Made,
+            is_closed: buffer.is_closed(),
+            problem: if let Contact::Refused(why) = contact { Some(why) } else { buffer.problem() },
+        }
+    }
+
+    /// Returns the producer's health for probes: suspended until it has connected, failing while its status has a
+    /// [problem](ProducerStatus::problem), and ended once it is closed.
+    pub fn health(&self) -> Health {
+        let ProducerStatus { has_connected, is_closed, problem, .. } = self.status();
+        health::of_producer(has_connected, is_closed, problem.as_deref())
+    }
+}
+
+impl Clone for Producer {
+    fn clone(&self) -> Self {
+        Self { running: Arc::clone(&self.running), reported: self.running.shared.buffer.unobserved().into() }
+    }
+}
+
+impl fmt::Debug for Producer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Producer")
+            .field("client_id", &self.running.config.client().client_id)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Running {
+    fn close(&self, within: Duration) {
+        self.shared.buffer.close(OutputProblem::Closed);
+        self.supervisor.do_send(Close(within));
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.close(self.config.client().shutdown_timeout);
+        self.exit.iter().for_each(|exit| exit.flush());
+    }
+}

@@ -1,0 +1,151 @@
+//! # Supervisor: runs the writer of a stand-alone producer
+//!
+//! - *Mailbox*: [`Close`], and `ChildExited`.
+//! - *State*: the writer's restart budget. All else is [`Shared`] with the handles.
+//! - *Supervision*: restarts the writer after a panic. If this actor ends, the producer fails its records and is closed.
+//! - *Talks to*: the writer, and brokers until one has responded.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::OutputProblem;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::base::supervise::{ChildExited, ExitGuard, RestartBudget};
+use crate::clients::brokers::{ClusterClient, MEMORY, check_security};
+use crate::services::writer::{Buffer, WriterSetup};
+
+/// The time between attempts to reach a first broker, and after one has refused the security settings.
+const PROBE_INTERVALS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+
+/// Whether a broker has responded since the start.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Contact {
+    Unreached(String),
+    /// The brokers refuse the security settings.
+    Refused(String),
+    Made,
+}
+
+/// What a producer's handles and its supervisor share.
+pub(super) struct Shared {
+    pub(super) buffer: Arc<Buffer>,
+    pub(super) writer: WriterSetup,
+    pub(super) restarts: AtomicU64,
+    pub(super) contact: watch::Sender<Contact>,
+    has_ended: watch::Sender<bool>,
+}
+
+impl Shared {
+    pub(super) fn new(buffer: Arc<Buffer>, writer: WriterSetup) -> Arc<Self> {
+        let contact = watch::Sender::new(Contact::Unreached("no response yet".to_owned()));
+        Arc::new(Self {
+            buffer,
+            writer,
+            restarts: AtomicU64::new(0),
+            contact,
+            has_ended: watch::Sender::new(false),
+        })
+    }
+
+    /// Sends the records that are enqueued now, and waits for their outcomes.
+    pub(super) async fn flushed(&self) {
+        let end = self.buffer.flush();
+        self.buffer.until(|| self.buffer.is_settled(end).then_some(())).await;
+    }
+
+    /// Waits until the producer is closed and every record has its outcome.
+    pub(super) async fn ended(&self) {
+        // cannot fail: `self` holds the sender
+        let _ = self.has_ended.subscribe().wait_for(|it| *it).await;
+    }
+}
+
+/// Ends the producer once its records have their outcomes, or after this time.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct Close(pub(super) Duration);
+
+pub(super) struct Supervisor {
+    shared: Arc<Shared>,
+    budget: RestartBudget,
+    /// The `System` of the producer's own thread.
+    system: Option<System>,
+}
+
+impl Supervisor {
+    pub(super) fn new(shared: Arc<Shared>, system: Option<System>) -> Self {
+        Self { shared, budget: RestartBudget::default(), system }
+    }
+
+    fn start_writer(&mut self, ctx: &mut Context<Self>) {
+        let guard = ExitGuard::new("writer", self.budget.restarts, ctx.address().recipient());
+        self.shared.writer.start(&Arbiter::current(), Some(guard));
+    }
+}
+
+impl Actor for Supervisor {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        self.start_writer(ctx);
+        let shared = Arc::clone(&self.shared);
+        ctx.spawn(fut::wrap_future(async move {
+            loop {
+                let client = &shared.writer.client;
+                let contact = Box::pin(probe(client)).await;
+                shared.contact.send_replace(contact.clone());
+                let (why, delay) = match contact {
+                    Contact::Made => return,
+                    Contact::Unreached(why) => (why, PROBE_INTERVALS.0),
+                    Contact::Refused(why) => (why, PROBE_INTERVALS.1),
+                };
+                if client.cluster.is_news("bootstrap", &why, MEMORY) {
+                    tracing::warn!(why, "the producer has not connected yet");
+                }
+                sleep(delay).await;
+            }
+        }));
+    }
+}
+
+async fn probe(client: &ClusterClient) -> Contact {
+    if let Err(why) = check_security(&client.candidates(), &client.options).await {
+        return Contact::Refused(why);
+    }
+    let connected = client.ask_any(client.candidates(), |_| async { Ok(()) }).await;
+    connected.map_or_else(|why| Contact::Unreached(why.into()), |_| Contact::Made)
+}
+
+impl Handler<ChildExited> for Supervisor {
+    type Result = ();
+
+    fn handle(&mut self, ChildExited { child, .. }: ChildExited, ctx: &mut Self::Context) {
+        let delay = self.budget.next_delay().unwrap_or(Duration::from_secs(5));
+        let restarts = self.shared.restarts.fetch_add(1, Relaxed) + 1;
+        tracing::error!(child, ?delay, restarts, why = "it ended unexpectedly", "restarting actor");
+        ctx.run_later(delay, Self::start_writer);
+    }
+}
+
+impl Handler<Close> for Supervisor {
+    type Result = ();
+
+    fn handle(&mut self, Close(within): Close, ctx: &mut Self::Context) {
+        let shared = Arc::clone(&self.shared);
+        let flushed = async move { timeout(within, shared.flushed()).await };
+        ctx.spawn(flushed.into_actor(self).map(|_, _, ctx| ctx.stop()));
+    }
+}
+
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        self.shared.buffer.close(OutputProblem::Closed);
+        self.shared.writer.stop("the producer was closed");
+        self.shared.has_ended.send_replace(true);
+        self.system.iter().for_each(System::stop);
+    }
+}
