@@ -4,7 +4,7 @@ use kafka_troupe::{Flush, Gather, PartitionClaim};
 
 use super::*;
 
-type Work = Arc<dyn Fn(&Record) -> HandlerResult + Send + Sync>;
+pub(super) type Work = Arc<dyn Fn(&Record) -> HandlerResult + Send + Sync>;
 
 /// A subscription of each kind that calls `work` for every record.
 pub(super) const KINDS: [fn(Subscription, Work) -> Subscribed; 5] = [

@@ -2,8 +2,11 @@
 
 mod attempts;
 mod faults;
+mod letters;
 mod progress;
+mod refusals;
 mod retry_topics;
+mod slow_writes;
 mod storms;
 mod transactions;
 mod windows;

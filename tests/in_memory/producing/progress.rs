@@ -35,7 +35,7 @@ impl Handler<Flush> for Delegating {
 }
 
 /// Actors that take 300 ms to load, and are flushed after 5 s.
-fn actors(
+pub(super) fn actors(
     topic: Subscription,
     start: fn(&PartitionClaim) -> Option<i64>,
     work: impl Fn(&PartitionClaim, &Record) -> HandlerResult + Send + Sync + 'static,
@@ -49,7 +49,7 @@ fn actors(
 }
 
 /// Emits the record's offset. The output of the value `large` has 3,000 bytes that no codec compresses.
-fn emit(out: &Output, record: &Record) -> HandlerResult {
+pub(super) fn emit(out: &Output, record: &Record) -> HandlerResult {
     let mut key = vec![0; if record.text() == "large" { 3_000 } else { 1 }];
     fastrand::Rng::with_seed(1).fill(&mut key);
     Ok(out.emit(record, Outgoing::to(OUT).key(key).value(record.offset().to_string()))?)
@@ -63,7 +63,7 @@ fn deferring(out: Output, start: fn(&PartitionClaim) -> Option<i64>) -> Subscrib
 }
 
 /// The sorted offsets in the output, once all inputs are committed.
-async fn emitted(cluster: &TestCluster) -> Vec<i64> {
+pub(super) async fn emitted(cluster: &TestCluster) -> Vec<i64> {
     group(cluster).until_committed("orders").await;
     let mut offsets = Vec::from_iter(output(cluster).iter().map(|it| it.parse().unwrap()));
     offsets.sort_unstable();

@@ -158,11 +158,84 @@ fn unsuitable_retry_topics_are_refused_or_reported_at_the_start() {
         [SOON, LATE]
             .iter()
             .for_each(|topic| cluster.brokers().set_topic_config(topic, "retention.ms", "40000"));
-        cluster.brokers().set_cleanup_policy(SOON, "compact");
+        [SOON, DEAD].iter().for_each(|topic| cluster.brokers().set_cleanup_policy(topic, "compact"));
         let _member = start(cluster, &[], failing(0, policy(secs(40)), &Recorder::default())).await;
         sleep(secs(5)).await;
         let errors = Vec::from_iter(log.lines().filter(|it| it.contains("ERROR")));
         let has = |topic, text| errors.iter().any(|it| it.contains(topic) && it.contains(text));
-        assert!(errors.len() == 2 && has(LATE, "retention.ms") && has(SOON, "compacted"), "{errors:?}");
+        assert!(
+            errors.len() == 3
+                && has(LATE, "retention.ms")
+                && has(SOON, "compacted")
+                && has(DEAD, "compacted"),
+            "{errors:?}"
+        );
     });
+}
+
+#[test]
+fn the_output_of_a_retried_record_has_its_own_origin() {
+    run_with_topics(
+        || TestCluster::new().topic(OUT, 1),
+        async |cluster| {
+            cluster.produce("orders", TestRecord::value("x").header("h", "1"));
+            let subscribe = |out: Output| {
+                topic().on_failure(policy(secs(40))).handle_async(async move |record| {
+                    anyhow::ensure!(record.topic() == SOON);
+                    Ok(out.emit(&record, Outgoing::to(OUT).headers(record.headers()))?)
+                })
+            };
+            let _member = start_with(cluster, &[], subscribe).await;
+            until("the retry has emitted", || output(cluster).len() == 1).await;
+            assert_eq!(cluster.records(OUT)[0].headers, [("h".into(), Some("1".into()))]);
+        },
+    );
+}
+
+#[test]
+fn the_retries_of_another_group_are_reported_and_not_handled() {
+    for kind in 0..KINDS.len() {
+        run_with_topics(TestCluster::new, async |cluster| {
+            for group in ["other", "g", "other", "", "other"] {
+                cluster.produce(
+                    SOON,
+                    TestRecord::value(group).header("kafka_dlt-original-consumer-group", group),
+                );
+            }
+            let calls = Recorder::default();
+            let member = start(cluster, &[], failing(kind, policy(secs(40)), &calls)).await;
+            group(cluster).until_handled(SOON).await;
+            assert_eq!(
+                Vec::from_iter(calls.all().into_iter().map(|it| it.1)),
+                ["retry.soon g", "retry.soon "]
+            );
+            let stream = status(&member).await.streams.into_iter().find(|it| it.skipped == 3).unwrap();
+            assert_mentions(&stream.last_skipped.unwrap().why, &["\"other\"", "its own retry topics"]);
+        });
+    }
+}
+
+#[test]
+fn a_member_without_transactions_handles_no_aborted_retry() {
+    run_with_topics(
+        || TestCluster::without_zookeeper(1),
+        async |cluster| {
+            let killed =
+                start(cluster, &transactions::HOURLY, failing(0, policy(secs(900)), &Recorder::default()))
+                    .await;
+            sleep(secs(1)).await;
+            produce(cluster, &["bad"]);
+            sleep(secs(1)).await;
+            cluster.kill(&killed).await;
+            assert_eq!(cluster.brokers().abort_transactions(), 1);
+            let calls = Recorder::default();
+            let member = builder(cluster, "b", &[]).subscription(failing(0, policy(secs(900)), &calls));
+            let _member = member.start().await.unwrap();
+            sleep(secs(70)).await;
+            assert_eq!(
+                Vec::from_iter(calls.all().into_iter().map(|it| it.1)),
+                ["orders bad", "retry.soon bad"]
+            );
+        },
+    );
 }

@@ -23,7 +23,7 @@ async fn owning(cluster: &TestCluster, properties: &[Property<'_>]) -> (Consumer
     started
 }
 
-async fn transactions(handle: &ConsumerHandle) -> TransactionStatus {
+pub(super) async fn transactions(handle: &ConsumerHandle) -> TransactionStatus {
     handle.status().await.unwrap().output.unwrap().transactions.unwrap()
 }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Choice::*;
 use super::journal::Excuse;
-use super::{DEAD_LETTERS, INPUT, Id, MAX_MESSAGE_BYTES, OUTPUT, RETRIES, Scene, summing};
+use super::{DEAD_LETTERS, INPUT, Id, MAX_MESSAGE_BYTES, OUTPUT, RECOVERY_TIMEOUT, RETRIES, Scene, summing};
 use crate::worker::INJECTED_PANIC;
 
 /// The size of a usual output record's value.
@@ -54,6 +54,15 @@ impl Attempt {
         for record in self.records.iter().filter(|_| scene.has(Emits)) {
             let id = Id::of(record);
             if id.1 == 17 && id.0 < 2 && scene.meets(RejectedWrites) {
+                if scene.has(SettledRejections) {
+                    scene.journal().failed.insert(id);
+                    if [Batches, GatheredBatches, PartitionActor, Transactions]
+                        .into_iter()
+                        .any(|it| scene.has(it))
+                    {
+                        scene.journal().excuse(Excuse::LostProgress, Instant::now(), RECOVERY_TIMEOUT);
+                    }
+                }
                 // the writer compresses a record that is too large
                 let mut noise = vec![0; MAX_MESSAGE_BYTES];
                 scene.chance.draw(|rng| rng.fill(&mut noise));
@@ -76,6 +85,9 @@ impl Attempt {
             sleep(scene.chance.millis(50, 900)).await;
         } else if scene.chance.once_in(2) {
             sleep(scene.chance.millis(1, 5)).await;
+        }
+        if let Some(mirror) = scene.mirror.get() {
+            mirror.send(self.number).await?;
         }
         self.app.alive().await;
         if has(Id(1, 11), PanickingCalls) || strikes(PanickingCalls, 50) {
@@ -160,7 +172,15 @@ impl Application {
         ];
         let (_, then) = endings.into_iter().find(|(choice, _)| self.scene.has(*choice))?;
         let retries = FailurePolicy::retry(self.scene.chance.draw(|rng| rng.u32(..3)));
-        let policy = retries.backoff(Duration::from_millis(50), Duration::from_secs(1)).then(then);
+        let mut policy =
+            retries.backoff(Duration::from_millis(50), Duration::from_secs(1)).then(then.clone());
+        if self.scene.has(SettledRejections) {
+            policy = policy.rejected_output(if then == Then::Skip {
+                then
+            } else {
+                Then::DeadLetter(DEAD_LETTERS.into())
+            });
+        }
         Some(match self.scene.has(RetryTopics) {
             true => policy.retry_topics([(RETRIES, Duration::from_secs(1))]).allow_reordering(),
             false => policy,

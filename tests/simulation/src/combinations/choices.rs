@@ -36,6 +36,10 @@ pub enum Choice {
     ExplicitAcks,
     /// The operator seeks past a record instead of skipping it.
     Seeks,
+    /// The policy also applies to rejected output.
+    SettledRejections,
+    /// Each call writes to another cluster through a `Producer`.
+    SecondCluster,
 
     SlowCalls,
     HungCalls,
@@ -48,13 +52,27 @@ pub enum Choice {
     HandOvers,
     Kills,
     Aborts,
+    /// Output has a link on which the allowed memory needs more than a transaction's time.
+    NarrowLink,
+    LetterOutages,
 }
 
 const WAYS: &[Choice] =
     &[StreamActor, Closure, Batches, GatheredBatches, Window, ByKey, PartitionActor, Pull];
 const POLICIES: &[Choice] = &[NoPolicy, StopPartition, StopStream, Skip, DeadLetter];
-const FEATURES: &[Choice] =
-    &[Emits, Deferral, StartAt, Timeouts, RetryTopics, Transactions, Timers, ExplicitAcks, Seeks];
+const FEATURES: &[Choice] = &[
+    Emits,
+    Deferral,
+    StartAt,
+    Timeouts,
+    RetryTopics,
+    Transactions,
+    Timers,
+    ExplicitAcks,
+    Seeks,
+    SettledRejections,
+    SecondCluster,
+];
 /// A fault meets other choices only if it has occurred.
 pub const FAULTS: &[Choice] = &[
     SlowCalls,
@@ -68,14 +86,19 @@ pub const FAULTS: &[Choice] = &[
     HandOvers,
     Kills,
     Aborts,
+    NarrowLink,
+    LetterOutages,
 ];
+/// These have their own source of chance, so that a seed without them keeps its run.
+const DRAWN_APART: &[Choice] = &[SettledRejections, SecondCluster, NarrowLink, LetterOutages];
 
 impl Choice {
     /// The choice without which this one cannot be made.
     fn needs(self) -> Option<Self> {
         match self {
             Deferral | StartAt => Some(PartitionActor),
-            SlowWrites | RejectedWrites => Some(Emits),
+            SlowWrites | RejectedWrites | NarrowLink | SettledRejections => Some(Emits),
+            LetterOutages => Some(DeadLetter),
             Timers => Some(Deferral),
             ExplicitAcks => Some(Pull),
             Aborts => Some(Transactions),
@@ -90,7 +113,8 @@ impl Choice {
                 Pull,
                 StopPartition | StopStream | Skip | DeadLetter | Timeouts | FailingCalls | PanickingCalls,
             )
-            | (Pull | PartitionActor | NoPolicy, RetryTopics) => true,
+            | (Pull | PartitionActor | NoPolicy, RetryTopics)
+            | (Pull | NoPolicy, SettledRejections) => true,
             _ => self != other && [WAYS, POLICIES].iter().any(|it| it.contains(&self) && it.contains(&other)),
         }
     }
@@ -102,7 +126,7 @@ impl Choice {
 }
 
 /// Draws a way to consume, a policy, and any features and faults that go with them.
-pub fn draw(chance: &Chance) -> BTreeSet<Choice> {
+pub fn draw(chance: &Chance, apart: &Chance) -> BTreeSet<Choice> {
     // partition actors have the most features
     let way = chance.one_of(&[WAYS, &[PartitionActor; 3]].concat()).unwrap_or(Closure);
     let policy = chance.one_of(POLICIES).filter(|it| it.goes_with(way)).unwrap_or(NoPolicy);
@@ -110,6 +134,9 @@ pub fn draw(chance: &Chance) -> BTreeSet<Choice> {
     for &choice in FEATURES.iter().chain(FAULTS) {
         let is_drawn = match choice {
             Emits | Deferral => !chance.once_in(4),
+            _ if DRAWN_APART.contains(&choice) => {
+                apart.once_in(if matches!(choice, SecondCluster | NarrowLink) { 6 } else { 2 })
+            }
             _ => chance.once_in(if FAULTS.contains(&choice) { 3 } else { 2 }),
         };
         let has_needs = choice.needs().is_none_or(|it| chosen.contains(&it));

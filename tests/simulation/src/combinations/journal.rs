@@ -39,6 +39,8 @@ pub struct Journal {
     pub stored: BTreeSet<Id>,
     /// The inputs that an offset reset has reported, or that the operator has given up.
     pub given_up: BTreeSet<Id>,
+    /// The inputs that a seek has asked for again, because the record that the operator meant had succeeded meanwhile.
+    rewound: BTreeSet<Id>,
     /// How often the policy has skipped each input.
     skipped: BTreeMap<Id, usize>,
     pub excuses: Vec<(Excuse, RangeInclusive<Instant>)>,
@@ -90,7 +92,7 @@ pub fn check(scene: &Scene) -> Result<(), String> {
         if settled > 0 && !journal.failed.contains(&id) {
             return Err(format!("innocent: the policy has settled {id}, which has never failed"));
         }
-        if scene.has(Transactions) && outputs + letters > 1 {
+        if scene.has(Transactions) && outputs + letters > 1 && !journal.rewound.contains(&id) {
             return Err(format!("committed twice: {id} has {outputs} outputs and {letters} dead letters"));
         }
         if settled > 1 && !has_lost_progress {
@@ -117,6 +119,14 @@ impl<S: Subscriber> Layer<S> for Reports {
                 let partition = partition_named(text("partition")).filter(|it| &*it.topic == INPUT);
                 if let (Some(key), Some(new), Some(skipped)) = (partition, number("new"), number("skipped")) {
                     self.0.journal().given_up.extend((new - skipped..new).map(|it| Id(key.partition, it)));
+                }
+            }
+            "position set" if text("why").contains("seek") => {
+                if let (Some(key), Some(new), Some(old)) =
+                    (partition_named(text("partition")), number("new"), number("old"))
+                {
+                    let rewound = Vec::from_iter((new..old).filter_map(|it| self.0.id_at(&key, it)));
+                    self.0.journal().rewound.extend(rewound);
                 }
             }
             "the record is skipped by the failure policy" => {

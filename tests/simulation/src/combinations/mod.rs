@@ -6,21 +6,22 @@
 mod application;
 mod choices;
 mod journal;
+mod mirror;
 mod operator;
 mod summing;
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use kafka_troupe_actors::chaos::Vanish;
 use kafka_troupe_actors::testkit::{Fate, Generation, MemoryBrokers, StoredRecord};
 use kafka_troupe_actors::{ConsumerHandle, ConsumerSystem, Record};
-use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::kafka::frame::ApiKey;
+use kafka_troupe_proto::{ErrorCode, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use crate::chance::Chance;
@@ -31,6 +32,7 @@ use application::{Application, WIDTH};
 pub use choices::{Choice, unmet_pairs};
 pub use journal::Reports;
 use journal::{Excuse, Journal};
+use mirror::Mirror;
 
 /// The first seed that combines a way to consume with policies, features and faults.
 pub const COMBINATION_SEEDS: u64 = 120_000_000_000;
@@ -81,6 +83,7 @@ pub struct Scene {
     brokers: MemoryBrokers,
     calm_at: Instant,
     journal: Mutex<Journal>,
+    mirror: OnceLock<Mirror>,
 }
 
 struct Member {
@@ -92,7 +95,7 @@ struct Member {
 impl Scene {
     pub fn new(seed: u64, trace: Trace) -> Arc<Self> {
         let (chance, brokers) = (Chance::new(seed, 0), MemoryBrokers::new(1));
-        let choices = choices::draw(&chance);
+        let choices = choices::draw(&chance, &Chance::new(seed, 2));
         trace.log(format_args!("{choices:?}"));
         brokers.set_generation(0, Generation::Kafka4);
         brokers.set_consumer_session(Duration::from_secs(10), Duration::from_secs(2));
@@ -105,7 +108,16 @@ impl Scene {
         let mut journal = Journal::default();
         journal.met.extend(choices.iter().filter(|it| !choices::FAULTS.contains(it)));
         let calm_at = Instant::now() + TROUBLED;
-        Arc::new(Self { seed, choices, chance, trace, brokers, calm_at, journal: journal.into() })
+        Arc::new(Self {
+            seed,
+            choices,
+            chance,
+            trace,
+            brokers,
+            calm_at,
+            journal: journal.into(),
+            mirror: OnceLock::new(),
+        })
     }
 
     pub fn journal(&self) -> MutexGuard<'_, Journal> {
@@ -203,8 +215,18 @@ impl Scene {
     /// Adds a second member, or shuts the older of two down.
     async fn hand_over(self: &Arc<Self>, members: &mut Vec<Member>) -> Result<(), String> {
         // a hand-over repeats nothing unless a record, its output or a flush is unfinished
-        let delays =
-            [ByKey, StartAt, Timers, HungCalls, FailingCalls, PanickingCalls, SlowWrites, RejectedWrites];
+        let delays = [
+            ByKey,
+            StartAt,
+            Timers,
+            HungCalls,
+            FailingCalls,
+            PanickingCalls,
+            SlowWrites,
+            RejectedWrites,
+            NarrowLink,
+            LetterOutages,
+        ];
         if delays.into_iter().any(|it| self.has(it)) {
             self.journal().excuse(Excuse::LostProgress, Instant::now(), REBALANCE);
         }
@@ -245,8 +267,23 @@ impl Scene {
             Some(it) if request.api == ApiKey::Produce.code() && it.is_troubled() && it.meets(SlowWrites) => {
                 Fate::ApplyLate(it.chance.millis(100, 1_500))
             }
+            // the output of deferred records commits together, and may not fit on that link
+            Some(it)
+                if request.api == ApiKey::Produce.code()
+                    && (it.is_troubled() || !it.has(Deferral))
+                    && it.meets(NarrowLink) =>
+            {
+                let padding = request.body.iter().filter(|byte| **byte == b'.').count();
+                Fate::ApplyLate(Duration::from_micros(1_500) * padding as u32)
+            }
             _ => Fate::Respond,
         });
+    }
+
+    fn refuse_letters(&self, are_refused: bool) {
+        for topic in [DEAD_LETTERS, RETRIES] {
+            self.brokers.refuse_produce(topic, are_refused.then_some(ErrorCode::NotEnoughReplicas));
+        }
     }
 
     /// The partitions that have uncommitted records.
@@ -268,6 +305,10 @@ impl Scene {
             keys.iter().cycle().take(4 * PARTITIONS).for_each(|key| self.produce(key, 10));
         }
         self.delay_writes();
+        if self.has(SecondCluster) {
+            let mirror = Mirror::start(Chance::new(self.seed, 3)).await?;
+            self.mirror.get_or_init(|| mirror);
+        }
         let mut members = vec![self.join().await?];
         while self.is_troubled() {
             sleep(self.chance.millis(20, 1_000)).await;
@@ -284,9 +325,11 @@ impl Scene {
                     self.meets(Aborts);
                     self.journal().excuse(Excuse::LostProgress, Instant::now(), Duration::from_secs(5));
                 }
+                draw @ 14.. if self.meets(LetterOutages) => self.refuse_letters(draw < 19),
                 _ => {}
             }
         }
+        self.refuse_letters(false);
         while !self.unfinished().is_empty() {
             if self.calm_at.elapsed() >= RECOVERY_TIMEOUT {
                 return Err(format!("stalled: {}", self.unfinished().join("; ")));
@@ -296,6 +339,7 @@ impl Scene {
         for member in members {
             member.handle.shutdown().await;
         }
+        self.mirror.get().map_or(Ok(()), Mirror::check)?;
         journal::check(self)
     }
 }

@@ -64,7 +64,8 @@ fn check_memory(app: &Application, status: &Status) {
     let scene = &app.scene;
     // the writer still counts the unanswered batches of claims that have ended
     let writer = status.output.as_ref().filter(|_| scene.journal().excuses.is_empty());
-    let in_writer = writer.map_or(0, |it| it.unstored_records as usize);
+    let in_writer =
+        writer.map_or(0, |it| it.unstored_records.min(it.unstored_bytes / OUTPUT_BYTES as u64) as usize);
     let held = in_writer + app.waiting_outputs.load(SeqCst);
     let calls = if scene.has(PartitionActor) { 1 } else { WIDTH } * PARTITIONS;
     let bound = status.streams.len() * (MAX_OUTPUT_BYTES / OUTPUT_BYTES + calls);

@@ -1,0 +1,181 @@
+//! Refusals that a plain retry would meet for ever.
+
+use kafka_protocol::messages::ProduceRequest;
+use kafka_protocol::protocol::Decodable as _;
+use kafka_troupe::LetterFormat;
+
+use super::attempts::KINDS;
+use super::letters::{DEAD, lettering, letters};
+use super::progress::{actors, emit, emitted};
+use super::transactions::{ON, once, run_exactly_once, transactions};
+use super::*;
+
+/// Refuses each Produce request whose first batch `is_refused`, and records those.
+fn refuse(cluster: &TestCluster, code: i16, is_refused: fn(&[u8]) -> bool) -> Recorder<()> {
+    let (refusals, sink) = Recorder::pair();
+    cluster.brokers().set_script(move |it| {
+        let request = || ProduceRequest::decode(&mut it.body.clone(), it.version).unwrap();
+        let batch = || request().topic_data[0].partition_data[0].records.clone().unwrap();
+        if it.api != ApiKey::Produce.code() || !is_refused(&batch()) {
+            return Fate::Respond;
+        }
+        sink.push(());
+        Fate::RefuseProduce(code, "")
+    });
+    refusals
+}
+
+fn noise(bytes: usize) -> Vec<u8> {
+    let mut noise = vec![0; bytes];
+    fastrand::Rng::with_seed(bytes as u64).fill(&mut noise);
+    noise
+}
+
+#[test]
+fn a_broker_without_compression_gets_uncompressed_letters() {
+    for (codec, code, mode) in [("none", 43, QUICK_COMMIT), ("lz4", 43, QUICK_COMMIT), ("zstd", 76, ON)] {
+        run_exactly_once(async |cluster| {
+            cluster.create_topic(DEAD, 1);
+            let refusals = refuse(cluster, code, |batch| batch[22] & 7 != 0);
+            produce(cluster, &[&"x".repeat(5_000)]);
+            let failing = KINDS[0](lettering(), Arc::new(|_| Err("bad".into())));
+            let member = start(cluster, &[("compression.type", codec), mode], failing).await;
+            group(cluster).until_committed("orders").await;
+            assert_eq!(
+                (letters(cluster, DEAD), refusals.count()),
+                (vec![0], usize::from(codec != "none")),
+                "{codec}"
+            );
+            assert_eq!(member.status().await.unwrap().output.unwrap().is_idempotent, Some(true), "{codec}");
+        });
+    }
+}
+
+#[test]
+fn a_broker_that_refuses_a_raised_epoch_gets_a_new_producer_id() {
+    for code in [90, 49, 47, 45, 59] {
+        run_pipeline(async |cluster| {
+            let refusals = refuse(cluster, code, |batch| batch[51..53] != [0, 0]);
+            let producer = kafka_troupe::Producer::in_memory(
+                kafka_troupe::ProducerConfig::builder().bootstrap_servers("broker-0:9092"),
+                cluster.brokers().clone(),
+            )
+            .await
+            .unwrap();
+            for value in ["first", "after a pause", "after another"] {
+                producer.send(Outgoing::to(OUT).value(value)).await.unwrap();
+                sleep(secs(61)).await;
+            }
+            assert_eq!((output(cluster).len(), refusals.count()), (3, 1), "error {code}");
+        });
+    }
+}
+
+#[test]
+fn a_failed_verification_is_no_warning_of_missing_replicas() {
+    const UNVERIFIED: Fate = Fate::RefuseProduce(
+        19,
+        "Unable to verify the partition has been added to the transaction. Underlying error: NETWORK_EXCEPTION",
+    );
+    run_exactly_once(async |cluster| {
+        let (member, _) = start_with(cluster, &[ON], copying).await;
+        let (log, _guard) = Log::begin();
+        once(cluster, ApiKey::Produce, UNVERIFIED);
+        produce(cluster, &["x"]);
+        group(cluster).until_committed("orders").await;
+        assert_eq!(log.lines().find(|it| it.contains("WARN")), None);
+        cluster
+            .brokers()
+            .set_script(|it| if it.api == ApiKey::Produce.code() { UNVERIFIED } else { Fate::Respond });
+        produce(cluster, &["x"]);
+        sleep(secs(12)).await;
+        assert_mentions(&transactions(&member).await.last_abort.unwrap(), &["NETWORK_EXCEPTION"]);
+    });
+}
+
+#[test]
+fn a_policy_settles_the_inputs_of_rejected_output_and_no_others() {
+    let modes = [(QUICK_COMMIT, true), (ON, true), (QUICK_COMMIT, false), (ON, false)];
+    for (kind, (mode, has_letters)) in (0..=KINDS.len()).flat_map(|kind| modes.map(|mode| (kind, mode))) {
+        println!("kind {kind}, {mode:?}, letters: {has_letters}");
+        run_exactly_once(async |cluster| {
+            [(DEAD, 1), (OUT, 2)].into_iter().for_each(|(topic, count)| cluster.create_topic(topic, count));
+            cluster.brokers().set_max_message_bytes(OUT, 2_000);
+            produce_batch(cluster, &["x", "large", "x", "large", "large", "x"]);
+            let then = if has_letters { Then::DeadLetter(DEAD.into()) } else { Then::Skip };
+            let topic = topic().on_failure(retry(0).rejected_output(then));
+            let subscribe = |out| match KINDS.get(kind) {
+                Some(kind) => kind(topic, Arc::new(move |it| emit(&out, it))),
+                None => actors(topic, |_| Some(0), move |_, it| emit(&out, it)),
+            };
+            let (member, _) = start_with(cluster, &[mode], subscribe).await;
+            let mut outputs = emitted(cluster).await;
+            // without transactions, a handler that may summarise records receives them again
+            outputs.dedup_by(|a, b| a == b && mode != ON && kind > 0);
+            assert_eq!(outputs, [0, 2, 5]);
+            let mut letters = letters(cluster, DEAD);
+            letters.sort_unstable();
+            let settled = (letters, status(&member).await.streams[0].skipped);
+            assert_eq!(settled, if has_letters { (vec![1, 3, 4], 0) } else { (vec![], 3) });
+            for letter in cluster.records(DEAD).iter().map(|it| it.dead_letter().unwrap()) {
+                assert!(
+                    letter.value() == b"large" && letter.reason.contains("max.message.bytes"),
+                    "{letter:?}"
+                );
+            }
+            assert_eq!(member.health().await, Health::Healthy);
+        });
+    }
+}
+
+#[test]
+fn a_letter_that_is_too_large_is_abridged_and_then_follows_the_policy() {
+    for (format, mode) in [
+        (LetterFormat::Envelope, QUICK_COMMIT),
+        (LetterFormat::Spring, QUICK_COMMIT),
+        (LetterFormat::Envelope, ON),
+    ] {
+        run_exactly_once(async |cluster| {
+            [DEAD, "roomy"].iter().for_each(|topic| cluster.create_topic(topic, 1));
+            cluster.brokers().set_max_message_bytes(DEAD, 5_000);
+            for bytes in [4_000, 4_990, 10] {
+                cluster.produce("orders", TestRecord::value(noise(bytes)));
+            }
+            let policy = retry(0).then(Then::DeadLetter(DEAD.into())).letters(format);
+            let topic = topic().on_failure(policy.rejected_output(Then::DeadLetter("roomy".into())));
+            let failing = KINDS[0](topic, Arc::new(|_| Err(format!("bad {:?}", noise(1_500)).into())));
+            let _member = start(cluster, &[mode], failing).await;
+            group(cluster).until_committed("orders").await;
+            assert_eq!(
+                (letters(cluster, DEAD), letters(cluster, "roomy")),
+                (vec![0, 2], vec![1]),
+                "{format:?} {mode:?}"
+            );
+            for (topic, bytes) in [(DEAD, 4_000), ("roomy", 4_990)] {
+                let letter = cluster.records(topic)[0].dead_letter().unwrap();
+                assert!(
+                    letter.value() == noise(bytes) && letter.reason.starts_with("bad ["),
+                    "{format:?} {mode:?}"
+                );
+            }
+        });
+    }
+}
+
+#[test]
+fn the_backoff_of_rejected_output_grows_although_each_attempt_blames_another_input() {
+    run_exactly_once(async |cluster| {
+        cluster.brokers().set_max_message_bytes(OUT, 2_000);
+        produce_batch(cluster, &["large"; 30]);
+        let calls = Recorder::default();
+        let subscribe = |out| {
+            topic().handle_batches_async(30, async move |batch| {
+                calls.push(());
+                emit(&out, &batch.records().nth(calls.count()).unwrap())
+            })
+        };
+        let (member, _) = start_with(cluster, &[ON], subscribe).await;
+        sleep(secs(40)).await;
+        assert_eq!(transactions(&member).await.aborted, 5);
+    });
+}
