@@ -266,7 +266,7 @@ declare! {
         }
         compression_type: String {
             "compression.type", "none, gzip, snappy, lz4 or zstd", default "none";
-            "The codec of the records of an `Output` or a `Producer`, and of dead letters and retries. gzip replaces zstd for brokers before 2.1, and lz4 for brokers before 0.10. A single record that its topic refuses as too large is tried once more with gzip. Checked when a `Producer` or a member with an `Output` starts."
+            "The codec of the records of an `Output` or a `Producer`, and of dead letters and retries. gzip replaces zstd for brokers before 2.1, and lz4 for brokers before 0.10. A broker that refuses compression gets uncompressed records. Checked when a `Producer` or a member with an `Output` starts."
         }
         partitioner: String {
             "partitioner", "murmur2_random or consistent_random", default "murmur2_random";

@@ -175,12 +175,25 @@ impl<'a> Outgoing<'a> {
         self.headers.iter().any(|(its, _)| its.eq_ignore_ascii_case(name.as_bytes()))
     }
 
+    /// The bytes of the key, the value and the headers.
+    #[inline]
+    fn bytes(&self) -> usize {
+        let length = |field: &Field<'_>| field.as_deref().map_or(0, <[u8]>::len);
+        let headers = self.headers.iter().map(|(name, value)| 2 + name.len() + length(value));
+        length(&self.key) + length(&self.value) + headers.sum::<usize>()
+    }
+
+    /// The most bytes that [`encode`](Self::encode) appends.
+    #[inline]
+    pub fn encoded_limit(&self) -> usize {
+        const LENGTH: usize = 5;
+        HEAD + self.topic.len() + self.bytes() + LENGTH * (3 + 2 * self.headers.len())
+    }
+
     /// Refuses a record that no broker would accept, or whose key, value and headers exceed `limit` bytes.
     #[inline]
     pub fn check(&self, limit: usize) -> Result<(), OutputProblem> {
-        let length = |field: &Field<'_>| field.as_deref().map_or(0, <[u8]>::len);
-        let headers = self.headers.iter().map(|(name, value)| 2 + name.len() + length(value));
-        let bytes = length(&self.key) + length(&self.value) + headers.sum::<usize>();
+        let bytes = self.bytes();
         let why = match self.target {
             _ if bytes > limit => return Err(OutputProblem::AboveLimit { bytes, limit }),
             _ if !is_topic_name(&self.topic) => TOPIC_NAME_RULE,

@@ -1,4 +1,4 @@
-//! A record is acknowledged only after its dead letter is written.
+//! A record is committed only after its dead letter is written.
 
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::schemas::status::v1::UnwrittenLetter;
@@ -16,13 +16,14 @@ fn letters(cluster: &TestCluster) -> Vec<DeadLetter> {
 }
 
 #[test]
-fn a_record_is_acknowledged_when_its_dead_letter_is_written() {
+fn a_record_is_committed_when_its_dead_letter_is_written() {
     run(async |cluster| {
         cluster.create_topic(DEAD, 1);
         let script = Script::on("bad", Action::Fail);
         produce_batch(cluster, &["0", "bad", "2"]);
         let (handle, seen) = scripted(cluster, policy(1), &script).await;
         assert_eq!(seen.take(4).await, ["0", "bad", "bad", "2"]);
+        group(cluster).until_handled("orders").await;
         let letter = letters(cluster).remove(0);
         assert_eq!((&*letter.topic, letter.partition, letter.offset, letter.attempts), ("orders", 0, 1, 2));
         assert_eq!((letter.value.as_deref(), &*letter.reason), (Some(&b"bad"[..]), "bad is bad"));
@@ -45,10 +46,10 @@ fn a_dead_letter_survives_a_writer_panic() {
             crash(&handle, "dead-letter-writer");
             sleep(millis(300)).await;
         }
-        let lost = status(&handle).await;
-        assert_eq!((lost.partitions[0].acked, letters(cluster).len()), (1, 0));
+        assert_eq!((unwritten(&handle).await.len(), letters(cluster).len()), (1, 0));
         cluster.brokers().refuse_produce(DEAD, None);
-        assert_eq!(seen.take(1).await, ["2"]);
+        group(cluster).until_handled("orders").await;
+        assert_eq!(seen.unread(), ["2"]);
         let offsets: Vec<_> = letters(cluster).iter().map(|letter| letter.offset).collect();
         assert_eq!(offsets, [1]);
         assert_eq!(actor(&handle, "dead-letter-writer").await.restarts, 3);
@@ -159,7 +160,7 @@ fn a_shutdown_does_not_commit_past_an_unwritten_dead_letter() {
         produce_batch(cluster, &["0", "bad", "2"]);
         // there is no such topic
         let (handle, seen) = scripted(cluster, policy(0), &script).await;
-        assert_eq!(seen.settled().await, ["0", "bad"]);
+        assert_eq!(seen.settled().await, ["0", "bad", "2"]);
         assert_eq!(shut_down(cluster, &handle).await, Some(1));
     });
 }
@@ -204,6 +205,7 @@ fn a_batch_error_at_one_record_dead_letters_only_that_record() {
         });
         let handle = start(cluster, &[], topic().on_failure(policy(0)).handle_batches(10, make)).await;
         assert_eq!(seen.take(5).await, ["0", "x", "2", "y", "4"]);
+        group(cluster).until_handled("orders").await;
         let offsets: Vec<_> = letters(cluster).iter().map(|letter| letter.offset).collect();
         assert_eq!(offsets, [1, 3]);
         assert_eq!(shut_down(cluster, &handle).await, Some(5));

@@ -170,7 +170,8 @@ fn check_that_failures_delay_no_other(ways: &[Way], failing: i32, properties: &[
                 fill(cluster, failing, "good", 10, 10);
                 sleep(secs(4)).await;
                 assert_eq!(work.offsets(failing), Vec::from_iter(0..100), "{way:?}, {policy:?}");
-                assert_eq!(status(&handle).await.partitions[0].acked, 0);
+                handle.commit().await.unwrap().all().unwrap();
+                assert_eq!(committed(cluster, 0), Some(0));
 
                 work.is_repaired.store(true, SeqCst);
                 cluster.create_topic("dead", 1);

@@ -111,7 +111,7 @@ fn panics_are_counted_separately_for_each_record() {
 }
 
 #[test]
-fn a_dead_letter_is_written_before_later_records_are_acknowledged() {
+fn a_dead_letter_is_written_before_later_records_are_committed() {
     for limit in limits(8) {
         run(async |cluster| {
             produce_keyed(cluster, 0, 60, 7);
@@ -122,8 +122,7 @@ fn a_dead_letter_is_written_before_later_records_are_acknowledged() {
                 working_under(cluster, policy, limit, fails_at_33(Arc::default()), &SMALL).await;
             sleep(secs(30)).await;
             assert_eq!(committed(cluster, 0), Some(33));
-            // by key, 40 and 47 wait for it
-            assert_eq!(journal.order().len(), if limit.is_by_key() { 57 } else { 59 });
+            assert_eq!(journal.order().len(), 59);
             cluster.create_topic("orders.dead", 1);
             until("every record is committed", || committed(cluster, 0) == Some(60)).await;
             let dead = TopicPartition::new("orders.dead", 0);

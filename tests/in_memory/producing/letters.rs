@@ -47,8 +47,10 @@ fn a_partition_continues_while_its_commit_waits_for_the_letters() {
             sleep(secs(5)).await;
             assert!(handled.all().contains(&4) && committed(cluster, 0) <= Some(1), "kind {index}");
             assert_eq!(status(&member).await.streams[0].dead_letters, 0, "kind {index}");
-            assert_eq!(recover(cluster).await, [1, 3], "kind {index}");
-            assert_eq!(status(&member).await.streams[0].dead_letters, 2, "kind {index}");
+            // that batch handler does not name the failed record
+            let failed = if index == 2 { vec![0, 1, 2, 3] } else { vec![1, 3] };
+            assert_eq!(recover(cluster).await, failed, "kind {index}");
+            assert_eq!(status(&member).await.streams[0].dead_letters, failed.len() as u64, "kind {index}");
         });
     }
 }

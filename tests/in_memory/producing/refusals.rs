@@ -56,12 +56,7 @@ fn a_broker_that_refuses_a_raised_epoch_gets_a_new_producer_id() {
     for code in [90, 49, 47, 45, 59] {
         run_pipeline(async |cluster| {
             let refusals = refuse(cluster, code, |batch| batch[51..53] != [0, 0]);
-            let producer = kafka_troupe::Producer::in_memory(
-                kafka_troupe::ProducerConfig::builder().bootstrap_servers("broker-0:9092"),
-                cluster.brokers().clone(),
-            )
-            .await
-            .unwrap();
+            let producer = cluster.producer().await;
             for value in ["first", "after a pause", "after another"] {
                 producer.send(Outgoing::to(OUT).value(value)).await.unwrap();
                 sleep(secs(61)).await;
@@ -111,7 +106,7 @@ fn a_policy_settles_the_inputs_of_rejected_output_and_no_others() {
             let (member, _) = start_with(cluster, &[mode], subscribe).await;
             let mut outputs = emitted(cluster).await;
             // without transactions, a handler that may summarise records receives them again
-            outputs.dedup_by(|a, b| a == b && mode != ON && kind > 0);
+            outputs.dedup_by(|a, b| a == b && mode != ON && kind > 1);
             assert_eq!(outputs, [0, 2, 5]);
             let mut letters = letters(cluster, DEAD);
             letters.sort_unstable();

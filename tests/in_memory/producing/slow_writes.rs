@@ -9,7 +9,7 @@ use super::*;
 const KIB: usize = 1 << 10;
 static VALUE: [u8; 32 * KIB] = [0; _];
 
-/// What limits the bytes per second.
+/// What limits the bytes per second of each of the two brokers.
 #[derive(Clone, Copy, Debug)]
 enum Limit {
     Quota(usize),
@@ -18,10 +18,10 @@ enum Limit {
 
 fn limit(cluster: &TestCluster, limit: Limit) {
     let (Limit::Quota(rate) | Limit::Link(rate)) = limit;
-    let quota = Quota::new(rate);
+    let quotas = [(); 2].map(|()| Quota::new(rate));
     cluster.brokers().set_script(move |request| match limit {
         _ if request.api != ApiKey::Produce.code() => Fate::Respond,
-        Limit::Quota(_) => quota.charge(request),
+        Limit::Quota(_) => quotas[request.broker as usize].charge(request),
         Limit::Link(_) => Fate::ApplyLate(Duration::from_secs_f64(request.body.len() as f64 / rate as f64)),
     });
 }
@@ -51,7 +51,7 @@ async fn until_committed(cluster: &TestCluster, partition: i32, end: usize) {
 /// The time that a backlog of 30 s takes, and its transactions.
 fn drain(slow: Limit, partitions: usize, properties: &[Property]) -> (Duration, Option<TransactionStatus>) {
     let (Limit::Quota(rate) | Limit::Link(rate)) = slow;
-    let (count, mut result) = (30 * rate / VALUE.len(), None);
+    let (count, mut result) = (30 * rate * partitions.min(2) / VALUE.len(), None);
     run_exactly_once(async |cluster| {
         cluster.create_topic(OUT, partitions);
         cluster.brokers().set_pace(Arc::new(|| millis(5)));

@@ -60,6 +60,12 @@ impl Pool {
     }
 }
 
+impl Cluster {
+    pub(crate) fn close_idle_connections(&self) {
+        lock(&self.pool.0).clear();
+    }
+}
+
 /// A borrowed connection. Dropping it returns it to the pool, unless a request on it has failed or is unanswered.
 pub(crate) struct Connection {
     pub(crate) broker: BrokerAddress,

@@ -91,7 +91,7 @@ impl Failed {
     }
 }
 
-/// The records of a [`Producer`](crate::Producer) that have failed, and whose errors no caller has received.
+/// The records of a [`Producer`](crate::Producer) that have failed, as a flush or a close reports them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{not_stored} records were not stored, and {in_doubt} more may not have been; the last error: {last_error}"
@@ -114,9 +114,30 @@ impl Undelivered {
         }
     }
 
-    /// Fails with the records that were counted after `earlier`, if there are any.
-    pub(crate) fn since(&self, earlier: &Self) -> Result<(), Self> {
-        let (not_stored, in_doubt) = (self.not_stored - earlier.not_stored, self.in_doubt - earlier.in_doubt);
-        if not_stored + in_doubt == 0 { Ok(()) } else { Err(Self { not_stored, in_doubt, ..self.clone() }) }
+    /// The records that were counted after `earlier`.
+    pub(crate) fn since(self, earlier: &Self) -> Self {
+        Self {
+            not_stored: self.not_stored - earlier.not_stored,
+            in_doubt: self.in_doubt - earlier.in_doubt,
+            ..self
+        }
+    }
+
+    /// Whether this count was taken no earlier than `other`.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        self.not_stored >= other.not_stored && self.in_doubt >= other.in_doubt
+    }
+
+    /// These records and the `earlier` ones.
+    pub(crate) fn and(self, earlier: &Self) -> Self {
+        Self {
+            not_stored: self.not_stored + earlier.not_stored,
+            in_doubt: self.in_doubt + earlier.in_doubt,
+            ..self
+        }
+    }
+
+    pub(crate) fn into_result(self) -> Result<(), Self> {
+        if self.not_stored + self.in_doubt == 0 { Ok(()) } else { Err(self) }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::future::join_all;
 use kafka_troupe_proto::kafka::init_producer_id::InitProducerIdRequest;
-use kafka_troupe_proto::kafka::produce::{ProduceRequest, ProduceResponse};
+use kafka_troupe_proto::kafka::produce::{ProduceRequest, ProduceResponse, magic_of};
 use kafka_troupe_proto::producer::{Leaders, Outcome, RecordSet, Sending};
 use kafka_troupe_proto::{Compression, ErrorCode, OutputProblem as Problem, TopicPartition};
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -146,7 +146,11 @@ impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
             .zip(&sets)
             .map(|(it, set)| (&it.partition, set.as_ref().map(|set| set.parts(&it.batch))));
         let sent: Vec<_> = parts.clone().filter_map(|(key, parts)| Some((key, parts.ok()?))).collect();
-        let id = if sent.is_empty() {
+        let id = if magic_of(version) < 2 && batches.iter().any(|it| it.sequence.is_some()) {
+            // A cluster that gives producer ids has no such broker, so lost connections have misled the negotiation. This
+            // error ends the connection; writing without the sequences could duplicate a batch.
+            connection.version_of::<InitProducerIdRequest>().map(|_| None)
+        } else if sent.is_empty() {
             Ok(None)
         } else {
             connection.send_produce(version, id, &sent).await.map(Some)

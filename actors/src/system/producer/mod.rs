@@ -63,6 +63,8 @@ struct Running {
     admission: Admission,
     config: ProducerConfig,
     supervisor: Addr<Supervisor>,
+    /// The failures that any clone has returned.
+    reported: Mutex<Undelivered>,
     /// `None` if the actors run on the caller's thread.
     exit: Option<Arc<Exit>>,
 }
@@ -142,7 +144,14 @@ impl Producer {
     ) -> Self {
         let admission = Admission::new(Arc::clone(&shared.buffer), config.max_block());
         Self {
-            running: Arc::new(Running { shared, admission, config, supervisor, exit }),
+            running: Arc::new(Running {
+                shared,
+                admission,
+                config,
+                supervisor,
+                reported: Mutex::default(),
+                exit,
+            }),
             reported: Mutex::default(),
         }
     }
@@ -182,6 +191,7 @@ async fn prepare(config: &ProducerConfig, transport: Transport) -> Result<Arc<Sh
         linger: config.output_linger,
         max_bytes: config.output_max_bytes as usize,
         delivery_timeout,
+        expiry: "delivery.timeout.ms has passed",
     };
     let buffer = Buffer::new(Slot::default(), limits);
     let writer = WriterSetup::of(&buffer, ClusterClient::new(&brokers, connect), settings);
@@ -227,25 +237,29 @@ impl Producer {
     pub async fn flush(&self) -> Result<(), Undelivered> {
         let earlier = lock(&self.reported).clone();
         self.running.shared.flushed().await;
-        self.report_since(&earlier)
+        let failed = self.running.shared.buffer.unobserved();
+        lock(&self.reported).clone_from(&failed);
+        // a younger clone does not return the failures that preceded it
+        let mut by_any = lock(&self.running.reported);
+        if by_any.covers(&earlier) {
+            by_any.clone_from(&failed);
+        }
+        failed.since(&earlier).into_result()
     }
 
     /// Refuses further records from all clones, waits up to `within` for the enqueued ones, and fails those that remain.
     /// The producer closes even if the future is dropped after its first poll.
     ///
     /// # Errors
-    /// Counts the failed records whose [`Delivery`] was dropped, like [`flush`](Self::flush).
+    /// Counts the records that fail meanwhile, and earlier failures that neither a [`Delivery`] nor a flush has returned.
     pub async fn close(&self, within: Duration) -> Result<(), Undelivered> {
-        let earlier = lock(&self.reported).clone();
+        let Running { shared, reported, .. } = &*self.running;
+        let (returned, failed) = (lock(reported).clone(), shared.buffer.failures());
+        let earlier = shared.buffer.unobserved().since(&returned);
         self.running.close(within);
-        self.running.shared.ended().await;
-        self.report_since(&earlier)
-    }
-
-    fn report_since(&self, earlier: &Undelivered) -> Result<(), Undelivered> {
-        let mut reported = lock(&self.reported);
-        *reported = self.running.shared.buffer.unobserved();
-        reported.since(earlier)
+        shared.ended().await;
+        *lock(reported) = shared.buffer.unobserved();
+        shared.buffer.failures().since(&failed).and(&earlier).into_result()
     }
 
     /// Returns the producer's state and counters.

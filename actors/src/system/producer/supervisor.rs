@@ -145,6 +145,7 @@ impl Drop for Supervisor {
     fn drop(&mut self) {
         self.shared.buffer.close(OutputProblem::Closed);
         self.shared.writer.stop("the producer was closed");
+        self.shared.writer.client.cluster.close_idle_connections();
         self.shared.has_ended.send_replace(true);
         self.system.iter().for_each(System::stop);
     }

@@ -41,12 +41,18 @@ pub(crate) struct Limits {
     pub(crate) linger: Duration,
     pub(crate) max_bytes: usize,
     pub(crate) delivery_timeout: Duration,
+    /// What the error of a record says after that time.
+    pub(crate) expiry: &'static str,
 }
 
 impl Limits {
     /// For callers that each await their record, and so bound the memory themselves. The timeout is the Java producer's.
-    pub(crate) const AWAITED: Self =
-        Self { linger: Duration::ZERO, max_bytes: usize::MAX, delivery_timeout: Duration::from_secs(120) };
+    pub(crate) const AWAITED: Self = Self {
+        linger: Duration::ZERO,
+        max_bytes: usize::MAX,
+        delivery_timeout: Duration::from_secs(120),
+        expiry: "two minutes have passed",
+    };
 }
 
 pub(crate) struct Buffer {
@@ -112,7 +118,8 @@ impl Buffer {
         record: &Outgoing<'_>,
     ) -> Option<Result<Delivery, OutputProblem>> {
         let state = lock(&self.state);
-        if state.closed.is_none() && state.unsettled.bytes() >= self.limits.max_bytes {
+        if state.closed.is_none() && !state.unsettled.has_room(record.encoded_limit(), self.limits.max_bytes)
+        {
             self.hurry(state);
             return None;
         }
@@ -314,7 +321,9 @@ impl Buffer {
             state.failed.add(&failed, settled.records);
             state.unobserved.add(&failed, settled.unobserved);
             if settled.unobserved > 0 {
-                tracing::error!(error = %failed.error(), "{} records were not delivered", settled.unobserved);
+                let records = settled.unobserved;
+                let (not_stored, in_doubt) = if may_be_stored { (0, records) } else { (records, 0) };
+                tracing::error!(not_stored, in_doubt, error = %failed.error(), "{records} records were not delivered");
             }
             wakers.extend(settled.wakers);
         }
@@ -368,7 +377,7 @@ impl Source for Buffer {
         ledger.push(Ticket { sender: SENDER, number: first }, &blocks);
         has_orphans.then(|| self.drop_orphans(ledger));
         if !self.is_settled(expired) {
-            self.expire(ledger, expired, "the delivery timeout has passed");
+            self.expire(ledger, expired, self.limits.expiry);
         }
         blocks.retain(|it| it.capacity() == BLOCK.1);
         blocks.iter_mut().for_each(Vec::clear);

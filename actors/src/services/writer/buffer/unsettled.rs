@@ -65,6 +65,17 @@ impl Unsettled {
         self.bytes
     }
 
+    /// Whether a further record stays within `limit`. A larger record fits when it is the only one.
+    #[inline]
+    pub(super) fn has_room(&self, size: usize, limit: usize) -> bool {
+        self.bytes == 0 || self.bytes + self.cost(size) <= limit
+    }
+
+    #[inline]
+    fn cost(&self, size: usize) -> usize {
+        size + OVERHEAD + if (self.next + 1).is_multiple_of(PAGE) { PAGE_BYTES } else { 0 }
+    }
+
     pub(super) fn is_open(&self, number: u64) -> bool {
         self.pages.get(&(number / PAGE)).is_some_and(|it| it.open & bit(number) != 0)
     }
@@ -98,6 +109,7 @@ impl Unsettled {
     #[inline]
     pub(super) fn open(&mut self, size: usize, new_page: impl FnOnce() -> Arc<Page>) -> Delivery {
         let number = self.next;
+        self.bytes += self.cost(size);
         let entry = match self.pages.last_entry().filter(|_| !number.is_multiple_of(PAGE)) {
             Some(last) => last.into_mut(),
             None => {
@@ -108,7 +120,6 @@ impl Unsettled {
         entry.sizes[(number % PAGE) as usize] = size as u32;
         entry.open |= bit(number);
         self.next += 1;
-        self.bytes += size + OVERHEAD + if self.next.is_multiple_of(PAGE) { PAGE_BYTES } else { 0 };
         Delivery::new(Arc::clone(&entry.page), number)
     }
 
