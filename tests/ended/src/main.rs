@@ -1,8 +1,10 @@
-//! A process with members that ends in a chosen way. It prints each handled record, and finally what has leaked.
+//! A process with members or a producer that ends in a chosen way. With members, it prints each handled record, and
+//! finally what has leaked.
 //!
 //! Arguments: how it ends (after `slow-` for handlers that block), the topic, KEY=VALUE properties.
 
 mod left;
+mod producing;
 mod ways;
 
 use std::io::Write as _;
@@ -12,7 +14,9 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, StartError};
+use kafka_troupe::{
+    ConsumerConfig, ConsumerConfigBuilder, ConsumerHandle, ConsumerSystem, HandlerResult, Record, StartError,
+};
 use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
 
@@ -48,10 +52,12 @@ impl Told {
     }
 
     fn config(&self, name: &str) -> ConsumerConfig {
-        let config = ConsumerConfig::builder().property("consumer.id", name);
+        self.settings().property("consumer.id", name).build().expect("a good configuration")
+    }
+
+    fn settings(&self) -> ConsumerConfigBuilder {
         let all = self.properties.iter();
-        let config = all.fold(config, |config, (key, value)| config.property(key, value));
-        config.build().expect("a good configuration")
+        all.fold(ConsumerConfig::builder(), |config, (key, value)| config.property(key, value))
     }
 
     fn handled(&self, record: &Record) {
@@ -133,5 +139,8 @@ fn main() {
         blocks: how.starts_with("slow-"),
     };
     ways::end(how.trim_start_matches("slow-"), &told);
-    say(&left::describe());
+    // the search for leaks waits, which would give a producer time that no application gives it
+    if !how.contains("producer") {
+        say(&left::describe());
+    }
 }

@@ -7,7 +7,7 @@ use actix_web::{App, HttpServer};
 use futures_util::{FutureExt as _, StreamExt as _};
 use kafka_troupe::web::{self, Dashboard};
 
-use super::{Told, say};
+use super::{Told, producing, say};
 
 pub fn end(how: &str, told: &Told) {
     match how {
@@ -29,6 +29,10 @@ pub fn end(how: &str, told: &Told) {
         "tokio-returned" => under_tokio(told, |told| async move { start_and_wait(&told).await }),
         "tokio-terminated" => under_tokio(told, |told| async move { terminated(&told).await }),
         "tokio-pulled" => under_tokio(told, |told| async move { pulled(&told, &["m"]).await }),
+        "producer-dropped" => System::new().block_on(producing::dropped(told.clone())),
+        "producer-kept" => System::new().block_on(producing::kept(told.clone())),
+        "tokio-producer-dropped" => under_tokio(told, producing::dropped),
+        "tokio-producer-kept" => under_tokio(told, producing::kept),
         unknown => panic!("{unknown} is no way to end"),
     }
 }

@@ -3,6 +3,7 @@
 
 mod page;
 mod process;
+mod producer;
 
 use std::time::{Duration, Instant};
 
