@@ -41,6 +41,8 @@ struct Progress {
     ahead: BTreeSet<i64>,
     /// Delivered offsets from `next` on.
     delivered: BTreeSet<i64>,
+    /// The records that later ones may overtake, although no commit may.
+    awaiting_letter: BTreeSet<i64>,
     /// The keys of the records from `next` on.
     keys: BTreeMap<i64, String>,
     committed: i64,
@@ -88,6 +90,7 @@ impl<P: Ord + Clone + Display> Audit<P> {
         (it.next, it.committed) = (it.next.min(offset), it.committed.min(offset));
         it.ahead.retain(|it| *it < offset);
         it.delivered.retain(|it| *it < offset);
+        it.awaiting_letter.retain(|it| *it < offset);
         it.keys.retain(|it, _| *it < offset);
         it.cuts.push(offset);
     }
@@ -109,6 +112,11 @@ impl<P: Ord + Clone + Display> Audit<P> {
         it.advance(it.next);
     }
 
+    /// Reports that a record is about to be dead-lettered. Later records may be delivered, but not committed.
+    pub fn awaits_letter(&mut self, partition: &P, offset: i64) {
+        self.progress(partition).awaiting_letter.insert(offset);
+    }
+
     /// Sets a record's key, for [`Order::ByKey`].
     pub fn set_key(&mut self, partition: &P, offset: i64, key: &str) {
         self.progress(partition).keys.insert(offset, key.to_owned());
@@ -119,8 +127,9 @@ impl<P: Ord + Clone + Display> Audit<P> {
         let it = self.progress(partition);
         it.delivered.insert(offset);
         let key = it.keys.get(&offset);
-        let overtaken =
-            (it.next..offset).filter(|earlier| !it.is_handled(*earlier)).find(|earlier| match order {
+        let overtaken = (it.next..offset)
+            .filter(|earlier| !it.is_handled(*earlier) && !it.awaiting_letter.contains(earlier))
+            .find(|earlier| match order {
                 Order::Sequential => true,
                 Order::Window => !it.delivered.contains(earlier),
                 Order::ByKey => key.is_some() && it.keys.get(earlier) == key,

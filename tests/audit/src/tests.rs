@@ -67,3 +67,11 @@ fn a_reported_claim_counts_once_it_delivers_and_no_other_does() {
     assert_eq!([("b", 1), ("a", 1)].map(|(who, at)| readers.delivered(who, 0, at)), [Ok(false), Ok(false)]);
     assert_eq!(readers.hand_overs(), 2);
 }
+
+#[test]
+fn a_record_that_awaits_its_letter_holds_only_the_commit() {
+    let mut audit = Audit::default();
+    audit.awaits_letter(&0, 0);
+    audit.delivered(&0, 1, Order::Sequential).unwrap();
+    fails_with(audit.committed(&0, 1), "0 is not handled");
+}

@@ -167,6 +167,8 @@ impl HandlerState {
         if self.plan.on_failure == OnFailure::Skips {
             self.history.count("skipped");
             self.note_done(record);
+        } else if self.plan.on_failure == OnFailure::DeadLetters {
+            self.history.awaits_letter(&partition_of(record), record.offset());
         }
     }
 }

@@ -226,6 +226,11 @@ impl History {
         self.inner().partitions.entry(partition.clone()).or_default().failed.insert(offset);
     }
 
+    /// Records that the policy dead-letters a record, whose partition continues meanwhile.
+    pub fn awaits_letter(&self, partition: &TopicPartition, offset: i64) {
+        self.audit(partition, |audit| audit.awaits_letter(partition, offset));
+    }
+
     /// Records a delivery, and checks that the receiver owns the partition (INV-1) and skipped nothing (INV-6).
     pub fn delivered(
         &self,
