@@ -69,6 +69,8 @@ pub struct Sending {
     pub codec: Compression,
     /// The broker would convert the batch to a format without headers.
     pub is_legacy: bool,
+    /// The partition has stored a batch with a sequence, so none of its leaders is older than Kafka 0.11.
+    pub has_sequences: bool,
 }
 
 /// What became of a batch.

@@ -42,6 +42,7 @@ pub(super) struct Partition {
     batch_bytes: usize,
     /// The topic's message format has neither sequences nor headers.
     pub(super) is_legacy: bool,
+    has_sequences: bool,
     compressing: Compressing,
     /// Each of these remedies is tried once between two successes without a backoff or a report.
     has_retried_at_once: bool,
@@ -89,6 +90,7 @@ impl Partition {
             restart: None,
             batch_bytes: BATCH_BYTES,
             is_legacy: false,
+            has_sequences: false,
             compressing: Compressing::Accepted,
             has_retried_at_once: false,
             has_changed_id: false,
@@ -163,7 +165,14 @@ impl Partition {
         let (partition, batch) = (self.key.clone(), Arc::clone(&sent.batch));
         let is_compressed = self.compressing == Compressing::Accepted;
         let codec = if is_compressed { batch.codec(shared.codec) } else { Compression::None };
-        Some(Sending { partition, batch, codec, sequence: sent.sequence, is_legacy: self.is_legacy })
+        Some(Sending {
+            partition,
+            batch,
+            codec,
+            sequence: sent.sequence,
+            is_legacy: self.is_legacy,
+            has_sequences: self.has_sequences,
+        })
     }
 
     /// Applies the outcome of the earliest batch in flight.
@@ -174,7 +183,7 @@ impl Partition {
         let (sent, is_stale) = (&mut self.window[at], matches!(outcome, Outcome::Stale(_)));
         match outcome {
             Outcome::Stored(offset) => {
-                sent.state = State::Stored;
+                (sent.state, self.has_sequences) = (State::Stored, sent.sequence.is_some());
                 let (partition, batch) = (self.key.clone(), Arc::clone(&sent.batch));
                 shared.effects.push(Effect::Stored { batch, partition, offset });
                 if at == 0 {

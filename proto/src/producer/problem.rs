@@ -112,9 +112,9 @@ pub enum OutputProblem {
         /// The broker's explanation.
         why: String,
     },
-    /// The output of one input, batch or window is more than the brokers store within one transaction.
+    /// The output of one input or window is more than the brokers store within one transaction.
     #[error(
-        "at least {bytes} bytes of output must commit together, and were not stored within {timeout:?}; raise transaction.timeout.ms or the client's quota, or emit less for one input, batch or window"
+        "at least {bytes} bytes of output must commit together, and were not stored within {timeout:?}; raise transaction.timeout.ms or the client's quota, or emit less for one input or window"
     )]
     #[non_exhaustive]
     ExceedsTransaction {

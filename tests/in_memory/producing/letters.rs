@@ -125,3 +125,20 @@ fn a_letter_for_an_invalid_topic_stops_its_partition() {
         });
     }
 }
+
+#[test]
+fn only_a_seek_past_all_handled_records_gives_up_their_unstored_letters() {
+    run(async |cluster| {
+        let (log, _guard) = Log::begin();
+        produce_batch(cluster, &["bad", "good", "good"]);
+        let member = start(cluster, &[], KINDS[0](lettering(), judging(&Recorder::default()))).await;
+        sleep(secs(2)).await;
+        assert_mentions(&member.seek("orders", 0, 2).await.unwrap_err().to_string(), &["is not stored"]);
+        sleep(secs(2)).await;
+        member.seek("orders", 0, 3).await.unwrap();
+        assert_mentions(
+            &log.lines().find(|it| it.contains("the seek skips")).unwrap(),
+            &["WARN", "letters=1"],
+        );
+    });
+}

@@ -174,3 +174,35 @@ fn the_backoff_of_rejected_output_grows_although_each_attempt_blames_another_inp
         assert_eq!(transactions(&member).await.aborted, 5);
     });
 }
+
+#[test]
+fn a_leader_that_suddenly_seems_old_gets_no_batch_without_its_sequence() {
+    run_pipeline(async |cluster| {
+        let producer = cluster.producer().await;
+        producer.send(Outgoing::to(OUT).value("first")).await.unwrap();
+        let fates = [
+            (ApiKey::Produce, Fate::LoseResponse),
+            (ApiKey::ApiVersions, Fate::Close),
+            (ApiKey::ApiVersions, Fate::Close),
+        ];
+        let fates = std::sync::Mutex::new(fates.into_iter().peekable());
+        cluster.brokers().set_script(move |it| {
+            fates
+                .lock()
+                .unwrap()
+                .next_if(|(api, _)| api.code() == it.api)
+                .map_or(Fate::Respond, |(_, fate)| fate)
+        });
+        producer.send(Outgoing::to(OUT).value("second")).await.unwrap();
+        assert_eq!(output(cluster), ["first", "second"]);
+    });
+}
+
+#[test]
+fn the_start_refuses_to_stop_a_stream_for_rejected_output() {
+    run(async |cluster| {
+        let subscribed = topic().on_failure(retry(0).rejected_output(Then::StopStream)).handle(recording().1);
+        let error = builder(cluster, "a", &[]).subscription(subscribed).start().await.unwrap_err();
+        assert_mentions(&error.to_string(), &["rejected_output", "Then::StopPartition"]);
+    });
+}

@@ -1,8 +1,9 @@
 //! Transactions against brokers that store slowly. All times are those of the test's clock.
 
-use kafka_troupe::TransactionStatus;
 use kafka_troupe::actors::testkit::Quota;
+use kafka_troupe::{Gather, TransactionStatus};
 
+use super::progress::actors;
 use super::transactions::{ON, run_exactly_once, transactions};
 use super::*;
 
@@ -126,4 +127,41 @@ fn an_input_whose_output_cannot_fit_names_the_timeout_and_holds_up_only_its_part
         until_committed(cluster, 0, 3).await;
         assert_eq!(cluster.records(OUT).len(), 71);
     });
+}
+
+#[test]
+fn batches_and_windows_shrink_until_their_output_fits() {
+    let ways: [fn(Output) -> Subscribed; 3] = [
+        |out| {
+            topic().handle_batches_async(100, async move |batch| batch.try_for_each(|it| multiply(&out, it)))
+        },
+        |out| {
+            topic().handle_gathered_async(Gather::records(100), async move |all| {
+                all.iter().try_for_each(|it| multiply(&out, it))
+            })
+        },
+        |out| {
+            actors(
+                topic(),
+                |_| None,
+                move |claim, record| {
+                    claim.defer(record);
+                    multiply(&out, record)
+                },
+            )
+        },
+    ];
+    for (way, subscribe) in ways.into_iter().enumerate() {
+        run_exactly_once(async |cluster| {
+            limit(cluster, Limit::Link(128 * KIB));
+            produce_batch(cluster, &["1"; 60]);
+            let (member, _) = start_with(cluster, &[ON], subscribe).await;
+            until_committed(cluster, 0, 60).await;
+            assert_eq!(
+                (cluster.records(OUT).len(), transactions(&member).await.aborted),
+                (60, 1),
+                "way {way}"
+            );
+        });
+    }
 }

@@ -6,6 +6,7 @@ use std::sync::{Mutex, OnceLock};
 use actix::{Message, Recipient};
 
 use super::Puller;
+use super::unit_limit::UnitLimit;
 use crate::base::sync::lock;
 
 /// A stream that was full has room again; sent to the fetchers that found it full.
@@ -34,6 +35,7 @@ pub struct Credit {
     pub(crate) puller: OnceLock<Puller>,
     /// Each of the stream's partitions has its own actor.
     pub(crate) has_partition_actors: bool,
+    pub(crate) unit_limit: UnitLimit,
     /// Fetchers that found no room.
     waiting: Mutex<Vec<Recipient<CreditGranted>>>,
 }
@@ -59,6 +61,7 @@ impl Credit {
             open_records: AtomicUsize::new(0),
             puller: OnceLock::new(),
             has_partition_actors: false,
+            unit_limit: UnitLimit::default(),
             waiting: Mutex::default(),
         }
     }

@@ -11,6 +11,7 @@ mod history;
 mod partition;
 mod pausing;
 mod puller;
+mod unit_limit;
 
 use std::num::NonZeroU32;
 use std::sync::{Arc, Weak};

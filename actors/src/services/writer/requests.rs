@@ -11,12 +11,15 @@ use kafka_troupe_proto::kafka::produce::{ProduceRequest, ProduceResponse, magic_
 use kafka_troupe_proto::producer::{Leaders, Outcome, RecordSet, Sending};
 use kafka_troupe_proto::{Compression, ErrorCode, OutputProblem as Problem, TopicPartition};
 use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::timeout;
 
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{self, BrokerAddress, ClusterClient, Connection};
 
 /// A smaller batch is compressed sooner than another thread would wake.
 const SMALL: usize = 1024;
+/// How long other brokers may take to give the producer id that an old one cannot.
+const SECOND_OPINION: Duration = Duration::from_secs(2);
 
 /// The leaders of a topic's partitions, from the result of a lookup.
 pub(super) fn leaders_of(topic: &Arc<str>, found: &Result<Arc<brokers::Leaders>, String>) -> Leaders {
@@ -42,7 +45,14 @@ pub(super) async fn identify(client: ClusterClient) -> Result<Result<(i64, i16),
         }
     };
     let asked = client.ask_any(client.candidates(), request).await;
-    let (broker, response) = asked.map_err(|why| Problem::Unreached { why: why.into() })?;
+    let (mut broker, mut response) = asked.map_err(|why| Problem::Unreached { why: why.into() })?;
+    // a broker that has dropped two connections can look as if it were old
+    let others = Vec::from_iter(client.candidates().into_iter().filter(|it| !it.is_at(&broker)));
+    if response.is_none()
+        && let Ok(Ok(second)) = timeout(SECOND_OPINION, client.ask_any(others, request)).await
+    {
+        (broker, response) = second;
+    }
     let Some(response) = response else { return Ok(Err("the broker is older than Kafka 0.11".to_owned())) };
     match (response.error, Problem::refused(&broker.address().to_string(), response.error)) {
         (ErrorCode::None, _) => Ok(Ok((response.producer_id, response.epoch))),
@@ -146,8 +156,8 @@ impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
             .zip(&sets)
             .map(|(it, set)| (&it.partition, set.as_ref().map(|set| set.parts(&it.batch))));
         let sent: Vec<_> = parts.clone().filter_map(|(key, parts)| Some((key, parts.ok()?))).collect();
-        let id = if magic_of(version) < 2 && batches.iter().any(|it| it.sequence.is_some()) {
-            // A cluster that gives producer ids has no such broker, so lost connections have misled the negotiation. This
+        let id = if magic_of(version) < 2 && batches.iter().any(|it| it.has_sequences) {
+            // Lost connections have misled the negotiation. This
             // error ends the connection; writing without the sequences could duplicate a batch.
             connection.version_of::<InitProducerIdRequest>().map(|_| None)
         } else if sent.is_empty() {

@@ -19,6 +19,8 @@ use crate::services::writer::{Collector, Ledger, REVIEW, Source, TransactionStat
 const STEP: usize = 1 << 20;
 /// The fewest bytes of a claim's turn, if there is room for them.
 const SHARE: usize = 4 << 10;
+/// A transaction with less indivisible output has timed out because of an outage, and not because of its size.
+const SMALL: usize = 64 << 10;
 
 /// The source of a transactional writer. It survives the restarts of the writer and of the committer.
 pub(crate) struct Transacting {
@@ -56,6 +58,8 @@ struct Overrun {
     partition: TopicPartition,
     /// The number of the last record.
     number: u64,
+    /// The offsets that finish with this output.
+    inputs: usize,
     bytes: usize,
 }
 
@@ -162,13 +166,15 @@ impl Open {
         self.collector.push(ledger, claim, sender, &taken);
         let bytes: usize = taken.blocks.iter().map(Vec::len).sum();
         if bytes > limit + self.largest.as_ref().map_or(0, |it| it.bytes) {
-            self.largest =
-                Some(Overrun { partition: key.clone(), number: taken.numbers.end - 1, bytes: bytes - limit });
+            let (number, end) = (taken.numbers.end - 1, claim.last_cut());
+            let start = claim.positions.progress(|it| it.released().position_of(number)).unwrap_or(end);
+            let inputs = end.abs_diff(start) as usize;
+            self.largest = Some(Overrun { partition: key.clone(), number, inputs, bytes: bytes - limit });
         }
         Some(bytes)
     }
 
-    /// Makes later transactions smaller, if this one has timed out with unstored output. Output that alone is more than
+    /// Makes later transactions smaller, if this one has timed out with unstored output. The output of one input that is more than
     /// working brokers have stored in that time is reported, and kept from aborting every transaction.
     pub(super) fn timed_out(&mut self, ledger: &Ledger, timeout: Duration) {
         let Some(topic) = ledger.producer.by_topic().find_map(|(topic, mut it)| it.next().and(Some(topic)))
@@ -176,12 +182,17 @@ impl Open {
             return;
         };
         self.pace.timed_out(self.stored);
-        if let Some(Overrun { partition, number, bytes }) = &self.largest
-            && (1..*bytes).contains(&self.stored)
-            && ledger.status.last_error.is_none()
-            && let Some(claim) = self.claims.get(partition)
-        {
-            claim.output_failed(*number, topic, &OutputProblem::exceeds_transaction(*bytes, timeout));
+        let overrun = self
+            .largest
+            .as_ref()
+            .filter(|it| it.bytes > SMALL.max(self.stored / 2) && ledger.status.last_error.is_none());
+        let Some(&Overrun { ref partition, number, inputs, bytes }) = overrun else { return };
+        let Some(claim) = self.claims.get(partition) else { return };
+        if claim.credit.unit_limit.lower(inputs, bytes, self.stored) {
+            let records = claim.credit.unit_limit.records();
+            tracing::warn!(%partition, records, "the output of a batch or a window has outlasted transaction.timeout.ms; the stream forms smaller ones");
+        } else if (1..bytes).contains(&self.stored) {
+            claim.output_failed(number, topic, &OutputProblem::exceeds_transaction(bytes, timeout));
         }
     }
 

@@ -109,7 +109,8 @@ impl<H: Actor<Context = Context<H>>, D: Decoder> InFlightDriver<H, D> {
         while let Some(next) = self.gathering.front() {
             let must_wait = !self.windows.has_room(next.partition());
             if !must_wait {
-                (most, bytes) = (most.min(next.batch_limit), bytes + next.bytes);
+                most = most.min(next.batch_limit).min(next.claim.credit.unit_limit.records());
+                bytes += next.bytes;
                 if !batch.is_empty() && (batch.len() >= most || bytes > limits.most_bytes()) {
                     break;
                 }

@@ -60,6 +60,7 @@ impl ChunkReader {
         }
         // single records may have been pulled since the last portion
         self.from = self.from.max(self.chunk.partition.positions.acked());
+        let most = self.chunk.partition.credit.unit_limit.records().min(most as usize) as u32;
         let Gathered { segments, next, records, bytes } = self.gather_wanted(decompressor, most);
         let first = self.from;
         if records == 0 {

@@ -368,7 +368,9 @@ impl OwnedPartition {
             () if self.actor.must_finish() => Some("a seek or an offset reset waits for them"),
             () if self.commits.incarnation.is_outdated() => Some("their topic is deleted"),
             () if self.gate.is_closed() => None,
-            () if self.positions.is_full() => Some("their output has reached troupe.output.max.bytes"),
+            () if self.positions.is_full() => {
+                Some("their output has reached troupe.output.max.bytes, or what fits a transaction")
+            }
             () => is_tied.then_some("their output may be the result of acknowledged records"),
         }
     }

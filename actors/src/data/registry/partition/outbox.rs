@@ -210,6 +210,7 @@ impl Outbox {
         own > binding.max_bytes.saturating_sub(credit.output_bytes())
             || self.lasting_failure().is_some()
             || self.awaits_letter()
+            || (counts_staged && credit.has_partition_actors && staged > credit.unit_limit.bytes())
     }
 
     /// Returns the budget of a claim that has ended. Its unstored records still hold the commit.
@@ -300,6 +301,7 @@ impl Outbox {
     /// Notes that the transaction with the last cut has committed.
     pub(super) fn committed(&mut self) {
         self.progress.committed();
+        self.credit.unit_limit.review();
         let position = self.progress.last_cut().unwrap_or(i64::MIN);
         self.suspect.take_if(|it| it.failure.report.offset < position && it.until <= Instant::now());
         self.replacements.retain(|input, _| *input >= position);
