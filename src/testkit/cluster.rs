@@ -8,7 +8,7 @@ use std::time::Duration;
 use kafka_troupe_actors::chaos::Vanish;
 use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper, StoredRecord};
 use kafka_troupe_actors::{ConnectOptions, Transport};
-use kafka_troupe_proto::config::{ConsumerConfig, ConsumerConfigBuilder, ServerAddress};
+use kafka_troupe_proto::config::{ConsumerConfig, ConsumerConfigBuilder, ProducerConfig, ServerAddress};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::records::NewRecord;
 use kafka_troupe_proto::zk::paths::GroupPaths;
@@ -17,7 +17,7 @@ use kafka_troupe_proto::{Partitioner, TopicPartition};
 use super::TestGroup;
 use super::record::TestRecord;
 use crate::admin::KafkaAdmin;
-use crate::{Builder, ConsumerHandle, ConsumerSystem};
+use crate::{Builder, ConsumerHandle, ConsumerSystem, Producer, StartError};
 
 const ZOOKEEPER: &str = "zookeeper:2181";
 const BOOTSTRAP_SERVER: &str = "broker-0:9092";
@@ -112,22 +112,32 @@ impl TestCluster {
     /// a `consumer.id` are named `member-1`, `member-2` and so on. In a ZooKeeper group, partitions are assigned in the
     /// lexicographic order of the names.
     pub fn builder(&self, mut config: ConsumerConfig) -> Builder {
-        let here = ConsumerConfig::builder().zookeeper_connect(ZOOKEEPER).bootstrap_servers(BOOTSTRAP_SERVER);
-        let here = here.group_id("here").build().expect("this fixed configuration is valid");
-        if config.zookeeper().is_some() {
-            config.zookeeper_connect = here.zookeeper_connect;
-        }
-        // the servers in memory need neither certificates nor credentials
-        config.security = here.security;
-        if !config.bootstrap_servers.is_empty() {
-            config.bootstrap_servers = here.bootstrap_servers;
-        }
+        replace_servers(&mut config);
         let number = self.servers.members.fetch_add(1, Relaxed) + 1;
         let id = config.consumer_id.get_or_insert_with(|| format!("member-{number}")).clone();
         let brokers = self.brokers().for_process(&format!("{}_{id}", config.group_id));
         ConsumerSystem::builder(config)
             .connector(Arc::new(self.servers.zookeeper.connector(&id)))
             .in_memory(brokers)
+    }
+
+    /// Starts a producer that writes to this cluster, with the settings from [`property`](Self::property).
+    ///
+    /// # Panics
+    /// Panics if the producer does not start, for example because a property is invalid.
+    pub async fn producer(&self) -> Producer {
+        let config = self.config("unused").bootstrap_servers(BOOTSTRAP_SERVER).build_producer();
+        let config = config.unwrap_or_else(|errors| panic!("{errors}"));
+        self.producer_with(config).await.unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    /// Starts a producer that writes to this cluster instead of the servers in `config`.
+    ///
+    /// # Errors
+    /// Fails like [`Producer::start`], for example if broker 0 is stopped.
+    pub async fn producer_with(&self, mut config: ProducerConfig) -> Result<Producer, StartError> {
+        replace_servers(config.client_mut());
+        Producer::in_memory(config, self.brokers().clone()).await
     }
 
     /// Returns an admin client for this cluster, for code that reads a topic without a group.
@@ -268,5 +278,19 @@ impl TestCluster {
             Some(count) => (0..*count as i32).map(|number| TopicPartition::new(topic, number)).collect(),
             None => panic!("there is no topic {topic}: create it first"),
         }
+    }
+}
+
+/// Points a configuration at the servers in memory.
+fn replace_servers(config: &mut ConsumerConfig) {
+    let here = ConsumerConfig::builder().zookeeper_connect(ZOOKEEPER).bootstrap_servers(BOOTSTRAP_SERVER);
+    let here = here.group_id("here").build().expect("this fixed configuration is valid");
+    if config.zookeeper().is_some() {
+        config.zookeeper_connect = here.zookeeper_connect;
+    }
+    // the servers in memory need neither certificates nor credentials
+    config.security = here.security;
+    if !config.bootstrap_servers.is_empty() {
+        config.bootstrap_servers = here.bootstrap_servers;
     }
 }
