@@ -1,20 +1,23 @@
-//! Adds a member's labels to each of its series.
+//! Adds the labels of a member or a producer to each of its series.
 
 use ::metrics::Label;
 
-/// Passes one member's values to the current recorder.
+/// Passes the values of one member or producer to the current recorder.
 pub(super) struct Emitter {
     /// Whether to double the backslashes in label values. The Prometheus exporter escapes quotes and newlines, but treats
     /// a backslash before a quote or another backslash as an existing escape.
     escapes: bool,
-    member: Vec<Label>,
+    common: Vec<Label>,
 }
 
 impl Emitter {
     pub(super) fn new(group: &str, consumer_id: &str, escapes: bool) -> Self {
-        let emitter = Self { escapes, member: Vec::new() };
-        let member = emitter.labels(&[("group", group), ("consumer_id", consumer_id)]);
-        Self { member, ..emitter }
+        Self::of(&[("group", group), ("consumer_id", consumer_id)], escapes)
+    }
+
+    pub(super) fn of(labels: &[(&'static str, &str)], escapes: bool) -> Self {
+        let emitter = Self { escapes, common: Vec::new() };
+        Self { common: emitter.labels(labels), ..emitter }
     }
 
     pub(super) fn gauge(&self, name: &'static str, labels: &[(&'static str, &str)], value: f64) {
@@ -28,6 +31,6 @@ impl Emitter {
     fn labels(&self, labels: &[(&'static str, &str)]) -> Vec<Label> {
         let escaped = |value: &str| if self.escapes { value.replace('\\', "\\\\") } else { value.to_owned() };
         let own = labels.iter().map(|(name, value)| Label::new(*name, escaped(value)));
-        self.member.iter().cloned().chain(own).collect()
+        self.common.iter().cloned().chain(own).collect()
     }
 }

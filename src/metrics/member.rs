@@ -63,7 +63,7 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
     details.membership.iter().for_each(|membership| emit_membership(membership, to));
 }
 
-fn emit_output(output: &OutputStatus, to: &Emitter) {
+pub(super) fn emit_output(output: &OutputStatus, to: &Emitter) {
     to.counter("troupe_output_records_total", &[], output.records);
     to.counter("troupe_output_bytes_total", &[], output.bytes);
     to.counter("troupe_output_retry_records_total", &[], output.retry_records);
@@ -235,7 +235,7 @@ fn emit_topic_metadata(topics: &TopicMetadata, to: &Emitter) {
     }
 }
 
-fn one_if(it_is: bool) -> f64 {
+pub(super) fn one_if(it_is: bool) -> f64 {
     f64::from(u8::from(it_is))
 }
 

@@ -17,13 +17,14 @@
 mod emitter;
 mod histogram;
 mod member;
+mod producer;
 
 use std::slice::from_ref;
 
 use futures_util::future::join_all;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
-use crate::{ConsumerHandle, Status, StatusSnapshot};
+use crate::{ConsumerHandle, Producer, Status, StatusSnapshot};
 use emitter::Emitter;
 
 /// The `Content-Type` of [`scrape`]'s text.
@@ -31,10 +32,18 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Returns the current metrics of `systems` as Prometheus text. A system that has shut down has no series.
 pub async fn scrape(systems: impl IntoIterator<Item = &ConsumerHandle>) -> String {
+    scrape_with_producers(systems, &[]).await
+}
+
+/// Like [`scrape`], with the series of `producers` too. A process without a member passes `[]` as `systems`.
+pub async fn scrape_with_producers(
+    systems: impl IntoIterator<Item = &ConsumerHandle>,
+    producers: &[Producer],
+) -> String {
     let mut all: Vec<_> =
         join_all(systems.into_iter().map(ConsumerHandle::status)).await.into_iter().flatten().collect();
     let snapshots: Vec<_> = all.iter_mut().map(|status| std::mem::take(&mut status.snapshot)).collect();
-    render_with(&snapshots, &all)
+    render_with(&snapshots, &all, producers)
 }
 
 /// Records a status, including its added members, with the current recorder of the [`metrics`] crate.
@@ -43,10 +52,17 @@ pub fn emit_status(status: &Status) {
     status.members().into_iter().for_each(histogram::emit);
 }
 
+/// Records the series of `producers` with the current recorder of the [`metrics`] crate. Pass all of them in one call
+/// and always in the same order, because their positions are a label.
+pub fn emit_producers(producers: &[Producer]) {
+    describe();
+    producer::emit(producers, false);
+}
+
 /// Renders the series of the snapshots alone.
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub fn render(snapshots: &[StatusSnapshot]) -> String {
-    render_with(snapshots, &[])
+    render_with(snapshots, &[], &[])
 }
 
 /// Records the series of a snapshot alone.
@@ -62,11 +78,18 @@ pub fn emit_details(details: &[Status]) {
     details.iter().flat_map(Status::members).for_each(histogram::emit);
 }
 
-/// Renders what [`record`] records, and the histogram, as Prometheus text (version 0.0.4).
-pub(crate) fn render_with(snapshots: &[StatusSnapshot], details: &[Status]) -> String {
+/// Renders what [`record`] records, the producers and the histogram as Prometheus text (version 0.0.4).
+pub(crate) fn render_with(
+    snapshots: &[StatusSnapshot],
+    details: &[Status],
+    producers: &[Producer],
+) -> String {
     // a reused recorder would keep stale series
     let recorder = PrometheusBuilder::new().build_recorder();
-    ::metrics::with_local_recorder(&recorder, || record(snapshots, details, true));
+    ::metrics::with_local_recorder(&recorder, || {
+        record(snapshots, details, true);
+        producer::emit(producers, true);
+    });
     recorder.handle().render() + &histogram::render(details)
 }
 

@@ -46,6 +46,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 
+use crate::Producer;
 use access::Access;
 #[cfg(feature = "web")]
 pub use for_actix_web::{probe_scope, scope};
@@ -59,6 +60,7 @@ pub use source::{Observation, Source};
 pub struct Dashboard {
     history: Addr<History>,
     sources: Arc<[Source]>,
+    producers: Arc<[Producer]>,
     access: Access,
 }
 
@@ -71,7 +73,24 @@ impl Dashboard {
     /// If that thread cannot be started.
     pub fn new<S: Into<Source>>(systems: impl IntoIterator<Item = S>) -> Self {
         let sources: Arc<[Source]> = systems.into_iter().map(Into::into).collect();
-        Self { history: History::new(sources.to_vec()).spawn(), sources, access: Access::default() }
+        let history = History::new(sources.to_vec()).spawn();
+        Self { history, sources, producers: Arc::default(), access: Access::default() }
+    }
+
+    /// Serves the probes and metrics of a process that has no member. There is no group to show, so the page redirects
+    /// to `/healthz`.
+    ///
+    /// # Panics
+    /// Like [`new`](Self::new).
+    pub fn of_producers(producers: impl IntoIterator<Item = Producer>) -> Self {
+        Self::new::<Source>([]).with_producers(producers)
+    }
+
+    /// Adds `producers` to the probes and the metrics. The dashboard keeps their handles, so end them with
+    /// [`Producer::close`].
+    #[must_use]
+    pub fn with_producers(self, producers: impl IntoIterator<Item = Producer>) -> Self {
+        Self { producers: self.producers.iter().cloned().chain(producers).collect(), ..self }
     }
 
     /// Stops sampling and disconnects open pages. Call this before you stop the server, which would wait for them.

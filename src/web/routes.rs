@@ -84,16 +84,19 @@ impl Route {
         let (sources, path) = (&*dashboard.sources, request.uri().path());
         match (self, dashboard.access.refusal(&request)) {
             // probes respond to everyone, because an orchestrator sends no token and uses an IP address as the host
-            (Self::Probe(well), refusal) => health(sources, well, refusal.is_none()).await,
+            (Self::Probe(well), refusal) => health(&dashboard, well, refusal.is_none()).await,
             (Self::Redirect(to), _) => redirect(&to),
             // axum's `nest` serves the root without its slash, where the page's relative links would break
             (Self::Root, _) if !path.ends_with('/') => {
                 redirect(&format!("./{}/{PAGE}", path.rsplit('/').next().unwrap_or_default()))
             }
             (_, Some(refusal)) => refusal,
+            (Self::Root | Self::File(0), None) if sources.is_empty() && !dashboard.producers.is_empty() => {
+                redirect("healthz")
+            }
             (Self::Root, None) => file(0),
             (Self::File(index), None) => file(index),
-            (Self::Metrics, None) => metrics(sources).await,
+            (Self::Metrics, None) => metrics(&dashboard).await,
             (Self::Status, None) => system(sources, &request, false).await,
             (Self::Group, None) => system(sources, &request, true).await,
             (Self::History, None) => samples(&dashboard, &request).await,
@@ -113,9 +116,9 @@ fn file(index: usize) -> Response {
     ok(kind, text)
 }
 
-/// 200 when all systems are `well`. The details include handlers' errors, which may quote records.
-async fn health(sources: &[Source], well: impl Fn(&Health) -> bool, with_details: bool) -> Response {
-    let systems = observe_all(sources).await;
+/// 200 when all systems and producers are `well`. The details include handlers' errors, which may quote records.
+async fn health(dashboard: &Dashboard, well: impl Fn(&Health) -> bool, with_details: bool) -> Response {
+    let systems = observe_all(&dashboard.sources).await;
     let all: Vec<_> = systems
         .iter()
         .map(|system| match system {
@@ -125,23 +128,35 @@ async fn health(sources: &[Source], well: impl Fn(&Health) -> bool, with_details
             None => (Health::Ended, "", ""),
         })
         .collect();
-    let is_well = !all.is_empty() && all.iter().all(|(health, ..)| well(health));
+    let producers: Vec<_> =
+        dashboard.producers.iter().map(|it| (it.health(), it.status().client_id)).collect();
+    let mut states = all.iter().map(|it| &it.0).chain(producers.iter().map(|it| &it.0)).peekable();
+    let is_well = states.peek().is_some() && states.all(well);
     let systems = all.iter().map(|(health, group, consumer_id)| {
-        let why = if let Health::Failing { why } = health { why.as_slice() } else { &[] };
-        json!({ "group": group, "consumer_id": consumer_id, "health": health.as_str(), "why": why })
+        json!({ "group": group, "consumer_id": consumer_id, "health": health.as_str(), "why": faults(health) })
     });
     let mut body = json!({ "well": is_well });
     if with_details {
         body["systems"] = systems.collect();
     }
+    if with_details && !producers.is_empty() {
+        let producers = producers.iter().map(|(health, client_id)| {
+            json!({ "client_id": client_id, "health": health.as_str(), "why": faults(health) })
+        });
+        body["producers"] = producers.collect();
+    }
     json(if is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, &body)
 }
 
+fn faults(health: &Health) -> &[String] {
+    if let Health::Failing { why } = health { why } else { &[] }
+}
+
 /// A system that has shut down has no series.
-async fn metrics(sources: &[Source]) -> Response {
-    let systems = observe_all(sources).await.into_iter().flatten();
+async fn metrics(dashboard: &Dashboard) -> Response {
+    let systems = observe_all(&dashboard.sources).await.into_iter().flatten();
     let (snapshots, details): (Vec<_>, Vec<_>) = systems.map(|it| (it.status, it.details)).unzip();
-    ok(CONTENT_TYPE, render_with(&snapshots, &details.concat()))
+    ok(CONTENT_TYPE, render_with(&snapshots, &details.concat(), &dashboard.producers))
 }
 
 /// The query of `/status` and `/group`.

@@ -4,3 +4,4 @@ mod exposition;
 mod metrics;
 mod metrics_text;
 mod output;
+mod producer;

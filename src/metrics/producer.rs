@@ -1,0 +1,26 @@
+//! Maps the status of a producer to series.
+
+use super::emitter::Emitter;
+use super::member::{emit_output, one_if};
+use crate::Producer;
+
+/// Emits the series of the producers that are not closed. Their positions tell apart those with the same client id.
+pub(super) fn emit(producers: &[Producer], escapes: bool) {
+    for (position, producer) in producers.iter().enumerate() {
+        let (status, health) = (producer.status(), producer.health());
+        if status.is_closed {
+            continue;
+        }
+        let to =
+            Emitter::of(&[("client_id", &status.client_id), ("producer", &position.to_string())], escapes);
+        for state in ["healthy", "suspended", "failing"] {
+            to.gauge("troupe_health", &[("state", state)], one_if(health.as_str() == state));
+        }
+        emit_output(&status.output, &to);
+        for (outcome, count) in [("not_stored", status.not_stored), ("in_doubt", status.in_doubt)] {
+            to.counter("troupe_producer_failed_records_total", &[("outcome", outcome)], count);
+        }
+        to.gauge("troupe_producer_buffered_bytes", &[], status.buffered_bytes as f64);
+        to.counter("troupe_producer_restarts_total", &[], status.restarts);
+    }
+}
