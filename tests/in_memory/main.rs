@@ -26,6 +26,7 @@ mod new_owners;
 mod partition_actors;
 mod pausing;
 mod platform;
+mod producer;
 mod producing;
 mod pulling;
 mod recreated_topics;
