@@ -55,6 +55,12 @@ pub enum Case {
     Pipeline,
     /// The same in transactions of 100 ms
     Transactions,
+    /// Rate and CPU time of a producer alone
+    Producer,
+    /// Rate of copying a backlog under a produce quota, with and without transactions
+    Quota,
+    /// Rate with one dead letter in 100 records, and with none
+    Letters,
     /// CPU time per Avro record, against the Avro library alone
     Avro,
     /// The age of records, and CPU time, at 1,000 records/s
@@ -69,7 +75,20 @@ pub enum Case {
 
 impl Case {
     pub fn copies(self) -> bool {
-        matches!(self, Self::Pipeline | Self::Transactions)
+        matches!(self, Self::Pipeline | Self::Transactions | Self::Quota)
+    }
+
+    pub fn writes(self) -> bool {
+        self.copies() || matches!(self, Self::Producer | Self::Letters)
+    }
+
+    pub fn has_transactions(self) -> bool {
+        matches!(self, Self::Transactions | Self::Quota)
+    }
+
+    /// Whether all workloads and contenders run at once, because they mostly wait.
+    pub fn runs_side_by_side(self) -> bool {
+        self == Self::Quota
     }
 }
 
@@ -163,6 +182,10 @@ pub struct Workload {
     pub streams: u32,
     /// What Avro values become.
     pub decoding: &'static str,
+    /// The tasks that each await one produced record at a time. With 0, one task enqueues without waiting.
+    pub awaiting: u32,
+    /// The bytes per second that a broker accepts from each contender.
+    pub quota: Option<u32>,
 }
 
 impl Workload {
@@ -181,7 +204,13 @@ impl Workload {
             Case::Handlers => format!("{size} B, keyed"),
             Case::Groups => format!("{size} B"),
             Case::Distance => format!("{link}, {partitions}"),
-            Case::Pipeline | Case::Transactions => format!("{size} B, {link}"),
+            Case::Pipeline | Case::Transactions | Case::Letters => format!("{size} B, {link}"),
+            Case::Producer => match self.awaiting {
+                0 => format!("{size} B, {link}, 1 task enqueues"),
+                1 => format!("{size} B, {link}, 1 task awaits"),
+                tasks => format!("{size} B, {link}, {tasks} tasks await"),
+            },
+            Case::Quota => format!("{size} B, {link}, {} KiB/s", self.quota.unwrap_or_default() >> 10),
             Case::Memory => format!("{partitions}, {}", if self.latest { "no records" } else { "backlog" }),
             Case::Avro => self.decoding.to_owned(),
             Case::Latency | Case::Idle => partitions,
@@ -219,7 +248,7 @@ fn or<T: Clone>(given: &[T], default: &[T]) -> Vec<T> {
 fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let default: &[i32] = match case {
         Case::Cost | Case::Handlers | Case::Groups | Case::Tls | Case::Avro => &[8],
-        Case::Pipeline | Case::Transactions => &[8],
+        Case::Pipeline | Case::Transactions | Case::Producer | Case::Quota | Case::Letters => &[8],
         Case::Distance => &[1, 8, 64],
         Case::Latency => &[8, 1000],
         Case::Memory => &[100, 1000],
@@ -246,6 +275,8 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
             millis,
             streams: if case == Case::Latency { 4 } else { 1 },
             decoding: "",
+            awaiting: 0,
+            quota: None,
         };
         match case {
             Case::Cost => cost(&new(0, 0, 3000, &[Floor, Handler]), arguments),
@@ -270,6 +301,9 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 let peers = [FranzGo, FranzGoDefaults, JavaPipeline, JavaPipelineDefaults];
                 pipeline(&new(0, 0, 0, &[&[ExactlyOnce, Classic], &peers[..]].concat()), arguments)
             }
+            Case::Producer => producer(&new(0, 0, 2000, &[Producer, Rdkafka, FranzGo]), arguments),
+            Case::Quota => quota(&new(0, 0, 60_000, &[ExactlyOnce, Classic]), arguments),
+            Case::Letters => vary(&new(0, 2_000_000, 0, &[NoLetters, Letters]), &[1000], &[FAR], arguments),
             Case::Avro => {
                 let base = new(100, 3_000_000, 20_000, &[AvroLibrary, Avro, Converter]);
                 ["typed", "resolved", "generic"].map(|decoding| Workload { decoding, ..base.clone() }).into()
@@ -314,16 +348,44 @@ fn cost(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
     all
 }
 
-fn pipeline(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
+/// Returns a workload for each size and link. The arguments replace these defaults.
+fn vary(base: &Workload, sizes: &[usize], links: &[Distance], arguments: &Arguments) -> Vec<Workload> {
     let mut all = Vec::new();
-    for size in or(&arguments.size, &[100, 1000]) {
-        let topic = Topic { size, records: (750_000_000 / size.max(250)) as i64, ..base.topic };
-        let at = |link| {
-            // the case `distance` shows what a round trip does to the peers' defaults
-            let contenders = base.contenders.iter().filter(|it| link == LOOPBACK || !it.has_defaults());
-            Workload { topic, link, contenders: contenders.copied().collect(), ..base.clone() }
-        };
-        all.extend(or(&arguments.link, &[LOOPBACK, FAR]).into_iter().map(at));
+    for size in or(&arguments.size, sizes) {
+        for link in or(&arguments.link, links) {
+            all.push(Workload { topic: Topic { size, ..base.topic }, link, ..base.clone() });
+        }
+    }
+    all
+}
+
+fn pipeline(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
+    let mut all = vary(base, &[100, 1000], &[LOOPBACK, FAR], arguments);
+    for Workload { topic, link, contenders, .. } in &mut all {
+        topic.records = (750_000_000 / topic.size.max(250)) as i64;
+        // the case `distance` shows what a round trip does to the peers' defaults
+        contenders.retain(|it| *link == LOOPBACK || !it.has_defaults());
+    }
+    all
+}
+
+fn producer(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
+    let with = |awaiting| Workload { awaiting, ..base.clone() };
+    let mut all = vary(&with(0), &[100, 1000], &[LOOPBACK, FAR], arguments);
+    all.extend(vary(&with(1000), &[100, 1000], &[LOOPBACK, FAR], arguments));
+    all.extend(vary(&with(1), &[100], &[LOOPBACK], arguments));
+    all
+}
+
+fn quota(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
+    let mut all = Vec::new();
+    for rate in [256 << 10, 1 << 20, 10 << 20] {
+        let backlog = u64::from(rate) * arguments.millis.unwrap_or(base.millis) / 1000;
+        for mut workload in vary(base, &[1000], &[LOOPBACK], arguments) {
+            workload.quota = Some(rate);
+            workload.topic.records = (backlog / (batches::KEY_BYTES + workload.topic.size) as u64) as i64;
+            all.push(workload);
+        }
     }
     all
 }

@@ -33,6 +33,9 @@ pub enum Contender {
     Kip848,
     Emit,
     ExactlyOnce,
+    Producer,
+    Letters,
+    NoLetters,
     Avro,
     AvroLibrary,
     Converter,
@@ -72,6 +75,9 @@ impl Contender {
             Self::Kip848 => "Troupe, KIP-848",
             Self::Emit => "Troupe, `emit`",
             Self::ExactlyOnce => "Troupe, exactly once",
+            Self::Producer => "Troupe, `Producer`",
+            Self::Letters => "Troupe, 1% dead letters",
+            Self::NoLetters => "Troupe, no failures",
             Self::Avro => "Troupe, handler",
             Self::AvroLibrary => "floor and apache-avro",
             Self::Converter => "rdkafka and schema_registry_converter",
@@ -114,6 +120,17 @@ impl Contender {
         self != Self::Avro && self.program() != Self::Handler.program()
     }
 
+    /// Returns the linger of a peer's producer, in ms. It is short if the senders wait, because no more records can come.
+    fn linger(self, workload: &Workload) -> Option<u32> {
+        self.is_peer().then_some(match (self, workload.awaiting) {
+            (Self::Rdkafka, 0) => 50,
+            (_, 0) => 10,
+            (_, 1) => 0,
+            (Self::Rdkafka, _) => 2,
+            _ => 1,
+        })
+    }
+
     /// Returns the words of the command that runs the workload once.
     pub fn command(
         self,
@@ -128,7 +145,8 @@ impl Contender {
             Case::Latency => ("latency", 2000),
             Case::Idle => ("idle", 2000),
             Case::Transactions if self.is_peer() => ("transact", compiling),
-            Case::Pipeline | Case::Transactions => ("copy", 0),
+            Case::Pipeline | Case::Transactions | Case::Quota | Case::Letters => ("copy", 0),
+            Case::Producer => ("produce", 0),
             Case::Memory => ("stall", 0),
             _ => ("read", compiling),
         };
@@ -148,9 +166,13 @@ impl Contender {
             };
             words.push(format!("fetch={bytes}"));
         }
+        if case == Case::Producer {
+            words.extend([format!("size={}", topic.size), format!("awaiting={}", workload.awaiting)]);
+            words.extend(self.linger(workload).map(|millis| format!("linger.ms={millis}")));
+        }
         // as documented, a ZooKeeper group finds its brokers in ZooKeeper if it can
-        let uses_zookeeper =
-            !self.is_peer() && !matches!(self, Self::Classic | Self::Kip848 | Self::ExactlyOnce);
+        let uses_zookeeper = !self.is_peer()
+            && !matches!(self, Self::Classic | Self::Kip848 | Self::ExactlyOnce | Self::Producer);
         if !uses_zookeeper || link.listener().is_some() || setup.kafka.is_kraft() {
             words.push(format!("bootstrap={}", servers.bootstrap(link)));
         }
@@ -267,7 +289,8 @@ impl Report {
         let report = Self(String::from_utf8(output.stdout)?.trim().to_owned());
         let topic = &workload.topic;
         let expected = match workload.case {
-            Case::Latency => 1.0..=f64::MAX,
+            // under a quota, the inputs of aborted transactions are read again
+            Case::Latency | Case::Producer | Case::Quota => 1.0..=f64::MAX,
             Case::Memory if workload.latest => 0.0..=0.0,
             _ => 1.0..=topic.end() as f64 * f64::from(topic.partitions),
         };

@@ -14,6 +14,7 @@ mod link;
 mod output;
 mod produce;
 mod produce_request;
+mod rounds;
 mod servers;
 mod table;
 
@@ -22,9 +23,8 @@ use std::collections::BTreeSet;
 use batches::Codec;
 use cases::{Case, Distance, Workload};
 use clap::Parser;
-use contender::{Contender, Report};
+use contender::Contender;
 use servers::Servers;
-use table::Measured;
 use troupe_cluster::KafkaVersion;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -44,7 +44,7 @@ struct Arguments {
     /// Partitions of the topic (all cases)
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Vec<i32>,
-    /// Links as MILLISECONDS of a round trip, or MILLISECONDS@MBIT; 0 is loopback (distance, pipeline, transactions)
+    /// Links as MILLISECONDS of a round trip, or MILLISECONDS@MBIT; 0 is loopback (distance, and the cases that write)
     #[arg(long, value_delimiter = ',')]
     link: Vec<Distance>,
     /// Brokers of the cluster; the floor needs 1
@@ -53,13 +53,13 @@ struct Arguments {
     /// Codecs of the batches (cost)
     #[arg(long, value_delimiter = ',')]
     codec: Vec<Codec>,
-    /// Bytes of a value (cost, pipeline, transactions)
+    /// Bytes of a value (cost, and the cases that write)
     #[arg(long, value_delimiter = ',')]
     size: Vec<usize>,
     /// Records in each filled topic, rounded up to whole batches
     #[arg(long)]
     records: Option<i64>,
-    /// How long a run measures, in ms; a pipeline always copies its whole topic
+    /// How long a run measures, in ms; a pipeline always copies its whole topic, and a quota allows its topic in this time
     #[arg(long)]
     millis: Option<u64>,
     /// The streams of a Troupe member
@@ -77,6 +77,9 @@ struct Arguments {
     /// Measure nothing: print each contender's command, and keep the servers running until interrupted
     #[arg(long)]
     keep: bool,
+    /// Run the programs of benches/peers as they were last built
+    #[arg(long)]
+    no_build: bool,
     /// What `cargo bench` adds
     #[arg(long, hide = true)]
     bench: bool,
@@ -92,21 +95,22 @@ fn main() -> Result {
     if workloads.is_empty() {
         return Err("these options leave nothing to measure".into());
     }
-    let mut programs: BTreeSet<_> =
-        workloads.iter().flat_map(|it| &it.contenders).map(|it| it.program()).collect();
-    programs.extend(workloads.iter().any(|it| it.case == Case::Transactions).then_some(output::COUNTER));
-    programs.into_iter().try_for_each(contender::Program::build)?;
+    if !arguments.no_build {
+        build(&workloads)?;
+    }
     let (mut kept, mut results) = (Vec::new(), Vec::new());
     for workloads in workloads.chunk_by(|one, other| one.setup == other.setup) {
         let mut servers = Servers::start(workloads)?;
         let mut trickles = Vec::new();
-        for workload in workloads {
-            let trickle = servers.prepare(&workload.topic)?;
+        for turn in workloads.chunk_by(|one, other| one.case == other.case && one.case.runs_side_by_side()) {
+            for workload in turn.iter().filter(|it| it.case != Case::Producer) {
+                trickles.extend(servers.prepare(&workload.topic)?);
+            }
             if arguments.keep {
-                print_commands(workload, &servers, &arguments)?;
-                trickles.push(trickle);
+                turn.iter().try_for_each(|workload| print_commands(workload, &servers, &arguments))?;
             } else {
-                results.push(measure(workload, &servers, &arguments)?);
+                results.extend(rounds::measure(turn, &servers, &arguments));
+                trickles.clear();
             }
         }
         if arguments.keep {
@@ -126,10 +130,20 @@ fn main() -> Result {
     }
 }
 
+fn build(workloads: &[Workload]) -> Result {
+    let mut programs = BTreeSet::new();
+    for workload in workloads {
+        programs.extend(workload.contenders.iter().map(|it| it.program()));
+        programs.extend(workload.case.has_transactions().then_some(output::COUNTER));
+        programs.extend(workload.link.listener().map(|_| servers::PROXY));
+    }
+    programs.into_iter().try_for_each(contender::Program::build)
+}
+
 fn print_commands(workload: &Workload, servers: &Servers, arguments: &Arguments) -> Result {
     for contender in &workload.contenders {
         let mut words = contender.command(workload, servers, arguments)?;
-        if workload.case.copies() {
+        if workload.case.writes() {
             output::create(&mut words, workload, servers)?;
         }
         let quote =
@@ -138,35 +152,4 @@ fn print_commands(workload: &Workload, servers: &Servers, arguments: &Arguments)
         println!("# {workload}: {contender}\n{}", words.join(" "));
     }
     Ok(())
-}
-
-/// Runs the contenders in interleaved rounds. A discarded run warms up the broker and the page cache.
-fn measure<'a>(workload: &'a Workload, servers: &Servers, arguments: &Arguments) -> Result<Measured<'a>> {
-    let command = |contender: &Contender| contender.command(workload, servers, arguments);
-    let commands = workload.contenders.iter().map(command).collect::<Result<Vec<_>>>()?;
-    let mut first_output = None;
-    let mut run = |index: usize| match workload.case.copies() {
-        true => output::run(commands[index].clone(), workload, servers, &mut first_output),
-        false => Report::of(&commands[index], workload),
-    };
-    if !matches!(workload.case, Case::Idle | Case::Memory) {
-        // a failure repeats in the first round, which reports it
-        let _ = run(0);
-    }
-    let mut measured = Measured { workload, reports: vec![Vec::new(); commands.len()], failures: 0 };
-    for round in 1..=arguments.runs {
-        for (index, contender) in workload.contenders.iter().enumerate() {
-            match run(index) {
-                Ok(report) => {
-                    eprintln!("{workload}, round {round}: {contender} {report}");
-                    measured.reports[index].push(report);
-                }
-                Err(error) => {
-                    eprintln!("{workload}, round {round}: {contender} FAILED: {error}");
-                    measured.failures += 1;
-                }
-            }
-        }
-    }
-    Ok(measured)
 }

@@ -1,46 +1,55 @@
-//! The topic that a pipeline writes to. Each run gets a new one, which is checked and then deleted.
+//! The topic that a contender writes to. Each run gets a new one, which is checked and then deleted.
 
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use troupe_cluster::KafkaVersion;
 
 use crate::Result;
 use crate::cases::{Case, Workload};
-use crate::contender::{Program, Report};
+use crate::contender::{Contender, Program, Report};
 use crate::servers::Servers;
 
 pub const COUNTER: Program = Program::Java("CountCommitted", KafkaVersion::V3_9_1);
+/// As in `benches/peers/troupe`.
+const RECORDS_PER_LETTER: u64 = 100;
 
-/// Creates an output topic, adds it to a contender's command, and returns its name.
+/// Creates an output topic, adds it to a contender's command, and returns its name. Under a quota, that is also the
+/// client id, so each run starts with an unused quota.
 pub fn create(command: &mut Vec<String>, workload: &Workload, servers: &Servers) -> Result<String> {
     let name = format!("output-{:08x}", fastrand::u32(..));
     servers.create_topic(&name, workload.topic.partitions, 1)?;
     // a broker lists itself as the leader before it accepts records
     servers.log_end_offsets(&name)?;
     command.push(format!("output={name}"));
+    if workload.quota.is_some() {
+        servers.client().set_produce_quota(&name, workload.quota)?;
+        command.extend([format!("client.id={name}"), "throttled=true".to_owned()]);
+    }
     Ok(name)
 }
 
-/// Runs a pipeline once. Its output must have as many records as the input, and as many in each partition as `first`,
-/// which the workload's first run sets.
+/// Runs a contender once, and counts its output. A copy must have as many records in each partition as `first`, which
+/// the workload's first run sets.
 pub fn run(
+    contender: Contender,
     mut command: Vec<String>,
     workload: &Workload,
     servers: &Servers,
-    first: &mut Option<Vec<i64>>,
+    first: &OnceLock<Vec<i64>>,
 ) -> Result<Report> {
     let name = create(&mut command, workload, servers)?;
     let report = Report::of(&command, workload);
     let counts = count(&name, workload, servers);
     delete(&name, servers)?;
     let (report, counts) = (report?, counts?);
-    let (stored, input) = (counts.iter().sum::<i64>(), workload.topic.end() * counts.len() as i64);
-    if stored != input {
-        return Err(format!("the output has {stored} records, but the input has {input}").into());
+    let (stored, expected) = (counts.iter().sum::<i64>(), expected(contender, workload, &report));
+    if stored != expected {
+        return Err(format!("the output has {stored} records instead of {expected}").into());
     }
-    let first = first.get_or_insert_with(|| counts.clone());
-    if counts != *first {
+    let first = first.get_or_init(|| counts.clone());
+    if workload.case.copies() && counts != *first {
         return Err(format!(
             "the output's partitions have {counts:?} records, but {first:?} in the first run"
         )
@@ -49,9 +58,21 @@ pub fn run(
     Ok(report)
 }
 
+/// Returns the number of records that a run must have written.
+fn expected(contender: Contender, workload: &Workload, report: &Report) -> i64 {
+    let (end, partitions) = (workload.topic.end(), i64::from(workload.topic.partitions));
+    match (workload.case, contender) {
+        // one record precedes the measurement
+        (Case::Producer, _) => report.get("records").unwrap_or_default() as i64 + 1,
+        (_, Contender::NoLetters) => 0,
+        (_, Contender::Letters) => end.unsigned_abs().div_ceil(RECORDS_PER_LETTER) as i64 * partitions,
+        _ => end * partitions,
+    }
+}
+
 /// Returns the committed records of each partition. Transaction markers and aborted records also take offsets.
 fn count(name: &str, workload: &Workload, servers: &Servers) -> Result<Vec<i64>> {
-    if workload.case != Case::Transactions {
+    if !workload.case.has_transactions() {
         return Ok(servers.log_end_offsets(name)?);
     }
     let words = COUNTER.command()?;

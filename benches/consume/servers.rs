@@ -14,7 +14,7 @@ use crate::contender::Program;
 use crate::produce::{self, Trickle};
 use crate::{Result, batches};
 
-const PROXY: Program = Program::Rust("proxy");
+pub const PROXY: Program = Program::Rust("proxy");
 
 pub struct Servers {
     /// Exits when its standard input closes.
@@ -116,7 +116,6 @@ fn tune(builder: ClusterBuilder) -> ClusterBuilder {
 }
 
 fn start_proxy(cluster: &Cluster, links: &BTreeMap<String, Distance>) -> Result<Child> {
-    PROXY.build()?;
     let mut command = Command::new(&PROXY.command()?[0]);
     for broker in cluster.brokers() {
         for (name, Distance { millis, mbit }) in links {

@@ -64,9 +64,12 @@ pub fn print(results: &[Measured]) {
             Case::Avro => cost(&results, Contender::AvroLibrary),
             Case::Tls => cost(&results, Contender::Rdkafka),
             Case::Distance => distance(&results),
-            Case::Pipeline => pipeline(&results),
+            Case::Pipeline => pipeline(&results, 0),
+            Case::Producer => pipeline(&results, 1),
+            Case::Quota => quota(&results),
+            Case::Letters => letters(&results),
             Case::Transactions => {
-                pipeline(&results);
+                pipeline(&results, 0);
                 by_contender(&results, ["rate x Troupe without transactions"], |it, contender| {
                     [it.ratio(contender, Contender::Classic, "rate")]
                 });
@@ -97,12 +100,36 @@ fn cost(results: &[&Measured], base: Contender) {
     });
 }
 
-fn pipeline(results: &[&Measured]) {
+fn pipeline(results: &[&Measured], rate_digits: usize) {
     let head = ["1,000 records/s", "x fastest peer", "CPU s per M records", "x cheapest peer", "peak RSS MB"];
     by_contender(results, head, |it, contender| {
         let show = |key, scale, digits| it.show(contender, key, scale, digits);
         let ratio = |key| it.best_peer(key).map(|peer| it.ratio(contender, peer, key)).unwrap_or_default();
-        [show("rate", 1e-3, 0), ratio("rate"), show("cpu", 1.0, 2), ratio("cpu"), show("rss", 1.0, 0)]
+        [
+            show("rate", 1e-3, rate_digits),
+            ratio("rate"),
+            show("cpu", 1.0, 2),
+            ratio("cpu"),
+            show("rss", 1.0, 0),
+        ]
+    });
+}
+
+fn quota(results: &[&Measured]) {
+    let head = ["KiB/s of values", "x without transactions", "commits", "aborts", "peak RSS MB"];
+    by_contender(results, head, |it, contender| {
+        let show = |key| it.show(contender, key, 1.0, 0);
+        let rate = it.show(contender, "rate", it.workload.topic.size as f64 / 1024.0, 0);
+        [rate, it.ratio(contender, Contender::Classic, "rate"), show("commits"), show("aborts"), show("rss")]
+    });
+}
+
+fn letters(results: &[&Measured]) {
+    let head = ["1,000 records/s", "x no failures", "CPU s per M records", "peak RSS MB"];
+    by_contender(results, head, |it, contender| {
+        let show = |key, scale, digits| it.show(contender, key, scale, digits);
+        let ratio = it.ratio(contender, Contender::NoLetters, "rate");
+        [show("rate", 1e-3, 0), ratio, show("cpu", 1.0, 2), show("rss", 1.0, 0)]
     });
 }
 

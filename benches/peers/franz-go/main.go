@@ -1,5 +1,6 @@
 // Command franz-go follows the arguments and the report of ../tally. The tasks "read" and "copy" use assigned
-// partitions and no commits. The task "transact" copies in a group, in transactions of 100 ms.
+// partitions and no commits. The task "transact" copies in a group, in transactions of 100 ms. The task "produce"
+// only writes.
 package main
 
 import (
@@ -31,6 +32,10 @@ func main() {
 	}
 	total := must(strconv.Atoi(job["partitions"])) * must(strconv.Atoi(job["end"]))
 	limit := must(time.ParseDuration(job["millis"] + "ms"))
+	if job["task"] == "produce" {
+		produce(job, limit)
+		return
+	}
 	options := []kgo.Opt{
 		kgo.SeedBrokers(strings.Split(job["bootstrap"], ",")...),
 		kgo.ConsumeTopics(job["topic"]),
@@ -95,8 +100,12 @@ func main() {
 		}
 		check(client.Flush(context.Background()))
 	}
-	rate := float64(records) / time.Since(first).Seconds()
-	cpu := cpuMicroseconds() / float64(records)
+	report(records, bytes, time.Since(first), cpuMicroseconds())
+}
+
+func report(records, bytes int, elapsed time.Duration, cpuTotal float64) {
+	rate := float64(records) / elapsed.Seconds()
+	cpu := cpuTotal / float64(records)
 	fmt.Printf("records=%d bytes=%d rss=%.1f rate=%.4f cpu=%.4f\n", records, bytes, peakRSS(), rate, cpu)
 }
 

@@ -1,6 +1,8 @@
 //! librdkafka's `BaseConsumer` on one thread, with assigned partitions and no commits.
 
 mod copy;
+mod produce;
+mod producer;
 
 use std::time::Duration;
 
@@ -19,6 +21,9 @@ const TUNING: [(&str, &str); 4] = [
 fn main() -> Result {
     let course = Course::from_arguments()?;
     let job = &course.job;
+    if job.task == Task::Produce {
+        return produce::run(course);
+    }
     let mut config = ClientConfig::new();
     // `assign` needs a group id, but does not join the group
     config.set("bootstrap.servers", &job.bootstrap).set("group.id", job.fresh_group());

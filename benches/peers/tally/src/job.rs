@@ -13,6 +13,8 @@ pub enum Task {
     Read,
     /// Copies the keys and values of the whole topic to `output`.
     Copy,
+    /// Writes the records of a [`Source`](crate::Source) to `output` for `millis`, and reads nothing.
+    Produce,
     /// Waits for `warmup` after the first record, then takes the age of every record for `millis`.
     Latency,
     /// Reads the whole topic, waits for `warmup`, then takes the CPU time of `millis` without records.
@@ -36,6 +38,12 @@ pub struct Job {
     pub millis: Duration,
     pub warmup: Duration,
     pub streams: u32,
+    /// The bytes of each produced value.
+    pub size: usize,
+    /// The tasks that each await one produced record at a time. With 0, one task enqueues without waiting.
+    pub awaiting: u64,
+    /// Whether the brokers apply a produce quota.
+    pub throttled: bool,
     /// The bytes that a tuned peer fetches per partition. A peer without them keeps all its defaults.
     pub fetch: Option<i32>,
     pub bootstrap: String,
@@ -65,6 +73,9 @@ impl Job {
             "millis" => self.millis = Duration::from_millis(value.parse()?),
             "warmup" => self.warmup = Duration::from_millis(value.parse()?),
             "streams" => self.streams = value.parse()?,
+            "size" => self.size = value.parse()?,
+            "awaiting" => self.awaiting = value.parse()?,
+            "throttled" => self.throttled = value.parse()?,
             "fetch" => self.fetch = Some(value.parse()?),
             "bootstrap" => self.bootstrap = value.to_owned(),
             "zookeeper" => self.zookeeper = value.to_owned(),
@@ -92,10 +103,11 @@ impl FromStr for Task {
         match text {
             "read" => Ok(Self::Read),
             "copy" => Ok(Self::Copy),
+            "produce" => Ok(Self::Produce),
             "latency" => Ok(Self::Latency),
             "idle" => Ok(Self::Idle),
             "stall" => Ok(Self::Stall),
-            _ => Err("expected read, copy, latency, idle or stall"),
+            _ => Err("expected read, copy, produce, latency, idle or stall"),
         }
     }
 }

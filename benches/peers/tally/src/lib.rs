@@ -2,9 +2,10 @@
 //!
 //! Each stream passes its records to a [`Counter`], while another thread waits in [`Course::wait`]. The report is one
 //! line of `KEY=NUMBER` pairs: `records`, `bytes` (of values) and `rss` (peak, in MB), and by task `rate` (records/s),
-//! `cpu` (us per record), `p50` and `p99` (ms), and `idle` (percent of a core).
+//! `cpu` (us per record), `p50` and `p99` (ms), `idle` (percent of a core), and `commits` and `aborts`.
 
 mod job;
+mod source;
 
 use std::sync::{Mutex, OnceLock};
 use std::thread;
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 pub use job::{Job, Task};
 use rustix::time::{ClockId, clock_gettime};
+pub use source::Source;
 
 pub type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -31,6 +33,12 @@ pub struct Course {
 
 /// What [`Course::wait`] has measured.
 pub struct Figures(Vec<(&'static str, f64)>);
+
+impl Figures {
+    pub fn add(&mut self, key: &'static str, value: f64) {
+        self.0.push((key, value));
+    }
+}
 
 impl Course {
     pub fn from_arguments() -> Result<&'static Self> {
@@ -57,6 +65,7 @@ impl Course {
                 self.rate.wait();
                 vec![("rate", self.job.total() as f64 / self.first.wait().elapsed().as_secs_f64())]
             }
+            Task::Produce => unreachable!("a source measures this task"),
             Task::Latency => {
                 self.first.wait();
                 thread::sleep(warmup);
@@ -142,6 +151,7 @@ impl Counter {
                 let age = now().saturating_sub(Duration::from_nanos(u64::from_be_bytes(*sent)));
                 course.ages.lock().unwrap().push(age);
             }
+            Task::Produce => unreachable!("this task reads nothing"),
             Task::Stall => thread::sleep(Duration::MAX),
         }
     }

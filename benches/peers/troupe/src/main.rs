@@ -1,6 +1,7 @@
 //! Troupe with its default settings, in a group that commits.
 
 mod emit;
+mod produce;
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -25,6 +26,9 @@ fn main() -> Result {
     let course = Course::from_arguments().map_err(|error| error.to_string())?;
     match course.job.task {
         Task::Copy => System::new().block_on(emit::copy(course)),
+        Task::Produce => {
+            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(produce::run(course))
+        }
         _ => System::new().block_on(consume(course)),
     }
 }
