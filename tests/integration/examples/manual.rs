@@ -1,6 +1,8 @@
 //! The parts of the manual that must agree with the code.
 
-use kafka_troupe::proto::config::{Effect, properties, registry_properties, security_properties};
+use kafka_troupe::proto::config::{
+    Effect, producer_properties, properties, registry_properties, security_properties,
+};
 
 #[test]
 fn the_configuration_page_lists_the_property_table() {
@@ -20,6 +22,10 @@ fn the_configuration_page_lists_the_property_table() {
         for it in rows {
             expected += &format!("| `{}` | {} | {} | {} |\n", it.key, it.unit, it.default, it.about);
         }
+    }
+    expected += "\n## Properties of a producer\n\n| Property | Treatment |\n|---|---|\n";
+    for (keys, treatment) in producer_properties() {
+        expected += &format!("| `{}` | {treatment} |\n", keys.replace(' ', "`, `"));
     }
     if std::env::var_os("TROUPE_UPDATE_DOCS").is_some() {
         std::fs::write(path, &expected).unwrap();
