@@ -5,7 +5,7 @@ use std::time::Duration;
 use kafka_troupe::actors::broker_connection::{BrokerConnection, ConnectOptions};
 use kafka_troupe::proto::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_troupe::proto::kafka::metadata::MetadataRequest;
-use kafka_troupe::{ConsumerConfig, Health};
+use kafka_troupe::{ConsumerConfig, Health, Outgoing, Producer, ProducerConfig};
 use troupe_cluster::secure::{Listener, PASSWORD, Resource, SecureCluster, login};
 use troupe_cluster::{KafkaVersion, ProduceRecord, until_async};
 
@@ -16,10 +16,15 @@ const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTH
 
 async fn check_mechanisms(cluster: &SecureCluster, mechanisms: &[&str]) {
     let topic = topic(cluster, "mechanisms");
+    cluster.create_topic("produced", 1, 1).unwrap();
+    let mut offsets = 0..;
     for (mechanism, listener) in mechanisms.iter().zip([Listener::SaslSsl, Listener::SaslPlaintext].repeat(2))
     {
         let file = cluster.client_file(listener) + &login(mechanism, "alice", PASSWORD);
         assert_eq!(cluster.java_reads(&file, topic), Ok(RECORDS), "{file}");
+        let producer = Producer::start(ProducerConfig::builder().properties(&file)).await.unwrap();
+        let written = producer.send(Outgoing::to("produced").value(*mechanism)).await.unwrap();
+        assert_eq!(written.offset, offsets.next(), "{file}");
         read_all(cluster, topic, &(file + "offsets.storage=kafka\n")).await;
     }
 }
@@ -48,7 +53,9 @@ async fn check_refusals(cluster: &SecureCluster) {
         (Listener::SaslPlaintext, plaintext_port, "does not use SASL", "security.protocol"),
     ] {
         let file = cluster.client_file(listener) + &lines;
-        for error in [refusal(cluster, &file).await, tool(&file, "groups list").unwrap_err()] {
+        let producer = Producer::start(ProducerConfig::builder().properties(&file)).await;
+        let of_producer = producer.expect_err(&file).to_string();
+        for error in [refusal(cluster, &file).await, of_producer, tool(&file, "groups list").unwrap_err()] {
             assert!(
                 error.contains(cause) && error.contains(setting) && !error.contains("hunter2"),
                 "{error}"
@@ -58,12 +65,12 @@ async fn check_refusals(cluster: &SecureCluster) {
 }
 
 #[actix::test]
-async fn every_mechanism_reads_with_a_java_client_file() {
+async fn every_mechanism_reads_and_writes_with_a_java_client_file() {
     check_mechanisms(SecureCluster::shared(), &MECHANISMS).await;
 }
 
 #[actix::test]
-async fn a_wrong_login_stops_members_and_tools() {
+async fn a_wrong_login_stops_members_producers_and_tools() {
     let cluster = SecureCluster::shared();
     check_refusals(cluster).await;
     let error =
