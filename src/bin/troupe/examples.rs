@@ -12,6 +12,10 @@ troupe consume --bootstrap-server kafka:9092 --topic orders --group billing
 troupe consume --bootstrap-server kafka:9092 --topic orders --from-beginning --property print.key=true
 # Print the last 10 records of a partition, and exit
 troupe consume --bootstrap-server kafka:9092 --topic orders --partition 0 --offset latest-10 --no-wait-at-logend
+# Write the lines of a file
+troupe produce --bootstrap-server kafka:9092 --topic orders < orders.jsonl
+# Type records as key:value
+troupe produce --bootstrap-server kafka:9092 --topic orders --property parse.key=true --property key.separator=:
 # Create a topic
 troupe topics create --bootstrap-server kafka:9092 --topic orders --partitions 4
 # Create a compacted topic, unless it exists
@@ -111,7 +115,7 @@ mod tests {
             let examples: Vec<_> = help.lines().filter(|line| line.starts_with("  troupe ")).collect();
             assert!(!examples.is_empty(), "{help}");
             for example in examples {
-                let words = example.split_whitespace().take_while(|word| *word != ">");
+                let words = example.split_whitespace().take_while(|word| !["<", ">"].contains(word));
                 Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{example}: {error}"));
             }
         }

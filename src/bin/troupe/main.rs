@@ -32,6 +32,7 @@ mod offsets;
 mod old_flags;
 mod output;
 mod pipeline;
+mod produce;
 mod reading;
 mod servers;
 mod shutdown_signals;
@@ -43,7 +44,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use tracing_subscriber::EnvFilter;
 
-/// Consume Kafka topics, and inspect and manage consumer groups and their offsets.
+/// Read and write Kafka topics, and inspect and manage consumer groups and their offsets.
 ///
 /// Results go to stdout, and everything else to stderr. RUST_LOG sets the log level (default: warn). Colours are used
 /// only on a terminal; NO_COLOR turns them off.
@@ -71,6 +72,11 @@ enum Command {
     /// Replaces kafka-console-consumer.sh (kafka.tools.ConsoleConsumer) and kafka-simple-consumer-shell.sh
     /// (kafka.tools.SimpleConsumerShell), and accepts their flags.
     Consume(Box<consume::Args>),
+    /// Write each line of the standard input to a topic
+    ///
+    /// Replaces kafka-console-producer.sh (kafka.tools.ConsoleProducer), and accepts its flags. Stops at the first
+    /// line that fails, and reports how many records are stored.
+    Produce(Box<produce::Args>),
     /// Manage topics: create, list
     #[command(subcommand)]
     Topics(topics::Command),
@@ -120,6 +126,7 @@ fn main() -> std::process::ExitCode {
     let code = exit::code(actix::System::new().block_on(async {
         match command {
             Command::Consume(args) => consume::run(*args, output).await,
+            Command::Produce(args) => produce::run(*args, output).await,
             Command::Topics(command) => command.run(output).await,
             Command::Groups(command) => command.run(output).await,
             Command::Offsets(command) => command.run(output).await,

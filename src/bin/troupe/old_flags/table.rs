@@ -48,6 +48,13 @@ pub const TOOLS: &[OldTool] = &[
         format: None,
     },
     OldTool {
+        script: Some("kafka-console-producer"),
+        classes: &["kafka.tools.ConsoleProducer", "org.apache.kafka.tools.ConsoleProducer"],
+        command: &["produce"],
+        defaults: &[],
+        format: None,
+    },
+    OldTool {
         script: Some("kafka-simple-consumer-shell"),
         classes: &["kafka.tools.SimpleConsumerShell"],
         command: &["consume"],
@@ -174,6 +181,7 @@ const fn ignored(flag: &'static str, value: bool, why: &'static str) -> Ignored 
     Ignored { flag, value, why }
 }
 
+const ONE_PRODUCER: &str = "one producer serves all broker versions";
 const NO_REPORTERS: &str = "there are no metrics reporters";
 const FROM_LEADERS: &str = "partitions are read from their leaders";
 const SETTING: &str = "set socket.timeout.ms in the --command-config file instead";
@@ -181,6 +189,10 @@ const SETTING: &str = "set socket.timeout.ms in the --command-config file instea
 /// Obsolete flags, which are ignored unless the command defines them.
 pub const IGNORED: &[Ignored] = &[
     ignored("new-consumer", false, "--zookeeper and --bootstrap-server select the kind of group"),
+    ignored("old-producer", false, ONE_PRODUCER),
+    ignored("new-producer", false, ONE_PRODUCER),
+    ignored("queue-size", true, "the producer property buffer.memory limits the queue"),
+    ignored("queue-enqueuetimeout-ms", true, "the producer property max.block.ms limits the wait"),
     ignored("csv-reporter-enabled", false, NO_REPORTERS),
     ignored("metrics-dir", true, NO_REPORTERS),
     ignored("enable-systest-events", false, "there are no events for Kafka's own system tests"),

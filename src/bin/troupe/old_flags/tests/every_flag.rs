@@ -35,6 +35,20 @@ const FLAGS: &[(&str, &[&str])] = &[
         &["--partition 0", "--partition 0 --offset -2", "--partition 0 --offset latest"],
     ),
     (
+        "kafka-console-producer.sh --broker-list b --topic t",
+        &[
+            "--compression-codec --sync",
+            "--compression-codec lz4 --batch-size 1 --timeout 1 --request-required-acks -1",
+            "--message-send-max-retries 1 --retry-backoff-ms 1 --request-timeout-ms 1 --metadata-expiry-ms 1",
+            "--max-block-ms 1 --max-memory-bytes 1 --max-partition-memory-bytes 1 --socket-buffer-size 1",
+            "--line-reader kafka.tools.ConsoleProducer$LineMessageReader",
+            "--property a=b --reader-property a=b --reader-config f",
+            "--producer-property a=b --producer.config f --command-property a=b --command-config f",
+            "--old-producer --queue-size 1 --queue-enqueuetimeout-ms -1",
+            "--new-producer --key-serializer c --value-serializer c",
+        ],
+    ),
+    (
         "kafka-simple-consumer-shell.sh --broker-list b --topic t",
         &[
             "--partition 1",

@@ -1,0 +1,62 @@
+//! What became of the lines that were sent.
+
+use std::fmt::{self, Display};
+
+use kafka_troupe::OutputError;
+use serde::Serialize;
+
+use crate::output::joined;
+
+/// How many ranges of lines a message names.
+const SHOWN_RANGES: usize = 20;
+
+/// Reading stops at the first failure, so the lists hold no more lines than were in flight.
+#[derive(Default, Serialize)]
+pub struct Tally {
+    /// The number of the last line that was sent.
+    pub lines_sent: u64,
+    pub stored: u64,
+    lines_not_stored: Vec<u64>,
+    lines_in_doubt: Vec<u64>,
+    #[serde(skip)]
+    pub first_error: Option<String>,
+}
+
+impl Tally {
+    /// Counts the result of the next line.
+    pub fn add(&mut self, error: Option<OutputError>) {
+        self.lines_sent += 1;
+        let Some(error) = error else {
+            self.stored += 1;
+            return;
+        };
+        let lines = if error.may_be_stored() { &mut self.lines_in_doubt } else { &mut self.lines_not_stored };
+        lines.push(self.lines_sent);
+        self.first_error.get_or_insert_with(|| format!("line {}: {error}", self.lines_sent));
+    }
+}
+
+impl Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "records stored: {}", self.stored)?;
+        for (what, lines) in
+            [("not stored", &self.lines_not_stored), ("possibly stored", &self.lines_in_doubt)]
+        {
+            match lines.len() {
+                0 => {}
+                1 => write!(f, "; {what}: 1 (line {})", lines[0])?,
+                count => write!(f, "; {what}: {count} (lines {})", ranges(lines))?,
+            }
+        }
+        Ok(())
+    }
+}
+
+fn ranges(lines: &[u64]) -> String {
+    let mut ranges = lines.chunk_by(|line, next| line + 1 == *next).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    });
+    let shown = joined(ranges.by_ref().take(SHOWN_RANGES), ", ");
+    if ranges.next().is_some() { format!("{shown} and more") } else { shown }
+}
