@@ -1,5 +1,7 @@
 //! `troupe dead-letters`.
 
+mod progress;
+mod routes;
 mod spring;
 
 use kafka_troupe::proto::schemas::dead_letter::v1::DeadLetter;
@@ -21,6 +23,10 @@ fn consume(cluster: &Cluster, topic: &str, partition: i32) -> Vec<Value> {
     let flags = format!("--topic {topic} --partition {partition} --bootstrap-server {}", cluster.bootstrap());
     let ended = troupe_line(&format!("consume {flags} --offset earliest --no-wait-at-logend --output json"));
     ended.printed().iter().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn values(cluster: &Cluster, topic: &str, partition: i32) -> Vec<Value> {
+    consume(cluster, topic, partition).iter().map(|it| it["value"].clone()).collect()
 }
 
 /// Creates `source` and its dead-letter topic, and returns the command that redrives group `g` to the source.
@@ -58,7 +64,7 @@ fn only_the_groups_letters_are_redriven_and_only_once(cluster: &Cluster) {
     listed.assert(0, "letters: 1, other records: 1, letters of other groups: 2");
     assert_eq!(listed.rows()[0]["value"], json!({ "base64": "/wA=" }));
     for (right, wrong, code, message) in [
-        ("--to mixed", "", 2, "`--to mixed` repeats the record for every group"),
+        ("--to mixed", "", 2, "(this one to mixed), where every group receives it again"),
         ("--to mixed", "--to mixed-dlt", 2, "the dead-letter topic itself"),
         ("--to mixed", "--to mixd", 1, "\"mixd\" does not exist"),
         ("mixed-dlt", "mixd", 1, "\"mixd\" does not exist"),
@@ -71,7 +77,7 @@ fn only_the_groups_letters_are_redriven_and_only_once(cluster: &Cluster) {
     ended.assert(0, "2 of 2, from the start").assert(0, "the first is mixed-dlt-0 offset 2");
     assert!(ended.words().contains(&words("h mixed 1 leave: another group")), "{ended:#?}");
     run(cluster, &redrive).assert(0, "0 of 0");
-    assert_eq!(Vec::from_iter(consume(cluster, "mixed", 1).iter().map(|it| &it["value"])), ["a", "b"]);
+    assert_eq!(values(cluster, "mixed", 1), ["a", "b"]);
     assert!(cluster.client().committed_offsets("g", "mixed-dlt").unwrap().is_empty());
 }
 
@@ -82,8 +88,7 @@ fn a_rejected_letter_or_a_replaced_log_stops_the_redrive_until_it_is_reset() {
     let redrive = prepare(cluster, "stops", values.map(|it| letter("stops", "g", it)));
     let fail_and_reset = |code, message| {
         let ended = run(cluster, &redrive);
-        let advice = ended.assert(code, message).errors.rsplit('`').nth(1).unwrap();
-        troupe(&[&words(advice)[1..], &["--bootstrap-server", &cluster.bootstrap()]].concat()).printed();
+        ended.assert(code, message).follow_advice(cluster);
     };
     run(cluster, &redrive).assert(3, "redriven: 1 of 2");
     fail_and_reset(3, "cannot redrive the letter at stops-dlt-0 offset 1");

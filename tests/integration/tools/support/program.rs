@@ -55,6 +55,18 @@ impl Ended {
         self.errors.split_inclusive('\n').filter(|line| !line.starts_with("20")).collect()
     }
 
+    /// The flags and commands that stderr suggests in backticks.
+    pub fn advice(&self) -> Vec<String> {
+        self.said().split('`').skip(1).step_by(2).map(str::to_owned).collect()
+    }
+
+    /// Runs the command that stderr suggests last.
+    #[track_caller]
+    pub fn follow_advice(&self, cluster: &Cluster) {
+        let advice = self.advice().pop().unwrap();
+        troupe(&[&words(&advice)[1..], &["--bootstrap-server", &cluster.bootstrap()]].concat()).printed();
+    }
+
     /// Runs `troupe` under this Kafka tool's name, with the same arguments.
     pub fn replay(&self) -> Self {
         troupe(&self.command.iter().map(String::as_str).collect::<Vec<_>>())
