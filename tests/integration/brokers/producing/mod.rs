@@ -2,6 +2,7 @@
 
 mod clients;
 mod faults;
+mod producer;
 mod progress;
 mod refusals;
 mod transactions;

@@ -3,6 +3,7 @@
 use super::*;
 
 on_versions!([], long [V2_8_2, V3_9_1, V4_4_0]: output_is_committed_once_through_hand_overs_aborts_and_split_batches);
+on_versions!([], long [V3_9_1, V4_4_0]: a_backlog_is_committed_under_a_produce_quota);
 
 fn output_is_committed_once_through_hand_overs_aborts_and_split_batches(version: KafkaVersion) {
     let protocol = if version.is_kraft() { KIP_848 } else { STICKY };
@@ -27,8 +28,31 @@ fn output_is_committed_once_through_hand_overs_aborts_and_split_batches(version:
     group.wait_for_ends(Group::in_kafka);
     assert_eq!(transactions(&second).last_abort, None);
     assert!(second.0.shutdown().wait().is_complete());
-    let read =
-        cluster.java_consume_all(&[&group.topic, target], &[("isolation.level", "read_committed")]).unwrap();
+    assert_copied_once(&group, target);
+}
+
+/// The backlog takes six times `transaction.timeout.ms` to write, and exceeds `troupe.output.max.bytes`.
+fn a_backlog_is_committed_under_a_produce_quota(version: KafkaVersion) {
+    let group = Group::shared(version, "slow-writes", 4).on_brokers(&["troupe.exactly.once=true"]);
+    let target = group.on("slow-writes-copy").create(4).topic;
+    group.cluster.client().set_produce_quota("slow-writer", Some(1_000_000)).unwrap();
+    let record = |number| format!("{number:010}").repeat(1_000).into();
+    group.cluster.produce(&group.topic, (0..6_000).map(record)).unwrap();
+    let member = copy_as(&group, "slow-writer", &target, &[]);
+    let progress = || (group.in_kafka().values().sum::<i64>(), output_of(&member).transactions);
+    for count in [2_000, 4_000, 6_000] {
+        until_value(&format!("{count} committed records"), progress, |(committed, _)| *committed >= count);
+    }
+    assert!(member.0.shutdown().wait().is_complete());
+    assert_copied_once(&group, &target);
+}
+
+/// Asserts that Java's consumer with `read_committed` finds the same values in the group's topic and in `target`.
+fn assert_copied_once(group: &Group<'_>, target: &str) {
+    let read = group
+        .cluster
+        .java_consume_all(&[&group.topic, target], &[("isolation.level", "read_committed")])
+        .unwrap();
     let [originals, copies] = [&*group.topic, target].map(|topic| {
         let mut values = Vec::from_iter(read[topic].iter().map(|it| &it.value));
         values.sort();

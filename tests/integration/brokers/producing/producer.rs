@@ -1,0 +1,69 @@
+//! A `Producer` whose partitions lose their leader.
+
+use kafka_troupe::{ConsumerConfig, Delivery, Producer};
+
+use super::*;
+
+on_versions!([], long [V3_9_1, V4_4_0]: confirmed_records_are_stored_once_and_in_order_when_a_leader_is_killed);
+
+const TOPIC: &str = "numbers";
+/// Broker 0 is the only controller in KRaft mode.
+const VICTIM: usize = 1;
+
+/// Enqueues more records. The value of each is its index in `deliveries`.
+fn enqueue(producer: &Producer, deliveries: &mut Vec<Delivery>) {
+    for number in (deliveries.len()..).take(100) {
+        let record = Outgoing::to(TOPIC).key((number % 100).to_string()).value(number.to_string());
+        deliveries.push(producer.enqueue(record).wait().unwrap());
+    }
+}
+
+fn confirmed_records_are_stored_once_and_in_order_when_a_leader_is_killed(version: KafkaVersion) {
+    let builder = Cluster::like_shared(version).brokers(3).listeners(["PLAINTEXT", "PRODUCER"]);
+    let cluster = builder.proxied_listeners().start().unwrap();
+    cluster.create_topic(TOPIC, 6, 3).unwrap();
+    let link = cluster.broker(VICTIM).listener_proxy("PRODUCER").unwrap();
+    let producer =
+        Producer::start(ConsumerConfig::builder().bootstrap_servers(link.address())).wait().unwrap();
+    let led_by_victim = || {
+        let partitions = cluster.client().partitions(TOPIC).unwrap();
+        partitions.iter().find(|it| it.leader == VICTIM as i32).map(|it| it.partition as usize)
+    };
+    let partition = led_by_victim().unwrap();
+    let replicated = || cluster.log_end_offsets(TOPIC).unwrap()[partition];
+    let mut deliveries = Vec::new();
+    enqueue(&producer, &mut deliveries);
+    producer.flush().wait().unwrap();
+
+    // the next leader has records that this one has not acknowledged
+    let acknowledged = replicated();
+    link.delay(Duration::from_secs(5));
+    until("replicated records", || {
+        enqueue(&producer, &mut deliveries);
+        replicated() > acknowledged
+    });
+    link.cut();
+    cluster.broker(VICTIM).kill().unwrap();
+    until("new leaders", || {
+        enqueue(&producer, &mut deliveries);
+        led_by_victim().is_none()
+    });
+    enqueue(&producer, &mut deliveries);
+    producer.close(troupe_cluster::PATIENCE).wait().unwrap();
+    assert!(producer.status().output.failures > 0);
+    assert_stored_as_confirmed(&cluster, deliveries);
+}
+
+/// Asserts that Java's consumer reads only these records, each at its confirmed offset, and in the order of sending.
+fn assert_stored_as_confirmed(cluster: &Cluster, deliveries: Vec<Delivery>) {
+    let confirmed = Vec::from_iter(deliveries.into_iter().map(|it| it.wait().unwrap()));
+    let read = cluster.java_consume(TOPIC, &[]).unwrap();
+    assert_eq!(read.len(), confirmed.len());
+    let mut latest = BTreeMap::new();
+    for JavaRecord { partition, offset, value, .. } in read {
+        let number: usize = String::from_utf8(value.unwrap()).unwrap().parse().unwrap();
+        let written = &confirmed[number];
+        assert_eq!((written.partition, written.offset), (partition, Some(offset)), "record {number}");
+        assert!(latest.insert(partition, number) < Some(number), "record {number} is out of order");
+    }
+}
