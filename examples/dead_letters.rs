@@ -2,7 +2,7 @@
 //! second group reads those dead letters, repairs them and handles them. Runs until Ctrl-C.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example dead_letters`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
-//! Dependencies: kafka-troupe, actix, anyhow.
+//! Dependencies: kafka-troupe, actix, anyhow, tracing-subscriber (feature `env-filter`).
 
 use actix::prelude::*;
 use anyhow::Context as _;
@@ -52,6 +52,7 @@ impl Handler<Record<DeadLetter>> for Repairs {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("error").init();
     let (key, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
@@ -60,7 +61,7 @@ async fn main() -> anyhow::Result<()> {
         let config = ConsumerConfig::builder().property(key, &address).group_id(group);
         config.property("auto.offset.reset", "smallest").build()
     };
-    // create the dead-letter topic yourself, with the retention that you need
+    // create the dead-letter topic yourself, with the retention that you need and without compaction
     let policy = FailurePolicy::retry(2).then(Then::DeadLetter("signups.dead".into()));
     let sign_ups = Subscription::topic("signups").on_failure(policy).handle(|| SignUps);
     let sign_ups = ConsumerSystem::builder(config("signups")?).subscription(sign_ups).start().await?;

@@ -18,6 +18,7 @@ impl Running {
         self.fill("transfers", 4, (0..1_000).map(payment))?;
         self.fill("invoices", 4, (0..1_000).map(payment).chain([ProduceRecord::value("no number")]))?;
         self.fill("invoices.dead", 1, std::iter::empty::<String>())?;
+        self.fill("greetings", 4, std::iter::empty::<String>())?;
         self.fill("signups", 2, (0..20).map(signup))?;
         self.fill("signups.dead", 2, std::iter::empty::<String>())?;
         let invalid = ProduceRecord::value("not Protobuf");

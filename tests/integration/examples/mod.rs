@@ -9,6 +9,7 @@ mod pipeline;
 mod postgres;
 mod printing;
 mod process;
+mod produce;
 mod totals;
 mod web;
 mod windows;

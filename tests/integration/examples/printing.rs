@@ -5,7 +5,10 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use troupe_cluster::{Cluster, KafkaVersion};
+
 use crate::examples::process::{Example, cluster, program};
+use crate::support::assert_contains;
 
 /// The sum of a group's offsets in ZooKeeper.
 fn committed(group: &str, topic: &str) -> i64 {
@@ -106,6 +109,8 @@ fn migration_moves_the_offsets_without_losing_or_repeating_a_record() {
     assert_eq!(numbers(last), [in_kafka], "each committed record was handled once");
 }
 
+const COMPACTED: &str = "the dead-letter topic is compacted";
+
 #[test]
 fn dead_letters_are_stored_repaired_and_handled() {
     let mut example = Example::start("dead_letters", &[]);
@@ -115,6 +120,7 @@ fn dead_letters_are_stored_repaired_and_handled() {
     });
     let rejected = example.lines().into_iter().filter(|line| line.ends_with("(3 attempts)"));
     assert_eq!(rejected.collect::<BTreeSet<_>>().len(), 5, "{:?}", example.lines());
+    assert!(!example.lines().concat().contains(COMPACTED));
     example.terminate();
     let ends = |topic| {
         let ends = cluster().client().and_then(|client| client.log_end_offsets(topic));
@@ -122,4 +128,16 @@ fn dead_letters_are_stored_repaired_and_handled() {
     };
     assert_eq!((ends("signups"), ends("signups.dead")), (20, 5));
     assert_eq!((committed("signups", "signups"), committed("repairs", "signups.dead")), (20, 5));
+}
+
+/// Runs on Kafka 4, because the examples' cluster has these topics already.
+#[test]
+fn a_compacted_dead_letter_topic_is_reported_at_the_start() {
+    let cluster = Cluster::shared(KafkaVersion::V4_1_1);
+    cluster.create_topic("signups", 1, 1).unwrap();
+    cluster.create_topic_with("signups.dead", 1, 1, &[("cleanup.policy", "compact")]).unwrap();
+    let mut example = Example::start("dead_letters", &[("BROKERS", &cluster.bootstrap())]);
+    let line = example.wait_for_line("the report", |line| line.contains(COMPACTED));
+    assert_contains(&line, &["ERROR", "signups.dead", "cleanup.policy=delete"]);
+    example.terminate();
 }
