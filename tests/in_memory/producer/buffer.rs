@@ -91,3 +91,14 @@ fn closing_fails_those_who_wait_for_room() {
         assert_eq!(closed.unwrap_err().not_stored, 1);
     });
 }
+
+#[test]
+fn a_caller_that_stops_polling_delays_no_other() {
+    run(async |cluster| {
+        let producer = cluster.producer().await;
+        let mut neglected = enqueue(&producer, "first").await;
+        assert!(futures_util::FutureExt::now_or_never(&mut neglected).is_none());
+        let others = futures_util::future::try_join_all((0..100).map(|_| producer.send(order("later"))));
+        assert_eq!(timeout(millis(100), others).await.unwrap().unwrap().len(), 100);
+    });
+}

@@ -34,9 +34,13 @@ impl Admission {
     }
 
     #[inline]
-    pub(super) async fn enqueue(&self, record: &Outgoing<'_>) -> Result<Delivery, OutputProblem> {
+    pub(super) async fn enqueue(
+        &self,
+        record: &Outgoing<'_>,
+        is_awaited: bool,
+    ) -> Result<Delivery, OutputProblem> {
         if self.waiters.load(SeqCst) == 0
-            && let Some(result) = self.buffer.try_enqueue(record)
+            && let Some(result) = self.buffer.try_enqueue(record, is_awaited)
         {
             return result;
         }
@@ -49,7 +53,7 @@ impl Admission {
         let admitted = async {
             // without a budget, the lock would not note the caller's place
             let _turn = unconstrained(self.turn.lock()).await;
-            self.buffer.until(|| self.buffer.try_enqueue(record)).await
+            self.buffer.until(|| self.buffer.try_enqueue(record, false)).await
         };
         timeout(self.limit, admitted).await.unwrap_or(Err(OutputProblem::buffer_full(self.limit)))
     }

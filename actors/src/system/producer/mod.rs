@@ -207,8 +207,10 @@ impl Producer {
     /// Fails like [`enqueue`](Self::enqueue), and promptly if the topic rejects the record, the topic is missing or an ACL
     /// is. Other problems are retried for `delivery.timeout.ms`. [`OutputError::may_be_stored`] says whether sending the
     /// record again can duplicate it.
-    pub async fn send(&self, record: Outgoing<'_>) -> Result<Written, OutputError> {
-        self.enqueue(record).await?.await
+    pub async fn send(&self, mut record: Outgoing<'_>) -> Result<Written, OutputError> {
+        let delivery = self.admit(&mut record, true).await?;
+        drop(record);
+        delivery.await
     }
 
     /// Copies a record into the buffer, and waits only while `buffer.memory` is full. Records are admitted in the order in
@@ -220,13 +222,18 @@ impl Producer {
     /// the producer is closed. The record is then not stored.
     #[inline]
     pub async fn enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
-        trace_context::add(&mut record, std::iter::empty());
+        self.admit(&mut record, false).await
+    }
+
+    #[inline]
+    async fn admit(&self, record: &mut Outgoing<'_>, is_awaited: bool) -> Result<Delivery, OutputError> {
+        trace_context::add(record, std::iter::empty());
         let Running { admission, config, .. } = &*self.running;
         let refused = |problem| OutputError::new(record.topic(), problem);
         record
             .check(LARGEST_RECORD.min(config.client().output_record_max_bytes as usize))
             .map_err(refused)?;
-        admission.enqueue(&record).await.map_err(refused)
+        admission.enqueue(record, is_awaited).await.map_err(refused)
     }
 
     /// Waits until every record that any clone has enqueued so far is stored or has failed.

@@ -2,10 +2,10 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker};
 
-use super::Buffer;
+use super::{Buffer, Relay};
 use crate::base::sync::lock;
 use crate::services::writer::{Failed, OutputError};
 
@@ -34,7 +34,8 @@ pub(super) enum Outcome {
 pub(super) struct Page {
     pub(super) outcomes: Mutex<[Outcome; PAGE as usize]>,
     /// Weak, because the buffer holds its open pages.
-    buffer: std::sync::Weak<Buffer>,
+    buffer: Weak<Buffer>,
+    relay: Arc<Relay>,
 }
 
 impl Page {
@@ -42,6 +43,7 @@ impl Page {
         Arc::new(Self {
             outcomes: Mutex::new([const { Outcome::Pending }; _]),
             buffer: Arc::downgrade(buffer),
+            relay: Arc::clone(&buffer.relay),
         })
     }
 }
@@ -52,14 +54,16 @@ impl Page {
 /// [`Producer::flush`](crate::Producer::flush) and [`Producer::close`](crate::Producer::close).
 pub struct Delivery {
     page: Arc<Page>,
-    number: u64,
+    pub(super) number: u64,
+    /// The buffer knows that a caller awaits the record.
+    pub(super) is_counted: bool,
     has_ended: bool,
     cancels: bool,
 }
 
 impl Delivery {
     pub(super) fn new(page: Arc<Page>, number: u64) -> Self {
-        Self { page, number, has_ended: false, cancels: false }
+        Self { page, number, is_counted: false, has_ended: false, cancels: false }
     }
 
     /// Makes dropping this future give up its record, without a report.
@@ -96,7 +100,9 @@ impl Future for Delivery {
             }
         };
         self.has_ended = result.is_ready();
-        if result.is_pending()
+        if self.has_ended {
+            self.page.relay.pass_on();
+        } else if !self.is_counted
             && let Some(buffer) = self.page.buffer.upgrade()
         {
             buffer.awaited(self.number);

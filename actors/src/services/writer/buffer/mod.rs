@@ -4,6 +4,7 @@
 //! fails when its topic refuses it, or at its delivery timeout. It then leaves the producer, unless a broker may have it.
 
 mod delivery;
+mod relay;
 mod unsettled;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use tokio::time::Instant;
 
 pub use delivery::{Delivery, Written};
 use delivery::{Outcome, Page};
+use relay::Relay;
 use unsettled::Unsettled;
 
 use super::{Announced, Failed, Ledger, Source, Undelivered, Writer};
@@ -61,6 +63,7 @@ pub(crate) struct Buffer {
     state: Mutex<State>,
     /// Notified when records get their outcomes, and when the buffer closes.
     changed: Notify,
+    relay: Arc<Relay>,
 }
 
 #[derive(Default)]
@@ -104,18 +107,26 @@ pub(crate) struct Trouble {
 /// What callers do.
 impl Buffer {
     pub(crate) fn new(writer: Slot<Writer>, limits: Limits) -> Arc<Self> {
-        Arc::new(Self { writer, limits, state: Mutex::default(), changed: Notify::new() })
+        Arc::new(Self {
+            writer,
+            limits,
+            state: Mutex::default(),
+            changed: Notify::new(),
+            relay: Arc::default(),
+        })
     }
 
     pub(crate) fn writer(&self) -> &Slot<Writer> {
         &self.writer
     }
 
-    /// Queues a record that has passed its check, or returns `None` if the buffer is full.
+    /// Queues a record that has passed its check, or returns `None` if the buffer is full. A caller that says that the
+    /// record `is_awaited` spares the writer a message.
     #[inline]
     pub(crate) fn try_enqueue(
         self: &Arc<Self>,
         record: &Outgoing<'_>,
+        is_awaited: bool,
     ) -> Option<Result<Delivery, OutputProblem>> {
         let state = lock(&self.state);
         if state.closed.is_none() && !state.unsettled.has_room(record.encoded_limit(), self.limits.max_bytes)
@@ -123,18 +134,19 @@ impl Buffer {
             self.hurry(state);
             return None;
         }
-        Some(self.append(state, |out| record.encode(out)))
+        Some(self.append(state, is_awaited, |out| record.encode(out)))
     }
 
     /// Queues an encoded record, whatever the limit of bytes.
     pub(crate) fn enqueue(self: &Arc<Self>, record: &[u8]) -> Result<Delivery, OutputProblem> {
-        self.append(lock(&self.state), |out| out.extend_from_slice(record))
+        self.append(lock(&self.state), true, |out| out.extend_from_slice(record))
     }
 
     #[inline]
     fn append(
         self: &Arc<Self>,
         mut state: MutexGuard<'_, State>,
+        is_awaited: bool,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<Delivery, OutputProblem> {
         let State { closed, unsettled, spare, gathered: Gathered { blocks, .. }, .. } = &mut *state;
@@ -149,8 +161,12 @@ impl Buffer {
         let last = blocks.len() - 1;
         let start = blocks[last].len();
         encode(&mut blocks[last]);
-        let delivery = unsettled.open(blocks[last].len() - start, || Page::new(self));
-        if last >= ENOUGH || self.limits.linger.is_zero() {
+        let mut delivery = unsettled.open(blocks[last].len() - start, || Page::new(self));
+        delivery.is_counted = is_awaited;
+        if (is_awaited && state.count_caller(delivery.number))
+            || last >= ENOUGH
+            || self.limits.linger.is_zero()
+        {
             self.hurry(state);
         } else if is_first {
             drop(state);
@@ -169,12 +185,8 @@ impl Buffer {
 
     fn awaited(&self, number: u64) {
         let mut state = lock(&self.state);
-        state.expected_callers = state.expected_callers.saturating_sub(1);
-        if number >= state.gathered.first {
-            state.gathered.callers += 1;
-            if state.expected_callers == 0 {
-                self.hurry(state);
-            }
+        if state.count_caller(number) {
+            self.hurry(state);
         }
     }
 
@@ -229,6 +241,7 @@ impl Buffer {
     pub(crate) fn give_up(&self, ledger: &mut Ledger, end: u64, why: &'static str) {
         self.collect(ledger);
         self.expire(ledger, end, why);
+        self.relay.wake_all();
     }
 }
 
@@ -336,7 +349,7 @@ impl Buffer {
     fn publish(&self, mut state: MutexGuard<'_, State>, wakers: Vec<Waker>) {
         state.expected_callers += wakers.len();
         drop(state);
-        wakers.into_iter().for_each(Waker::wake);
+        self.relay.add(wakers);
         self.changed.notify_waiters();
     }
 
@@ -347,6 +360,14 @@ impl Buffer {
 }
 
 impl State {
+    /// Notes that a caller awaits the record with this number. Returns whether that ends the linger.
+    fn count_caller(&mut self, number: u64) -> bool {
+        let is_gathered = number >= self.gathered.first;
+        self.expected_callers = self.expected_callers.saturating_sub(1);
+        self.gathered.callers += usize::from(is_gathered);
+        is_gathered && self.expected_callers == 0
+    }
+
     fn note(&mut self, topic: &Arc<str>, problem: &OutputProblem) -> &mut Trouble {
         let new =
             Trouble { problem: problem.clone(), attempts: 0, at: Instant::now(), has_lost_records: false };
@@ -425,6 +446,11 @@ impl Source for Buffer {
             _ => return ledger.warn(topic, problem),
         };
         self.fail(ledger, affected.filter(|it| *it < end).collect(), topic, problem, None);
+    }
+
+    fn polled(&self, _: &mut Ledger) -> Option<Duration> {
+        self.relay.begin();
+        None
     }
 
     fn in_doubt(&self, batch: &Batch) {

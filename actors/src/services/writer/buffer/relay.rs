@@ -1,0 +1,63 @@
+//! Wakes the callers of stored records through one of them.
+//!
+//! Waking a task from another thread costs a system call, which is more than all other work for its record. So the writer
+//! wakes one caller, who wakes the others from within their runtime. A timer does that if this caller is slow or gone.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::task::Waker;
+use std::time::Duration;
+
+use crate::base::sync::lock;
+
+/// Fewer callers are woken directly, which costs less than the timer.
+const MANY: usize = 16;
+const PATIENCE: Duration = Duration::from_millis(2);
+
+#[derive(Default)]
+pub(super) struct Relay {
+    wakers: Mutex<Vec<Waker>>,
+    /// One caller was woken for those in `wakers`. This changes only under their lock.
+    has_begun: AtomicBool,
+}
+
+impl Relay {
+    /// Adds callers, who are woken after the next call of [`begin`](Self::begin) at the latest.
+    pub(super) fn add(&self, wakers: Vec<Waker>) {
+        lock(&self.wakers).extend(wakers);
+    }
+
+    /// Must be called in the writer's runtime.
+    pub(super) fn begin(self: &Arc<Self>) {
+        let wakers = lock(&self.wakers);
+        if wakers.len() < MANY {
+            drop(wakers);
+            return self.wake_all();
+        }
+        if !self.has_begun.swap(true, Relaxed) {
+            let (first, this) = (wakers[0].clone(), Arc::clone(self));
+            drop(wakers);
+            first.wake();
+            tokio::spawn(async move {
+                tokio::time::sleep(PATIENCE).await;
+                this.pass_on();
+            });
+        }
+    }
+
+    /// Wakes the remaining callers, if there are any.
+    #[inline]
+    pub(super) fn pass_on(&self) {
+        if self.has_begun.load(Relaxed) {
+            self.wake_all();
+        }
+    }
+
+    pub(super) fn wake_all(&self) {
+        let mut guard = lock(&self.wakers);
+        let wakers = std::mem::take(&mut *guard);
+        self.has_begun.store(false, Relaxed);
+        drop(guard);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
