@@ -56,7 +56,7 @@ pub(super) fn abridged<'a>(
         for Header { key, value } in headers {
             match value.filter(|_| key == MESSAGE.as_bytes()) {
                 Some(text) => {
-                    record.add_header(MESSAGE, shortened(&String::from_utf8_lossy(text), ABRIDGED_REASON))
+                    record.add_header(MESSAGE, shortened(&String::from_utf8_lossy(text), ABRIDGED_REASON));
                 }
                 None => record.add_raw_header(key, value),
             }

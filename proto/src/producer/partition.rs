@@ -249,7 +249,7 @@ impl Partition {
             }
             // the leader has lost what it knew of the producer
             OutOfOrderSequenceNumber | UnknownProducerId if !begins_own_epoch => {
-                self.restart = Some(problem.clone())
+                self.restart = Some(problem.clone());
             }
             OutOfOrderSequenceNumber
             | UnknownProducerId

@@ -12,7 +12,7 @@ fn sized(value: &str, bytes: usize) -> Outgoing<'static> {
 async fn full(cluster: &TestCluster, max_block: &str) -> Producer {
     let producer = producer(cluster, &[SMALL_BUFFER, ("max.block.ms", max_block)]).await;
     cluster.stop_broker(0);
-    drop(producer.enqueue(sized("first", 10_000)).await.unwrap());
+    drop(producer.enqueue(sized("first", 9_900)).await.unwrap());
     producer
 }
 
@@ -29,7 +29,7 @@ fn waiters_are_admitted_in_order_and_within_the_bound() {
         on_produce(cluster, Fate::RespondLate(millis(50)));
         cluster.start_broker(0);
         until("all records are stored", || {
-            assert!(producer.status().buffered_bytes <= 10_000 + 6_100, "one record may exceed the limit");
+            assert!(producer.status().buffered_bytes <= 10_000);
             producer.status().output.records == 21
         })
         .await;

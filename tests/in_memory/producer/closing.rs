@@ -99,3 +99,17 @@ fn dropping_the_last_handle_in_an_outage_logs_the_loss() {
         assert_mentions(&log.lines().collect::<String>(), &["ERROR", "not delivered"]);
     });
 }
+
+#[test]
+fn a_new_clone_closes_with_earlier_failures_and_those_that_nobody_polls() {
+    run(async |cluster| {
+        let producer = cluster.producer().await;
+        drop(producer.enqueue(Outgoing::to("missing")).await.unwrap());
+        sleep(secs(5)).await;
+        let clone = producer.clone();
+        clone.flush().await.unwrap();
+        cluster.brokers().set_leader(&orders(0), None);
+        let _held = enqueue(&producer, "a").await;
+        assert_eq!(clone.close(secs(1)).await.unwrap_err().not_stored, 2);
+    });
+}

@@ -30,7 +30,7 @@ fn limit(cluster: &TestCluster, limit: Limit) {
 /// Emits as many records as the input's value says.
 fn multiply(out: &Output, record: &Record) -> HandlerResult {
     Ok((0..record.text().parse()?)
-        .try_for_each(|_: usize| out.emit(record, Outgoing::to(OUT).value(&VALUE)))?)
+        .try_for_each(|_: usize| out.emit(record, Outgoing::to(OUT).value(VALUE.as_slice())))?)
 }
 
 fn multiplying(out: Output) -> Subscribed {

@@ -208,9 +208,9 @@ impl Writer {
 
     fn collect_within(&mut self, delay: Duration, ctx: &mut Context<Self>) {
         if delay.is_zero() {
-            self.collect(ctx)
+            self.collect(ctx);
         } else {
-            self.set(Timer::Collect, Instant::now() + delay, ctx)
+            self.set(Timer::Collect, Instant::now() + delay, ctx);
         }
     }
 
@@ -314,7 +314,7 @@ impl Writer {
             let ((link, requests), writer, disconnects) =
                 (unbounded_channel(), ctx.address(), self.disconnects);
             let answered = move |outcomes, throttle| {
-                writer.do_send(Answered { broker, outcomes, throttle, disconnects })
+                writer.do_send(Answered { broker, outcomes, throttle, disconnects });
             };
             let task = Link::new(requests, self.setup.transactional_id.clone(), answered);
             let task = task.run(self.setup.client.clone(), ledger.brokers[&broker].clone());
