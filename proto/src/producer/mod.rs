@@ -326,9 +326,9 @@ impl Producer {
         self.topics.values().map(Topic::depth).max().unwrap_or(0)
     }
 
-    /// Whether the record's topic has rejected it, and no further attempt has begun.
-    pub fn is_rejected(&self, ticket: Ticket) -> bool {
-        self.topics.values().flat_map(|it| &it.partitions).any(|it| it.is_rejected(ticket))
+    /// Drops a record that its topic has rejected. Returns `false` if that is not so, or another attempt has begun.
+    pub fn drop_rejected(&mut self, ticket: Ticket) -> bool {
+        self.topics.values_mut().flat_map(|it| &mut it.partitions).any(|it| it.drop_rejected(ticket))
     }
 
     /// Makes the next poll try all rejected records again.

@@ -315,6 +315,7 @@ impl Partition {
             shared.effects.push(Effect::Failed { topic: Arc::clone(&self.key.topic), tickets, problem });
             // the topic may have another format by the next attempt
             self.is_legacy = false;
+            return self.park_followers(ticket.sender);
         } else if let OutputProblem::TooLarge { .. } = problem {
             self.batch_bytes = self.batch_bytes.min(batch.bytes() / 2);
             self.unsent.queue.push_front(batch);
@@ -333,8 +334,24 @@ impl Partition {
         std::mem::take(&mut self.unsent).rebuild(|_, record| self.push(record));
     }
 
-    pub(super) fn is_rejected(&self, ticket: Ticket) -> bool {
-        self.parked.get(&ticket.sender).and_then(first_of) == Some(ticket)
+    /// Moves a sender's unsent records behind its rejected one. The halves of earlier rejections stay apart, so that a run of
+    /// rejected records costs two requests each.
+    fn park_followers(&mut self, sender: u64) {
+        for batch in std::mem::take(&mut self.unsent.queue) {
+            if batch.tickets().all(|it| it.sender == sender) {
+                self.parked.entry(sender).or_default().queue.push_back(batch);
+            } else {
+                batch.records().for_each(|record| self.push(record));
+            }
+        }
+    }
+
+    pub(super) fn drop_rejected(&mut self, ticket: Ticket) -> bool {
+        let is_rejected = self.parked.get(&ticket.sender).and_then(first_of) == Some(ticket);
+        if is_rejected && let Some(parked) = self.parked.remove(&ticket.sender) {
+            self.unsent.queue.extend(parked.queue.into_iter().skip(1));
+        }
+        is_rejected
     }
 
     /// Drops the records that nobody waits for, except where that could duplicate another record.
@@ -347,13 +364,16 @@ impl Partition {
         {
             self.take_back(shared);
         }
-        self.parked.retain(|_, parked| {
-            let stays = first_of(parked).is_some_and(is_waiting);
-            if !stays {
-                self.unsent.queue.extend(parked.queue.drain(..).skip(1));
-            }
-            stays
-        });
+        for ticket in Vec::from_iter(self.parked.values().filter_map(first_of).filter(|it| !is_waiting(*it)))
+        {
+            self.drop_rejected(ticket);
+        }
+        // the rejected record keeps its own batch
+        for parked in self.parked.values_mut() {
+            let rejected = parked.queue.pop_front();
+            parked.retain(is_waiting, self.batch_bytes);
+            rejected.into_iter().for_each(|it| parked.queue.push_front(it));
+        }
         self.unsent.retain(is_waiting, self.batch_bytes);
         if !self.has_work() {
             self.backoff = Backoff::default();

@@ -115,8 +115,7 @@ impl Collector {
     /// Drops a rejected record that the failure policy has given up, unless another attempt may just be storing it.
     fn drop_rejected(&self, ledger: &mut Ledger, claim: &OwnedPartition) {
         let ticket = claim.positions.with(|it| it.given_up_output(self.id));
-        if let Some(ticket) = ticket.filter(|it| ledger.producer.is_rejected(*it)) {
-            ledger.producer.retain(|it| it != ticket);
+        if let Some(ticket) = ticket.filter(|it| ledger.producer.drop_rejected(*it)) {
             // an outbox remembers only its first failure
             ledger.producer.retry_rejected();
             claim.positions.report(|it| it.stored([ticket.number].into_iter()));

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::OutputProblem;
 use kafka_troupe_proto::producer::{Batch, Producer, Ticket};
 use kafka_troupe_proto::schemas::status::v1::DeadLetters;
+use kafka_troupe_proto::{ErrorCode, OutputProblem};
 use tokio::time::Instant;
 
 use super::OutputStatus;
@@ -63,7 +63,10 @@ impl Ledger {
 
     /// Logs a problem that is retried, unless it was logged lately.
     pub(super) fn warn(&self, topic: &str, problem: &OutputProblem) {
-        if self.cluster.is_news(topic, &problem.to_string(), MEMORY) {
+        // a new cluster gives this answer to the first request for a producer id
+        let is_loading =
+            matches!(problem, OutputProblem::Refused { error: ErrorCode::CoordinatorLoadInProgress, .. });
+        if !is_loading && self.cluster.is_news(topic, &problem.to_string(), MEMORY) {
             tracing::warn!(%topic, why = %problem, "output is not stored yet; retrying");
         }
     }

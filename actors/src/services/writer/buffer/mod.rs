@@ -79,6 +79,8 @@ struct State {
     closed: Option<OutputProblem>,
     /// Records were cancelled since the last collection.
     has_orphans: bool,
+    /// The producer may still hold a batch with records that have failed or were cancelled.
+    has_stragglers: bool,
     /// The topics whose last attempt has failed.
     troubles: BTreeMap<Arc<str>, Trouble>,
     failed: Undelivered,
@@ -315,15 +317,7 @@ impl Buffer {
         if failed.is_empty() {
             return;
         }
-        failed.sort_unstable();
-        let is_failed = |number: &u64| failed.binary_search(number).is_ok();
-        ledger.producer.retain(|it| {
-            it.sender != SENDER || (!is_failed(&it.number) && state.unsettled.is_open(it.number))
-        });
-        // a batch that a broker may have received cannot change, and may still be stored
-        for number in numbers(ledger.producer.batches().flat_map(Batch::tickets)).filter(is_failed) {
-            state.unsettled.set_in_doubt(number);
-        }
+        state.withdraw(ledger, &mut failed);
         let (in_doubt, not_stored): (Vec<_>, Vec<_>) =
             failed.iter().partition(|it| state.unsettled.is_in_doubt(**it));
         for (numbers, may_be_stored) in [(not_stored, false), (in_doubt, true)] {
@@ -354,12 +348,33 @@ impl Buffer {
     }
 
     fn drop_orphans(&self, ledger: &mut Ledger) {
-        let state = lock(&self.state);
-        ledger.producer.retain(|it| it.sender != SENDER || state.unsettled.is_open(it.number));
+        let mut state = lock(&self.state);
+        let is_waiting = |it: Ticket| it.sender != SENDER || state.unsettled.is_open(it.number);
+        ledger.producer.retain(is_waiting);
+        state.has_stragglers = !ledger.producer.batches().flat_map(Batch::tickets).all(is_waiting);
     }
 }
 
 impl State {
+    /// Takes these open records out of the producer, or notes that they are in doubt.
+    fn withdraw(&mut self, ledger: &mut Ledger, failed: &mut [u64]) {
+        if let [number] = *failed
+            && ledger.producer.drop_rejected(Ticket { sender: SENDER, number })
+        {
+            return;
+        }
+        failed.sort_unstable();
+        let is_failed = |number: &u64| failed.binary_search(number).is_ok();
+        ledger.producer.retain(|it| {
+            it.sender != SENDER || (!is_failed(&it.number) && self.unsettled.is_open(it.number))
+        });
+        // a batch that a broker may have received cannot change, and may still be stored
+        for number in numbers(ledger.producer.batches().flat_map(Batch::tickets)).filter(is_failed) {
+            self.unsettled.set_in_doubt(number);
+            self.has_stragglers = true;
+        }
+    }
+
     /// Notes that a caller awaits the record with this number. Returns whether that ends the linger.
     fn count_caller(&mut self, number: u64) -> bool {
         let is_gathered = number >= self.gathered.first;
@@ -409,8 +424,7 @@ impl Source for Buffer {
     }
 
     fn answered(&self, ledger: &mut Ledger, has_failed: bool, _: Duration) {
-        // a record may have failed or been cancelled while its batch was in flight
-        if has_failed {
+        if has_failed && lock(&self.state).has_stragglers {
             self.drop_orphans(ledger);
         }
     }
