@@ -1,6 +1,6 @@
 //! The faults. Each is injected, held and repaired by one call.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
 use clap::ValueEnum;
@@ -11,10 +11,12 @@ use crate::changes::OfTopic;
 use crate::member::Behaviour;
 use crate::servers::{CONTROLLER, COORDINATOR, LEADER};
 use crate::world::World;
-use crate::{Args, MEMBERS, Mode, Result, SESSION, TOPIC, lock, transactions};
+use crate::{Args, MEMBERS, Mode, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, lock, transactions};
 
 /// Long enough for a session to expire and for a successor to read.
 const PAST_SESSION: Duration = Duration::from_secs(SESSION.as_secs() + 5);
+/// A group's produce quota at each broker, in bytes per second: about half of its padded output.
+const QUOTA: u32 = 16_000;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum Fault {
@@ -41,6 +43,7 @@ pub enum Fault {
     GrowTopic,
     RecreateTopic,
     TruncateLog,
+    SlowWrites,
     SlowHandlers,
     PanickingHandlers,
 }
@@ -152,6 +155,7 @@ impl Fault {
             Self::RemoveTopicAcl | Self::GrowTopic | Self::RecreateTopic | Self::TruncateLog => {
                 Err(format!("{self} needs a change of owner").into())
             }
+            Self::SlowWrites => behaving(world, &everyone, Behaviour::Padding, || throttle(world, restarted)),
             // the restart revokes partitions whose handlers are still running
             Self::SlowHandlers => behaving(world, &everyone, Behaviour::Stuck, || {
                 let mut process = lock(&world.members[restarted]);
@@ -218,6 +222,23 @@ fn isolate(world: &World<'_>, member: usize) -> Result {
         links.iter().copied().for_each(Proxy::heal);
         Ok(())
     })
+}
+
+/// Builds up a backlog of output under a produce quota, and restarts a member. The quota lasts until that backlog is
+/// committed.
+fn throttle(world: &World<'_>, restarted: usize) -> Result {
+    let client = world.servers.cluster.client();
+    // a group's name is the client id of its members
+    let set = |rate| world.servers.groups.iter().try_for_each(|it| client.set_produce_quota(&it.name, rate));
+    set(Some(QUOTA))?;
+    world.sleep(TRANSACTION_TIMEOUT * 3)?;
+    let (ends, began) = (lock(&world.ends).clone(), Instant::now());
+    let mut process = lock(&world.members[restarted]);
+    process.stop(world)?;
+    process.start(world)?;
+    world.wait("commits under the quota", || world.servers.check_committed(&ends))?;
+    world.log(format_args!("  the backlog took {:.1?}", began.elapsed()));
+    Ok(set(None)?)
 }
 
 /// Drops all traffic, either silently or by closing the connections.

@@ -46,6 +46,8 @@ pub enum Behaviour {
     Stuck,
     /// One delivery in ten panics.
     Panicking,
+    /// Each output has a header of 500 bytes.
+    Padding,
 }
 
 impl Behaviour {
@@ -55,7 +57,7 @@ impl Behaviour {
 
     fn read(path: &Path) -> Self {
         let code = std::fs::read(path).unwrap_or_default();
-        [Self::Slow, Self::Stuck, Self::Panicking]
+        [Self::Slow, Self::Stuck, Self::Panicking, Self::Padding]
             .into_iter()
             .find(|it| code == [*it as u8])
             .unwrap_or(Self::Normal)
@@ -119,7 +121,10 @@ impl Worker {
 
     fn emit(&self, record: &Record, value: &str) -> HandlerResult {
         let key = outputs::key(record.partition(), record.offset());
-        let outgoing = Outgoing::to(self.target.as_str()).key(key).value(value);
+        let mut outgoing = Outgoing::to(self.target.as_str()).key(key).value(value);
+        if matches!(Behaviour::read(&self.behaviour), Behaviour::Padding) {
+            outgoing = outgoing.header("padding", [0; 500]);
+        }
         if self.is_detached {
             actix::spawn(self.output.send(outgoing));
             return Ok(());

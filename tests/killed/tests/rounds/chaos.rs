@@ -171,7 +171,8 @@ fn the_other_modes_keep_the_guarantees_under_faults() {
 /// `TROUPE_CHAOS_MINUTES` sets the least duration, and selects all faults.
 fn run_exactly_once(arguments: &str) {
     let brief =
-        "--faults kill-member-in-commit,pause-member,kill-transaction-coordinator,delay-end-txn".to_owned();
+        "--faults kill-member-in-commit,pause-member,kill-transaction-coordinator,delay-end-txn,slow-writes"
+            .to_owned();
     let extent = super::number("TROUPE_CHAOS_MINUTES").map_or(brief, |it| format!("--minutes {it}"));
     run(&format!("--exactly-once --whole-round {arguments} {extent}")).unwrap();
 }
