@@ -137,8 +137,8 @@ pub struct Writer {
     pub(crate) setup: WriterSetup,
     links: BTreeMap<i32, (UnboundedSender<Vec<Sending>>, SpawnHandle)>,
     disconnects: u64,
-    /// When the sources are collected next, and when the producer's next wait ends.
-    timers: [Option<(Instant, SpawnHandle)>; 2],
+    /// The next time of each [`Timer`].
+    timers: [Option<(Instant, SpawnHandle)>; 3],
     will_poll: bool,
     guard: Option<ExitGuard>,
     pub(crate) messages: u64,
@@ -146,7 +146,11 @@ pub struct Writer {
 
 #[derive(Clone, Copy)]
 enum Timer {
+    /// Announced records are collected.
+    Linger,
+    /// A source has asked to be collected again.
     Collect,
+    /// A wait of the producer ends.
     Poll,
 }
 
@@ -156,7 +160,7 @@ impl Writer {
             setup,
             links: BTreeMap::new(),
             disconnects: 0,
-            timers: [None; 2],
+            timers: [None; 3],
             will_poll: false,
             guard,
             messages: 0,
@@ -187,7 +191,7 @@ impl Writer {
         let ring = move |this: &mut Self, ctx: &mut Context<Self>| {
             this.timers[timer as usize] = None;
             match timer {
-                Timer::Collect => this.collect(ctx),
+                Timer::Linger | Timer::Collect => this.collect(ctx),
                 Timer::Poll => this.input(ctx, |_, _| {}),
             }
         };
@@ -196,7 +200,7 @@ impl Writer {
 
     pub(crate) fn collect(&mut self, ctx: &mut Context<Self>) {
         // a linger must not cut short that of later records
-        if let Some((_, timer)) = self.timers[Timer::Collect as usize].take() {
+        if let Some((_, timer)) = self.timers[Timer::Linger as usize].take() {
             ctx.cancel_future(timer);
         }
         let again =
@@ -210,7 +214,7 @@ impl Writer {
         if delay.is_zero() {
             self.collect(ctx);
         } else {
-            self.set(Timer::Collect, Instant::now() + delay, ctx);
+            self.set(Timer::Linger, Instant::now() + delay, ctx);
         }
     }
 

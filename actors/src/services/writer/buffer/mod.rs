@@ -380,7 +380,9 @@ impl State {
         let is_gathered = number >= self.gathered.first;
         self.expected_callers = self.expected_callers.saturating_sub(1);
         self.gathered.callers += usize::from(is_gathered);
-        is_gathered && self.expected_callers == 0
+        // a few callers beside many unanswered ones wait for those, or they would keep sending small requests
+        let unanswered = || self.gathered.first.saturating_sub(self.unsettled.first());
+        is_gathered && self.expected_callers == 0 && unanswered() <= 4 * self.gathered.callers as u64
     }
 
     fn note(&mut self, topic: &Arc<str>, problem: &OutputProblem) -> &mut Trouble {
