@@ -6,6 +6,7 @@ use kafka_troupe_proto::kafka::api_versions::ApiVersionsRequest;
 use kafka_troupe_proto::kafka::consumer_group_describe::ConsumerGroupDescribeRequest;
 use kafka_troupe_proto::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use kafka_troupe_proto::kafka::consumer_protocol::ConsumerSubscription;
+use kafka_troupe_proto::kafka::create_topics::CreateTopicsRequest;
 use kafka_troupe_proto::kafka::delete_groups::DeleteGroupsRequest;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
@@ -28,9 +29,10 @@ use kafka_troupe_proto::kafka::sasl::{SaslAuthenticateRequest, SaslHandshakeRequ
 use kafka_troupe_proto::kafka::sync_group::SyncGroupRequest;
 use libfuzzer_sys::fuzz_target;
 
-const DECODERS: [fn(u8, Bytes); 24] = [
+const DECODERS: [fn(u8, Bytes); 25] = [
     decode::<ApiVersionsRequest>,
     decode::<ConsumerGroupDescribeRequest>,
+    decode::<CreateTopicsRequest>,
     decode::<DeleteGroupsRequest>,
     decode::<DescribeGroupsRequest>,
     decode::<FetchRequest>,

@@ -6,6 +6,7 @@ use kafka_troupe_proto::kafka::api_versions::ApiVersionsRequest;
 use kafka_troupe_proto::kafka::consumer_group_describe::ConsumerGroupDescribeRequest;
 use kafka_troupe_proto::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use kafka_troupe_proto::kafka::consumer_protocol::ConsumerSubscription;
+use kafka_troupe_proto::kafka::create_topics::CreateTopicsRequest;
 use kafka_troupe_proto::kafka::delete_groups::DeleteGroupsRequest;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
@@ -55,6 +56,7 @@ fn decoders() -> impl Iterator<Item = Decoder> {
         .chain(of::<OffsetForLeaderEpochRequest>())
         .chain(of::<ListGroupsRequest>())
         .chain(of::<DescribeGroupsRequest>())
+        .chain(of::<CreateTopicsRequest>())
         .chain(of::<DeleteGroupsRequest>())
         .chain(of::<OffsetDeleteRequest>())
         .chain(of::<ConsumerGroupDescribeRequest>())

@@ -25,6 +25,9 @@ pub fn bodies(api: ApiKey, version: i16, count: usize) -> Vec<u8> {
             encode(&ListGroupsResponse::default().with_groups(vec![Default::default(); count]), version)
         }
         ApiKey::DescribeGroups => encode(&describe_groups(count), version),
+        ApiKey::CreateTopics => {
+            encode(&CreateTopicsResponse::default().with_topics(vec![Default::default(); count]), version)
+        }
         ApiKey::DeleteGroups => {
             encode(&DeleteGroupsResponse::default().with_results(vec![Default::default(); count]), version)
         }

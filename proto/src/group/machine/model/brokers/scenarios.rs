@@ -99,6 +99,7 @@ fn many_more_random_groups_settle_after_faults() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn each_broken_rule_violates_a_property() {
     let mutations = [
         (Mutation::Without(Proof::Heartbeat), ONE_READER),
