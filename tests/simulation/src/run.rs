@@ -105,12 +105,12 @@ fn from_seed_to_verdict(seed: u64, traced: bool) -> Report {
         let lines = traced.then(|| trace.clone());
         let (wrong, violation, counts, met) = if seed >= COMBINATION_SEEDS {
             let scene = Scene::new(seed, trace.clone());
-            let _log = read_logs(Reports(Arc::clone(&scene)), lines);
+            let _log = read_logs(Reports(Arc::clone(&scene)), LevelFilter::INFO, lines);
             let (wrong, journal) = (scene.run().await.err(), scene.journal());
             (wrong, journal.violation.clone(), [("calls", journal.attempts)].into(), journal.met.clone())
         } else {
             let world = World::new(seed, trace.clone());
-            let _log = read_logs(Warnings::new(&world), lines);
+            let _log = read_logs(Warnings::new(&world), LevelFilter::WARN, lines);
             (
                 whole_run(&world).await.err(),
                 world.history.violation(),
@@ -132,12 +132,13 @@ fn from_seed_to_verdict(seed: u64, traced: bool) -> Report {
     })
 }
 
-/// Passes the members' warnings to the checks, and their log to `trace`.
+/// Passes the members' log from `level` on to the checks, and from `INFO` on to `trace`.
 fn read_logs(
     checks: impl Layer<Registry> + Send + Sync,
+    level: LevelFilter,
     trace: Option<Trace>,
 ) -> tracing::subscriber::DefaultGuard {
-    let level = if trace.is_some() { LevelFilter::INFO } else { LevelFilter::WARN };
+    let level = if trace.is_some() { LevelFilter::INFO } else { level };
     let lines = trace.map(|trace| {
         let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
         lines.with_timer(trace.clone()).with_writer(move || trace.clone())

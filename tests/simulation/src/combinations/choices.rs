@@ -126,7 +126,7 @@ impl Choice {
 }
 
 /// Draws a way to consume, a policy, and any features and faults that go with them.
-pub fn draw(chance: &Chance, apart: &Chance) -> BTreeSet<Choice> {
+pub fn draw(chance: &Chance, apart: Option<&Chance>) -> BTreeSet<Choice> {
     // partition actors have the most features
     let way = chance.one_of(&[WAYS, &[PartitionActor; 3]].concat()).unwrap_or(Closure);
     let policy = chance.one_of(POLICIES).filter(|it| it.goes_with(way)).unwrap_or(NoPolicy);
@@ -134,9 +134,9 @@ pub fn draw(chance: &Chance, apart: &Chance) -> BTreeSet<Choice> {
     for &choice in FEATURES.iter().chain(FAULTS) {
         let is_drawn = match choice {
             Emits | Deferral => !chance.once_in(4),
-            _ if DRAWN_APART.contains(&choice) => {
-                apart.once_in(if matches!(choice, SecondCluster | NarrowLink) { 6 } else { 2 })
-            }
+            _ if DRAWN_APART.contains(&choice) => apart.is_some_and(|it| {
+                it.once_in(if matches!(choice, SecondCluster | NarrowLink) { 6 } else { 2 })
+            }),
             _ => chance.once_in(if FAULTS.contains(&choice) { 3 } else { 2 }),
         };
         let has_needs = choice.needs().is_none_or(|it| chosen.contains(&it));

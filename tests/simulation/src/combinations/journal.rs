@@ -39,7 +39,7 @@ pub struct Journal {
     pub stored: BTreeSet<Id>,
     /// The inputs that an offset reset has reported, or that the operator has given up.
     pub given_up: BTreeSet<Id>,
-    /// The inputs that a seek has asked for again, because the record that the operator meant had succeeded meanwhile.
+    /// The inputs that a seek has asked for again, because the record that the operator meant had finished meanwhile.
     rewound: BTreeSet<Id>,
     /// How often the policy has skipped each input.
     skipped: BTreeMap<Id, usize>,

@@ -36,6 +36,8 @@ use mirror::Mirror;
 
 /// The first seed that combines a way to consume with policies, features and faults.
 pub const COMBINATION_SEEDS: u64 = 120_000_000_000;
+/// Earlier seeds lack the choices that are drawn apart, so that they reproduce the faults for which tests name them.
+const ALL_CHOICES: u64 = COMBINATION_SEEDS + 5_000;
 
 const INPUT: &str = "orders";
 const OUTPUT: &str = "invoices";
@@ -95,7 +97,7 @@ struct Member {
 impl Scene {
     pub fn new(seed: u64, trace: Trace) -> Arc<Self> {
         let (chance, brokers) = (Chance::new(seed, 0), MemoryBrokers::new(1));
-        let choices = choices::draw(&chance, &Chance::new(seed, 2));
+        let choices = choices::draw(&chance, (seed >= ALL_CHOICES).then_some(&Chance::new(seed, 2)));
         trace.log(format_args!("{choices:?}"));
         brokers.set_generation(0, Generation::Kafka4);
         brokers.set_consumer_session(Duration::from_secs(10), Duration::from_secs(2));
