@@ -8,11 +8,10 @@ use kafka_troupe_proto::producer::LARGEST_RECORD;
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::{LetterFormat, Outgoing, OutputProblem, TopicPartition, letters};
 use prost::Message as _;
-use tokio::time::timeout;
 
 use super::{DeadLetterError, DeadLetterProblem, Written};
 use crate::base::sync::lock;
-use crate::services::writer::{Buffer, Delivery, REVIEW, Source, Writer};
+use crate::services::writer::{Source, Writer};
 
 /// The number of attempts before the sender gets an error; enough to outlast a leader change.
 const TRIES: u32 = 4;
@@ -92,36 +91,36 @@ impl Handler<EncodedLetter> for Writer {
     ) -> Self::Result {
         let buffer = self.setup.buffer.clone().ok_or(OutputProblem::NotRunning);
         let queued = buffer.and_then(|buffer| Ok((buffer.enqueue(&bytes)?.cancelling(), buffer)));
+        let earlier = lock(&self.setup.ledger).status.failures;
         self.collect(ctx);
         let ledger = Arc::clone(&self.setup.ledger);
         Box::pin(async move {
-            let result = match queued {
-                Ok((delivery, buffer)) => within_tries(delivery, &buffer, &address.topic).await,
-                Err(problem) => Err(problem),
+            let report = |problem| {
+                let error = address.error(problem);
+                lock(&ledger).letter_failed(&address.topic, error.to_string());
+                error
             };
-            let result = result.map_err(|problem| address.error(problem));
-            match &result {
-                Ok(_) => lock(&ledger).letter_stored(address.delay.is_some()),
-                Err(error) => lock(&ledger).letter_failed(&address.topic, error.to_string()),
+            let (mut delivery, buffer) = queued.map_err(report)?;
+            let (mut seen, mut tries) = (earlier, 0);
+            loop {
+                let failure = buffer.until(|| buffer.trouble(&address.topic).filter(|it| it.number > seen));
+                let trouble = tokio::select! {
+                    biased;
+                    result = &mut delivery => {
+                        let written = result.map_err(|it| report(it.problem))?;
+                        lock(&ledger).letter_stored(address.delay.is_some());
+                        return Ok(written);
+                    }
+                    trouble = failure => trouble,
+                };
+                (seen, tries) = (trouble.number, tries + 1);
+                let is_last = tries == TRIES || trouble.problem.is_lasting();
+                let error = report(trouble.problem);
+                if is_last {
+                    return Err(error);
+                }
             }
-            result
         })
-    }
-}
-
-async fn within_tries(
-    mut delivery: Delivery,
-    buffer: &Buffer,
-    topic: &str,
-) -> Result<Written, OutputProblem> {
-    let before = buffer.trouble(topic).map_or(0, |it| it.attempts);
-    loop {
-        if let Ok(result) = timeout(REVIEW, &mut delivery).await {
-            return result.map_err(|it| it.problem);
-        }
-        if let Some(trouble) = buffer.trouble(topic).filter(|it| it.attempts >= before + TRIES) {
-            return Err(trouble.problem);
-        }
     }
 }
 

@@ -61,7 +61,7 @@ pub(crate) struct Buffer {
     writer: Slot<Writer>,
     limits: Limits,
     state: Mutex<State>,
-    /// Notified when records get their outcomes, and when the buffer closes.
+    /// Notified when records get their outcomes, an attempt fails, or the buffer closes.
     changed: Notify,
     relay: Arc<Relay>,
 }
@@ -97,11 +97,12 @@ struct Gathered {
     is_urgent: bool,
 }
 
-/// The consecutive failures of a topic.
+/// The last failure of a topic.
 #[derive(Clone)]
 pub(crate) struct Trouble {
     pub(crate) problem: OutputProblem,
-    pub(crate) attempts: u32,
+    /// The failure's place in the writer's count of failures.
+    pub(crate) number: u64,
     at: Instant,
     has_lost_records: bool,
 }
@@ -222,7 +223,7 @@ impl Buffer {
         lock(&self.state).unsettled.first() >= end
     }
 
-    /// Repeats `attempt` whenever records get their outcomes or the buffer closes, until it has a result.
+    /// Repeats `attempt` whenever the buffer has changed, until it has a result.
     pub(crate) async fn until<T>(&self, mut attempt: impl FnMut() -> Option<T>) -> T {
         loop {
             let changed = self.changed.notified();
@@ -387,7 +388,7 @@ impl State {
 
     fn note(&mut self, topic: &Arc<str>, problem: &OutputProblem) -> &mut Trouble {
         let new =
-            Trouble { problem: problem.clone(), attempts: 0, at: Instant::now(), has_lost_records: false };
+            Trouble { problem: problem.clone(), number: 0, at: Instant::now(), has_lost_records: false };
         let trouble = self.troubles.entry(Arc::clone(topic)).or_insert_with(|| new.clone());
         (trouble.problem, trouble.at) = (new.problem, new.at);
         trouble
@@ -452,7 +453,8 @@ impl Source for Buffer {
             return;
         }
         if !problem.is_of_record() {
-            lock(&self.state).note(topic, problem).attempts += 1;
+            lock(&self.state).note(topic, problem).number = ledger.status.failures;
+            self.changed.notify_waiters();
         }
         let end = match problem {
             UnknownTopic { .. } | UnknownPartition { .. } => {
