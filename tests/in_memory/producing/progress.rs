@@ -440,3 +440,22 @@ fn a_panic_meets_the_policy_although_each_actor_starts_before_the_log() {
         assert_eq!(skipped(&member).await, (2, 2, 2));
     });
 }
+
+#[test]
+fn a_record_that_panics_meets_its_policy_although_retention_has_deleted_the_start_offset() {
+    run_exactly_once(async |cluster| {
+        produce(cluster, &["x", "x", "x", "bad", "x"]);
+        cluster.brokers().delete_before(&orders(0), 2);
+        let subscribed = actors(
+            topic().on_failure(retry(2).then(Then::Skip)),
+            |_| Some(0),
+            |_, record| {
+                assert_ne!(record.text(), "bad", "a deliberate panic");
+                Ok(())
+            },
+        );
+        let member = start(cluster, &[], subscribed).await;
+        group(cluster).until_committed("orders").await;
+        assert_eq!(skipped(&member).await, (1, 3, 3));
+    });
+}

@@ -31,15 +31,16 @@ fn consume(cluster: &Cluster, flags: &str) -> Vec<String> {
 }
 
 fn text_of_any_system_and_binary_values_are_stored(cluster: &Cluster) {
-    topic(cluster, "typed", 2, 0);
-    let flags = "typed --partition 1 --property parse.key=true --compression-codec --request-required-acks 1";
+    topic(cluster, "typed-lines", 2, 0);
+    let flags =
+        "typed-lines --partition 1 --property parse.key=true --compression-codec --request-required-acks 1";
     produce(cluster, flags, b"a\t1\r\nb\t\xff\0\r\x01\nc\t3")
         .assert(0, "records stored: 3\n")
         .assert(0, "acks")
         .and_no_output();
-    let printed = consume(cluster, "typed --partition 1 --property print.key=true --value-decoder hex");
+    let printed = consume(cluster, "typed-lines --partition 1 --property print.key=true --value-decoder hex");
     assert_eq!(printed, ["a\t31", "b\tff000d01", "c\t33"]);
-    produce(cluster, "typed --partition 2", b"").assert(1, "a --partition below 2");
+    produce(cluster, "typed-lines --partition 2", b"").assert(1, "a --partition below 2");
 }
 
 #[test]
