@@ -31,7 +31,7 @@ fn a_created_topic_is_listed_and_refusals_name_their_cause(cluster: &Cluster) {
 #[ignore = "long run"]
 fn the_oldest_brokers_list_topics_but_create_none() {
     let cluster = on_0_8_2_2();
-    topic(cluster, "listed-old", 2, 0);
-    assert!(run(cluster, "list").words().contains(&words("listed-old 2 1")));
+    topic(cluster, "old-listing", 2, 0);
+    assert!(run(cluster, "list").words().contains(&words("old-listing 2 1")));
     run(cluster, "create --topic created-old").assert(3, "use kafka-topics.sh");
 }
