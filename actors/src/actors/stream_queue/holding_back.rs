@@ -1,7 +1,8 @@
 //! Withholds the turns of a partition whose output is not stored yet, or whose next record in a retry topic is not due.
 //!
 //! A record in a retry topic is due at its timestamp plus the topic's delay. The batch headers show that, so a chunk is
-//! cut before the first batch that is not due, and the drivers know nothing of delays.
+//! cut before the first batch that is not due, and the drivers know nothing of delays. Before a turn, the retries of
+//! other groups and the inputs of rejected output are given up, so that the drivers omit them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,15 +7,16 @@
 //! (`partition_actors`), each of them is a consumer of its own queue.
 //!
 //! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
-//!   [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`, `Unanswered`; decisions of the failure policy ([`PartitionFailed`],
-//!   [`StreamFailed`], [`Skipped`], [`DeadLettered`]).
+//!   [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`; decisions of the failure policy ([`PartitionFailed`],
+//!   [`StreamFailed`], [`Skipped`], `GivenUp`); [`DeadLettered`] once a letter is stored.
 //! - *State*: the queues, the consumer's pending request, the partitions with their gaps and read errors, the handler
 //!   factory, failures that survive handler restarts, and the failure that stopped the stream. The status is shared
 //!   (`report.rs`), because this actor runs on the handler's thread and cannot reply while the handler blocks.
 //! - *Supervision*: reports its own panic through an [`ExitGuard`]. Restarts its handler with a backoff, then resumes
 //!   at the acknowledged position.
 //! - *Talks to*: the `FetcherManager`, to refetch a partition, the registry, to list its partitions, and the
-//!   `OffsetCommitter`, to store a start offset that an actor has chosen. The drivers talk to the `Writer`.
+//!   `OffsetCommitter`, to store a start offset that an actor has chosen. The drivers put dead letters and retries into
+//!   their claim's outbox, from which the `Writer` takes them.
 //!
 //! # Scheduling
 //! The same rules apply to every way to consume.

@@ -11,6 +11,7 @@
 //!   receives all partitions again, and a stream resumes at the acknowledged position. The writer resends its batches. The
 //!   group reader starts from scratch. So does the `GroupSession`, which loses all partitions.
 //! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched).
+//!   It also applies the failure policy to rejected output, whose input it reads again (`rejections.rs`).
 //!
 //! The control thread runs this actor, the session, topic metadata, rebalance coordinator, committer, fetcher manager
 //! and group reader. The fetch thread runs the fetchers and the writer. Each has its own actix `System`, so
