@@ -13,6 +13,9 @@
 //! - `java`: the Java hash arithmetic that Kafka uses.
 #![deny(missing_docs)]
 
+#[cfg(feature = "avro")]
+#[doc(hidden)]
+pub mod avro;
 pub mod config;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod group;

@@ -231,7 +231,8 @@ fn checked(line: usize, key: &str, value: &str, treatment: Treatment, note: Stri
     let is_known = key == "config.providers"
         || matches!(Known::of(key), Known::Renamed(..))
         || keys().any(|it| it == key);
-    let value = if is_secret(key) || !is_known || (key == "schema.registry.url" && value.contains('@')) {
+    let is_url = key == "schema.registry.url" || key.ends_with("proxy");
+    let value = if is_secret(key) || !is_known || (is_url && value.contains('@')) {
         HIDDEN.to_owned()
     } else {
         without_credentials(value.trim()).into_owned()

@@ -92,6 +92,8 @@ applied! {
         "The connect timeout for the token endpoint."
     "sasl.login.read.timeout.ms", "milliseconds", default "none";
         "The read timeout for the token endpoint."
+    "troupe.sasl.oauthbearer.proxy", "URL or env", default "none";
+        "The HTTP proxy for the token endpoint, as `http://user:password@host:port` with optional credentials. `env` applies `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`."
     "https.ca.location", "path", default "the system's roots";
         "The trusted certificates for the token endpoint."
     "https.ca.pem", "PEM", default "none";

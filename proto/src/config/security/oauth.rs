@@ -113,6 +113,8 @@ pub struct TokenEndpoint {
     pub connect_timeout: Option<Duration>,
     /// `sasl.login.read.timeout.ms`, if set.
     pub read_timeout: Option<Duration>,
+    /// The URL of an HTTP proxy, or `env` (`troupe.sasl.oauthbearer.proxy`).
+    pub proxy: Option<Secret>,
 }
 
 impl TokenEndpoint {
@@ -132,6 +134,7 @@ impl TokenEndpoint {
             tls: TlsConfig::default(),
             connect_timeout: None,
             read_timeout: None,
+            proxy: None,
         }
     }
 
@@ -143,6 +146,12 @@ impl TokenEndpoint {
     /// Sets the TLS settings for the endpoint.
     pub fn tls(self, tls: TlsConfig) -> Self {
         Self { tls, ..self }
+    }
+
+    /// Sends requests through the proxy at `http://[user:password@]host:port`. With `env`, the variables `HTTPS_PROXY`,
+    /// `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` choose the proxy.
+    pub fn proxy(self, url: impl Into<Secret>) -> Self {
+        Self { proxy: Some(url.into()), ..self }
     }
 }
 

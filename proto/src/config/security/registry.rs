@@ -17,6 +17,8 @@ pub struct RegistryConfig {
     pub urls: Vec<String>,
     pub tls: TlsConfig,
     pub login: Option<RegistryLogin>,
+    /// The URL of an HTTP proxy, or `env`.
+    pub proxy: Option<Secret>,
     /// Further headers of each request.
     pub headers: Vec<(&'static str, String)>,
     pub connect_timeout: Duration,
@@ -55,15 +57,19 @@ const APPLIED: &[Property] = applied! {
         "Where bearer tokens come from: `bearer.auth.token`, the token endpoint below, or the brokers' OAUTHBEARER login."
     "bearer.auth.token", "secret", default "none"; "A fixed bearer token."
     "bearer.auth.issuer.endpoint.url", "URL", default "none";
-        "The endpoint for the client credentials grant. `schema.registry.ssl.*` and the timeouts apply to it too."
+        "The endpoint for the client credentials grant. `schema.registry.ssl.*`, the proxy and the timeouts apply to it too."
     "bearer.auth.client.id", "name", default "none"; "The OAuth client id."
     "bearer.auth.client.secret", "secret", default "none"; "The OAuth client secret."
     "bearer.auth.scope", "text", default "none"; "The scope to request."
     "bearer.auth.logical.cluster", "name", default "none"; "The header `target-sr-cluster`, for Confluent Cloud."
     "bearer.auth.identity.pool.id", "name", default "none"; "The header `Confluent-Identity-Pool-Id`, for Confluent Cloud."
+    "proxy", "URL or env", default "none";
+        "The HTTP proxy for the registry, as `http://user:password@host:port` with optional credentials. `env` applies `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`."
+    "proxy.host", "host", default "none"; "The host of an HTTP proxy without credentials, instead of `proxy`."
+    "proxy.port", "port", default "none"; "The port of `proxy.host`."
     "http.connect.timeout.ms", "milliseconds", default "10000"; "The connect timeout for the registry."
     "http.read.timeout.ms", "milliseconds", default "10000"; "The time limit of a request to the registry."
-    "max.schemas.per.subject", "count", default "1000"; "The most schemas that a `Registry` caches, over all subjects."
+    "max.schemas.per.subject", "count", default "1000"; "The most schemas that a `Registry` caches, over all subjects. A schema counts once for each topic that uses it."
 };
 
 /// The properties of the schema registry except `schema.registry.ssl.*`, in the order of the documentation.

@@ -72,6 +72,7 @@ impl Reader<'_> {
             tls: self.endpoint_tls(entry)?,
             connect_timeout: self.millis("sasl.login.connect.timeout.ms")?,
             read_timeout: self.millis("sasl.login.read.timeout.ms")?,
+            proxy: self.text("troupe.sasl.oauthbearer.proxy")?.map(Into::into),
         })
     }
 

@@ -1,12 +1,14 @@
 //! Reads the settings of a schema registry.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv6Addr;
+use std::num::NonZeroU16;
 use std::time::Duration;
 
 use super::{Read, Reader, SecurityBuilder, Value};
 use crate::config::providers::Providers;
 use crate::config::security::registry::{self, PREFIX, RegistryConfig, RegistryLogin, URL};
-use crate::config::{ConfigError, OAuthConfig, SaslConfig, SecurityConfig, TlsConfig, TokenEndpoint};
+use crate::config::{ConfigError, OAuthConfig, SaslConfig, Secret, SecurityConfig, TlsConfig, TokenEndpoint};
 
 const BASIC: &str = "basic.auth.credentials.source";
 const USER_INFO: &str = "basic.auth.user.info";
@@ -67,6 +69,7 @@ impl Reader<'_> {
             urls: urls.into_iter().map(|it| it.0).collect(),
             tls,
             login,
+            proxy: self.proxy()?,
             headers,
             connect_timeout: self.millis(CONNECT_TIMEOUT)?.unwrap_or(TIMEOUT),
             read_timeout: self.millis(READ_TIMEOUT)?.unwrap_or(TIMEOUT),
@@ -91,6 +94,24 @@ impl Reader<'_> {
             store.setting = prefixed.unwrap_or(store.setting);
         }
         Ok(tls)
+    }
+
+    /// Reads the property of Confluent's Python client, or the two of its Java client.
+    fn proxy(&mut self) -> Read<Option<Secret>> {
+        let url = self.text("proxy")?;
+        let Some(host) = self.get("proxy.host")? else { return Ok(url.map(Into::into)) };
+        if url.is_some() {
+            return Err(host.invalid("conflicts with proxy; set only one of them"));
+        }
+        let host = match host.text.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
+            Ok(address) => format!("[{address}]"),
+            Err(_) if host.text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) => host.text,
+            Err(_) => return Err(host.invalid("expected only a host; put a URL in the property proxy")),
+        };
+        let port = self.text("proxy.port")?.and_then(|port| port.parse::<NonZeroU16>().ok());
+        let port = port
+            .ok_or_else(|| ConfigError::invalid("proxy.port", "proxy.host needs a port from 1 to 65535"))?;
+        Ok(Some(format!("http://{host}:{port}").into()))
     }
 
     fn basic(&mut self, in_url: Option<&str>, sasl: Option<&SaslConfig>) -> Read<Option<RegistryLogin>> {
@@ -134,6 +155,7 @@ impl Reader<'_> {
                 let oauth = OAuthConfig::endpoint(TokenEndpoint {
                     scope: self.text("bearer.auth.scope")?,
                     tls: tls.clone(),
+                    proxy: self.proxy()?,
                     connect_timeout: self.millis(CONNECT_TIMEOUT)?,
                     read_timeout: self.millis(READ_TIMEOUT)?,
                     ..endpoint

@@ -1,0 +1,5 @@
+//! Avro schemas and data.
+
+mod text;
+
+pub use text::{compact, without_white_space};
