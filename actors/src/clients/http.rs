@@ -1,28 +1,31 @@
 //! Sends HTTP requests to token endpoints and schema registries, one per connection.
 //!
-//! Credentials go only to the configured URL: hyper's connection API follows no redirect, uses no proxy and logs no header.
+//! Credentials go only to the configured URL and proxy: hyper's connection API follows no redirect and logs no header.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::header::{HOST, HeaderValue, USER_AGENT};
-use hyper::{Request, StatusCode, Uri};
+use hyper::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
-use kafka_troupe_proto::config::TlsConfig;
+use kafka_troupe_proto::config::{Secret, TlsConfig};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::clients::http_proxy::{HttpProxy, unauthorized};
 use crate::clients::routes::Routes;
 #[cfg(feature = "tls")]
 use crate::clients::tls::TlsClient;
-use HttpError::{Rejected, Unavailable};
+use HttpError::{Rejected, TooLarge, Unavailable};
 
 /// Why a request got no usable response.
 pub(super) enum HttpError {
     /// The settings are at fault.
     Rejected(String),
+    /// A successful response is past the limit.
+    TooLarge(String),
     /// The server may recover.
     Unavailable(String),
 }
@@ -41,6 +44,7 @@ pub(super) struct HttpServer {
     host: String,
     port: u16,
     limits: Limits,
+    proxy: Option<HttpProxy>,
     #[cfg(feature = "tls")]
     tls: Option<TlsClient>,
 }
@@ -62,38 +66,60 @@ impl HttpServer {
             host: authority.host().trim_matches(['[', ']']).to_owned(),
             port: authority.port_u16().or(default_port).ok_or(invalid)?,
             limits,
+            proxy: None,
             #[cfg(feature = "tls")]
             tls: is_https.then(|| TlsClient::new(tls)),
             uri,
         })
     }
 
-    /// Returns the response, unless it is a redirect or a status that asks for another attempt.
-    pub(super) async fn send(&self, mut request: Request<String>) -> Result<(StatusCode, Bytes), HttpError> {
+    /// Sends requests through a proxy, which is a URL or `env`.
+    pub(super) fn through(self, proxy: Option<&Secret>) -> Result<Self, String> {
+        let Some(proxy) = proxy else { return Ok(self) };
+        Ok(Self { proxy: HttpProxy::new(proxy.expose(), &self.uri)?, ..self })
+    }
+
+    /// Returns the response, unless it is a redirect or a proxy's demand for credentials.
+    pub(super) async fn send(&self, request: Request<String>) -> Result<Response<Bytes>, HttpError> {
+        let mut result = self.attempt(request).await;
+        if let (Err(Rejected(why) | Unavailable(why)), Some(proxy)) = (&mut result, &self.proxy) {
+            *why = format!("through the proxy {}: {why}", proxy.url());
+        }
+        result
+    }
+
+    async fn attempt(&self, mut request: Request<String>) -> Result<Response<Bytes>, HttpError> {
         request.headers_mut().insert(HOST, self.authority.clone());
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("kafka-troupe"));
-        let (Limits { connect, read, .. }, routes) = (self.limits, Routes::default());
-        let stream = timeout(connect.0, routes.connect(&self.host, self.port))
+        let Limits { connect, read, .. } = self.limits;
+        let stream = timeout(connect.0, self.connect(&mut request))
             .await
-            .map_err(|_| Unavailable(format!("connecting timed out ({})", connect.1)))?
-            .map_err(|error| Unavailable(error.to_string()))?;
-        let (status, body) = timeout(read.0, self.secure(stream, request))
+            .map_err(|_| Unavailable(format!("connecting timed out ({})", connect.1)))??;
+        let response = timeout(read.0, self.secure(stream, request))
             .await
             .map_err(|_| Unavailable(format!("the request timed out ({})", read.1)))??;
+        let status = response.status();
         match status.as_u16() {
             300..400 => {
                 Err(Rejected(format!("HTTP {status}; redirects are not followed, so use the final URL")))
             }
-            408 | 429 | 500.. => Err(Unavailable(format!("HTTP {status}"))),
-            _ => Ok((status, body)),
+            407 => Err(unauthorized()),
+            _ => Ok(response),
         }
+    }
+
+    async fn connect(&self, request: &mut Request<String>) -> Result<TcpStream, HttpError> {
+        if let Some(proxy) = &self.proxy {
+            return proxy.connect(request).await;
+        }
+        Routes::default().connect(&self.host, self.port).await.map_err(|error| Unavailable(error.to_string()))
     }
 
     async fn secure(
         &self,
         stream: TcpStream,
         request: Request<String>,
-    ) -> Result<(StatusCode, Bytes), HttpError> {
+    ) -> Result<Response<Bytes>, HttpError> {
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
             let failed = |error| tls.explain(&error).map_or_else(|| Unavailable(error.to_string()), Rejected);
@@ -106,7 +132,7 @@ impl HttpServer {
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
         request: Request<String>,
-    ) -> Result<(StatusCode, Bytes), HttpError> {
+    ) -> Result<Response<Bytes>, HttpError> {
         let failed = |error: hyper::Error| match std::error::Error::source(&error) {
             _ if error.is_parse() => {
                 Rejected("the response is not HTTP; check the scheme and the port".to_owned())
@@ -120,9 +146,14 @@ impl HttpServer {
             let (head, body) = sender.send_request(request).await.map_err(failed)?.into_parts();
             let max_bytes = self.limits.max_bytes;
             match Limited::new(body, max_bytes).collect().await {
-                Ok(body) => Ok((head.status, body.to_bytes())),
+                Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
                 Err(error) if error.is::<LengthLimitError>() => {
-                    Err(Rejected(format!("the response exceeds {max_bytes} bytes; check the URL")))
+                    let why = format!("the response exceeds {max_bytes} bytes");
+                    Err(if head.status.is_success() {
+                        TooLarge(why)
+                    } else {
+                        Rejected(why + "; check the URL")
+                    })
                 }
                 Err(error) => Err(Unavailable(error.to_string())),
             }

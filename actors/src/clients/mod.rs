@@ -4,6 +4,8 @@ pub mod broker_connection;
 pub(crate) mod brokers;
 #[cfg(feature = "sasl")]
 mod http;
+#[cfg(feature = "sasl")]
+mod http_proxy;
 mod routes;
 #[cfg(feature = "sasl")]
 pub(crate) mod sasl;

@@ -5,24 +5,28 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use kafka_troupe_proto::avro::compact;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use crate::base::sync::lock;
-use crate::clients::schema_registry::RegistryClient;
+use crate::clients::schema_registry::{RegistryClient, context_of};
 use crate::services::avro::Registry;
 
 /// A schema registry in memory, for tests. Clones share its content. Requires the features `testkit` and `avro`.
 ///
 /// Give the application a [`client`](Self::client), and encode the test's records with
 /// [`Registry::subject`](crate::avro::Registry::subject). It checks no compatibility between the versions of a subject.
+///
+/// As on Confluent's server, a subject such as `:.eu:orders-value` is in the context `.eu`, and each context counts its ids
+/// from 1.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryRegistry(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The schemas in the registry's JSON form. The first has id 1.
-    schemas: Vec<Value>,
+    /// The schemas in the registry's JSON form, by the prefix of their context. The first of each has id 1.
+    contexts: BTreeMap<String, Vec<Value>>,
     /// The ids of each subject's versions.
     subjects: BTreeMap<String, Vec<usize>>,
     failure: Option<u16>,
@@ -53,12 +57,12 @@ impl MemoryRegistry {
     }
 
     /// Adds a version to a subject without any check, and returns its id. `schema` has the JSON form of the REST API: the
-    /// text in `schema`, and optionally `schemaType` and `references`.
+    /// text in `schema`, and optionally `schemaType`, `references` and `ruleSet`.
     pub fn insert(&self, subject: &str, schema: &Value) -> u32 {
         lock(&self.0).insert(subject, schema) as u32
     }
 
-    /// The GUID of the schema with this id, for a record's header.
+    /// The GUID of the schema with this id in the default context, for a record's header.
     pub fn guid(&self, id: u32) -> [u8; 16] {
         u128::from(id).to_be_bytes()
     }
@@ -73,7 +77,7 @@ impl MemoryRegistry {
         lock(&self.0).latency = latency;
     }
 
-    /// The requests so far, such as `GET /schemas/ids/1`.
+    /// The requests so far, such as `GET /schemas/ids/1`. The parameter `subject` is left out.
     pub fn requests(&self) -> Vec<String> {
         lock(&self.0).requests.clone()
     }
@@ -81,6 +85,7 @@ impl MemoryRegistry {
 
 impl State {
     fn answer(&mut self, path: &str, body: Option<&Value>) -> (u16, Value) {
+        let (path, hint) = path.split_once("?subject=").unwrap_or((path, ""));
         self.requests.push(format!("{} {path}", if body.is_some() { "POST" } else { "GET" }));
         if let Some(status) = self.failure {
             return (status, Value::Null);
@@ -88,49 +93,85 @@ impl State {
         let path = path.split('?').next().unwrap_or_default().split('/').skip(1);
         let path: Vec<_> = path.map(|part| percent_decode_str(part).decode_utf8_lossy()).collect();
         let found = match (&path.iter().map(AsRef::as_ref).collect::<Vec<_>>()[..], body) {
-            (["schemas", "ids", id], None) => id.parse().map_err(|_| 40403),
+            (["schemas", "ids", id], None) => {
+                let id = id.parse().unwrap_or(0);
+                let found = self.search(hint, 40403, |_, ids| ids.contains(&id).then_some(id));
+                found.or_else(|_| self.version("", id))
+            }
             (["schemas", "guids", guid], None) => {
-                usize::from_str_radix(&guid.replace('-', ""), 16).map_err(|_| 40403)
+                self.version("", usize::from_str_radix(&guid.replace('-', ""), 16).unwrap_or(0))
             }
-            (["subjects", subject, "versions"], Some(schema)) => Ok(self.insert(subject, schema)),
-            (["subjects", subject, ..], _) if !self.subjects.contains_key(*subject) => Err(40401),
-            (["subjects", subject], Some(schema)) => {
-                self.id_of(schema).filter(|id| self.subjects[*subject].contains(id)).ok_or(40403)
+            (["subjects", subject, "versions"], Some(schema)) => {
+                let id = self.insert(subject, schema);
+                self.version(subject, id)
             }
-            (["subjects", subject, "versions", version], None) => {
-                let versions = &self.subjects[*subject];
-                let version = if *version == "latest" { Some(versions.len()) } else { version.parse().ok() };
-                version.and_then(|it| versions.get(it.checked_sub(1)?)).copied().ok_or(40402)
-            }
+            (["subjects", subject], Some(schema)) => self.search(subject, 40403, |subject, ids| {
+                self.id_of(subject, schema).filter(|id| ids.contains(id))
+            }),
+            (["subjects", subject, "versions", version], None) => self.search(subject, 40402, |_, ids| {
+                let version = if *version == "latest" { ids.len() } else { version.parse().ok()? };
+                ids.get(version.checked_sub(1)?).copied()
+            }),
             _ => Err(404),
         };
-        match found.and_then(|id: usize| Ok((id, self.schemas.get(id.wrapping_sub(1)).ok_or(40403)?))) {
-            Ok((id, schema)) => {
-                let mut schema = schema.clone();
-                schema["id"] = id.into();
-                (200, schema)
-            }
+        match found {
+            Ok(version) => (200, version),
             Err(code) => (404, json!({ "error_code": code, "message": "not found" })),
         }
     }
 
-    /// Finds a schema, whatever its white space.
-    fn id_of(&self, schema: &Value) -> Option<usize> {
+    /// Returns the version that `choose` picks from a subject's ids. A subject without a context is tried in each, beginning
+    /// with the default. `missing` is the error code if the subject exists.
+    fn search(
+        &self,
+        subject: &str,
+        missing: u32,
+        choose: impl Fn(&str, &[usize]) -> Option<usize>,
+    ) -> Result<Value, u32> {
+        let qualified = self.contexts.keys().map(|context| format!("{context}{subject}"));
+        let mut code = 40401;
+        for subject in std::iter::once(subject.to_owned()).chain(qualified) {
+            let Some(ids) = self.subjects.get(&subject) else { continue };
+            if let Some(id) = choose(&subject, ids) {
+                return self.version(&subject, id);
+            }
+            code = missing;
+        }
+        Err(code)
+    }
+
+    /// The response for an id in the context of `subject`.
+    fn version(&self, subject: &str, id: usize) -> Result<Value, u32> {
+        let schemas = self.contexts.get(context_of(subject));
+        let mut schema = schemas.and_then(|it| it.get(id.checked_sub(1)?)).ok_or(40403_u32)?.clone();
+        schema["id"] = id.into();
+        schema["subject"] = subject.into();
+        Ok(schema)
+    }
+
+    /// Finds a schema in the context of `subject`, whatever its white space.
+    fn id_of(&self, subject: &str, schema: &Value) -> Option<usize> {
         let content = |it: &Value| {
-            let text = it["schema"].as_str().and_then(|text| serde_json::from_str(text).ok());
+            let text = it["schema"].as_str().and_then(|text| serde_json::from_str(&compact(text).ok()?).ok());
             (
                 text.unwrap_or_else(|| it["schema"].clone()),
                 it["references"].as_array().cloned().unwrap_or_default(),
+                it["ruleSet"].clone(),
             )
         };
         let wanted = content(schema);
-        self.schemas.iter().position(|it| content(it) == wanted).map(|index| index + 1)
+        self.contexts
+            .get(context_of(subject))?
+            .iter()
+            .position(|it| content(it) == wanted)
+            .map(|index| index + 1)
     }
 
     fn insert(&mut self, subject: &str, schema: &Value) -> usize {
-        let id = self.id_of(schema).unwrap_or_else(|| {
-            self.schemas.push(schema.clone());
-            self.schemas.len()
+        let id = self.id_of(subject, schema).unwrap_or_else(|| {
+            let schemas = self.contexts.entry(context_of(subject).to_owned()).or_default();
+            schemas.push(schema.clone());
+            schemas.len()
         });
         let versions = self.subjects.entry(subject.to_owned()).or_default();
         if !versions.contains(&id) {

@@ -44,9 +44,13 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     pub(super) fn new(config: &TokenEndpoint, setting: &'static str) -> Result<Self, String> {
-        let (connect, read) = match setting {
-            URL => ("sasl.login.connect.timeout.ms", "sasl.login.read.timeout.ms"),
-            _ => ("http.connect.timeout.ms", "http.read.timeout.ms"),
+        let (connect, read, proxy) = match setting {
+            URL => (
+                "sasl.login.connect.timeout.ms",
+                "sasl.login.read.timeout.ms",
+                "troupe.sasl.oauthbearer.proxy",
+            ),
+            _ => ("http.connect.timeout.ms", "http.read.timeout.ms", "proxy"),
         };
         let limits = Limits {
             connect: (config.connect_timeout.unwrap_or(TIMEOUT), connect),
@@ -55,6 +59,7 @@ impl Endpoint {
         };
         let server =
             HttpServer::new(&config.url, &config.tls, limits).map_err(|why| format!("{setting}: {why}"))?;
+        let server = server.through(config.proxy.as_ref()).map_err(|why| format!("{proxy}: {why}"))?;
         let request =
             build_request(config, &server.uri).ok_or_else(|| format!("{setting}: the URL is invalid"))?;
         Ok(Self { config: config.clone(), request, server, setting })
@@ -62,11 +67,13 @@ impl Endpoint {
 
     /// Returns a new token, and its lifetime if the response states one.
     pub(super) async fn request(&self) -> Result<(Secret, Option<Duration>), LoginError> {
-        let (status, body) = self.server.send(self.request.clone()).await.map_err(|error| match error {
+        let response = self.server.send(self.request.clone()).await.map_err(|error| match error {
             HttpError::Rejected(why) => self.rejected(why),
+            HttpError::TooLarge(why) => self.rejected(why + "; check the URL"),
             HttpError::Unavailable(why) => LoginError::Unavailable(self.describe(why)),
         })?;
-        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let status = response.status();
+        let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         match (status.as_u16(), body["access_token"].as_str()) {
             (200..300, Some(token)) => {
                 // some providers send the number as a string
@@ -75,6 +82,7 @@ impl Endpoint {
                 Ok((token.trim().into(), seconds.map(Duration::from_secs)))
             }
             (200..300, None) => Err(self.rejected("the response has no access_token; check the URL")),
+            (408 | 429 | 500.., _) => Err(LoginError::Unavailable(self.describe(format!("HTTP {status}")))),
             _ => {
                 let code = ERRORS.into_iter().find(|code| body["error"] == *code);
                 let code = code.map(|code| format!(" ({code})")).unwrap_or_default();

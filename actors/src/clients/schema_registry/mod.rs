@@ -1,41 +1,38 @@
 //! The REST API of Confluent's schema registry, which Apicurio, Karapace and Redpanda also serve.
 
+mod problem;
+mod subjects;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use futures_util::FutureExt;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, RETRY_AFTER};
 use hyper::{Method, Request, StatusCode};
 use kafka_troupe_proto::config::{RegistryConfig, RegistryLogin};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
+use tokio::time::sleep;
 
-use crate::base::retry::first_success;
+use crate::base::retry::{backoff, first_success};
 use crate::clients::http::{HttpError, HttpServer, Limits};
 use crate::clients::sasl::Tokens;
-use Problem::{NotFound, Refused, Unavailable};
+use Problem::{Busy, NotFound, Refused, Unavailable};
+pub(crate) use problem::Problem;
+use problem::{MAX_PAUSE, interpret, without_secrets};
+pub(crate) use subjects::{context_of, escaped};
 
 /// The largest response, and the most text of a schema with its references.
 pub(crate) const MAX_BYTES: usize = 4 << 20;
 /// How long a server may be silent before the next one is asked too.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// How often a request to a busy registry is repeated, and the first pause. Both are the defaults of Confluent's clients.
+const RETRIES: u32 = 3;
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-
-/// Why the registry gave no result. The text contains no secret.
-#[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum Problem {
-    /// The registry gave no verdict: it is down or overloaded, refuses the client, or is not at this URL.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The registry lacks the subject, the version, the schema or the whole path.
-    #[error("{0}")]
-    NotFound(String),
-    /// The schema is invalid, incompatible or past a limit.
-    #[error("{0}")]
-    Refused(String),
-}
 
 /// A registry in memory. It receives a path and the body of a POST, and returns a status and a body.
 #[cfg(feature = "testkit")]
@@ -62,9 +59,12 @@ impl RegistryClient {
             read: (config.read_timeout, "http.read.timeout.ms"),
             max_bytes: MAX_BYTES,
         };
-        let servers = config.urls.iter().map(|url| HttpServer::new(url, &config.tls, limits));
-        let servers =
-            servers.collect::<Result<_, _>>().map_err(|why| format!("schema.registry.url: {why}"))?;
+        let servers = config.urls.iter().map(|url| {
+            let server = HttpServer::new(url, &config.tls, limits)
+                .map_err(|why| format!("schema.registry.url: {why}"))?;
+            server.through(config.proxy.as_ref()).map_err(|why| format!("proxy: {why}"))
+        });
+        let servers = servers.collect::<Result<_, _>>()?;
         let tokens = match &config.login {
             Some(RegistryLogin::OAuth(oauth, setting)) => Some(Arc::new(Tokens::new(oauth, setting)?)),
             _ => None,
@@ -79,9 +79,20 @@ impl RegistryClient {
             #[cfg(feature = "testkit")]
             Self::InMemory(answer) => {
                 let (status, body) = answer(path, body).await;
-                verdict(StatusCode::from_u16(status).unwrap_or_default(), body).map_err(Unavailable)?
+                interpret(StatusCode::from_u16(status).unwrap_or_default(), None, body)
             }
         }
+    }
+
+    /// Like [`request`](Self::request), with a few more attempts while the registry is busy.
+    pub(crate) async fn request_patiently(&self, path: &str, body: Option<&Value>) -> Result<Value, Problem> {
+        for failures in 1..=RETRIES {
+            match self.request(path, body).await {
+                Err(Busy(_, pause)) => sleep(backoff(FIRST_PAUSE, failures, MAX_PAUSE).max(pause)).await,
+                other => return other,
+            }
+        }
+        self.request(path, body).await
     }
 }
 
@@ -99,12 +110,13 @@ impl fmt::Display for RegistryClient {
 impl Remote {
     async fn request(&self, path: &str, body: Option<&Value>) -> Result<Value, Problem> {
         let authorization = self.authorization().await.map_err(Unavailable)?;
-        let attempt = |server| self.ask(server, path, body, authorization.as_ref());
-        let answer = first_success(self.servers.iter().collect(), PATIENCE, attempt).await;
-        answer.map_err(|mut errors| {
-            errors.dedup();
-            Unavailable(errors.join("; "))
-        })?
+        let attempt = |server| {
+            self.ask(server, path, body, authorization.as_ref()).map(|answer| match answer {
+                Ok(_) | Err(NotFound(_) | Refused(_)) => Ok(answer),
+                Err(problem) => Err(problem),
+            })
+        };
+        first_success(self.servers.iter().collect(), PATIENCE, attempt).await.map_err(Problem::of_all)?
     }
 
     async fn authorization(&self) -> Result<Option<HeaderValue>, String> {
@@ -131,7 +143,7 @@ impl Remote {
         path: &str,
         body: Option<&Value>,
         authorization: Option<&HeaderValue>,
-    ) -> Result<Result<Value, Problem>, String> {
+    ) -> Result<Value, Problem> {
         let mut request = Request::get(format!("{}{path}", server.uri.path().trim_end_matches('/')))
             .header(ACCEPT, format!("{MEDIA_TYPE}, application/json"));
         if body.is_some() {
@@ -142,35 +154,20 @@ impl Remote {
         }
         let request = self.config.headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
         let request = request.body(body.map(Value::to_string).unwrap_or_default());
-        let (status, body) = server
-            .send(request.map_err(|error| error.to_string())?)
-            .await
-            .map_err(|(HttpError::Rejected(why) | HttpError::Unavailable(why))| why)?;
-        if let (StatusCode::UNAUTHORIZED, Some(tokens)) = (status, &self.tokens) {
+        let request = request.map_err(|error| Unavailable(error.to_string()))?;
+        let response = server.send(request).await.map_err(|error| match error {
+            HttpError::TooLarge(why) => Refused(format!("{why}, the limit for a schema")),
+            HttpError::Rejected(why) | HttpError::Unavailable(why) => Unavailable(why),
+        })?;
+        if let (StatusCode::UNAUTHORIZED, Some(tokens)) = (response.status(), &self.tokens) {
             tokens.refresh_soon();
         }
-        verdict(status, serde_json::from_slice(&body).unwrap_or_default())
-    }
-}
-
-/// Returns the registry's verdict, or why the response is none. A 404 counts only with an error code, because a proxy
-/// without a backend may answer 404 too. Any code counts, or a GUID would wait forever for a registry that has none.
-fn verdict(status: StatusCode, body: Value) -> Result<Result<Value, Problem>, String> {
-    let message = || {
-        let text = body["message"].as_str().unwrap_or_default().chars().take(500);
-        format!("HTTP {status}: {}", text.map(|c| if c.is_control() { ' ' } else { c }).collect::<String>())
-    };
-    match (status.as_u16(), body["error_code"].as_u64()) {
-        (200..300, _) if body["schema"].is_string() || body["id"].is_u64() => Ok(Ok(body)),
-        (404, Some(_)) => Ok(Err(NotFound(message()))),
-        (409 | 422, Some(_)) => Ok(Err(Refused(message()))),
-        (401 | 403, _) => {
-            Err(format!("HTTP {status}; check basic.auth.* or bearer.auth.*, and their permissions"))
+        let mut body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        if let (Some(Value::String(message)), Some(authorization)) = (body.get_mut("message"), authorization)
+        {
+            *message = without_secrets(message, authorization);
         }
-        (200..300 | 404, _) => Err(format!(
-            "HTTP {status}, but no schema or error code of a registry; check schema.registry.url"
-        )),
-        _ => Err(format!("HTTP {status}")),
+        interpret(response.status(), response.headers().get(RETRY_AFTER), body)
     }
 }
 

@@ -89,19 +89,25 @@ async fn only_a_registry_can_say_that_a_schema_is_missing() {
             "Refused(\"HTTP 409 Conflict: incompatible",
         ),
         ("404 x\r\n\r\n{\"error_code\":0,\"message\":\"no such path\"}", "NotFound("),
-        ("404 x\r\n\r\ndefault backend", "Unavailable(\"HTTP 404 Not Found, but no schema or error code"),
+        ("404 x\r\n\r\ndefault backend", "Declined(\"HTTP 404 Not Found, but no schema or error code"),
         ("200 x\r\n\r\n<html>", "Unavailable(\"HTTP 200 OK, but no schema"),
         (
             "401 x\r\n\r\n{\"error_code\":401,\"message\":\"hunter2\"}",
             "Unavailable(\"HTTP 401 Unauthorized; check basic.auth",
         ),
-        ("403 x\r\n\r\n", "Unavailable(\"HTTP 403"),
-        ("429 x\r\n\r\n", "Unavailable(\"HTTP 429"),
-        ("500 x\r\n\r\n{\"error_code\":50001}", "Unavailable(\"HTTP 500"),
+        (
+            "403 x\r\n\r\n{\"message\":\"not me:hunter2\"}",
+            "Declined(\"HTTP 403 Forbidden: not me:[hidden]; check",
+        ),
+        ("400 x\r\n\r\n{\"message\":\"bWU6aHVudGVyMg==\"}", "Declined(\"HTTP 400 Bad Request: [hidden]\""),
+        ("429 x\r\n\r\n{\"message\":\"quota\"}", "Busy(\"HTTP 429 Too Many Requests: quota\", 0ns)"),
+        ("429 x\r\nretry-after: 7\r\n\r\n", "Busy(\"HTTP 429 Too Many Requests\", 7s)"),
+        ("503 x\r\nretry-after: 86400\r\n\r\n", "Busy(\"HTTP 503 Service Unavailable\", 20s)"),
+        ("500 x\r\n\r\n{\"message\":\"no store\"}", "Unavailable(\"HTTP 500 Internal Server Error: no store"),
         ("302 x\r\nlocation: /login\r\n\r\n", "Unavailable(\"HTTP 302 Found; redirects are not followed"),
         (
             &format!("200 x\r\n\r\n{}", " ".repeat(MAX_BYTES + 1)),
-            "Unavailable(\"the response exceeds 4194304 bytes",
+            "Refused(\"the response exceeds 4194304 bytes",
         ),
     ] {
         let problem = format!(
@@ -130,6 +136,12 @@ fn an_invalid_setting_is_named_without_its_value() {
         ("bearer.auth.credentials.source=CUSTOM", "`bearer.auth.credentials.source`: expected STATIC_TOKEN"),
         ("bearer.auth.credentials.source=OAUTHBEARER", "`bearer.auth.issuer.endpoint.url`: required by"),
         ("bearer.auth.token=hunter2\\r\\nx: y", "`bearer.auth.token`: expected printable ASCII"),
+        ("proxy=socks5://me:hunter2@proxy:1080", "proxy: expected env, http://host:port"),
+        ("proxy=http://hunter2:1/x@proxy", "proxy: expected env"),
+        ("proxy=http://proxy:port", "proxy: expected env"),
+        ("proxy.host=proxy", "`proxy.port`: proxy.host needs a port"),
+        ("proxy.host=http://me:hunter2@proxy", "`proxy.host`: expected only a host"),
+        ("proxy=env\nproxy.host=proxy", "`proxy.host`: conflicts with proxy"),
         ("max.schemas.per.subject=0", "`max.schemas.per.subject`: expected a positive number"),
         (
             "schema.registry.ssl.truststore.password=hunter2",

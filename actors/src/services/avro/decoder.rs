@@ -12,17 +12,18 @@ use serde::de::DeserializeOwned;
 use thread_local::ThreadLocal;
 
 use super::layout::put_long;
+use super::query::{Query, original_topic};
 use super::resolution::Resolution;
 use super::schema::Parsed;
 use super::{AvroError, Generic, Registry, brief};
 use crate::data::record::Record;
 use crate::data::record::decoder::Decoder;
-use crate::data::record::decoder::schema_id::{SchemaId, VALUE_HEADER};
+use crate::data::record::decoder::schema_id::{KEY_HEADER, SchemaId, VALUE_HEADER};
 
 pub(super) type Decoded<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Decodes Avro values, or [keys](Self::key), with the writer's schema from a [`Registry`]. The schema id may be in the
-/// prefix or in a header, where it may also be a GUID.
+/// prefix or in a header, and may be a GUID.
 ///
 /// A record's partition waits while its schema is being fetched, even through an outage of the registry, and stops if the
 /// registry does not know the id. Only a record that does not match its schema, the reader's or `T` is undecodable.
@@ -33,8 +34,11 @@ pub struct Avro<T> {
     blames_record: bool,
     convert: fn(&Arc<Reading>, &[u8]) -> Decoded<T>,
     /// The schemas that each stream has used, which it reads without a lock.
-    seen: ThreadLocal<RefCell<BTreeMap<SchemaId, Arc<Reading>>>>,
+    seen: ThreadLocal<RefCell<BTreeMap<SchemaId, ByTopic>>>,
 }
+
+/// An id can name another schema in each topic.
+type ByTopic = BTreeMap<Box<str>, Arc<Reading>>;
 
 /// How one stream reads the records of one writer's schema.
 pub(super) struct Reading {
@@ -131,21 +135,23 @@ impl<T> Avro<T> {
 
     /// Adds a schema to those that this stream has seen, and then decodes the record.
     #[cold]
-    fn learn(&self, id: SchemaId, payload: &[u8]) -> Decoded<T> {
-        let (writer, part) = (self.registry.schema(id, self.blames_record)?, self.part().0);
+    fn learn(&self, record: &Record, id: SchemaId, payload: &[u8]) -> Decoded<T> {
+        let (topic, part) = (original_topic(record), self.part().0);
+        let is_in_prefix = self.bytes(record).is_some_and(|bytes| bytes.len() > payload.len());
+        let writer = self.registry.schema(Query::new(id, topic, part, is_in_prefix), self.blames_record)?;
         let reading = Arc::new(Reading::new(id, part, writer, self.reader.as_ref()));
         let mut seen = self.seen.get_or_default().borrow_mut();
-        if seen.len() >= self.registry.0.capacity {
+        if seen.values().map(ByTopic::len).sum::<usize>() >= self.registry.0.capacity {
             seen.pop_first();
         }
-        seen.insert(id, Arc::clone(&reading));
+        seen.entry(id).or_default().insert(topic.into(), Arc::clone(&reading));
         (self.convert)(&reading, &reading.resolved(payload)?)
     }
 
     /// What the decoder reads, and the header that may have its schema id.
     #[inline]
     fn part(&self) -> (&'static str, &'static str) {
-        if self.is_key { ("key", "__key_schema_id") } else { ("value", VALUE_HEADER) }
+        if self.is_key { ("key", KEY_HEADER) } else { ("value", VALUE_HEADER) }
     }
 }
 
@@ -211,10 +217,12 @@ impl<T: 'static> Decoder for Avro<T> {
     #[inline]
     fn decode(&self, record: &Record) -> Decoded<T> {
         let (id, payload) = self.locate(record)?;
-        if let Some(reading) = self.seen.get_or_default().borrow().get(&id) {
+        if let Some(topics) = self.seen.get_or_default().borrow().get(&id)
+            && let Some(reading) = topics.get(original_topic(record))
+        {
             return (self.convert)(reading, &reading.resolved(payload)?);
         }
-        self.learn(id, payload)
+        self.learn(record, id, payload)
     }
 
     fn may_wait(&self) -> bool {

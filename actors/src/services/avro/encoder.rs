@@ -1,4 +1,4 @@
-//! Finds or registers a subject's schema, and encodes values with it.
+//! Encodes values with a registered schema.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,98 +6,10 @@ use std::sync::Arc;
 use apache_avro::types::Value;
 use apache_avro::writer::datum::GenericDatumWriter;
 use serde::Serialize;
-use serde_json::json;
 
 use super::layout::Input;
-use super::references::{self, subject_path};
 use super::schema::Parsed;
-use super::{AvroError, Registry, brief};
-use crate::clients::schema_registry::Problem;
-
-/// A subject of a registry, from [`Registry::subject`]. Each of its async methods makes one attempt, so call it when the
-/// application starts.
-#[derive(Clone, Debug)]
-#[must_use = "call look_up, register or latest to get an encoder"]
-pub struct Subject {
-    registry: Registry,
-    name: String,
-    references: Vec<serde_json::Value>,
-}
-
-impl Registry {
-    /// Names the subject of an [`Encoder`]. By default, Confluent's clients use `<topic>-value` and `<topic>-key`.
-    pub fn subject(&self, name: impl Into<String>) -> Subject {
-        Subject { registry: self.clone(), name: name.into(), references: Vec::new() }
-    }
-}
-
-impl Subject {
-    /// Lets the schema use the type with the full name `name`, which a version of another subject defines.
-    pub fn reference(mut self, name: &str, subject: &str, version: u32) -> Self {
-        self.references.push(json!({ "name": name, "subject": subject, "version": version }));
-        self
-    }
-
-    /// Returns an encoder for `schema`, which must be a version of this subject. The registry is not changed.
-    ///
-    /// # Errors
-    /// [`AvroError::NotFound`] if the subject lacks the schema, [`AvroError::Schema`] if the schema is invalid, or
-    /// [`AvroError::Unavailable`].
-    pub async fn look_up(self, schema: &str) -> Result<Encoder, AvroError> {
-        self.open("look up the schema", "", Some(schema)).await.map_err(|error| match error {
-            AvroError::NotFound(why) => {
-                AvroError::NotFound(format!("{why}; register the schema, or call `register`"))
-            }
-            other => other,
-        })
-    }
-
-    /// Returns an encoder for `schema`, and registers it as a new version unless the subject has it.
-    ///
-    /// # Errors
-    /// [`AvroError::Schema`] if the schema is invalid or incompatible with the subject, or [`AvroError::Unavailable`].
-    pub async fn register(self, schema: &str) -> Result<Encoder, AvroError> {
-        self.open("register the schema", "/versions", Some(schema)).await
-    }
-
-    /// Returns an encoder for the version that is the subject's latest now.
-    ///
-    /// # Errors
-    /// [`AvroError::NotFound`] if the subject does not exist, [`AvroError::Schema`] if its schema is not Avro, or
-    /// [`AvroError::Unavailable`].
-    pub async fn latest(self) -> Result<Encoder, AvroError> {
-        self.open("fetch the latest schema", "/versions/latest", None).await
-    }
-
-    async fn open(self, action: &str, path: &str, schema: Option<&str>) -> Result<Encoder, AvroError> {
-        let (shared, path) = (Arc::clone(&self.registry.0), subject_path(&self.name) + path);
-        let context = format!("cannot {action} of subject {:?} at {}", self.name, shared.client);
-        let given = schema
-            .map(|it| json!({ "schema": it.trim_start_matches('\u{feff}'), "references": self.references }));
-        let opened = self.registry.spawn(async move {
-            let client = &shared.client;
-            // an invalid schema is not sent
-            let parsed = match &given {
-                Some(given) => Some(references::parse(client, given).await?),
-                None => None,
-            };
-            let found = client.request(&path, given.as_ref()).await?;
-            let id = found["id"].as_u64().and_then(|id| u32::try_from(id).ok());
-            let id = id.ok_or_else(|| Problem::Unavailable("the response has no schema id".to_owned()))?;
-            let schema = match parsed {
-                Some(parsed) => parsed,
-                None => references::parse(client, &found).await?,
-            };
-            let writers = Writers::try_new(schema, |schema| {
-                let writer = |is_text| schema.parts().writer(schema.parts().types[0], is_text);
-                Ok([writer(true)?, writer(false)?])
-            });
-            Ok(Encoder { id, writers: Arc::new(writers.map_err(Problem::Refused)?) })
-        });
-        let opened = opened.await.unwrap_or_else(|error| Err(Problem::Refused(error.to_string())));
-        opened.map_err(|problem| AvroError::of(problem, &context))
-    }
-}
+use super::{AvroError, brief};
 
 /// The first writer takes the text form of types that have two, such as a UUID, and the second takes their bytes.
 type TextAndBinary<'s> = [GenericDatumWriter<'s>; 2];
@@ -111,7 +23,7 @@ self_cell::self_cell!(
 );
 
 /// Encodes keys or values with one schema, and puts its id before each. It never contacts the registry, and clones are
-/// cheap. Get one from a [`Subject`].
+/// cheap. Get one from a [`Subject`](super::Subject).
 #[derive(Clone)]
 pub struct Encoder {
     id: u32,
@@ -119,6 +31,14 @@ pub struct Encoder {
 }
 
 impl Encoder {
+    pub(super) fn new(id: u32, schema: Parsed) -> Result<Self, String> {
+        let writers = Writers::try_new(schema, |schema| {
+            let writer = |is_text| schema.parts().writer(schema.parts().types[0], is_text);
+            Ok::<_, String>([writer(true)?, writer(false)?])
+        });
+        Ok(Self { id, writers: Arc::new(writers?) })
+    }
+
     /// Encodes a serde value, for [`Outgoing::value`](kafka_troupe_proto::Outgoing::value) or
     /// [`key`](kafka_troupe_proto::Outgoing::key). Fields are matched by name, and one that is missing takes its default.
     ///

@@ -30,17 +30,20 @@ mod decoder;
 mod encoder;
 mod generic;
 mod layout;
+mod query;
 mod references;
 mod registry;
 mod resolution;
 mod schema;
+mod subject;
 
 /// The Avro library, for its generic values, its schemas and its serde helpers.
 pub use apache_avro;
 pub use decoder::{Avro, Optional};
-pub use encoder::{Encoder, Subject};
+pub use encoder::Encoder;
 pub use generic::Generic;
 pub use registry::Registry;
+pub use subject::Subject;
 
 use crate::clients::schema_registry::Problem;
 
@@ -57,7 +60,7 @@ pub enum AvroError {
     /// The registry lacks the subject or the schema.
     #[error("{0}")]
     NotFound(String),
-    /// A schema is invalid or past a limit, or the registry finds it incompatible with its subject.
+    /// A schema is invalid, past a limit or has an encryption rule, or the registry finds it incompatible with its subject.
     #[error("{0}")]
     Schema(String),
     /// A value does not match the encoder's schema.
@@ -68,7 +71,9 @@ pub enum AvroError {
 impl AvroError {
     fn of(problem: Problem, context: &str) -> Self {
         match problem {
-            Problem::Unavailable(why) => Self::Unavailable(format!("{context}: {why}")),
+            Problem::Unavailable(why) | Problem::Busy(why, _) | Problem::Declined(why, _) => {
+                Self::Unavailable(format!("{context}: {why}"))
+            }
             Problem::NotFound(why) => Self::NotFound(format!("{context}: {why}")),
             Problem::Refused(why) => Self::Schema(format!("{context}: {why}")),
         }

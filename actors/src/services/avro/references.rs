@@ -2,24 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::schema::Parsed;
-use crate::clients::schema_registry::{MAX_BYTES, Problem, RegistryClient};
+use crate::clients::schema_registry::{MAX_BYTES, Problem, RegistryClient, context_of, escaped};
 
 /// The most references of a schema, direct or not.
 const MAX_REFERENCES: usize = 256;
 /// The longest chain of references.
 const MAX_DEPTH: usize = 32;
 
-/// The path of a subject in the registry's API.
-pub(super) fn subject_path(subject: &str) -> String {
-    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
-    format!("/subjects/{}", utf8_percent_encode(subject, ESCAPED))
-}
-
-/// Parses a schema in the registry's JSON form, with the schemas that it refers to.
+/// Parses a schema in the registry's JSON form, with the schemas that it refers to. As in Confluent's clients, a reference
+/// without a context has that of the schema's `subject`.
 pub(super) async fn parse(client: &RegistryClient, schema: &Value) -> Result<Parsed, Problem> {
     let mut walk = Walk { client, chain: Vec::new(), names: BTreeSet::new(), texts: Vec::new(), bytes: 0 };
     walk.visit(schema).await?;
@@ -49,11 +43,17 @@ impl Walk<'_> {
         if self.bytes > MAX_BYTES {
             return refused(format!("the schema and its references exceed {MAX_BYTES} bytes"));
         }
+        let context = context_of(schema["subject"].as_str().unwrap_or_default());
         for reference in schema["references"].as_array().into_iter().flatten() {
             let (Some(subject), Some(version)) =
                 (reference["subject"].as_str(), reference["version"].as_i64())
             else {
                 return refused("a reference has no subject or no version".to_owned());
+            };
+            let subject = if context_of(subject).is_empty() {
+                format!("{context}{subject}")
+            } else {
+                subject.to_owned()
             };
             let link = format!("{subject:.200?} version {version}");
             if self.chain.contains(&link) {
@@ -68,8 +68,8 @@ impl Walk<'_> {
                 ));
             }
             // a version that was deleted softly is still needed for the records that use it
-            let path = format!("{}/versions/{version}?deleted=true", subject_path(subject));
-            let referred = match self.client.request(&path, None).await {
+            let path = format!("/subjects/{}/versions/{version}?deleted=true", escaped(&subject));
+            let referred = match self.client.request_patiently(&path, None).await {
                 Err(Problem::NotFound(why)) => {
                     return refused(format!("its reference to {link} is missing: {why}"));
                 }

@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use super::query::Query;
 use super::schema::Parsed;
 use super::{AvroError, references};
 use crate::base::retry::backoff;
@@ -49,10 +50,10 @@ pub(super) struct Shared {
 
 #[derive(Default)]
 struct Cache {
-    entries: BTreeMap<SchemaId, Entry>,
+    entries: BTreeMap<Query, Entry>,
     /// The keys of `entries`, oldest first.
-    order: VecDeque<SchemaId>,
-    lookups: BTreeMap<SchemaId, Weak<watch::Sender<Progress>>>,
+    order: VecDeque<Query>,
+    lookups: BTreeMap<Query, Weak<watch::Sender<Progress>>>,
 }
 
 enum Entry {
@@ -127,14 +128,15 @@ impl Registry {
     }
 
     /// Returns a cached schema, or starts or joins its lookup and returns [`NotReady`]. An id that the registry denies stops
-    /// the partition, unless `blames_record` is set.
+    /// the partition, unless `blames_record` is set or the id is doubtful.
     pub(super) fn schema(
         &self,
-        id: SchemaId,
+        query: Query,
         blames_record: bool,
     ) -> Result<Arc<Parsed>, Box<dyn Error + Send + Sync>> {
+        let blames_record = blames_record || query.is_doubtful;
         let mut cache = lock(&self.0.cache);
-        match cache.entries.get_mut(&id) {
+        match cache.entries.get_mut(&query) {
             Some(Entry::Avro(schema)) => return Ok(Arc::clone(schema)),
             Some(Entry::Foreign(why)) => return Err(why.as_str().into()),
             Some(Entry::Unknown { why, expires }) if blames_record => {
@@ -146,14 +148,14 @@ impl Registry {
             }
             _ => {}
         }
-        let mut progress = match cache.lookups.get(&id).and_then(Weak::upgrade) {
+        let mut progress = match cache.lookups.get(&query).and_then(Weak::upgrade) {
             Some(lookup) => lookup.subscribe(),
             None => {
-                let why = self.0.cannot_fetch(id, "no response yet");
+                let why = self.0.cannot_fetch(query.id, "no response yet");
                 let (lookup, progress) = watch::channel(Progress { state: State::Trying, why });
                 let lookup = Arc::new(lookup);
-                cache.lookups.insert(id, Arc::downgrade(&lookup));
-                self.spawn(Arc::clone(&self.0).look_up(id, lookup));
+                cache.lookups.insert(query.clone(), Arc::downgrade(&lookup));
+                self.spawn(Arc::clone(&self.0).look_up(query, lookup));
                 progress
             }
         };
@@ -170,16 +172,17 @@ impl Registry {
 
 impl Shared {
     /// Asks for a schema until the registry gives a verdict, or until nobody waits.
-    async fn look_up(self: Arc<Self>, id: SchemaId, lookup: Arc<watch::Sender<Progress>>) {
-        let mut denials = 0;
+    async fn look_up(self: Arc<Self>, query: Query, lookup: Arc<watch::Sender<Progress>>) {
+        let (id, mut denials) = (query.id, 0);
         for failures in 1_u32.. {
-            let fetched = AssertUnwindSafe(self.fetch(id)).catch_unwind().await;
+            let fetched = AssertUnwindSafe(self.fetch(&query, denials)).catch_unwind().await;
             let fetched =
                 fetched.unwrap_or_else(|_| Err(Problem::Refused("the Avro library panicked".to_owned())));
             denials = if matches!(fetched, Err(Problem::NotFound(_))) { denials + 1 } else { 0 };
+            let pause = if let Err(Problem::Busy(_, pause)) = fetched { pause } else { Duration::ZERO };
             let (state, why, entry) = match fetched {
                 Ok(entry) => (State::Cached, format!("{id} has arrived"), Some(entry)),
-                Err(Problem::NotFound(_)) if denials >= DENIALS => {
+                Err(Problem::NotFound(_)) if denials >= DENIALS || query.is_doubtful => {
                     let why = format!(
                         "{id} is unknown to the registry at {}; check that schema.registry.url names the producer's registry",
                         self.client
@@ -205,24 +208,20 @@ impl Shared {
             }
             {
                 let mut cache = lock(&self.cache);
-                entry.into_iter().for_each(|entry| cache.insert(id, entry, self.capacity));
+                entry.into_iter().for_each(|entry| cache.insert(&query, entry, self.capacity));
                 lookup.send_replace(Progress { state, why });
                 if state != State::Trying || lookup.is_closed() {
-                    cache.lookups.remove(&id);
+                    cache.lookups.remove(&query);
                     return;
                 }
             }
-            sleep(backoff(FIRST_BACKOFF, failures, MAX_BACKOFF)).await;
+            sleep(backoff(FIRST_BACKOFF, failures, MAX_BACKOFF).max(pause)).await;
         }
     }
 
-    async fn fetch(&self, id: SchemaId) -> Result<Entry, Problem> {
+    async fn fetch(&self, query: &Query, denials: u32) -> Result<Entry, Problem> {
         let _permit = self.permits.acquire().await;
-        let path = match id {
-            SchemaId::Number(id) => format!("/schemas/ids/{id}"),
-            SchemaId::Guid(guid) => format!("/schemas/guids/{}", apache_avro::Uuid::from_bytes(guid)),
-        };
-        let schema = self.client.request(&path, None).await?;
+        let (id, schema) = (query.id, query.ask(&self.client, denials).await?);
         Ok(match schema["schemaType"].as_str() {
             None | Some("AVRO") => Entry::Avro(Arc::new(references::parse(&self.client, &schema).await?)),
             Some(other) => {
@@ -237,9 +236,9 @@ impl Shared {
 }
 
 impl Cache {
-    fn insert(&mut self, id: SchemaId, entry: Entry, capacity: usize) {
-        if self.entries.insert(id, entry).is_none() {
-            self.order.push_back(id);
+    fn insert(&mut self, query: &Query, entry: Entry, capacity: usize) {
+        if self.entries.insert(query.clone(), entry).is_none() {
+            self.order.push_back(query.clone());
         }
         if self.order.len() > capacity {
             self.order.pop_front().and_then(|oldest| self.entries.remove(&oldest));

@@ -78,6 +78,19 @@ fn unframe(record: &Record) -> Result<Unframed<'_>, String> {
     Ok((id, Some(header), value))
 }
 
+/// JSON without the schema id that may precede it, for the console consumer.
+pub fn json_payload(mut bytes: &[u8]) -> &[u8] {
+    SchemaId::take(&mut bytes);
+    bytes
+}
+
+/// A Protobuf message without the schema id and the indexes that may precede it, for the console consumer.
+pub fn protobuf_payload(bytes: &[u8]) -> &[u8] {
+    let mut rest = bytes;
+    let is_framed = SchemaId::take(&mut rest).is_some() && message_indexes(&mut rest).is_some();
+    if is_framed { rest } else { bytes }
+}
+
 /// Reads a count and that many indexes, all zigzag varints. A count of 0 is short for `[0]`.
 fn message_indexes(payload: &mut &[u8]) -> Option<Vec<u32>> {
     let mut next = || {
@@ -91,7 +104,7 @@ fn message_indexes(payload: &mut &[u8]) -> Option<Vec<u32>> {
 }
 
 /// Adds advice to the error of a plain decoder if the value looks framed. Neither JSON nor Protobuf can start with a
-/// zero byte.
+/// byte 0 or 1.
 #[cold]
 pub(super) fn explained(
     value: &[u8],

@@ -48,10 +48,14 @@ use std::error::Error;
 use kafka_troupe_proto::TopicPartition;
 
 pub use framed::{Framed, WithSchema};
+#[doc(hidden)]
+pub use framed::{json_payload, protobuf_payload};
 #[cfg(feature = "json")]
 pub use json::Json;
 pub use not_ready::NotReady;
 pub use protobuf::Protobuf;
+#[doc(hidden)]
+pub use schema_id::schema_id_of;
 pub use utf8::Utf8;
 
 use crate::data::record::Record;

@@ -1,10 +1,11 @@
 //! Finds a record's schema id, which Confluent's serializers put in a header or before the payload: a zero byte and a
-//! 32-bit id. A header may instead hold a byte 1 and a 16-byte GUID.
+//! 32-bit id, or a byte 1 and a 16-byte GUID.
 
 use std::fmt;
 
 use crate::data::record::Record;
 
+pub(crate) const KEY_HEADER: &str = "__key_schema_id";
 pub(crate) const VALUE_HEADER: &str = "__value_schema_id";
 
 /// How a record names its schema in a registry.
@@ -15,12 +16,18 @@ pub(crate) enum SchemaId {
 }
 
 impl SchemaId {
-    /// Removes a number with its zero byte from the start of `bytes`.
+    /// Removes an id with its first byte from the start of `bytes`.
     #[inline]
     pub(crate) fn take(bytes: &mut &[u8]) -> Option<Self> {
-        let (id, rest) = bytes.strip_prefix(&[0])?.split_first_chunk()?;
+        let (id, rest) = match bytes.split_first()? {
+            (0, rest) => {
+                rest.split_first_chunk().map(|(id, rest)| (Self::Number(u32::from_be_bytes(*id)), rest))?
+            }
+            (1, rest) => rest.split_first_chunk().map(|(guid, rest)| (Self::Guid(*guid), rest))?,
+            _ => return None,
+        };
         *bytes = rest;
-        Some(Self::Number(u32::from_be_bytes(*id)))
+        Some(id)
     }
 
     /// Reads the id in the last header called `name`, as Confluent's Java deserializers do. Also returns the rest of that
@@ -29,9 +36,6 @@ impl SchemaId {
     pub(crate) fn in_header<'r>(record: &'r Record, name: &str) -> Result<Option<(Self, &'r [u8])>, String> {
         let header = record.headers().filter(|header| header.key == name.as_bytes()).last();
         let Some(mut bytes) = header.and_then(|header| header.value) else { return Ok(None) };
-        if let Some((guid, rest)) = bytes.strip_prefix(&[1]).and_then(<[u8]>::split_first_chunk) {
-            return Ok(Some((Self::Guid(*guid), rest)));
-        }
         let id =
             Self::take(&mut bytes).ok_or_else(|| format!("the header {name} holds no schema id or GUID"))?;
         Ok(Some((id, bytes)))
@@ -44,20 +48,32 @@ impl SchemaId {
             Self::Guid(guid) => (None, Some(guid)),
         }
     }
+
+    /// The number or the GUID alone.
+    pub(crate) fn text(self) -> String {
+        match self {
+            Self::Number(id) => id.to_string(),
+            Self::Guid(guid) => {
+                let hex = format!("{:032x}", u128::from_be_bytes(guid));
+                [0..8, 8..12, 12..16, 16..20, 20..32].map(|at| &hex[at]).join("-")
+            }
+        }
+    }
 }
 
 impl fmt::Display for SchemaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Number(id) => write!(f, "schema id {id}"),
-            Self::Guid(guid) => {
-                let hex = format!("{:032x}", u128::from_be_bytes(*guid));
-                write!(
-                    f,
-                    "schema GUID {}",
-                    [0..8, 8..12, 12..16, 16..20, 20..32].map(|at| &hex[at]).join("-")
-                )
-            }
-        }
+        let kind = if matches!(self, Self::Number(_)) { "id" } else { "GUID" };
+        write!(f, "schema {kind} {}", self.text())
     }
+}
+
+/// The schema id of a record's key or value, for the console consumer. As in the decoders, a header overrides the prefix
+/// only for Avro, whose data can start like one.
+pub fn schema_id_of(record: &Record, is_key: bool, is_avro: bool) -> Option<String> {
+    let (bytes, header) = if is_key { (record.key(), KEY_HEADER) } else { (record.value(), VALUE_HEADER) };
+    let in_prefix = SchemaId::take(&mut bytes?);
+    let in_header = SchemaId::in_header(record, header).ok().flatten().map(|(id, _)| id);
+    let id = if is_avro { in_header.or(in_prefix) } else { in_prefix.or(in_header) };
+    id.map(SchemaId::text)
 }

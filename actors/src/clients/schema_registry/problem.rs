@@ -1,0 +1,92 @@
+//! What a registry's response means.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hyper::StatusCode;
+use hyper::header::HeaderValue;
+use serde_json::Value;
+
+use Problem::{Busy, Declined, NotFound, Refused, Unavailable};
+
+/// The longest pause that a server can ask for. Confluent's clients pause no longer either.
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(20);
+
+/// Why the registry gave no result. The text contains no secret.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum Problem {
+    /// The registry gave no verdict: it is down, refuses the client, or is not at this URL.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The registry asks for another attempt, after at least this pause.
+    #[error("{0}")]
+    Busy(String, Duration),
+    /// The registry, or a server before it, has turned down this request with this status. Others may succeed.
+    #[error("{0}")]
+    Declined(String, u16),
+    /// The registry lacks the subject, the version, the schema or the whole path.
+    #[error("{0}")]
+    NotFound(String),
+    /// The schema is invalid, incompatible or past a limit.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl Problem {
+    /// Combines the problems of all servers. It has the kind of the first that says more than `Unavailable`.
+    pub(super) fn of_all(problems: Vec<Self>) -> Self {
+        let mut texts: Vec<_> = problems.iter().map(ToString::to_string).collect();
+        texts.dedup();
+        let why = texts.join("; ");
+        match problems.into_iter().find(|it| !matches!(it, Unavailable(_))) {
+            Some(Busy(_, pause)) => Busy(why, pause),
+            Some(Declined(_, status)) => Declined(why, status),
+            _ => Unavailable(why),
+        }
+    }
+}
+
+/// Interprets a response. A 404 is a verdict only with an error code, because a proxy without a backend may answer 404
+/// too. Any code counts, or a GUID would wait forever for a registry that has none.
+pub(super) fn interpret(
+    status: StatusCode,
+    retry_after: Option<&HeaderValue>,
+    body: Value,
+) -> Result<Value, Problem> {
+    const ADVICE: &str = "check basic.auth.* or bearer.auth.*, and their permissions";
+    let message = body["message"].as_str().unwrap_or_default().chars().take(500);
+    let message: String = message.map(|c| if c.is_control() { ' ' } else { c }).collect();
+    let why = if message.is_empty() { format!("HTTP {status}") } else { format!("HTTP {status}: {message}") };
+    let foreign =
+        || format!("HTTP {status}, but no schema or error code of a registry; check schema.registry.url");
+    let seconds = retry_after.and_then(|it| it.to_str().ok()?.parse().ok());
+    let pause = Duration::from_secs(seconds.unwrap_or(0)).min(MAX_PAUSE);
+    Err(match (status.as_u16(), body["error_code"].as_u64()) {
+        (200..300, _) if body["schema"].is_string() || body["id"].is_u64() => return Ok(body),
+        (200..300, _) => Unavailable(foreign()),
+        (404, Some(_)) => NotFound(why),
+        (404, None) => Declined(foreign(), 404),
+        (409 | 422, Some(_)) => Refused(why),
+        (401, _) => Unavailable(format!("HTTP {status}; {ADVICE}")),
+        (403, _) => Declined(format!("{why}; {ADVICE}"), 403),
+        (status @ (400 | 405), _) => Declined(why, status),
+        (429, _) => Busy(why, pause),
+        _ if retry_after.is_some() => Busy(why, pause),
+        _ => Unavailable(why),
+    })
+}
+
+/// Hides the request's token or password in a message of the server.
+pub(super) fn without_secrets(message: &str, authorization: &HeaderValue) -> String {
+    let (_, token) = authorization.to_str().unwrap_or_default().split_once(' ').unwrap_or_default();
+    let user_info = STANDARD.decode(token).unwrap_or_default();
+    let user_info = String::from_utf8_lossy(&user_info);
+    let (user, password) = user_info.split_once(':').unwrap_or((&user_info, ""));
+    // without a password, the user is an API key
+    let secrets = [token, if password.is_empty() { user } else { password }];
+    secrets
+        .iter()
+        .filter(|it| !it.is_empty())
+        .fold(message.to_owned(), |text, it| text.replace(it, "[hidden]"))
+}
