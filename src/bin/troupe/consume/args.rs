@@ -52,9 +52,9 @@ pub struct Args {
     /// class
     #[arg(long, value_name = "NAME")]
     pub formatter: Option<String>,
-    /// A formatter property: print.key, print.value, print.timestamp, print.headers, print.partition, print.offset
-    /// (true or false), key.separator, line.separator, headers.separator, null.literal. Other keys are passed to the
-    /// consumer. May be repeated
+    /// A formatter property: print.key, print.value, print.timestamp, print.headers, print.partition, print.offset,
+    /// print.schema.ids (true or false), key.separator, line.separator, headers.separator, schema.id.separator,
+    /// null.literal. Other keys are passed to the consumer. May be repeated
     #[arg(long, alias = "formatter-property", value_name = "KEY=VALUE", value_parser = key_value)]
     pub property: Vec<(String, String)>,
     /// A file of formatter properties; --property overrides it

@@ -8,6 +8,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use kafka_troupe::avro::{Avro, Generic};
+use kafka_troupe::decoder::{json_payload, protobuf_payload};
+use kafka_troupe::proto::avro::without_white_space;
 use kafka_troupe::{Decoder as _, Record};
 use serde::de::IgnoredAny;
 
@@ -109,7 +111,7 @@ impl Decoder {
             Self::Utf8 => Decoded::Bytes(bytes),
             Self::Text => Decoded::Text(String::from_utf8_lossy(bytes)),
             Self::Escaped => Decoded::Text(binary::escaped(bytes).into()),
-            Self::Json => Decoded::Json(compact_json(bytes)?),
+            Self::Json => Decoded::Json(compact_json(json_payload(bytes))?),
             Self::Hex => Decoded::Text(binary::hex(bytes).into()),
             Self::Base64 => Decoded::Text(base64(bytes).into()),
             Self::Boolean => Decoded::Json(boolean(bytes)?.to_string()),
@@ -119,7 +121,7 @@ impl Decoder {
             Self::Float => number(java_numbers::float(f32::from_be_bytes(sized(bytes, "a float")?))),
             Self::Double => number(java_numbers::double(f64::from_be_bytes(sized(bytes, "a double")?))),
             Self::Uuid => Decoded::Text(uuid(bytes)?.into()),
-            Self::Protobuf(message) => Decoded::Json(message.decode(bytes)?),
+            Self::Protobuf(message) => Decoded::Json(message.decode(protobuf_payload(bytes))?),
             Self::Avro(_) => return Err("only a key or a value can be Avro".to_owned()),
         })
     }
@@ -197,16 +199,7 @@ fn uuid(bytes: &[u8]) -> Result<String, String> {
 fn compact_json(bytes: &[u8]) -> Result<String, String> {
     let text = str::from_utf8(bytes).map_err(|error| format!("not JSON: {error}"))?;
     serde_json::from_str::<IgnoredAny>(text).map_err(|error| format!("not JSON: {error}"))?;
-    let (mut quoted, mut escaped) = (false, false);
-    Ok(text
-        .chars()
-        .filter(|&character| {
-            let quote = character == '"' && !escaped;
-            escaped = quoted && character == '\\' && !escaped;
-            quoted ^= quote;
-            quoted || !matches!(character, ' ' | '\t' | '\n' | '\r')
-        })
-        .collect())
+    Ok(without_white_space(text))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Kafka's `DefaultMessageFormatter`.
 
 use kafka_troupe::Record;
+use kafka_troupe::decoder::schema_id_of;
 
 use super::layout::{Layout, timestamp};
 use crate::consume::decoder::{Decoded, Decoder, Undecoded};
@@ -23,15 +24,27 @@ pub fn write(layout: &Layout, record: &Record, out: &mut Vec<u8>) -> Result<(), 
     }
     if layout.key {
         line.field(decoded(layout, &layout.key_decoder, record, "key", record.key())?.as_bytes());
+        write_schema_id(layout, record, true, line.out);
     }
     if layout.value {
         line.field(decoded(layout, &layout.value_decoder, record, "value", record.value())?.as_bytes());
+        write_schema_id(layout, record, false, line.out);
     }
     // without any field, no line separator is printed either
     if line.begun {
         line.out.extend_from_slice(layout.end.as_bytes());
     }
     Ok(())
+}
+
+/// Prints the id after its key or value, as Confluent's formatters do.
+fn write_schema_id(layout: &Layout, record: &Record, is_key: bool, out: &mut Vec<u8>) {
+    if layout.schema_ids {
+        let decoder = if is_key { &layout.key_decoder } else { &layout.value_decoder };
+        let id = schema_id_of(record, is_key, matches!(decoder, Decoder::Avro(_)));
+        out.extend_from_slice(layout.before_schema_id.as_bytes());
+        out.extend_from_slice(id.as_ref().unwrap_or(&layout.null).as_bytes());
+    }
 }
 
 fn headers(layout: &Layout, record: &Record) -> Result<Vec<u8>, Undecoded> {

@@ -5,13 +5,15 @@ use kafka_troupe::{Record, TimestampType};
 use crate::consume::decoder::Decoder;
 
 /// The keys that [`Layout::set`] knows, for suggestions.
-pub const KEYS: [&str; 14] = [
+pub const KEYS: [&str; 16] = [
     "print.timestamp",
     "print.partition",
     "print.offset",
     "print.headers",
     "print.key",
     "print.value",
+    "print.schema.ids",
+    "schema.id.separator",
     "key.separator",
     "line.separator",
     "headers.separator",
@@ -30,6 +32,9 @@ pub struct Layout {
     pub headers: bool,
     pub key: bool,
     pub value: bool,
+    /// Whether the key and the value are each followed by their schema id.
+    pub schema_ids: bool,
+    pub before_schema_id: String,
     /// Printed between fields.
     pub separator: String,
     /// Printed after the last field.
@@ -52,6 +57,8 @@ impl Default for Layout {
             headers: false,
             key: false,
             value: true,
+            schema_ids: false,
+            before_schema_id: "\t".to_owned(),
             separator: "\t".to_owned(),
             end: "\n".to_owned(),
             between_headers: ",".to_owned(),
@@ -78,6 +85,8 @@ impl Layout {
             "print.headers" => self.headers = flag?,
             "print.key" => self.key = flag?,
             "print.value" => self.value = flag?,
+            "print.schema.ids" => self.schema_ids = flag?,
+            "schema.id.separator" => self.before_schema_id = value.to_owned(),
             "key.separator" => self.separator = value.to_owned(),
             "line.separator" => self.end = value.to_owned(),
             "headers.separator" => self.between_headers = value.to_owned(),
