@@ -8,12 +8,12 @@ use kafka_troupe::{Json, Protobuf};
 use super::*;
 
 /// What a decoder makes of each record once it is ready: the `Debug` text of its output, or the reason of its error.
-async fn decoded<D: Decoder<Output: Debug>>(
+pub(super) async fn decoded<D: Decoder<Output: Debug>>(
     decoder: D,
     records: impl IntoIterator<Item = TestRecord>,
 ) -> Vec<String> {
     let (cluster, mut all) = (TestCluster::new().topic("orders", 1), Vec::new());
-    let (member, mut stream) = pull(&cluster, &[]).await;
+    let (member, mut stream) = Box::pin(pull(&cluster, &[])).await;
     for record in records {
         cluster.produce("orders", record);
         let record = next_record(&mut stream).await;
@@ -55,7 +55,6 @@ fn the_id_of_an_avro_value_is_in_its_last_header_or_its_prefix() {
             // the payload itself starts with a zero byte
             with_header([0], &[&[0, 0, 0, 0, 9]]).header("__value_schema_id", [0, 0, 0, 0, 1]),
             with_header([6], &[&[1], &guid]),
-            // only a header holds a GUID, so junk that starts like one stops no partition
             TestRecord::value([&[1][..], &guid, &[8]].concat()),
             with_header([6], &[&[1], &[0xab; 16]]),
             with_header([6], &[&[1], &guid[..15]]),
@@ -69,7 +68,7 @@ fn the_id_of_an_avro_value_is_in_its_last_header_or_its_prefix() {
             "Order { id: 1 }",
             "Order { id: 0 }",
             "Order { id: 3 }",
-            "no schema id is in the header",
+            "Order { id: 4 }",
             "stopped: schema GUID abababab-abab-abab-abab-abababababab is unknown",
             "the header __value_schema_id holds no schema id",
             "no schema id is in the header __value_schema_id, or at the start of the value, [7b, 7d]",
@@ -83,15 +82,34 @@ fn the_id_of_an_avro_value_is_in_its_last_header_or_its_prefix() {
 }
 
 #[test]
+fn junk_that_starts_like_a_guid_is_undecodable_after_one_request() {
+    kafka_troupe::testkit::run(async {
+        for failure in [None, Some(403)] {
+            let registry = registry_with(1);
+            registry.fail_with(failure);
+            let records = [TestRecord::value([1; 20]), TestRecord::value([1; 30])];
+            let expected = ["schema GUID 01010101-0101-0101-0101-010101010101 is unknown"; 2];
+            assert_begin(decoded(Avro::<Order>::new(&registry.client()), records).await, &expected);
+            assert_eq!(registry.requests().len(), 1);
+        }
+    });
+}
+
+#[test]
 fn json_and_protobuf_take_the_id_from_a_header_unless_the_value_has_a_prefix() {
     kafka_troupe::testkit::run(async {
         let (id, guid): (&[u8], &[u8]) = (&[0, 0, 0, 0, 9], &[1; 17]);
-        let records =
-            [with_header("7", &[id]), with_header("7", &[guid]), with_header(*b"\0\0\0\0\x057", &[id])];
+        let records = [
+            with_header("7", &[id]),
+            with_header("7", &[guid]),
+            with_header(*b"\0\0\0\0\x057", &[id]),
+            with_header([guid, b"7"].concat(), &[id]),
+        ];
         let expected = [
             "WithSchema { schema_id: 9, schema_guid: None, message_indexes: [], value: 7 }",
             "WithSchema { schema_id: 0, schema_guid: Some([1, 1, 1,",
             "WithSchema { schema_id: 5, schema_guid: None, message_indexes: [], value: 7 }",
+            "WithSchema { schema_id: 0, schema_guid: Some([1, 1, 1,",
         ];
         assert_begin(decoded(Json::<u8>::new().framed(), records).await, &expected);
         // the message indexes follow the id in the header, and an empty message has no bytes

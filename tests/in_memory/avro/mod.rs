@@ -1,6 +1,7 @@
 //! Avro records with the registry in memory.
 
 mod formats;
+mod subjects;
 mod waiting;
 
 use kafka_troupe::Decoder;

@@ -1,5 +1,8 @@
 //! Avro with Apicurio Registry. Confluent's Python serializers write what members read, and read what they write.
 
+mod client;
+pub mod http;
+
 use std::sync::LazyLock;
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -17,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use troupe_cluster::secure::Keys;
 use troupe_cluster::{PATIENCE, ProduceRecord, SchemaRegistry, Signal, confluent_client, until, until_async};
 
-use crate::tools::support::{Troupe, on_3_9_1, troupe_line};
+use crate::tools::support::{Troupe, on_3_9_1, troupe_line, write_file};
 
 static APICURIO: LazyLock<SchemaRegistry> = LazyLock::new(SchemaRegistry::start);
 
@@ -97,6 +100,7 @@ async fn confluent_writes_three_versions_and_reads_what_a_member_makes_of_them()
 
     let registry = Registry::from_config(&trusting("ca.pem")).unwrap();
     let keys = registry.subject("avro-orders-key").latest().await.unwrap();
+    let key_id = keys.schema_id();
     let copies = registry.subject("avro-copies-value").reference("shop.Address", "shop.Address", 1);
     let copies = copies.register(ORDER).await.unwrap();
     let orders = Avro::<Order>::new(&registry).reader_schemas(&[ADDRESS, ORDER]).unwrap().optional();
@@ -146,6 +150,10 @@ async fn confluent_writes_three_versions_and_reads_what_a_member_makes_of_them()
     let line = console("avro-orders", &APICURIO.url, "--max-messages 1 --key-decoder avro --output json");
     let row: serde_json::Value = serde_json::from_str(&troupe_line(&line).printed()[0]).unwrap();
     assert_eq!((&row["key"], &row["value"]["client"]), (&key.to_string().into(), &"Ann".into()));
+    let ids =
+        "--max-messages 1 --key-decoder avro --property print.key=true --property print.schema.ids=true";
+    let printed = troupe_line(&console("avro-orders", &APICURIO.url, ids)).printed();
+    assert!(printed[0].starts_with(&format!("\"{key}\"\t{key_id}\t{}\t", expected[0])), "{printed:?}");
 }
 
 /// The first records of a topic.
@@ -185,6 +193,29 @@ async fn the_headers_of_confluents_json_and_protobuf_serializers_are_understood(
     assert!(json.schema_guid.is_some() && proto.schema_guid.is_some());
     // StringValue is the eighth message of wrappers.proto
     assert_eq!((json.value, &*proto.value, &*proto.message_indexes), (7, "seven", &[7][..]));
+}
+
+#[test]
+fn the_console_consumer_skips_and_prints_the_schema_ids_of_json_and_protobuf() {
+    let cluster = on_3_9_1();
+    // the descriptor set of `message M { optional int32 n = 1; }`
+    let set = "\x0a\x13\x0a\x01m\x22\x0e\x0a\x01M\x12\x09\x0a\x01n\x18\x01\x20\x01\x28\x05";
+    let set = write_file(cluster, "framed.pb", set);
+    let record = |id: &[u8], indexes: &[u8]| ProduceRecord {
+        key: Some([id, b"[ 5 ]"].concat()),
+        ..ProduceRecord::value([id, indexes, &[8, 7]].concat())
+    };
+    cluster.create_topic("avro-framed", 1, 1).unwrap();
+    let records = [record(&[0, 0, 0, 1, 2], &[0]), record(&[1; 17], &[2, 6]), record(&[], &[])];
+    cluster.produce("avro-framed", records).unwrap();
+    let line = format!(
+        "consume --bootstrap-server {} --topic avro-framed --from-beginning --max-messages 3 --key-decoder json \
+         --value-decoder protobuf:{set}#M --property print.key=true --property print.schema.ids=true \
+         --property schema.id.separator=@",
+        cluster.bootstrap()
+    );
+    let ids = ["258", "01010101-0101-0101-0101-010101010101", "null"];
+    assert_eq!(troupe_line(&line).printed(), ids.map(|id| format!("[5]@{id}\t{{\"n\":7}}@{id}")));
 }
 
 #[test]

@@ -14,6 +14,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster, TOKEN_KEY};
 
+use crate::avro::http::{PROXY_USER, Server};
 use crate::security::observe::tool_command;
 use crate::security::sasl::connect;
 use crate::security::support::{RECORDS, config, read_all, refusal, topic};
@@ -105,6 +106,22 @@ async fn a_member_requests_one_token_from_an_https_endpoint() {
     let log = String::from_utf8(log).unwrap();
     assert!(log.contains("obtained an OAuth token"), "{log}");
     assert!(![PASSWORD, &token, &basic_credentials()].iter().any(|secret| log.contains(secret)), "{log}");
+}
+
+#[actix::test]
+async fn a_token_is_requested_through_a_proxy() {
+    let (cluster, proxy) = (SecureCluster::shared(), Server::proxy(true));
+    let (url, requests) = endpoint(token("proxied", TOKEN_KEY));
+    let direct = client_file(&url, &format!(r#"clientId=billing clientSecret="{PASSWORD}" scope=kafka"#));
+    let ca = Keys::shared().path("ca.pem");
+    let file = |user| {
+        format!("{direct}https.ca.location={ca}\ntroupe.sasl.oauthbearer.proxy={}\n", proxy.url_as(user))
+    };
+    assert!(tool_command(&file(PROXY_USER), "groups list").output().unwrap().status.success());
+    let tunnels = proxy.requests();
+    assert!(tunnels.len() == requests.load(Relaxed) && tunnels[0].starts_with("CONNECT "), "{tunnels:?}");
+    let error = refusal(cluster, &file("me:hunter3")).await;
+    assert!(error.contains("HTTP 407; check the user and password") && !error.contains("hunter"), "{error}");
 }
 
 #[actix::test]
