@@ -15,6 +15,8 @@ const JDK: &str = "default-jdk-headless";
 /// Spring Kafka, which brings its own Kafka client.
 const SPRING: &str = "org.springframework.kafka:spring-kafka:4.2.0";
 
+const AVRO: &str = "org.apache.avro:avro:1.12.2";
+
 const APICURIO: &str = "io.apicurio:apicurio-registry-app:2.3.1.Final:tar.gz:all";
 
 /// The folder of the jars: `TROUPE_CLUSTER_CACHE`, else `cluster` in `CARGO_TARGET_DIR`, else in the workspace's
@@ -40,6 +42,11 @@ pub fn jars(version: KafkaVersion) -> Result<PathBuf, ClusterError> {
 /// Like [`jars`], for Spring Kafka.
 pub(crate) fn spring() -> Result<PathBuf, ClusterError> {
     cached("Spring Kafka", "spring", &[SPRING])
+}
+
+/// Like [`jars`], for Java Avro.
+pub(crate) fn avro() -> Result<PathBuf, ClusterError> {
+    cached("Java Avro", "avro", &[AVRO])
 }
 
 /// Like [`jars`], for Apicurio Registry. Its archive contains its dependencies.

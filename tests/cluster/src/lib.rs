@@ -25,6 +25,7 @@
 //! - [`Ensemble`]: one ZooKeeper, or several with a leader, and the links between them.
 //! - [`Postgres`]: a database for the tests of sinks.
 //! - [`SchemaRegistry`]: Apicurio Registry. [`confluent_client`]: Confluent's serializers, by the program in `python/`.
+//! - [`avro_judge`]: Java Avro, with which tests compare Troupe's codec.
 //! - [`Proxy`]: a network between a client and a server that fails on purpose.
 //! - `golden/regenerate` (a script): asks the real assignors of three generations, for proto's tests of ours.
 //! - `wire`, `batch`, [`Client`]: the few Kafka requests that tests need: topics, produce, end offsets.
@@ -110,7 +111,7 @@ pub use postgres::Postgres;
 pub use process::Process;
 pub use produce::ProduceRecord;
 pub use proxy::Proxy;
-pub use registry::{SchemaRegistry, confluent_client};
+pub use registry::{SchemaRegistry, avro_judge, confluent_client};
 pub use running::Running;
 pub use rustix::process::Signal;
 pub use segment::entries;

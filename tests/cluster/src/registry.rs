@@ -1,10 +1,11 @@
-//! A real schema registry, and Confluent's own serializers.
+//! A real schema registry, Confluent's own serializers, and Java Avro.
 
 use std::fs;
 use std::process::Command;
+use std::sync::Arc;
 
 use crate::secure::Keys;
-use crate::{Process, debian_program, free_port, jars, jvm, scratch::Scratch};
+use crate::{ClusterError, JavaChild, Process, debian_program, free_port, jars, jvm, scratch::Scratch};
 
 /// Where Apicurio serves the API of Confluent's registry.
 const API: &str = "/apis/ccompat/v6";
@@ -44,6 +45,16 @@ impl SchemaRegistry {
             (format!("http://127.0.0.1:{port}{API}"), format!("https://127.0.0.1:{tls_port}{API}"));
         Self { process, url, https_url, _folder: folder }
     }
+}
+
+/// Starts `java/AvroJudge.java`, which writes and reads values with Java Avro. Downloads its jars if needed.
+///
+/// # Errors
+/// [`ClusterError::Fetch`] if the download fails, or [`ClusterError::Io`] if the program does not compile or start.
+pub fn avro_judge() -> Result<JavaChild, ClusterError> {
+    let jvm = jvm::Jvm::with_jars(jars::avro()?, "avro");
+    let classes = jvm.compile("AvroJudge")?;
+    JavaChild::start(&Arc::new(Scratch::create()?), 0, &jvm, Some(&classes), "AvroJudge", &[])
 }
 
 /// Runs `python/confluent_client.py`, and returns the lines that it prints. Installs its packages from PyPI if needed.
