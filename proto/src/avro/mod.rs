@@ -1,5 +1,41 @@
-//! Avro schemas and data.
+//! Avro schemas and data, as Confluent's Java serializers read and write them.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `text`, `parser`, `layout` | From a schema's JSON to its types |
+//! | `input` | The length check, which all data passes before memory is reserved for it |
+//! | `resolution`, `defaults` | From the writer's schema to the reader's |
+//! | `de`, `ser`, `branches` | The mapping between serde and Avro |
+//! | `scalar`, `decimal`, `time` | The conversions of simple values |
+//! | `generic`, `json`, `library` | The values and schemas of `apache-avro` |
+//!
+//! No crate serves for the mapping. `apache-avro` 0.23 matches branches by position, writes the bytes of a default as UTF-8
+//! and rejects names that Java accepts. `serde_avro_fast` 2.1 writes no defaults and limits decimals to 96 bits.
 
+mod branches;
+mod de;
+mod decimal;
+mod defaults;
+mod error;
+mod generic;
+mod input;
+mod json;
+mod layout;
+mod library;
+mod parser;
+mod reader;
+mod resolution;
+mod scalar;
+mod schema;
+mod ser;
 mod text;
+mod time;
 
+pub use error::Error;
+pub use reader::Reader;
+pub use schema::Schema;
+pub use ser::ByPosition;
 pub use text::{compact, without_white_space};
+
+#[cfg(test)]
+mod tests;

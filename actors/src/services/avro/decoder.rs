@@ -1,26 +1,24 @@
 //! The decoder of Avro keys and values.
 
-use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use kafka_troupe_proto::avro::{self, Reader, Schema};
 use serde::de::DeserializeOwned;
 use thread_local::ThreadLocal;
 
-use super::layout::put_long;
+use super::generic::Reading;
 use super::query::{Query, original_topic};
-use super::resolution::Resolution;
-use super::schema::Parsed;
-use super::{AvroError, Generic, Registry, brief};
+use super::{AvroError, Generic, Registry};
 use crate::data::record::Record;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::decoder::schema_id::{KEY_HEADER, SchemaId, VALUE_HEADER};
 
-pub(super) type Decoded<T> = Result<T, Box<dyn Error + Send + Sync>>;
+type Decoded<T> = Result<T, Box<dyn Error + Send + Sync>>;
+type Convert<T> = fn(&Arc<Reading>, &[u8]) -> Result<T, avro::Error>;
 
 /// Decodes Avro values, or [keys](Self::key), with the writer's schema from a [`Registry`]. The schema id may be in the
 /// prefix or in a header, and may be a GUID.
@@ -29,10 +27,10 @@ pub(super) type Decoded<T> = Result<T, Box<dyn Error + Send + Sync>>;
 /// registry does not know the id. Only a record that does not match its schema, the reader's or `T` is undecodable.
 pub struct Avro<T> {
     registry: Registry,
-    reader: Option<Arc<Parsed>>,
+    reader: Option<Arc<Schema>>,
     is_key: bool,
     blames_record: bool,
-    convert: fn(&Arc<Reading>, &[u8]) -> Decoded<T>,
+    convert: Convert<T>,
     /// The schemas that each stream has used, which it reads without a lock.
     seen: ThreadLocal<RefCell<BTreeMap<SchemaId, ByTopic>>>,
 }
@@ -40,24 +38,11 @@ pub struct Avro<T> {
 /// An id can name another schema in each topic.
 type ByTopic = BTreeMap<Box<str>, Arc<Reading>>;
 
-/// How one stream reads the records of one writer's schema.
-pub(super) struct Reading {
-    pub(super) id: SchemaId,
-    /// `key` or `value`, for errors.
-    part: &'static str,
-    writer: Arc<Parsed>,
-    /// The reader's schema, or else the writer's.
-    pub(super) schema: Arc<Parsed>,
-    resolution: Option<Resolution>,
-    /// The last record reached its type through a generic value.
-    is_indirect: AtomicBool,
-}
-
 impl<T: DeserializeOwned + 'static> Avro<T> {
     /// Creates a decoder of values into `T`. Fields are matched by name: `T` may omit any, and one that a writer lacks must be
     /// an `Option`, have `#[serde(default)]`, or have a default in the [reader's schema](Self::reader_schema).
     pub fn new(registry: &Registry) -> Self {
-        Self::with(registry, deserialize)
+        Self::with(registry, |reading, payload| reading.reader.read(payload))
     }
 }
 
@@ -69,7 +54,7 @@ impl Avro<Generic> {
 }
 
 impl<T> Avro<T> {
-    fn with(registry: &Registry, convert: fn(&Arc<Reading>, &[u8]) -> Decoded<T>) -> Self {
+    fn with(registry: &Registry, convert: Convert<T>) -> Self {
         let (registry, seen) = (registry.clone(), ThreadLocal::new());
         Self { registry, reader: None, is_key: false, blames_record: false, convert, seen }
     }
@@ -90,10 +75,10 @@ impl<T> Avro<T> {
     /// Like [`reader_schema`](Self::reader_schema), for the last of `schemas`. Each may use the named types of those before it.
     ///
     /// # Errors
-    /// [`AvroError::Schema`] if a text is not a valid schema, or uses a type that is not yet defined.
+    /// [`AvroError::Schema`] if a text is not a valid schema, or uses a type that is not defined.
     pub fn reader_schemas(self, schemas: &[&str]) -> Result<Self, AvroError> {
         let invalid = |why| AvroError::Schema(format!("the reader's schema is not valid Avro: {why}"));
-        let reader = Some(Arc::new(Parsed::parse(schemas).map_err(invalid)?));
+        let reader = Some(Arc::new(Schema::parse(schemas).map_err(invalid)?));
         Ok(Self { reader, seen: ThreadLocal::new(), ..self })
     }
 
@@ -139,13 +124,19 @@ impl<T> Avro<T> {
         let (topic, part) = (original_topic(record), self.part().0);
         let is_in_prefix = self.bytes(record).is_some_and(|bytes| bytes.len() > payload.len());
         let writer = self.registry.schema(Query::new(id, topic, part, is_in_prefix), self.blames_record)?;
-        let reading = Arc::new(Reading::new(id, part, writer, self.reader.as_ref()));
+        let reading = Arc::new(Reading { id, reader: Reader::new(writer, self.reader.as_ref()) });
         let mut seen = self.seen.get_or_default().borrow_mut();
         if seen.values().map(ByTopic::len).sum::<usize>() >= self.registry.0.capacity {
             seen.pop_first();
         }
         seen.entry(id).or_default().insert(topic.into(), Arc::clone(&reading));
-        (self.convert)(&reading, &reading.resolved(payload)?)
+        self.read(&reading, payload)
+    }
+
+    #[inline]
+    fn read(&self, reading: &Arc<Reading>, payload: &[u8]) -> Decoded<T> {
+        (self.convert)(reading, payload)
+            .map_err(|why| format!("{} with {}: {why}", self.part().0, reading.id).into())
     }
 
     /// What the decoder reads, and the header that may have its schema id.
@@ -153,62 +144,6 @@ impl<T> Avro<T> {
     fn part(&self) -> (&'static str, &'static str) {
         if self.is_key { ("key", KEY_HEADER) } else { ("value", VALUE_HEADER) }
     }
-}
-
-impl Reading {
-    pub(super) fn new(
-        id: SchemaId,
-        part: &'static str,
-        writer: Arc<Parsed>,
-        reader: Option<&Arc<Parsed>>,
-    ) -> Self {
-        let schema = Arc::clone(reader.unwrap_or(&writer));
-        let differs = schema.parts().text != writer.parts().text;
-        let resolution = differs.then(|| Resolution::new(writer.parts(), schema.parts()));
-        Self { id, part, writer, schema, resolution, is_indirect: AtomicBool::new(false) }
-    }
-
-    /// Checks a payload, and returns it in the encoding of [`schema`](Self::schema).
-    #[inline]
-    pub(super) fn resolved<'p>(&self, payload: &'p [u8]) -> Decoded<Cow<'p, [u8]>> {
-        let (writer, mut data) = (self.writer.parts(), Cow::Borrowed(payload));
-        if writer.is_raw() {
-            let mut sized = Vec::with_capacity(payload.len() + 5);
-            put_long(&mut sized, payload.len() as i64);
-            sized.extend_from_slice(payload);
-            data = sized.into();
-        }
-        let mismatch = |flaw| self.error(format_args!("the data does not match the writer's schema: {flaw}"));
-        writer.layout.check(&data).map_err(mismatch)?;
-        if let Some(resolution) = &self.resolution {
-            data = resolution.apply(&writer.layout, &data).map_err(|why| self.error(why))?.into();
-            self.schema.parts().layout.check(&data).map_err(|flaw| self.error(flaw))?;
-        }
-        Ok(data)
-    }
-
-    #[cold]
-    pub(super) fn error(&self, why: impl fmt::Display) -> Box<dyn Error + Send + Sync> {
-        format!("{} with {}: {why}", self.part, self.id).into()
-    }
-}
-
-/// The library reads bytes straight into a type only if that mirrors the schema, down to the names of its records. Any
-/// other type takes the slower way through a generic value. The way that succeeded last is tried first.
-pub(super) fn deserialize<T: DeserializeOwned>(reading: &Arc<Reading>, data: &[u8]) -> Decoded<T> {
-    let (reader, mut rest) = (&reading.schema.parts().reader, data);
-    let is_indirect = reading.is_indirect.load(Relaxed);
-    if !is_indirect
-        && let Ok(value) = reader.read_deser(&mut rest)
-        && rest.is_empty()
-    {
-        return Ok(value);
-    }
-    let indirect = reader.read_value(&mut &*data).and_then(|value| apache_avro::from_value(&value));
-    reading.is_indirect.store(indirect.is_ok(), Relaxed);
-    indirect.or_else(
-        |error| if is_indirect { deserialize(reading, data) } else { Err(reading.error(brief(error))) },
-    )
 }
 
 impl<T: 'static> Decoder for Avro<T> {
@@ -220,7 +155,7 @@ impl<T: 'static> Decoder for Avro<T> {
         if let Some(topics) = self.seen.get_or_default().borrow().get(&id)
             && let Some(reading) = topics.get(original_topic(record))
         {
-            return (self.convert)(reading, &reading.resolved(payload)?);
+            return self.read(reading, payload);
         }
         self.learn(record, id, payload)
     }

@@ -1,19 +1,20 @@
-//! Values of any schema, and their form in JSON.
+//! Values of any schema.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use apache_avro::Schema;
 use apache_avro::types::Value;
-use apache_avro::{BigDecimal, Schema};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde::ser::{Error, Serialize, Serializer};
+use kafka_troupe_proto::avro::{Error, Reader};
+use serde::{Serialize, Serializer};
 
-use super::brief;
-use super::decoder::{Decoded, Reading};
-use super::layout::{MAX_DECIMAL, Node};
-use super::schema::Parts;
+use crate::data::record::decoder::schema_id::SchemaId;
+
+/// How one stream reads the records with one schema id.
+pub(super) struct Reading {
+    pub(super) id: SchemaId,
+    pub(super) reader: Reader,
+}
 
 /// An Avro value with its schema, from [`Avro::generic`](super::Avro::generic).
 ///
@@ -27,20 +28,20 @@ pub struct Generic {
 }
 
 impl Generic {
-    pub(super) fn read(reading: &Arc<Reading>, mut data: &[u8]) -> Decoded<Self> {
-        let value = reading
-            .schema
-            .parts()
-            .reader
-            .read_value(&mut data)
-            .map_err(|error| reading.error(brief(error)))?;
-        Ok(Self { value, reading: Arc::clone(reading) })
+    pub(super) fn read(reading: &Arc<Reading>, payload: &[u8]) -> Result<Self, Error> {
+        Ok(Self { value: reading.reader.read_generic(payload)?, reading: Arc::clone(reading) })
     }
 
-    /// The value's schema: the reader's if the decoder has one, and otherwise the writer's. Its name tells the record types
-    /// of a topic apart.
+    /// The value's schema: the reader's if the decoder has one, and otherwise the writer's. In the name of a type, each
+    /// character that `apache-avro` rejects is escaped, so `-` becomes `_u002d`.
     pub fn schema(&self) -> &Schema {
-        self.reading.schema.parts().types[0]
+        self.reading.reader.schema().library()
+    }
+
+    /// The full name of the value's record, enum or fixed type, as its schema spells it. It tells the record types of a topic
+    /// apart.
+    pub fn type_name(&self) -> Option<&str> {
+        self.reading.reader.schema().name()
     }
 
     /// The id of the writer's schema, unless the producer wrote a GUID.
@@ -51,7 +52,7 @@ impl Generic {
 
 impl Serialize for Generic {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Typed { value: &self.value, node: 0, schema: self.reading.schema.parts() }.serialize(serializer)
+        self.reading.reader.schema().json(&self.value).serialize(serializer)
     }
 }
 
@@ -64,52 +65,5 @@ impl fmt::Display for Generic {
 impl fmt::Debug for Generic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Generic({}, {self})", self.reading.id)
-    }
-}
-
-/// A value with its type, which has the scale of a decimal.
-struct Typed<'v> {
-    value: &'v Value,
-    node: usize,
-    schema: &'v Parts<'v>,
-}
-
-impl Serialize for Typed<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let typed = |value, node: &usize| Self { value, node: *node, schema: self.schema };
-        let special = |number: f64| number.to_string().replace("inf", "Infinity");
-        match (self.value, &self.schema.layout.nodes[self.node], self.schema.types[self.node]) {
-            (Value::Record(fields), Node::Record(nodes), _) if fields.len() == nodes.len() => out
-                .collect_map(
-                    fields.iter().zip(nodes).map(|((name, value), node)| (name, typed(value, node))),
-                ),
-            (Value::Union(branch, value), Node::Union(nodes), _) if (*branch as usize) < nodes.len() => {
-                typed(value, &nodes[*branch as usize]).serialize(out)
-            }
-            (Value::Array(items), Node::Array(node), _) => {
-                out.collect_seq(items.iter().map(|it| typed(it, node)))
-            }
-            (Value::Map(entries), Node::Map(node), _) => entries
-                .iter()
-                .map(|(key, it)| (key, typed(it, node)))
-                .collect::<BTreeMap<_, _>>()
-                .serialize(out),
-            (Value::Decimal(number), _, Schema::Decimal(schema)) if schema.scale <= MAX_DECIMAL => out
-                .serialize_str(
-                    &BigDecimal::new(number.clone().into(), schema.scale as i64).to_plain_string(),
-                ),
-            (Value::BigDecimal(number), ..) => out.serialize_str(&number.to_plain_string()),
-            (Value::Bytes(bytes) | Value::Fixed(_, bytes), ..) => out.serialize_str(&STANDARD.encode(bytes)),
-            (Value::Float(number), ..) if number.is_finite() => out.serialize_f32(*number),
-            (Value::Float(number), ..) => out.serialize_str(&special((*number).into())),
-            (Value::Double(number), ..) if !number.is_finite() => out.serialize_str(&special(*number)),
-            (Value::Duration(time), ..) => {
-                let parts = [time.months().into(), time.days().into(), u32::from(time.millis())];
-                out.collect_map(["months", "days", "millis"].into_iter().zip(parts))
-            }
-            (other, ..) => {
-                serde_json::Value::try_from(other.clone()).map_err(S::Error::custom)?.serialize(out)
-            }
-        }
     }
 }

@@ -29,12 +29,9 @@
 mod decoder;
 mod encoder;
 mod generic;
-mod layout;
 mod query;
 mod references;
 mod registry;
-mod resolution;
-mod schema;
 mod subject;
 
 /// The Avro library, for its generic values, its schemas and its serde helpers.
@@ -80,12 +77,4 @@ impl AvroError {
     }
 }
 
-/// The start of an error of the Avro library, which may quote a whole value or schema.
-fn brief(error: impl std::error::Error) -> String {
-    const MOST: usize = 400;
-    let text = crate::data::record::decoder::with_causes(&error);
-    text.char_indices().nth(MOST).map_or_else(|| text.clone(), |(end, _)| format!("{}...", &text[..end]))
-}
-
-#[cfg(test)]
-mod tests;
+mod schema { pub(super) use kafka_troupe_proto::avro::Schema as Parsed; }

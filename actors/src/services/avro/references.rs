@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use kafka_troupe_proto::avro::Schema;
 use serde_json::Value;
 
-use super::schema::Parsed;
 use crate::clients::schema_registry::{MAX_BYTES, Problem, RegistryClient, context_of, escaped};
 
 /// The most references of a schema, direct or not.
@@ -14,11 +14,10 @@ const MAX_DEPTH: usize = 32;
 
 /// Parses a schema in the registry's JSON form, with the schemas that it refers to. As in Confluent's clients, a reference
 /// without a context has that of the schema's `subject`.
-pub(super) async fn parse(client: &RegistryClient, schema: &Value) -> Result<Parsed, Problem> {
+pub(super) async fn parse(client: &RegistryClient, schema: &Value) -> Result<Schema, Problem> {
     let mut walk = Walk { client, chain: Vec::new(), names: BTreeSet::new(), texts: Vec::new(), bytes: 0 };
     walk.visit(schema).await?;
-    Parsed::parse_written(&walk.texts)
-        .map_err(|why| Problem::Refused(format!("the schema is not valid Avro: {why}")))
+    Schema::parse(&walk.texts).map_err(|why| Problem::Refused(format!("the schema is not valid Avro: {why}")))
 }
 
 struct Walk<'c> {

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use kafka_troupe_proto::avro::Schema;
 use kafka_troupe_proto::config::{ConsumerConfig, ProducerConfig};
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -15,7 +16,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::query::Query;
-use super::schema::Parsed;
 use super::{AvroError, references};
 use crate::base::retry::backoff;
 use crate::base::sync::lock;
@@ -57,7 +57,7 @@ struct Cache {
 }
 
 enum Entry {
-    Avro(Arc<Parsed>),
+    Avro(Arc<Schema>),
     /// A schema of another format.
     Foreign(String),
     /// The registry has denied the id.
@@ -133,7 +133,7 @@ impl Registry {
         &self,
         query: Query,
         blames_record: bool,
-    ) -> Result<Arc<Parsed>, Box<dyn Error + Send + Sync>> {
+    ) -> Result<Arc<Schema>, Box<dyn Error + Send + Sync>> {
         let blames_record = blames_record || query.is_doubtful;
         let mut cache = lock(&self.0.cache);
         match cache.entries.get_mut(&query) {
@@ -176,8 +176,7 @@ impl Shared {
         let (id, mut denials) = (query.id, 0);
         for failures in 1_u32.. {
             let fetched = AssertUnwindSafe(self.fetch(&query, denials)).catch_unwind().await;
-            let fetched =
-                fetched.unwrap_or_else(|_| Err(Problem::Refused("the Avro library panicked".to_owned())));
+            let fetched = fetched.unwrap_or_else(|_| Err(Problem::Refused("the lookup panicked".to_owned())));
             denials = if matches!(fetched, Err(Problem::NotFound(_))) { denials + 1 } else { 0 };
             let pause = if let Err(Problem::Busy(_, pause)) = fetched { pause } else { Duration::ZERO };
             let (state, why, entry) = match fetched {

@@ -1,52 +1,14 @@
-//! Resolution, limits and JSON. The data is written out in hex, from the Avro specification.
+//! Resolution, limits and generic values.
 
-use std::sync::Arc;
-
-use apache_avro::{Decimal, Duration, Uuid};
+use apache_avro::types::Value;
 use proptest::prelude::*;
-use serde::Deserialize;
 
-use super::Generic;
-use super::decoder::{Reading, deserialize};
-use super::schema::Parsed;
-use crate::data::record::decoder::schema_id::SchemaId;
-
-/// Quotes the words of a schema.
-fn quoted(schema: &str) -> String {
-    schema.replace('\'', "\"")
-}
-
-fn record(name: &str, fields: &str) -> String {
-    format!("{{'type':'record','name':'{name}','fields':[{fields}]}}")
-}
-
-fn logical(base: &str, name: &str) -> String {
-    format!("{{'type':'{base}','logicalType':{name}}}")
-}
-
-fn reading(writer: &str, reader: Option<&str>) -> Arc<Reading> {
-    let writer = Arc::new(Parsed::parse_written(&[quoted(writer)]).unwrap());
-    let reader = reader.map(|it| Arc::new(Parsed::parse(&[quoted(it)]).unwrap()));
-    Arc::new(Reading::new(SchemaId::Number(1), "value", writer, reader.as_ref()))
-}
-
-fn bytes(hex: &str) -> Vec<u8> {
-    let hex = hex.replace(' ', "");
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
-}
-
-/// The data as JSON with single quotes, or the error.
-fn json(reading: &Arc<Reading>, data: &[u8]) -> String {
-    let value = reading.resolved(data).and_then(|data| Generic::read(reading, &data));
-    let why = |error: &dyn ToString| error.to_string().replace("value with schema id 1: ", "");
-    value.map_or_else(|error| why(&error), |value| value.to_string().replace('"', "'"))
-}
+use super::*;
 
 #[test]
 fn data_is_resolved_as_the_specification_says() {
     let (a, b) = (record("A", "{'name':'n','type':'int'}"), record("B", "{'name':'n','type':'int'}"));
     let colour = |rest| format!("{{'type':'enum','name':'Colour','symbols':{rest}}}");
-    let decimal = |rest| logical("bytes", &format!("'decimal',{rest}"));
     let (millis, micros) = (logical("long", "'timestamp-millis'"), logical("long", "'timestamp-micros'"));
     let three = record(
         "Old",
@@ -63,18 +25,28 @@ fn data_is_resolved_as_the_specification_says() {
     let cases: &[(&str, &str, &str, &str)] = &[
         (&three, &record("New", renamed), "0e 02 0261 00 0262", "{'z':'b','x':7}"),
         (&a, &defaults, "02", "{'b':'/w==','u':null,'l':3,'r':{'e':'Y'}}"),
-        (&a, &record("A", "{'name':'m','type':'int'}"), "02", "the writer has no field m"),
+        (
+            &a,
+            &record("A", "{'name':'m','type':'int'}"),
+            "02",
+            "field m (Avro int): the field has no value and no default",
+        ),
         ("'int'", "'float'", "03", "-2.0"),
         ("'long'", "'double'", "8001", "64.0"),
         ("'float'", "'double'", "0000c03f", "1.5"),
         ("'bytes'", "'string'", "6869", "'hi'"),
-        ("'long'", "'int'", "02", "the value is written as Long, which the reader's Int cannot hold"),
+        ("'long'", "'int'", "02", "the value is written as long, which the reader's int cannot hold"),
         (&colour("['RED','BLUE']"), &colour("['BLUE','RED']"), "00", "'RED'"),
         (&colour("['RED','BLUE']"), &colour("['RED','OTHER'],'default':'OTHER'"), "02", "'OTHER'"),
-        (&colour("['RED','BLUE']"), &colour("['RED']"), "02", "the reader's enum Colour has neither BLUE"),
+        (
+            &colour("['RED','BLUE']"),
+            &colour("['RED']"),
+            "02",
+            "Avro enum Colour: the reader's enum has neither BLUE",
+        ),
         // a branch that the reader lacks fails only the records that use it
         ("['null','int']", "'long'", "02 04", "2"),
-        ("['null','int']", "'long'", "00", "the value is written as Null"),
+        ("['null','int']", "'long'", "00", "the value is written as null"),
         ("'int'", "['null','double','int']", "04", "2"),
         ("'int'", "['string','double']", "04", "2.0"),
         (&format!("[{a},{b}]"), &format!("['null',{a},{named_b}]"), "02 04", "{'n':2,'is_b':true}"),
@@ -84,7 +56,9 @@ fn data_is_resolved_as_the_specification_says() {
             "04",
             "{'n':2,'is_b':true}",
         ),
-        (&b, &format!("['null',{a}]"), "04", "the value is written as B"),
+        // a record may be renamed, unless its name tells it from another
+        (&b, &format!("['null',{a}]"), "04", "{'n':2}"),
+        (&format!("[{a},{b}]"), &format!("['null',{a}]"), "02 04", "the value is written as record B"),
         // blocks with and without their size
         (
             "{'type':'array','items':'int'}",
@@ -100,19 +74,17 @@ fn data_is_resolved_as_the_specification_says() {
         ),
         (&millis, "'long'", "04", "2"),
         ("'long'", &micros, "04", "2"),
-        (&millis, &micros, "04", "the value is written as TimestampMillis"),
-        (&decimal("'precision':4,'scale':2"), &decimal("'precision':9,'scale':2"), "fb2e", "'-12.34'"),
-        (
-            &decimal("'precision':4,'scale':2"),
-            &decimal("'precision':4,'scale':1"),
-            "fb2e",
-            "the value is written as decimal(4, 2)",
-        ),
+        (&millis, &micros, "04", "the value is written as timestamp-millis"),
+        (&decimal(4, 2), &decimal(9, 2), "fb2e", "'-12.34'"),
+        (&decimal(12, 2), &decimal(4, 2), "fb2e", "'-12.34'"),
+        (&decimal(4, 2), &decimal(6, 4), "fb2e", "'-12.3400'"),
+        (&decimal(4, 2), &decimal(4, 1), "fb2e", "Avro decimal(4, 1): -12.34 has too many decimal places"),
+        (&decimal(4, 2), &decimal(3, 2), "fb2e", "Avro decimal(3, 2): -12.34 has too many digits"),
     ];
     for (writer, reader, data, expected) in cases {
         let read = json(&reading(writer, Some(reader)), &bytes(data));
         assert!(
-            read == *expected || (expected.starts_with("the ") && read.starts_with(expected)),
+            read == *expected || (expected.contains(' ') && read.starts_with(expected)),
             "{writer} as {reader}: {read}"
         );
     }
@@ -140,6 +112,7 @@ fn every_type_has_a_form_in_json() {
         (&logical("bytes", "'big-decimal'"), "02 7b 04", "'1.23'"),
         (&logical("int", "'date'"), "04", "2"),
         (&logical("string", "'unknown'"), "0261", "'a'"),
+        (&logical("string", "'uuid'"), "0261", "'a'"),
         // registries accept this default
         (&record("A", "{'name':'n','type':'int','default':null}"), "04", "{'n':2}"),
     ];
@@ -149,7 +122,7 @@ fn every_type_has_a_form_in_json() {
 }
 
 #[test]
-fn false_lengths_and_deep_nesting_are_refused_before_the_library_sees_them() {
+fn false_lengths_and_deep_nesting_are_refused_before_memory_is_reserved() {
     let list = record("Node", "{'name':'next','type':['null','Node']}");
     // each type has ten fields of the type before it, and none takes a byte
     let laughs = (1..12).fold(record("T0", ""), |inner, level| {
@@ -175,73 +148,52 @@ fn false_lengths_and_deep_nesting_are_refused_before_the_library_sees_them() {
         let why = json(&reading(schema, None), &bytes(data));
         assert!(why.starts_with("the data does not match") && why.contains(expected), "{schema}: {why}");
     }
-    let nested = json(&reading(&list, None), &bytes(&format!("{}00", "02".repeat(9))));
-    assert_eq!(nested, format!("{}null{}", "{'next':".repeat(10), "}".repeat(10)));
     // JSON is parsed to a depth of 127
     let arrays =
         |depth| [quoted(&format!("{}'int'{}", "{'type':'array','items':".repeat(depth), "}".repeat(depth)))];
-    assert!(Parsed::parse_written(&arrays(127)).is_ok());
-    assert!(Parsed::parse_written(&arrays(128)).err().unwrap().contains("recursion limit"));
+    assert!(Schema::parse(&arrays(127)).is_ok());
+    assert!(Schema::parse(&arrays(128)).err().unwrap().to_string().contains("recursion limit"));
 }
 
 #[test]
-fn a_type_need_not_mirror_the_schema() {
-    #[derive(Debug, Deserialize, PartialEq)]
-    struct Order {
-        id: i64,
-        state: State,
+fn the_deepest_data_fits_the_default_stack() {
+    #[derive(Deserialize, Serialize)]
+    struct Link {
+        next: Option<Box<Link>>,
     }
-    #[derive(Debug, Deserialize, PartialEq)]
-    enum State {
-        Paid,
-        Open,
-    }
-    #[derive(Debug, Deserialize, PartialEq)]
-    struct Summary {
-        id: u64,
-        note: Option<String>,
-    }
-    let schema = record(
-        "Order",
-        "{'name':'id','type':'long'},{'name':'state','type':{'type':'enum','name':'S','symbols':['Open','Paid']}}",
+    let list = record("Link", "{'name':'next','type':['null','Link']}");
+    let reader = reading(&list, Some(&list.replace("'null','Link'", "'Link','null'")));
+    let data = bytes(&format!("{}00", "02".repeat(127)));
+    assert_eq!(json(&reader, &data), format!("{}null{}", "{'next':".repeat(128), "}".repeat(128)));
+    assert_eq!(write(&list, reader.read::<Link>(&data).unwrap()).unwrap(), data);
+    let (writer, mut out) = (reading(&list, None), Vec::new());
+    writer.schema().write_generic(&writer.read_generic(&data).unwrap(), &mut out).unwrap();
+    assert_eq!(out, data);
+    assert!(json(&reader, &[&[2][..], &data].concat()).contains("the nesting exceeds"));
+}
+
+#[test]
+fn a_generic_value_is_written_only_with_its_meaning() {
+    let write = |schema: &str, value: Value| {
+        let mut out = Vec::new();
+        let result = reading(schema, None).schema().write_generic(&value, &mut out);
+        result.map(|()| out).map_err(|error| error.to_string())
+    };
+    assert_eq!(write("['null','long']", Value::Int(1)), Ok(bytes("02 02")));
+    assert_eq!(
+        write("{'type':'enum','name':'E','symbols':['A','B']}", Value::Enum(0, "B".into())),
+        Ok(bytes("02"))
     );
-    let reading = reading(&schema, None);
-    for _ in 0..2 {
-        assert_eq!(deserialize(&reading, &[14, 0]).ok(), Some(Order { id: 7, state: State::Open }));
-        assert_eq!(deserialize(&reading, &[14, 2]).ok(), Some(Summary { id: 7, note: None }));
-        // only the direct way reads a record as a tuple
-        assert_eq!(deserialize(&reading, &[14, 2]).ok(), Some((7_i64, State::Paid)));
-    }
-    assert!(deserialize::<Summary>(&reading, &[1, 0]).is_err());
-}
-
-#[test]
-fn logical_types_have_the_rust_types_that_the_manual_names() {
-    #[derive(Debug, Deserialize, PartialEq)]
-    struct All {
-        #[serde(with = "apache_avro::serde::bytes")]
-        b: Vec<u8>,
-        #[serde(with = "apache_avro::serde::bytes")]
-        f: Vec<u8>,
-        d: Decimal,
-        u: Uuid,
-        t: Duration,
-    }
-    let fields = [
-        ("b", "'bytes'".to_owned()),
-        ("f", "{'type':'fixed','name':'F','size':1}".to_owned()),
-        ("d", logical("bytes", "'decimal','precision':4,'scale':2")),
-        ("u", logical("string", "'uuid'")),
-        ("t", "{'type':'fixed','name':'T','size':12,'logicalType':'duration'}".to_owned()),
-    ];
-    let fields = fields.map(|(name, its)| format!("{{'name':'{name}','type':{its}}}")).join(",");
-    let data = [bytes("0201 02 0203 48"), Uuid::max().to_string().into_bytes(), vec![4; 12]].concat();
-    let all =
-        All { b: vec![1], f: vec![2], d: Decimal::new([3]).unwrap(), u: Uuid::max(), t: [4; 12].into() };
-    // the second name makes the value take the indirect way
-    for name in ["All", "Other"] {
-        assert_eq!(deserialize::<All>(&reading(&record(name, &fields), None), &data).unwrap(), all);
-    }
+    fails(
+        write(&logical("long", "'timestamp-micros'"), Value::TimestampMillis(1)),
+        "TimestampMillis does not fit",
+    );
+    let twins = format!("[{},{}]", record("A", ""), record("B", ""));
+    fails(
+        write(&twins, Value::Record(Vec::new())),
+        "fits both record A and record B; choose one with Value::Union",
+    );
+    assert_eq!(write(&twins, Value::Union(1, Value::Record(Vec::new()).into())), Ok(bytes("02")));
 }
 
 proptest! {
@@ -256,9 +208,9 @@ proptest! {
         let mut data = bytes("02 026b 04 00 02 0261 00 00 0e 02 02 026c 00 00 04 02 00 06 00");
         damage.into_iter().for_each(|(at, byte)| data[at] = byte);
         let (reading, mut rest) = (reading(&writer, Some(&reader)), &data[..]);
-        let ours = reading.resolved(&data).and_then(|data| Generic::read(&reading, &data));
+        let ours = reading.read_generic(&data);
         let [writer, reader] = [writer, reader].map(|it| apache_avro::Schema::parse_str(&quoted(&it)).unwrap());
         let library = apache_avro::reader::datum::GenericDatumReader::builder(&writer).reader_schema(&reader).build()?;
-        prop_assert_eq!(ours.ok().map(|it| it.value), library.read_value(&mut rest).ok().filter(|_| rest.is_empty()));
+        prop_assert_eq!(ours.ok(), library.read_value(&mut rest).ok().filter(|_| rest.is_empty()));
     }
 }

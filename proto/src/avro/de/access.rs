@@ -1,0 +1,167 @@
+//! Gives serde the fields of a record, and the items of an array or a map.
+
+use serde::de::value::BorrowedStrDeserializer;
+use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
+
+use super::{Cursor, Value};
+use crate::avro::error::{Error, Result};
+use crate::avro::input::{Flaw, Input};
+use crate::avro::layout::{Field, KEY, Logical, Node};
+
+pub(super) struct Fields<'c, 'de> {
+    cursor: &'c mut Cursor<'de>,
+    unread: &'de [Field],
+    /// The visitor has the name of the first unread field.
+    is_named: bool,
+}
+
+impl<'c, 'de> Fields<'c, 'de> {
+    #[inline]
+    pub(super) fn new(cursor: &'c mut Cursor<'de>, fields: &'de [Field]) -> Self {
+        Self { cursor, unread: fields, is_named: false }
+    }
+
+    #[inline]
+    pub(super) fn visit_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        let result = visitor.visit_map(&mut self);
+        self.cursor.is_consumed = self.unread.is_empty();
+        result
+    }
+
+    pub(super) fn visit_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        let result = visitor.visit_seq(&mut self);
+        self.cursor.is_consumed = self.unread.is_empty();
+        result
+    }
+}
+
+impl<'de> MapAccess<'de> for Fields<'_, 'de> {
+    type Error = Error;
+
+    #[inline]
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        // a visitor may take names without their values
+        if std::mem::replace(&mut self.is_named, true)
+            && let Some(field) = self.unread.split_off_first()
+        {
+            self.cursor.input.skip(self.cursor.layout, &self.cursor.layout[field.node])?;
+        }
+        self.unread
+            .first()
+            .map(|field| seed.deserialize(BorrowedStrDeserializer::new(&field.name)))
+            .transpose()
+    }
+
+    #[inline]
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
+        self.is_named = false;
+        let field = self.unread.split_off_first().ok_or(Flaw::Short)?;
+        let mut node = &self.cursor.layout[field.node];
+        if let (Logical::Newtype, Some([inner]), false) =
+            (node.logical, node.fields(), self.cursor.is_compact)
+        {
+            node = &self.cursor.layout[inner.node];
+        }
+        self.cursor.read(node, seed).map_err(|error| error.in_field(&field.name))
+    }
+}
+
+impl<'de> SeqAccess<'de> for Fields<'_, 'de> {
+    type Error = Error;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        if self.unread.is_empty() { Ok(None) } else { self.next_value_seed(seed).map(Some) }
+    }
+}
+
+pub(super) struct Items<'c, 'de> {
+    cursor: &'c mut Cursor<'de>,
+    item: &'de Node,
+    /// The unread items of the current block, which is zero only after the last block.
+    left: usize,
+    index: usize,
+    /// The key whose value is next.
+    key: Option<&'de [u8]>,
+}
+
+impl<'c, 'de> Items<'c, 'de> {
+    #[inline]
+    pub(super) fn new(cursor: &'c mut Cursor<'de>, item: usize) -> Result<Self> {
+        Ok(Self { item: &cursor.layout[item], left: cursor.input.block()?, cursor, index: 0, key: None })
+    }
+
+    #[inline]
+    pub(super) fn visit_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        let value = visitor.visit_seq(&mut self)?;
+        if self.left > 0 {
+            return Err(Error::new(format_args!(
+                "the array has more items than the {} of the Rust type",
+                self.index
+            )));
+        }
+        self.cursor.is_consumed = true;
+        Ok(value)
+    }
+
+    pub(super) fn visit_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        let result = visitor.visit_map(&mut self);
+        self.cursor.is_consumed = self.left == 0;
+        result
+    }
+}
+
+impl<'de> MapAccess<'de> for Items<'_, 'de> {
+    type Error = Error;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        if self.key.is_some() {
+            self.next_value::<serde::de::IgnoredAny>()?;
+        }
+        if self.left == 0 {
+            return Ok(None);
+        }
+        self.key = Some(Input::new(self.cursor.input.rest).sized()?);
+        self.cursor.read(&KEY, seed).map(Some).map_err(|error| error.in_item(self.index, self.key))
+    }
+
+    #[inline]
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
+        self.left = self.left.checked_sub(1).ok_or(Flaw::Short)?;
+        let (index, key) = (self.index, self.key.take());
+        let result = self.cursor.read(self.item, seed);
+        self.index += 1;
+        if self.left == 0 {
+            self.left = self.cursor.input.block()?;
+        }
+        result.map_err(|error| error.in_item(index, key))
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.left)
+    }
+}
+
+impl<'de> SeqAccess<'de> for Items<'_, 'de> {
+    type Error = Error;
+
+    #[inline]
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        if self.left == 0 { Ok(None) } else { self.next_value_seed(seed).map(Some) }
+    }
+
+    #[inline]
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.left)
+    }
+}
+
+/// A value as the only element of a tuple.
+pub(super) struct Single<'c, 'de>(pub(super) Option<Value<'c, 'de>>);
+
+impl<'de> SeqAccess<'de> for Single<'_, 'de> {
+    type Error = Error;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        self.0.take().map(|value| seed.deserialize(value)).transpose()
+    }
+}

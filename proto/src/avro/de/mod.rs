@@ -1,0 +1,448 @@
+//! Reads checked Avro data into serde types. `docs/avro.md` in the package of `kafka-troupe` lists the mapping.
+
+mod access;
+mod variant;
+
+use std::marker::PhantomData;
+
+use apache_avro::Uuid;
+use serde::de::value::SeqDeserializer;
+use serde::de::{self, Deserialize, DeserializeSeed, Unexpected, Visitor};
+
+use super::branches::{Branches, rank};
+use super::decimal;
+use super::error::{Error, Result};
+use super::input::{Flaw, Input};
+use super::layout::{Kind, Layout, Logical, Node};
+use super::scalar::is_exact;
+use super::time::{Meaning, SECOND};
+use access::{Fields, Items, Single};
+
+/// Reads data that has passed the check of `layout`.
+#[inline]
+pub(super) fn from_slice<'de, T: Deserialize<'de>>(layout: &'de Layout, data: &'de [u8]) -> Result<T> {
+    let read = |is_compact| {
+        Cursor { layout, input: Input::new(data), is_consumed: false, is_compact }
+            .read(layout.root(), PhantomData)
+    };
+    read(false).or_else(|error| read(true).map_err(|_| error))
+}
+
+struct Cursor<'de> {
+    layout: &'de Layout,
+    input: Input<'de>,
+    /// The input is exactly at the end of the current value.
+    is_consumed: bool,
+    /// Serde does not reveal which of two forms a type expects, so a type that rejects the usual forms is offered the
+    /// compact ones: an address as its octets, for example, or the bytes of a decimal inside `#[serde(flatten)]`.
+    is_compact: bool,
+}
+
+impl<'de> Cursor<'de> {
+    /// Reads one value. The input then is at its end, even if the type has ignored the value, a part of it or an error.
+    #[inline]
+    fn read<S: DeserializeSeed<'de>>(&mut self, declared: &'de Node, seed: S) -> Result<S::Value> {
+        let start = self.input;
+        let value = self.enter(declared)?;
+        let node = value.node;
+        let result = seed.deserialize(value);
+        if !std::mem::take(&mut self.is_consumed) {
+            self.input = start;
+            self.input.skip(self.layout, declared)?;
+        }
+        result.map_err(|error| error.of_type(node))
+    }
+
+    #[inline]
+    fn enter(&mut self, declared: &'de Node) -> Result<Value<'_, 'de>, Flaw> {
+        let (position, node) = match &declared.kind {
+            Kind::Union(branches) => {
+                self.input.choose(branches).map(|(at, branch)| (at, &self.layout[*branch]))?
+            }
+            _ => (0, declared),
+        };
+        Ok(Value { cursor: self, declared, node, position: position as u32, within: Within::Nothing })
+    }
+
+    /// Reads the rest of a simple value.
+    #[inline(always)]
+    fn consume<T>(&mut self, read: impl FnOnce(&mut Input<'de>) -> Result<T, Flaw>) -> Result<T, Flaw> {
+        read(&mut self.input).inspect(|_| self.is_consumed = true)
+    }
+}
+
+/// The deserializer of one value.
+struct Value<'c, 'de> {
+    cursor: &'c mut Cursor<'de>,
+    /// The type in the schema, which may be a union.
+    declared: &'de Node,
+    /// The value's own type, with its position in that union.
+    node: &'de Node,
+    position: u32,
+    within: Within,
+}
+
+/// What the Rust type has already made of the value's branch.
+#[derive(Clone, Copy, PartialEq)]
+enum Within {
+    Nothing,
+    Some,
+    /// The variant in the branch's position.
+    Position,
+    /// The same, although other variants match by name, so a struct in this one must have the branch's name.
+    DoubtfulPosition,
+}
+
+impl<'de> Value<'_, 'de> {
+    fn branches(&self) -> Branches<'de> {
+        Branches { layout: self.cursor.layout, node: self.declared }
+    }
+
+    fn bytes(&mut self) -> Result<&'de [u8], Flaw> {
+        self.cursor.consume(|input| input.bytes(self.node))
+    }
+
+    /// The text of a value other than a string or a symbol, if it has one.
+    fn text(&mut self) -> Result<Option<String>> {
+        Ok(Some(match self.node.logical {
+            Logical::Time(time) => time.format(self.cursor.consume(Input::long)?)?,
+            Logical::Decimal { .. } | Logical::BigDecimal => {
+                decimal::read(self.node, self.bytes()?)?.to_plain_string()
+            }
+            Logical::Uuid => Uuid::from_slice(self.bytes()?).map_err(Error::new)?.to_string(),
+            Logical::None if self.node.is_binary() => {
+                str::from_utf8(self.bytes()?).map_err(|_| Flaw::Text)?.to_owned()
+            }
+            Logical::InvalidDecimal => {
+                return Err(Error::new("the decimal's precision or scale is invalid; read its bytes"));
+            }
+            _ => return Ok(None),
+        }))
+    }
+
+    /// Reads the integer in a decimal or in a map's key. The visitor checks its range.
+    #[cold]
+    fn integer_in_text<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        let Some(digits) = self.digits()? else { return de::Deserializer::deserialize_any(self, visitor) };
+        if let Ok(number) = digits.parse() {
+            visitor.visit_i64(number)
+        } else if let Ok(number) = digits.parse() {
+            visitor.visit_u64(number)
+        } else if let Ok(number) = digits.parse() {
+            visitor.visit_i128(number)
+        } else if let Ok(number) = digits.parse() {
+            visitor.visit_u128(number)
+        } else {
+            Err(de::Error::invalid_value(Unexpected::Other(&digits), &visitor))
+        }
+    }
+
+    /// Reads an integer as the type `N`. The visitor rejects one outside its range.
+    #[inline]
+    fn integer<N: TryFrom<i64>, V: Visitor<'de>>(
+        self,
+        visitor: V,
+        visit: impl FnOnce(V, N) -> Result<V::Value>,
+    ) -> Result<V::Value> {
+        let number = match self.node.kind {
+            Kind::Int => self.cursor.consume(Input::int)?.into(),
+            Kind::Long => self.cursor.consume(Input::long)?,
+            _ => return self.integer_in_text(visitor),
+        };
+        match number.try_into() {
+            Ok(number) => visit(visitor, number),
+            Err(_) => visitor.visit_i64(number),
+        }
+    }
+
+    /// The text of a map's key, or of a decimal without trailing zeros.
+    fn digits(&mut self) -> Result<Option<String>> {
+        Ok(match self.node.logical {
+            Logical::Key => Some(self.cursor.consume(Input::string)?.to_owned()),
+            _ if self.node.is_decimal() => {
+                Some(decimal::read(self.node, self.bytes()?)?.normalized().to_plain_string())
+            }
+            _ => None,
+        })
+    }
+
+    /// Fails if a floating-point type would change the next integer.
+    fn check_exact(&self, mantissa_bits: u32, expected: &dyn de::Expected) -> Result {
+        if matches!(self.node.kind, Kind::Int | Kind::Long) {
+            let number = { self.cursor.input }.long()?;
+            if !is_exact(number.into(), mantissa_bits) {
+                return Err(de::Error::invalid_value(Unexpected::Signed(number), expected));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the value is a plain `fixed` of this size, in which `apache-avro` stores wide integers.
+    #[inline]
+    fn is_fixed(&self, size: usize) -> bool {
+        matches!((&self.node.kind, self.node.logical), (Kind::Fixed(it), Logical::None) if *it == size)
+    }
+
+    /// Fails if a variant was matched by position, and the name of its struct speaks against that.
+    #[inline]
+    fn check_position(&self, name: &str) -> Result {
+        match self.within {
+            Within::Nothing | Within::Some => Ok(()),
+            Within::DoubtfulPosition if rank(self.node, name).is_none() => Err(variant::unnamed()),
+            Within::Position | Within::DoubtfulPosition => self.branches().check_struct(name, self.node),
+        }
+    }
+}
+
+/// Parses the digits of a decimal as a floating-point number that prints the same digits.
+fn float<F: std::str::FromStr + ToString>(digits: &str, expected: &dyn de::Expected) -> Result<F> {
+    let number = digits.parse().ok().filter(|number: &F| number.to_string() == digits);
+    number.ok_or_else(|| de::Error::invalid_value(Unexpected::Other(digits), expected))
+}
+
+macro_rules! integers {
+    ($($method:ident: $visit:ident $(or fixed $wide:ty)?,)*) => {$(
+        #[inline]
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+            $(if self.is_fixed(size_of::<$wide>()) {
+                return visitor.$visit(<$wide>::from_le_bytes(self.cursor.consume(Input::array)?));
+            })?
+            self.integer(visitor, V::$visit)
+        }
+    )*};
+}
+
+impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        let cursor = &mut *self.cursor;
+        match &self.node.kind {
+            Kind::Null => visitor.visit_unit(),
+            Kind::Boolean => visitor.visit_bool(cursor.consume(Input::boolean)?),
+            Kind::Int => visitor.visit_i32(cursor.consume(Input::int)?),
+            Kind::Long => visitor.visit_i64(cursor.consume(Input::long)?),
+            Kind::Float => visitor.visit_f32(f32::from_le_bytes(cursor.consume(Input::array)?)),
+            Kind::Double => visitor.visit_f64(f64::from_le_bytes(cursor.consume(Input::array)?)),
+            Kind::String | Kind::Enum { .. } => self.deserialize_str(visitor),
+            Kind::Bytes | Kind::Fixed(_) => {
+                let has_text = self.node.is_decimal() || self.node.logical == Logical::Uuid;
+                if has_text && !cursor.is_compact {
+                    self.deserialize_str(visitor)
+                } else {
+                    visitor.visit_borrowed_bytes(self.bytes()?)
+                }
+            }
+            Kind::Array(item) => Items::new(cursor, *item)?.visit_seq(visitor),
+            Kind::Map(item) => Items::new(cursor, *item)?.visit_map(visitor),
+            Kind::Record(fields) if self.node.logical == Logical::Tuple => {
+                Fields::new(cursor, fields).visit_seq(visitor)
+            }
+            Kind::Record(fields) => Fields::new(cursor, fields).visit_map(visitor),
+            // the parser rejects a union in a union
+            Kind::Union(_) => Err(Flaw::Invalid.into()),
+        }
+    }
+
+    serde::forward_to_deserialize_any!(bool);
+
+    integers! {
+        deserialize_i8: visit_i8,
+        deserialize_i16: visit_i16,
+        deserialize_i32: visit_i32,
+        deserialize_i64: visit_i64,
+        deserialize_i128: visit_i128 or fixed i128,
+        deserialize_u8: visit_u8,
+        deserialize_u16: visit_u16,
+        deserialize_u32: visit_u32,
+        deserialize_u64: visit_u64 or fixed u64,
+        deserialize_u128: visit_u128 or fixed u128,
+    }
+
+    fn deserialize_f32<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        self.check_exact(f32::MANTISSA_DIGITS, &visitor)?;
+        if matches!(self.node.kind, Kind::Double) {
+            let number = f64::from_le_bytes({ self.cursor.input }.array()?);
+            if number.is_finite() && (number as f32).is_infinite() {
+                return Err(de::Error::invalid_value(Unexpected::Float(number), &visitor));
+            }
+        }
+        match self.digits()? {
+            Some(digits) => float(&digits, &visitor).and_then(|number| visitor.visit_f32(number)),
+            None => self.deserialize_any(visitor),
+        }
+    }
+
+    #[inline]
+    fn deserialize_f64<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        if matches!(self.node.kind, Kind::Double) {
+            return visitor.visit_f64(f64::from_le_bytes(self.cursor.consume(Input::array)?));
+        }
+        self.check_exact(f64::MANTISSA_DIGITS, &visitor)?;
+        match self.digits()? {
+            Some(digits) => float(&digits, &visitor).and_then(|number| visitor.visit_f64(number)),
+            None => self.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if self.is_fixed(4) {
+            let point = u32::from_le_bytes(self.cursor.consume(Input::array)?);
+            return visitor.visit_char(char::from_u32(point).ok_or(Flaw::Text)?);
+        }
+        self.deserialize_str(visitor)
+    }
+
+    #[inline]
+    fn deserialize_str<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        match &self.node.kind {
+            Kind::String => visitor.visit_borrowed_str(self.cursor.consume(Input::string)?),
+            Kind::Enum { symbols, .. } => {
+                visitor.visit_borrowed_str(self.cursor.consume(|it| it.choose(symbols))?.1)
+            }
+            _ => match self.text()? {
+                Some(text) => visitor.visit_string(text),
+                None => Err(de::Error::invalid_type(Unexpected::Other(self.node.kind.name()), &visitor)),
+            },
+        }
+    }
+
+    #[inline]
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        match self.node.kind {
+            Kind::String => visitor.visit_string(self.cursor.consume(Input::string)?.to_owned()),
+            _ => self.deserialize_str(visitor),
+        }
+    }
+
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.deserialize_str(visitor)
+    }
+
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.deserialize_byte_buf(visitor)
+    }
+
+    fn deserialize_byte_buf<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        match (&self.node.kind, self.node.logical) {
+            (Kind::String, Logical::Uuid) => {
+                visitor.visit_byte_buf(Uuid::try_parse_ascii(self.bytes()?).map_err(Error::new)?.into())
+            }
+            (Kind::Bytes | Kind::String | Kind::Fixed(_), _) => {
+                visitor.visit_byte_buf(self.bytes()?.to_vec())
+            }
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    #[inline]
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if self.node.is_null() {
+            self.cursor.is_consumed = true;
+            return visitor.visit_none();
+        }
+        visitor.visit_some(Value { within: Within::Some, ..self })
+    }
+
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if self.node.is_record() { visitor.visit_unit() } else { self.deserialize_any(visitor) }
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
+        self.check_position(name)?;
+        self.deserialize_unit(visitor)
+    }
+
+    #[inline]
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
+        match self.node.fields() {
+            // `apache-avro` derives such a record from a newtype
+            Some([field]) if self.node.simple_name() == name && !self.cursor.is_compact => {
+                let inner = self.cursor.enter(&self.cursor.layout[field.node])?;
+                visitor.visit_newtype_struct(inner).map_err(|error| error.in_field(&field.name))
+            }
+            _ => visitor.visit_newtype_struct(self),
+        }
+    }
+
+    #[inline]
+    fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        let bytes = match self.node.kind {
+            Kind::Array(item) => return Items::new(self.cursor, item)?.visit_seq(visitor),
+            Kind::Null if self.within == Within::Nothing => &[],
+            _ if self.node.is_binary() => self.bytes()?,
+            _ => return self.deserialize_any(visitor),
+        };
+        SeqDeserializer::new(bytes.iter().copied()).deserialize_any(visitor)
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
+        // `apache-avro` derives the element's own type from a tuple with one element
+        if length == 1 && !self.cursor.is_compact {
+            return visitor.visit_seq(Single(Some(self)));
+        }
+        match self.node.fields() {
+            Some(fields) if fields.len() == length => Fields::new(self.cursor, fields).visit_seq(visitor),
+            _ => self.deserialize_seq(visitor),
+        }
+    }
+
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        length: usize,
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.check_position(name)?;
+        self.deserialize_tuple(length, visitor)
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        match self.node.fields() {
+            Some(fields) => Fields::new(self.cursor, fields).visit_map(visitor),
+            None => self.deserialize_any(visitor),
+        }
+    }
+
+    #[inline]
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.check_position(name)?;
+        match (&self.node.kind, self.node.logical) {
+            (Kind::Record(fields), _) => Fields::new(self.cursor, fields).visit_map(visitor),
+            (Kind::Map(item), _) => Items::new(self.cursor, *item)?.visit_map(visitor),
+            (Kind::Null, _) if self.within == Within::Nothing => {
+                Fields::new(self.cursor, &[]).visit_map(visitor)
+            }
+            (_, Logical::Time(time)) if name == "SystemTime" && time.meaning == Meaning::Instant => {
+                let nanos = i128::from(self.cursor.consume(Input::long)?) * time.unit;
+                let parts = [nanos.div_euclid(SECOND) as i64, nanos.rem_euclid(SECOND) as i64];
+                visitor.visit_seq(SeqDeserializer::new(parts.into_iter()))
+            }
+            (other, _) => Err(de::Error::invalid_type(Unexpected::Other(other.name()), &visitor)),
+        }
+    }
+
+    #[inline]
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value> {
+        variant::visit(self, variants, visitor)
+    }
+
+    #[inline]
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        visitor.visit_unit()
+    }
+
+    fn is_human_readable(&self) -> bool {
+        self.node.is_readable(self.cursor.is_compact)
+    }
+}

@@ -1,0 +1,244 @@
+//! Avro's binary encoding, and a check of its lengths and depth that allocates nothing.
+
+use super::error::Error;
+use super::layout::{Kind, Layout, Logical, Node};
+
+/// How many values that take no bytes, such as nulls, the data may have in addition to one for each of its bytes.
+const MAX_EMPTY: usize = 1 << 16;
+/// The most bytes and the largest scale of a decimal. The time to print one grows faster than its length.
+pub(super) const MAX_DECIMAL: usize = 1024;
+
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(super) enum Flaw {
+    #[error("a length, a count or a field exceeds the data")]
+    Short,
+    #[error("bytes remain after the last field")]
+    Long,
+    #[error("a number, a length, a symbol or the branch of a union is invalid")]
+    Invalid,
+    #[error("the string is not UTF-8")]
+    Text,
+    #[error("the nesting exceeds its limit, which apache_avro::util::max_decode_recursion_depth can raise")]
+    Deep,
+    #[error("the data has over {MAX_EMPTY} more empty values than bytes")]
+    Empty,
+    #[error("a decimal has over {MAX_DECIMAL} bytes, or a scale beyond {MAX_DECIMAL}")]
+    Decimal,
+}
+
+impl From<Flaw> for Error {
+    #[cold]
+    fn from(flaw: Flaw) -> Self {
+        Self::new(flaw)
+    }
+}
+
+/// Checks that `bytes` is exactly one value.
+pub(super) fn check(layout: &Layout, bytes: &[u8]) -> Result<(), Flaw> {
+    let mut input = Input::new(bytes);
+    input.skip(layout, layout.root())?;
+    if input.rest.is_empty() { Ok(()) } else { Err(Flaw::Long) }
+}
+
+/// The unread part of some Avro data.
+#[derive(Clone, Copy)]
+pub(super) struct Input<'a> {
+    pub(super) rest: &'a [u8],
+    empty_left: usize,
+}
+
+impl<'a> Input<'a> {
+    #[inline]
+    pub(super) fn new(bytes: &'a [u8]) -> Self {
+        Self { rest: bytes, empty_left: MAX_EMPTY + bytes.len() }
+    }
+
+    #[inline(always)]
+    pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], Flaw> {
+        self.rest.split_off(..length).ok_or(Flaw::Short)
+    }
+
+    #[inline(always)]
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Flaw> {
+        self.take(N)?.try_into().map_err(|_| Flaw::Short)
+    }
+
+    #[inline]
+    pub(super) fn boolean(&mut self) -> Result<bool, Flaw> {
+        match self.array()? {
+            [byte @ (0 | 1)] => Ok(byte == 1),
+            _ => Err(Flaw::Invalid),
+        }
+    }
+
+    #[inline]
+    pub(super) fn int(&mut self) -> Result<i32, Flaw> {
+        self.long()?.try_into().map_err(|_| Flaw::Invalid)
+    }
+
+    #[inline(always)]
+    pub(super) fn long(&mut self) -> Result<i64, Flaw> {
+        let mut zigzag = 0;
+        for shift in (0..64).step_by(7) {
+            let byte = *self.rest.split_off_first().ok_or(Flaw::Short)?;
+            zigzag |= u64::from(byte & 0x7f) << shift;
+            // the tenth byte has room for one bit
+            if byte < if shift == 63 { 2 } else { 0x80 } {
+                return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
+            }
+        }
+        Err(Flaw::Invalid)
+    }
+
+    /// Reads a length and that many bytes.
+    #[inline(always)]
+    pub(super) fn sized(&mut self) -> Result<&'a [u8], Flaw> {
+        let length = usize::try_from(self.long()?).map_err(|_| Flaw::Invalid)?;
+        self.take(length)
+    }
+
+    #[inline]
+    pub(super) fn string(&mut self) -> Result<&'a str, Flaw> {
+        str::from_utf8(self.sized()?).map_err(|_| Flaw::Text)
+    }
+
+    /// Reads the content of `bytes`, a `string` or a `fixed`.
+    pub(super) fn bytes(&mut self, node: &Node) -> Result<&'a [u8], Flaw> {
+        if let Kind::Fixed(size) = node.kind { self.take(size) } else { self.sized() }
+    }
+
+    /// Reads the position of a branch or a symbol, and returns it with that choice.
+    #[inline(always)]
+    pub(super) fn choose<'c, T>(&mut self, choices: &'c [T]) -> Result<(usize, &'c T), Flaw> {
+        let position = usize::try_from(self.long()?).map_err(|_| Flaw::Invalid)?;
+        Ok((position, choices.get(position).ok_or(Flaw::Invalid)?))
+    }
+
+    /// Reads the number of items in the next block of an array or a map. A negative one is followed by the block's size.
+    #[inline(always)]
+    pub(super) fn block(&mut self) -> Result<usize, Flaw> {
+        let count = self.long()?;
+        if count < 0 {
+            self.long()?;
+        }
+        count.unsigned_abs().try_into().map_err(|_| Flaw::Short)
+    }
+
+    /// Skips one value, and returns its encoding.
+    pub(super) fn skip(&mut self, layout: &Layout, node: &Node) -> Result<&'a [u8], Flaw> {
+        let start = self.rest;
+        self.skip_within(layout, node, layout.max_depth)?;
+        Ok(&start[..start.len() - self.rest.len()])
+    }
+
+    /// Skips one value, which may have `depth` levels.
+    #[inline(always)]
+    fn skip_within(&mut self, layout: &Layout, node: &Node, depth: usize) -> Result<(), Flaw> {
+        match node.kind {
+            Kind::Int | Kind::Long | Kind::Enum { .. } => self.skip_long(),
+            Kind::String => self.sized().map(drop),
+            Kind::Bytes => check_decimal(node, self.sized()?),
+            Kind::Null | Kind::Fixed(0) => self.empty(),
+            Kind::Boolean => self.take(1).map(drop),
+            Kind::Float => self.take(4).map(drop),
+            Kind::Double => self.take(8).map(drop),
+            Kind::Fixed(size) => self.take(size).map(drop),
+            Kind::Array(_) | Kind::Map(_) | Kind::Union(_) | Kind::Record(_) => {
+                // passing `self` would keep it out of the caller's registers
+                let mut nested = *self;
+                nested.skip_nested(layout, node, depth.checked_sub(1).ok_or(Flaw::Deep)?)?;
+                *self = nested;
+                Ok(())
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn skip_nested(&mut self, layout: &Layout, node: &Node, depth: usize) -> Result<(), Flaw> {
+        let mut input = *self;
+        match &node.kind {
+            Kind::Record(fields) if !fields.is_empty() => {
+                for field in fields {
+                    input.skip_within(layout, &layout[field.node], depth)?;
+                }
+            }
+            Kind::Union(branches) => {
+                let (_, branch) = input.choose(branches)?;
+                input.skip_within(layout, &layout[*branch], depth)?;
+            }
+            Kind::Array(item) | Kind::Map(item) => {
+                while let count @ 1.. = input.block()? {
+                    for _ in 0..count {
+                        if matches!(node.kind, Kind::Map(_)) {
+                            input.sized()?;
+                        }
+                        input.skip_within(layout, &layout[*item], depth)?;
+                    }
+                }
+            }
+            _ => input.empty()?,
+        }
+        *self = input;
+        Ok(())
+    }
+
+    /// Skips a number without a branch for each of its bytes.
+    #[inline(always)]
+    fn skip_long(&mut self) -> Result<(), Flaw> {
+        match self.rest.first_chunk().map(|word| !u64::from_le_bytes(*word) & 0x8080_8080_8080_8080) {
+            Some(ends @ 1..) => self.take(ends.trailing_zeros() as usize / 8 + 1).map(drop),
+            _ => self.long().map(drop),
+        }
+    }
+
+    #[inline(always)]
+    fn empty(&mut self) -> Result<(), Flaw> {
+        self.empty_left = self.empty_left.checked_sub(1).ok_or(Flaw::Empty)?;
+        Ok(())
+    }
+}
+
+fn check_decimal(node: &Node, bytes: &[u8]) -> Result<(), Flaw> {
+    let mut number = Input::new(bytes);
+    let size = match node.logical {
+        Logical::BigDecimal => (number.sized()?.len() as u64).max(number.long()?.unsigned_abs()),
+        Logical::Decimal { .. } => bytes.len() as u64,
+        _ => 0,
+    };
+    if size > MAX_DECIMAL as u64 { Err(Flaw::Decimal) } else { Ok(()) }
+}
+
+/// Appends an Avro `long`.
+#[inline]
+pub(super) fn put_long(out: &mut Vec<u8>, number: i64) {
+    prost::encoding::encode_varint(((number << 1) ^ (number >> 63)) as u64, out);
+}
+
+/// Appends a length, a count or a position.
+#[inline]
+pub(super) fn put_size(out: &mut Vec<u8>, size: usize) {
+    put_long(out, size as i64);
+}
+
+/// Appends bytes after their length.
+pub(super) fn put_sized(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_size(out, bytes.len());
+    out.extend_from_slice(bytes);
+}
+
+/// Appends an array, or a map if the items have keys.
+pub(super) fn put_items<'k, T>(
+    out: &mut Vec<u8>,
+    items: impl ExactSizeIterator<Item = (Option<&'k String>, T)>,
+    mut put: impl FnMut(T, &mut Vec<u8>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    if items.len() > 0 {
+        put_size(out, items.len());
+    }
+    for (index, (key, item)) in items.enumerate() {
+        let key = key.map(String::as_bytes).inspect(|key| put_sized(out, key));
+        put(item, out).map_err(|error| error.in_item(index, key))?;
+    }
+    out.push(0);
+    Ok(())
+}

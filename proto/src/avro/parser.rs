@@ -1,0 +1,308 @@
+//! Parses schemas. It accepts what Confluent's Java client or `apache-avro` accepts: comments, any namespace, a use of a
+//! type before its definition, a repeated definition, and invalid defaults and logical types.
+
+use std::collections::{HashMap, HashSet};
+
+use serde_json::Value as Json;
+
+use super::error::{Error, Result};
+use super::layout::{Attributes, Field, Kind, Layout, Logical, Name, Node};
+use super::time::{DEBEZIUM, STANDARD, Time};
+
+/// The longest full name. Each type copies the namespace around it.
+const MAX_NAME: usize = 1024;
+
+/// Parses the last of `schemas`, which may use the named types of those before it.
+pub(super) fn parse(mut schemas: Vec<Json>, max_depth: usize) -> Result<Layout> {
+    let last = schemas.pop().ok_or_else(|| Error::new("no schema is given"))?;
+    let mut parser = Parser { is_importing: true, ..Parser::default() };
+    for reference in schemas {
+        parser.parse(reference, "")?;
+    }
+    parser.is_importing = false;
+    let root = parser.parse(last, "")?;
+    parser.finish(root, max_depth)
+}
+
+#[derive(Default)]
+struct Parser {
+    /// A named type has the kind `Null` until its definition is complete.
+    nodes: Vec<Node>,
+    /// The position of each full name that is used or defined.
+    positions: HashMap<String, usize>,
+    /// The full names whose definition has begun.
+    defined: HashSet<String>,
+    is_importing: bool,
+}
+
+impl Parser {
+    fn parse(&mut self, schema: Json, namespace: &str) -> Result<usize> {
+        match schema {
+            Json::String(name) => match primitive(&name) {
+                Some(kind) => Ok(self.add(Node::new(kind, Logical::None))),
+                None => self.refer(&name, namespace),
+            },
+            Json::Array(branches) => self.union(branches, namespace),
+            Json::Object(attributes) => self.object(attributes.into_iter().collect(), namespace),
+            other => {
+                Err(Error::new(format_args!("{other} is not a type; use a name, an array or an object")))
+            }
+        }
+    }
+
+    fn add(&mut self, node: Node) -> usize {
+        self.nodes.push(node);
+        self.nodes.len() - 1
+    }
+
+    /// As in Java, a name that the enclosing namespace lacks may mean a type without a namespace.
+    fn refer(&mut self, name: &str, namespace: &str) -> Result<usize> {
+        let full = full_name(name, namespace)?;
+        let is_outside = !self.defined.contains(&full) && self.defined.contains(name);
+        Ok(self.position(if is_outside { name } else { &full }))
+    }
+
+    fn position(&mut self, full: &str) -> usize {
+        if let Some(position) = self.positions.get(full) {
+            return *position;
+        }
+        let name = Some(self.name(full, Vec::new()));
+        let position = self.add(Node { name, ..Node::new(Kind::Null, Logical::None) });
+        self.positions.insert(full.to_owned(), position);
+        position
+    }
+
+    fn name(&self, full: &str, aliases: Vec<String>) -> Box<Name> {
+        let simple = split(full).1.to_owned();
+        Box::new(Name { full: full.to_owned(), simple, aliases, is_imported: self.is_importing })
+    }
+
+    fn union(&mut self, schemas: Vec<Json>, namespace: &str) -> Result<usize> {
+        let mut branches = Vec::new();
+        for schema in schemas {
+            branches.push(self.parse(schema, namespace)?);
+        }
+        let nodes = branches.iter().map(|branch| &self.nodes[*branch]);
+        if nodes.clone().any(Node::is_union) {
+            return Err(Error::new("a union is a branch of another; merge the two"));
+        }
+        check_unique("branch", nodes.map(Node::full_name))?;
+        Ok(self.add(Node::new(Kind::Union(branches.into()), Logical::None)))
+    }
+
+    fn object(&mut self, mut attributes: Attributes, namespace: &str) -> Result<usize> {
+        let kind = match required(&mut attributes, "type")? {
+            Json::String(kind) => kind,
+            Json::Object(mut inner) => {
+                for key in ["logicalType", "precision", "scale"] {
+                    if let Some(value) = attributes.remove(key) {
+                        inner.entry(key).or_insert(value);
+                    }
+                }
+                return self.parse(inner.into(), namespace);
+            }
+            other => return self.parse(other, namespace),
+        };
+        let kind = match (&*kind, primitive(&kind)) {
+            (_, Some(kind)) => kind,
+            ("array", _) => Kind::Array(self.parse(required(&mut attributes, "items")?, namespace)?),
+            ("map", _) => Kind::Map(self.parse(required(&mut attributes, "values")?, namespace)?),
+            ("record" | "error" | "enum" | "fixed", _) => return self.define(&kind, attributes, namespace),
+            (name, _) => return self.refer(name, namespace),
+        };
+        Ok(self.add(Node { logical: logical(&kind, &attributes), kind, name: None, attributes }))
+    }
+
+    fn define(&mut self, kind: &str, mut attributes: Attributes, enclosing: &str) -> Result<usize> {
+        let namespace = attributes.remove("namespace");
+        let namespace = namespace.as_ref().and_then(Json::as_str).unwrap_or(enclosing);
+        let full = full_name(&string(required(&mut attributes, "name")?)?, namespace)?;
+        let (namespace, simple) = split(&full);
+        if simple.is_empty() || simple.contains(char::is_whitespace) {
+            return Err(Error::new(format_args!(
+                "{full:?} is not a name; use letters, digits and underscores"
+            )));
+        }
+        let aliases = aliases(&mut attributes)?.into_iter().map(|alias| full_name(&alias, namespace));
+        let name = Some(self.name(&full, aliases.collect::<Result<_>>()?));
+        let position = self.position(&full);
+        self.defined.insert(full.clone());
+        let kind = match kind {
+            "enum" => symbols(&mut attributes),
+            "fixed" => size(&mut attributes),
+            _ => self.fields(&mut attributes, namespace),
+        };
+        let kind = kind.map_err(|error| error.of_type(&full))?;
+        let node = Node { logical: logical(&kind, &attributes), kind, name, attributes };
+        if self.nodes[position].is_null() {
+            self.nodes[position] = node;
+        } else if !self.is_same(&self.nodes[position], &node) {
+            return Err(Error::new(format_args!("the type {full} has two different definitions")));
+        }
+        Ok(position)
+    }
+
+    fn fields(&mut self, record: &mut Attributes, namespace: &str) -> Result<Kind> {
+        let mut fields = Vec::new();
+        for field in list(required(record, "fields")?)? {
+            let Json::Object(attributes) = field else {
+                return Err(Error::new(format_args!("the field {field} is not an object")));
+            };
+            let mut attributes: Attributes = attributes.into_iter().collect();
+            let name = string(required(&mut attributes, "name")?)?;
+            let in_field = |error: Error| error.in_field(&name);
+            let schema = required(&mut attributes, "type").map_err(in_field)?;
+            let node = self.parse(schema, namespace).map_err(in_field)?;
+            let aliases = aliases(&mut attributes).map_err(in_field)?;
+            fields.push(Field { name, node, aliases, default: attributes.remove("default"), attributes });
+        }
+        check_unique("field", fields.iter().map(|field| &*field.name))?;
+        Ok(Kind::Record(fields.into()))
+    }
+
+    /// Whether two definitions describe the same data.
+    fn is_same(&self, first: &Node, second: &Node) -> bool {
+        let same = |first: &usize, second: &usize| match (&self.nodes[*first], &self.nodes[*second]) {
+            (first @ Node { name: None, .. }, second @ Node { name: None, .. }) => {
+                self.is_same(first, second)
+            }
+            _ => first == second,
+        };
+        let same_field = |a: &Field, b: &Field| a.name == b.name && same(&a.node, &b.node);
+        first.logical == second.logical
+            && match (&first.kind, &second.kind) {
+                (Kind::Array(a), Kind::Array(b)) | (Kind::Map(a), Kind::Map(b)) => same(a, b),
+                (Kind::Union(a), Kind::Union(b)) => {
+                    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b))
+                }
+                (Kind::Record(a), Kind::Record(b)) => {
+                    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same_field(a, b))
+                }
+                (a, b) => a == b,
+            }
+    }
+
+    /// Checks that each name has a definition. `apache-avro` also lets a record refer to itself by an alias.
+    fn finish(mut self, root: usize, max_depth: usize) -> Result<Layout> {
+        let names = self.nodes.iter().enumerate().filter_map(|(at, node)| Some((at, node.name.as_ref()?)));
+        let aliases: HashMap<_, _> =
+            names.clone().flat_map(|(at, name)| name.aliases.iter().map(move |alias| (alias, at))).collect();
+        let mut targets: Vec<_> = (0..self.nodes.len()).collect();
+        for (at, name) in names.filter(|(at, _)| self.nodes[*at].is_null()) {
+            let undefined = || Error::new(format_args!("the type {} is not defined", name.full));
+            targets[at] = *aliases.get(&name.full).ok_or_else(undefined)?;
+        }
+        let redirect = |position: &mut usize| *position = targets[*position];
+        for node in &mut self.nodes {
+            match &mut node.kind {
+                Kind::Array(item) | Kind::Map(item) => redirect(item),
+                Kind::Union(branches) => branches.iter_mut().for_each(redirect),
+                Kind::Record(fields) => fields.iter_mut().for_each(|field| redirect(&mut field.node)),
+                _ => {}
+            }
+        }
+        Ok(Layout { nodes: self.nodes, root: targets[root], max_depth })
+    }
+}
+
+fn primitive(name: &str) -> Option<Kind> {
+    use Kind::{Boolean, Bytes, Double, Float, Int, Long, Null, String};
+    [Null, Boolean, Int, Long, Float, Double, Bytes, String].into_iter().find(|kind| kind.name() == name)
+}
+
+fn symbols(attributes: &mut Attributes) -> Result<Kind> {
+    let symbols: Box<[_]> =
+        list(required(attributes, "symbols")?)?.into_iter().map(string).collect::<Result<_>>()?;
+    check_unique("symbol", symbols.iter().map(String::as_str))?;
+    let default =
+        attributes.remove("default").and_then(|default| symbols.iter().position(|it| *it == default));
+    Ok(Kind::Enum { symbols, default })
+}
+
+fn size(attributes: &mut Attributes) -> Result<Kind> {
+    let size = required(attributes, "size")?;
+    natural(&size).map(Kind::Fixed).ok_or_else(|| Error::new(format_args!("{size} is not a number of bytes")))
+}
+
+/// The specification says that a reader ignores a logical type that is unknown or invalid.
+fn logical(kind: &Kind, attributes: &Attributes) -> Logical {
+    let text = |key: &str| attributes.get(key).and_then(Json::as_str).unwrap_or_default();
+    let is_set = |key: &str| attributes.get(key) == Some(&Json::Bool(true));
+    match (text("logicalType"), kind) {
+        ("decimal", Kind::Bytes | Kind::Fixed(_)) => {
+            match (
+                attributes.get("precision").and_then(natural),
+                attributes.get("scale").map_or(Some(0), natural),
+            ) {
+                (Some(precision @ 1..), Some(scale)) if scale <= precision => {
+                    Logical::Decimal { precision, scale }
+                }
+                _ => Logical::InvalidDecimal,
+            }
+        }
+        ("big-decimal", Kind::Bytes) => Logical::BigDecimal,
+        ("uuid", Kind::String | Kind::Bytes | Kind::Fixed(16)) => Logical::Uuid,
+        ("duration", Kind::Fixed(12)) => Logical::Duration,
+        (_, Kind::Record(_)) if is_set("org.apache.avro.rust.tuple") => Logical::Tuple,
+        (_, Kind::Record(fields)) if fields.len() == 1 && is_set("org.apache.avro.rust.union_of_records") => {
+            Logical::Newtype
+        }
+        (name, _) => Time::find(&STANDARD, name, kind.name())
+            .or_else(|| Time::find(&DEBEZIUM, text("connect.name"), kind.name()))
+            .map_or(Logical::None, Logical::Time),
+    }
+}
+
+fn full_name(name: &str, enclosing: &str) -> Result<String> {
+    let (namespace, simple) = name.rsplit_once('.').unwrap_or((enclosing, name));
+    let full = if namespace.is_empty() { simple.to_owned() } else { format!("{namespace}.{simple}") };
+    if full.len() > MAX_NAME {
+        return Err(Error::new(format_args!("the name {full} exceeds {MAX_NAME} bytes")));
+    }
+    Ok(full)
+}
+
+/// Splits a full name into its namespace and its simple name.
+fn split(full: &str) -> (&str, &str) {
+    full.rsplit_once('.').unwrap_or(("", full))
+}
+
+fn check_unique<'n>(what: &str, mut names: impl Iterator<Item = &'n str>) -> Result {
+    let mut seen = HashSet::new();
+    match names.find(|name| !seen.insert(*name)) {
+        Some(name) => Err(Error::new(format_args!("the {what} {name} occurs twice"))),
+        None => Ok(()),
+    }
+}
+
+fn required(attributes: &mut Attributes, key: &str) -> Result<Json> {
+    attributes.remove(key).ok_or_else(|| Error::new(format_args!("the attribute {key:?} is missing")))
+}
+
+fn aliases(attributes: &mut Attributes) -> Result<Vec<String>> {
+    match attributes.remove("aliases") {
+        None | Some(Json::Null) => Ok(Vec::new()),
+        Some(aliases) => list(aliases)?.into_iter().map(string).collect(),
+    }
+}
+
+fn list(json: Json) -> Result<Vec<Json>> {
+    if let Json::Array(items) = json {
+        Ok(items)
+    } else {
+        Err(Error::new(format_args!("{json} is not an array")))
+    }
+}
+
+fn string(json: Json) -> Result<String> {
+    if let Json::String(text) = json {
+        Ok(text)
+    } else {
+        Err(Error::new(format_args!("{json} is not a string")))
+    }
+}
+
+/// A Java `int` that is not negative.
+fn natural(json: &Json) -> Option<usize> {
+    i32::try_from(json.as_i64()?).ok()?.try_into().ok()
+}

@@ -1,0 +1,63 @@
+//! Reads the data of one writer's schema.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use apache_avro::types::Value;
+use serde::de::DeserializeOwned;
+
+use super::error::{Error, Result};
+use super::input::{check, put_sized};
+use super::resolution::Resolution;
+use super::schema::Schema;
+use super::{de, generic};
+
+/// Checks data against its writer's schema, resolves it to the reader's if there is one, and converts it.
+pub struct Reader {
+    writer: Arc<Schema>,
+    schema: Arc<Schema>,
+    resolution: Option<Resolution>,
+}
+
+impl Reader {
+    /// Plans the resolution. A mismatch between the schemas fails only the data that reaches it.
+    pub fn new(writer: Arc<Schema>, reader: Option<&Arc<Schema>>) -> Self {
+        let schema = Arc::clone(reader.unwrap_or(&writer));
+        let resolution =
+            (schema.text != writer.text).then(|| Resolution::new(&writer.layout, &schema.layout));
+        Self { writer, schema, resolution }
+    }
+
+    /// The schema of the values: the reader's, or else the writer's.
+    pub fn schema(&self) -> &Schema {
+        &self.schema
+    }
+
+    /// Reads a serde value.
+    #[inline]
+    pub fn read<T: DeserializeOwned>(&self, payload: &[u8]) -> Result<T> {
+        de::from_slice(&self.schema.layout, &self.resolve(payload)?)
+    }
+
+    /// Reads a generic value.
+    pub fn read_generic(&self, payload: &[u8]) -> Result<Value> {
+        generic::read(&self.schema.layout, &self.resolve(payload)?)
+    }
+
+    /// Checks a payload, and returns it in the encoding of [`schema`](Self::schema).
+    fn resolve<'p>(&self, payload: &'p [u8]) -> Result<Cow<'p, [u8]>> {
+        let (writer, reader, mut data) = (&self.writer.layout, &self.schema.layout, Cow::Borrowed(payload));
+        if self.writer.is_raw() {
+            let mut sized = Vec::with_capacity(payload.len() + 5);
+            put_sized(&mut sized, payload);
+            data = sized.into();
+        }
+        let mismatch = |flaw| Error::new(format_args!("the data does not match the writer's schema: {flaw}"));
+        check(writer, &data).map_err(mismatch)?;
+        if let Some(resolution) = &self.resolution {
+            data = resolution.apply(writer, reader, &data)?.into();
+            check(reader, &data)?;
+        }
+        Ok(data)
+    }
+}

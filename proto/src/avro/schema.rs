@@ -1,0 +1,83 @@
+//! A schema with its references, parsed once for all the records that use it.
+
+use std::sync::{LazyLock, OnceLock};
+
+use apache_avro::types::Value;
+use apache_avro::util::{DEFAULT_MAX_DECODE_RECURSION_DEPTH, max_decode_recursion_depth};
+use serde::Serialize;
+
+use super::error::{Error, Result};
+use super::input::Input;
+use super::json::Typed;
+use super::layout::{Kind, Layout};
+use super::ser::{self, ByPosition};
+use super::text::compact;
+use super::{generic, library, parser};
+
+/// The deepest nesting of data, unless the application has set a higher limit in the library. An unoptimized build reads
+/// 256 levels on a thread with the default stack.
+static MAX_DEPTH: LazyLock<usize> =
+    LazyLock::new(|| max_decode_recursion_depth(DEFAULT_MAX_DECODE_RECURSION_DEPTH).max(256));
+
+/// A parsed Avro schema.
+pub struct Schema {
+    pub(super) layout: Layout,
+    /// The JSON without white space, for recognising the same schema.
+    pub(super) text: String,
+    library: OnceLock<apache_avro::Schema>,
+}
+
+impl Schema {
+    /// Parses the last of `texts`, which may use the named types of those before it.
+    pub fn parse(texts: &[impl AsRef<str>]) -> Result<Self> {
+        let json = |text| serde_json::from_str(&compact(text).map_err(Error::new)?).map_err(Error::new);
+        let schemas: Vec<_> = texts.iter().map(|text| json(text.as_ref())).collect::<Result<_>>()?;
+        let text = serde_json::to_string(&schemas).map_err(Error::new)?;
+        Ok(Self { layout: parser::parse(schemas, *MAX_DEPTH)?, text, library: OnceLock::new() })
+    }
+
+    /// Appends a serde value. Returns a variant that only its position has matched with a record, if there is one.
+    pub fn write(
+        &self,
+        value: &(impl Serialize + ?Sized),
+        out: &mut Vec<u8>,
+    ) -> Result<Option<ByPosition<'_>>> {
+        self.write_with(out, |out| ser::to_vec(&self.layout, value, out))
+    }
+
+    /// Appends a generic value.
+    pub fn write_generic(&self, value: &Value, out: &mut Vec<u8>) -> Result {
+        self.write_with(out, |out| generic::write(&self.layout, self.layout.root(), value, out))
+    }
+
+    fn write_with<T>(&self, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<T>) -> Result<T> {
+        let start = out.len();
+        let written = write(out)?;
+        if self.is_raw() {
+            let length = Input::new(&out[start..]).sized()?.len();
+            out.drain(start..out.len() - length);
+        }
+        Ok(written)
+    }
+
+    /// The form in plain JSON of a value with this schema.
+    pub fn json<'v>(&'v self, value: &'v Value) -> impl Serialize + 'v {
+        Typed { value, node: self.layout.root(), layout: &self.layout }
+    }
+
+    /// The full name of a named type, as the schema spells it.
+    pub fn name(&self) -> Option<&str> {
+        self.layout.root().name.as_ref().map(|name| name.full.as_str())
+    }
+
+    /// The schema as a type of `apache-avro`, or `Null` if that cannot express it.
+    pub fn library(&self) -> &apache_avro::Schema {
+        self.library.get_or_init(|| library::convert(&self.layout).unwrap_or(apache_avro::Schema::Null))
+    }
+
+    /// Confluent's serializers write a schema of plain bytes without a length.
+    #[inline]
+    pub(super) fn is_raw(&self) -> bool {
+        matches!(self.layout.root().kind, Kind::Bytes)
+    }
+}

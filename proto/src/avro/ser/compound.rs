@@ -1,0 +1,245 @@
+//! Writes the parts of a struct, a sequence or a map.
+
+use serde::ser::{self, Serialize};
+
+use super::Output;
+use crate::avro::defaults::put_default;
+use crate::avro::error::{Error, Result};
+use crate::avro::input::{Input, put_size};
+use crate::avro::layout::{Field, KEY, Kind, Logical, Node};
+use crate::avro::scalar::{Scalar, misfit};
+use crate::avro::time::{SECOND, Time};
+
+pub(super) struct Compound<'o, 'l> {
+    out: &'o mut Output<'l>,
+    node: &'l Node,
+    parts: Parts<'l>,
+}
+
+enum Parts<'l> {
+    Record(Record<'l>),
+    Items(Items<'l>),
+    Bytes(Vec<u8>),
+    /// A `SystemTime`, whose parts are its seconds and then its nanoseconds.
+    Instant {
+        time: &'static Time,
+        nanos: i128,
+    },
+    /// The only part, if there is one, is the value itself.
+    Single,
+}
+
+impl<'o, 'l> Compound<'o, 'l> {
+    pub(super) fn new(out: &'o mut Output<'l>, node: &'l Node, length: Option<usize>) -> Self {
+        let parts = match (&node.kind, node.logical) {
+            (Kind::Record(fields), _) => {
+                Parts::Record(Record { fields, written: 0, current: 0, early: Vec::new() })
+            }
+            (Kind::Array(item) | Kind::Map(item), _) => {
+                Parts::Items(Items::new(&mut out.bytes, &out.layout[*item], length.unwrap_or_default()))
+            }
+            (Kind::Bytes | Kind::Fixed(_), _) => Parts::Bytes(Vec::new()),
+            (_, Logical::Time(time)) => Parts::Instant { time, nanos: 0 },
+            _ => Parts::Single,
+        };
+        Self { out, node, parts }
+    }
+
+    pub(super) fn single(out: &'o mut Output<'l>, node: &'l Node) -> Self {
+        Self { out, node, parts: Parts::Single }
+    }
+
+    fn name(&mut self, name: &str) -> Result {
+        match &mut self.parts {
+            Parts::Record(record) => record.select(name),
+            Parts::Items(items) => items.key(self.out, name),
+            _ => Ok(()),
+        }
+    }
+
+    fn value(&mut self, value: &(impl Serialize + ?Sized)) -> Result {
+        let natural = || serde_json::to_value(value).ok().and_then(|json| json.as_u64());
+        match &mut self.parts {
+            Parts::Record(record) => {
+                let (field, start) = (record.current()?, self.out.bytes.len());
+                self.out
+                    .write(&self.out.layout[field.node], value)
+                    .map_err(|error| error.in_field(&field.name))?;
+                record.place(&mut self.out.bytes, start);
+            }
+            Parts::Items(items) => items.value(self.out, value)?,
+            Parts::Bytes(bytes) => {
+                let byte = natural().and_then(|number| number.try_into().ok());
+                bytes.push(byte.ok_or_else(|| misfit("a sequence of anything but bytes"))?);
+            }
+            Parts::Instant { nanos, .. } => {
+                let sum = natural().and_then(|part| nanos.checked_mul(SECOND)?.checked_add(part.into()));
+                *nanos = sum.ok_or_else(|| misfit("a struct"))?;
+            }
+            Parts::Single => self.out.write(self.node, value)?,
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(self) -> Result {
+        let Output { layout, bytes: out, .. } = self.out;
+        match self.parts {
+            Parts::Record(mut record) => {
+                while let Some(field) = record.fields.get(record.written) {
+                    put_default(layout, field, out)?;
+                    record.advance(out);
+                }
+            }
+            Parts::Items(items) => items.finish(out),
+            Parts::Bytes(bytes) => Scalar::Bytes(&bytes).put(layout, self.node, out)?,
+            Parts::Instant { time, nanos } => Scalar::Long(time.count(nanos)?).put(layout, self.node, out)?,
+            Parts::Single => {}
+        }
+        Ok(())
+    }
+
+    /// Writes the only part.
+    pub(super) fn finish_with(mut self, value: &(impl Serialize + ?Sized)) -> Result {
+        self.value(value)?;
+        self.finish()
+    }
+}
+
+/// Puts the fields of a record in the schema's order.
+struct Record<'l> {
+    fields: &'l [Field],
+    /// How many fields are in the output.
+    written: usize,
+    /// The position of the field whose value is next.
+    current: usize,
+    /// The data of each field that came before its turn. It stays empty while the fields are in order.
+    early: Vec<Option<Vec<u8>>>,
+}
+
+impl<'l> Record<'l> {
+    fn select(&mut self, name: &str) -> Result {
+        if self.fields.get(self.current).is_none_or(|field| field.name != name) {
+            self.current = Field::find(self.fields, name)?;
+        }
+        Ok(())
+    }
+
+    fn current(&self) -> Result<&'l Field> {
+        let field = self.fields.get(self.current).ok_or_else(|| misfit("a longer tuple"))?;
+        if self.current < self.written || self.early.get(self.current).is_some_and(Option::is_some) {
+            return Err(Error::new("the field has two values").in_field(&field.name));
+        }
+        Ok(field)
+    }
+
+    /// Keeps the current field's data, which begins at `start`, or sets it aside until its turn.
+    fn place(&mut self, out: &mut Vec<u8>, start: usize) {
+        if self.current == self.written {
+            self.advance(out);
+        } else {
+            self.early.resize(self.fields.len(), None);
+            self.early[self.current] = Some(out.drain(start..).collect());
+        }
+        self.current += 1;
+    }
+
+    /// Counts a written field, and appends those that waited for it.
+    fn advance(&mut self, out: &mut Vec<u8>) {
+        self.written += 1;
+        while let Some(data) = self.early.get_mut(self.written).and_then(Option::take) {
+            out.extend(data);
+            self.written += 1;
+        }
+    }
+}
+
+/// Writes an array or a map as one block.
+struct Items<'l> {
+    item: &'l Node,
+    /// The count that serde has announced, and where it is in the output.
+    announced: (usize, std::ops::Range<usize>),
+    count: usize,
+    /// Where the last key is in the output.
+    key: Option<usize>,
+}
+
+impl<'l> Items<'l> {
+    fn new(out: &mut Vec<u8>, item: &'l Node, length: usize) -> Self {
+        let start = out.len();
+        put_size(out, length);
+        Self { item, announced: (length, start..out.len()), count: 0, key: None }
+    }
+
+    fn key(&mut self, out: &mut Output<'l>, key: &(impl Serialize + ?Sized)) -> Result {
+        self.key = Some(out.bytes.len());
+        out.write(&KEY, key)
+    }
+
+    fn value(&mut self, out: &mut Output<'l>, value: &(impl Serialize + ?Sized)) -> Result {
+        out.write(self.item, value).map_err(|error| {
+            error.in_item(self.count, self.key.and_then(|at| Input::new(&out.bytes[at..]).sized().ok()))
+        })?;
+        self.count += 1;
+        Ok(())
+    }
+
+    fn finish(self, out: &mut Vec<u8>) {
+        let (announced, place) = self.announced;
+        if self.count != announced {
+            let mut count = Vec::new();
+            put_size(&mut count, self.count);
+            out.splice(place, count);
+        }
+        if self.count > 0 {
+            out.push(0);
+        }
+    }
+}
+
+macro_rules! compounds {
+    ($($serde:ident::$method:ident($($name:ident)?),)*) => {$(
+        impl ser::$serde for Compound<'_, '_> {
+            type Ok = ();
+            type Error = Error;
+
+            fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Result {
+                $(self.name($name)?;)?
+                self.value(value)
+            }
+
+            fn end(self) -> Result {
+                self.finish()
+            }
+        }
+    )*};
+}
+
+compounds! {
+    SerializeSeq::serialize_element(),
+    SerializeTuple::serialize_element(),
+    SerializeTupleStruct::serialize_field(),
+    SerializeTupleVariant::serialize_field(),
+    SerializeStruct::serialize_field(name),
+    SerializeStructVariant::serialize_field(name),
+}
+
+impl ser::SerializeMap for Compound<'_, '_> {
+    type Ok = ();
+    type Error = Error;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
+        if let Parts::Items(items) = &mut self.parts {
+            return items.key(self.out, key);
+        }
+        let key = serde_json::to_value(key).map_err(Error::new)?;
+        self.name(key.as_str().ok_or_else(|| misfit("a map whose keys are not strings"))?)
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
+        self.value(value)
+    }
+
+    fn end(self) -> Result {
+        self.finish()
+    }
+}

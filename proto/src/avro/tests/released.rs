@@ -1,0 +1,153 @@
+//! Release 0.1.1 used the mappings of `apache-avro`, so the library judges what its programs can rely on.
+
+use std::net::Ipv4Addr;
+
+use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::writer::datum::GenericDatumWriter;
+use apache_avro::{BigDecimal, Decimal, Duration, Uuid};
+
+use super::*;
+
+/// Checks that the library and Troupe write the same data, and that Troupe reads it back.
+#[track_caller]
+fn as_released<T: Serialize + DeserializeOwned + Debug + PartialEq>(schema: &str, value: T) {
+    let parsed = apache_avro::Schema::parse_str(&quoted(schema)).unwrap();
+    let library = |is_readable| {
+        let (writer, mut out) =
+            (GenericDatumWriter::builder(&parsed).human_readable(is_readable), Vec::new());
+        writer.build().unwrap().write_ser(&mut out, &value).map(|_| out)
+    };
+    let data = library(true).or_else(|_| library(false)).unwrap();
+    both_ways(schema, value, &data.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+}
+
+/// Checks that Troupe reads what the library reads through a generic value.
+#[track_caller]
+fn read_as_released<T: DeserializeOwned + Debug + PartialEq>(schema: &str, hex: &str) {
+    let parsed = apache_avro::Schema::parse_str(&quoted(schema)).unwrap();
+    let value =
+        GenericDatumReader::builder(&parsed).build().unwrap().read_value(&mut &bytes(hex)[..]).unwrap();
+    assert_eq!(read(schema, hex), Ok(apache_avro::from_value::<T>(&value).unwrap()));
+}
+
+#[derive(Debug, Deserialize, Serialize, PartialEq)]
+struct Card {
+    n: Option<i32>,
+}
+
+#[test]
+fn variants_without_a_matching_name_keep_their_position() {
+    #[derive(Debug, Deserialize, Serialize, PartialEq)]
+    enum Colour {
+        Red,
+    }
+    #[derive(Debug, Deserialize, Serialize, PartialEq)]
+    enum Payment {
+        Unpaid,
+        Cents(i64),
+        Text(String),
+        Plastic(Card),
+        Cash,
+    }
+    #[derive(Debug, Deserialize, Serialize, PartialEq)]
+    enum Maybe<T> {
+        Nothing,
+        Just(T),
+    }
+    let card = record("Card", "{'name':'n','type':['null','int']}");
+    let schema = format!("['null','long','string',{card},{}]", record("Cash", ""));
+    use Payment::{Cash, Cents, Plastic, Text, Unpaid};
+    for payment in [Unpaid, Cents(1), Text("Cash".into()), Plastic(Card { n: Some(1) }), Cash] {
+        as_released(&schema, payment);
+    }
+    as_released("['null','string']", Maybe::<String>::Nothing);
+    as_released("['null','string']", Maybe::Just("Nothing".to_owned()));
+    as_released("['null',{'type':'enum','name':'C','symbols':['Red']}]", Maybe::Just(Colour::Red));
+}
+
+#[test]
+fn the_schemas_that_the_library_derives_keep_their_types() {
+    #[derive(Debug, Deserialize, Serialize, PartialEq)]
+    struct Unit;
+    #[derive(Debug, Deserialize, Serialize, PartialEq)]
+    struct Newtype(u64);
+    #[derive(Debug, Deserialize, Serialize, PartialEq)]
+    enum Shape {
+        Circle(i32),
+        Square(i32, i32),
+    }
+    let fixed = |name, size| format!("{{'type':'fixed','name':'org.apache.avro.rust.{name}','size':{size}}}");
+    as_released(&record("Unit", ""), Unit);
+    as_released(
+        &record("Newtype", &format!("{{'name':'field_0','type':{}}}", fixed("u64", 8))),
+        Newtype(u64::MAX),
+    );
+    as_released(&format!("['long',{}]", fixed("i128", 16)), -2_i128);
+    as_released(&fixed("u128", 16), 2_u128);
+    as_released("'int'", (1,));
+    as_released("{'type':'array','items':'int'}", (vec![1],));
+    let ints =
+        |count| (0..count).map(|n| format!("{{'name':'f{n}','type':'int'}}")).collect::<Vec<_>>().join(",");
+    as_released(&record("Octets", &ints(4)), Ipv4Addr::LOCALHOST);
+    as_released("'string'", Ipv4Addr::LOCALHOST);
+    let circle =
+        record("Circle", &ints(1)).replacen('{', "{'org.apache.avro.rust.union_of_records':true,", 1);
+    for shape in [Shape::Circle(1), Shape::Square(1, 2)] {
+        as_released(&format!("[{circle},{}]", record("Square", &ints(2))), shape);
+    }
+}
+
+#[test]
+fn the_types_of_the_library_still_work() {
+    #[derive(Debug, Deserialize, Serialize, PartialEq)]
+    struct All {
+        #[serde(with = "apache_avro::serde::bytes")]
+        b: Vec<u8>,
+        #[serde(with = "apache_avro::serde::fixed")]
+        f: [u8; 1],
+        #[serde(with = "apache_avro::serde::bigdecimal")]
+        big: BigDecimal,
+        d: Decimal,
+        u: Uuid,
+        t: Duration,
+    }
+    #[derive(Debug, Deserialize, Serialize, PartialEq)]
+    struct Flat {
+        #[serde(flatten)]
+        all: All,
+    }
+    let fields = [
+        ("b", "'bytes'".to_owned()),
+        ("f", "{'type':'fixed','name':'F','size':1}".to_owned()),
+        ("big", logical("bytes", "'big-decimal'")),
+        ("d", decimal(4, 2)),
+        ("u", logical("string", "'uuid'")),
+        ("t", "{'type':'fixed','name':'T','size':12,'logicalType':'duration'}".to_owned()),
+    ];
+    let fields = fields.map(|(name, its)| format!("{{'name':'{name}','type':{its}}}")).join(",");
+    let d = || Decimal::new([3]).unwrap();
+    let all = || All { b: vec![1], f: [2], big: 7.into(), d: d(), u: Uuid::max(), t: [4; 12].into() };
+    as_released(&record("All", &fields), all());
+    as_released(&record("Other", &fields), Flat { all: all() });
+}
+
+#[test]
+fn what_was_read_through_a_generic_value_is_still_read() {
+    #[derive(Debug, Deserialize, PartialEq)]
+    enum Tagged {
+        A(i32),
+        B,
+    }
+    let tagged = record("T", "{'name':'type','type':'string'},{'name':'value','type':['null','int']}");
+    read_as_released::<Vec<Tagged>>(
+        &format!("{{'type':'array','items':{tagged}}}"),
+        "04 0242 00 0241 02 0e 00",
+    );
+    read_as_released::<Vec<i32>>("['null',{'type':'array','items':'int'}]", "00");
+    read_as_released::<Card>(&format!("['null',{}]", record("C", "")), "00");
+    read_as_released::<f32>("'double'", "182d4454fb210940");
+    read_as_released::<f64>("'int'", "02");
+    read_as_released::<String>("['bytes']", "00 0261");
+    read_as_released::<String>("{'type':'enum','name':'E','symbols':['A']}", "00");
+    read_as_released::<char>("{'type':'fixed','name':'F','size':4}", "61000000");
+}
