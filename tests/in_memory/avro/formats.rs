@@ -219,3 +219,27 @@ fn references_are_followed_within_limits() {
         assert!(began.elapsed() < secs(1), "a refusal was retried");
     });
 }
+
+#[test]
+fn a_record_that_a_position_selects_is_logged_once_and_a_name_ends_that() {
+    #[derive(serde::Serialize)]
+    enum Event {
+        Created(Order),
+        #[serde(rename = "Placed")]
+        Renamed(Order),
+    }
+    kafka_troupe::testkit::run(async {
+        let ((log, _guard), registry) = (Log::begin(), MemoryRegistry::new().client());
+        let union = format!("[{},{}]", schema(1).replace("Order", "shop-prod.Placed"), schema(1));
+        let encoder = registry.subject("orders-value").register(&union).await.unwrap();
+        let warnings = || log.lines().filter(|line| line.contains("shop-prod.Placed")).count();
+        let placed = encoder.encode(&Event::Renamed(Order { id: 7 })).unwrap();
+        assert_eq!((&placed[5..], warnings()), (&[0, 14][..], 0));
+        for _ in 0..2 {
+            assert_eq!(
+                (encoder.encode(&Event::Created(Order { id: 7 })).as_ref(), warnings()),
+                (Ok(&placed), 1)
+            );
+        }
+    });
+}

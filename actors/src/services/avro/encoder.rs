@@ -19,8 +19,8 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    pub(super) fn new(id: u32, schema: Schema) -> Result<Self, String> {
-        Ok(Self { id, schema: Arc::new(schema), position_warning: Arc::new(Once::new()) })
+    pub(super) fn new(id: u32, schema: Schema) -> Self {
+        Self { id, schema: Arc::new(schema), position_warning: Arc::new(Once::new()) }
     }
 
     /// Encodes a serde value, for [`Outgoing::value`](kafka_troupe_proto::Outgoing::value) or

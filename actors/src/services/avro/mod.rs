@@ -76,5 +76,3 @@ impl AvroError {
         }
     }
 }
-
-mod schema { pub(super) use kafka_troupe_proto::avro::Schema as Parsed; }

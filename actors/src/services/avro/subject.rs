@@ -1,10 +1,9 @@
 //! Finds or registers a subject's schema for an encoder.
 
-use kafka_troupe_proto::avro::compact;
+use kafka_troupe_proto::avro::{Schema, compact};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::schema::Parsed;
 use super::{AvroError, Encoder, Registry, references};
 use crate::clients::schema_registry::{Problem, context_of, escaped};
 
@@ -70,7 +69,7 @@ impl Subject {
     /// Runs `find` on the registry's thread, and makes an encoder of the version that it returns.
     async fn open<F>(self, action: &str, find: impl FnOnce(Self) -> F) -> Result<Encoder, AvroError>
     where
-        F: Future<Output = Result<(Value, Parsed), Problem>> + Send + 'static,
+        F: Future<Output = Result<(Value, Schema), Problem>> + Send + 'static,
     {
         let context = format!("cannot {action} of subject {:?} at {}", self.name, self.registry.0.client);
         let (registry, found) = (self.registry.clone(), find(self));
@@ -79,19 +78,19 @@ impl Subject {
             refuse_encryption(&version)?;
             let id = version["id"].as_u64().and_then(|id| u32::try_from(id).ok());
             let id = id.ok_or_else(|| Problem::Unavailable("the response has no schema id".to_owned()))?;
-            Encoder::new(id, schema).map_err(Problem::Refused)
+            Ok(Encoder::new(id, schema))
         });
         let opened = opened.await.unwrap_or_else(|error| Err(Problem::Refused(error.to_string())));
         opened.map_err(|problem| AvroError::of(problem, &context))
     }
 
-    async fn find_latest(self) -> Result<(Value, Parsed), Problem> {
+    async fn find_latest(self) -> Result<(Value, Schema), Problem> {
         let version = self.request(LATEST, None).await?;
         let schema = references::parse(&self.registry.0.client, &version).await?;
         Ok((version, schema))
     }
 
-    async fn find(self, text: String) -> Result<(Value, Parsed), Problem> {
+    async fn find(self, text: String) -> Result<(Value, Schema), Problem> {
         let (compact, mut schema) = self.parse(&text, &self.name).await?;
         self.check_latest().await?;
         let version = match self.find_verbatim(&text, &compact).await? {
@@ -106,7 +105,7 @@ impl Subject {
         Ok((version, schema))
     }
 
-    async fn add(self, text: String) -> Result<(Value, Parsed), Problem> {
+    async fn add(self, text: String) -> Result<(Value, Schema), Problem> {
         let (compact, schema) = self.parse(&text, &self.name).await?;
         self.check_latest().await?;
         let text = match self.find_verbatim(&text, &compact).await {
@@ -123,7 +122,7 @@ impl Subject {
     }
 
     /// Returns the compact text and the schema, with references in the context of `subject`.
-    async fn parse(&self, text: &str, subject: &str) -> Result<(String, Parsed), Problem> {
+    async fn parse(&self, text: &str, subject: &str) -> Result<(String, Schema), Problem> {
         let text =
             compact(text).map_err(|why| Problem::Refused(format!("the schema is not valid Avro: {why}")))?;
         let given = json!({ "subject": subject, "schema": text, "references": self.references });
