@@ -22,7 +22,7 @@ use troupe_cluster::{PATIENCE, ProduceRecord, SchemaRegistry, Signal, confluent_
 
 use crate::tools::support::{Troupe, on_3_9_1, troupe_line, write_file};
 
-static APICURIO: LazyLock<SchemaRegistry> = LazyLock::new(SchemaRegistry::start);
+pub static APICURIO: LazyLock<SchemaRegistry> = LazyLock::new(SchemaRegistry::start);
 
 const ADDRESS: &str = r#"{"type":"record","name":"shop.Address","fields":[{"name":"city","type":"string"}]}"#;
 const ORDER: &str = r#"{"type": "record", "name": "shop.Order", "fields": [

@@ -3,6 +3,7 @@
 //! `cargo test` builds the examples. Before `cargo test --test integration examples`, run `cargo build --examples`.
 
 mod databases;
+mod debezium;
 mod manual;
 mod msk_iam;
 mod pipeline;
