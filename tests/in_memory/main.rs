@@ -21,6 +21,7 @@ mod lag;
 mod listener;
 mod listener_calls;
 mod metadata_mode;
+mod modes;
 mod move_command;
 mod new_owners;
 mod partition_actors;

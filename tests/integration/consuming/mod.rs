@@ -3,5 +3,6 @@
 mod filters;
 mod handlers;
 mod listener;
+mod modes;
 mod shutdown;
 mod streams;

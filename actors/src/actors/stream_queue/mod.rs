@@ -1,8 +1,8 @@
 //! # StreamQueue: the chunks of one stream (= consumer thread), in a queue per partition
 //!
 //! Several partitions may share one stream. Fetchers send chunks while the stream has [`Credit`], and the queue passes
-//! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler actor, which is driven
-//! sequentially (`driver`) or with several records in flight (`in_flight`). An existing actor runs its driver on its own
+//! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler actor, which has the driver
+//! of its mode (`delivery`). An existing actor runs its driver on its own
 //! thread ([`Attach`]), and is neither stopped nor recreated by the stream. With one actor per partition
 //! (`partition_actors`), each of them is a consumer of its own queue.
 //!
@@ -11,7 +11,7 @@
 //!   [`StreamFailed`], [`Skipped`], `GivenUp`); [`DeadLettered`] once a letter is stored.
 //! - *State*: the queues, the consumer's pending request, the partitions with their gaps and read errors, the handler
 //!   factory, failures that survive handler restarts, and the failure that stopped the stream. The status is shared
-//!   (`report.rs`), because this actor runs on the handler's thread and cannot reply while the handler blocks.
+//!   (`telemetry/report.rs`), because this actor runs on the handler's thread and cannot reply while the handler blocks.
 //! - *Supervision*: reports its own panic through an [`ExitGuard`]. Restarts its handler with a backoff, then resumes
 //!   at the acknowledged position.
 //! - *Talks to*: the `FetcherManager`, to refetch a partition, the registry, to list its partitions, and the
@@ -32,36 +32,11 @@
 //!   second. The fetch size grows back whenever the consumer runs out of records. A fetch that has grown for a distant
 //!   broker raises the number of chunks in proportion, but not the bytes.
 
-mod acknowledging;
-mod answer;
-mod blocking;
-mod commit_after;
-mod decoded;
-mod driver;
-mod ending;
-mod failing;
-mod foreign_retries;
-mod handler_span;
-mod hold;
-mod holding_back;
-mod in_flight;
-mod known_failures;
-mod letters;
-mod messaging;
-mod meter;
-mod not_ready;
-mod partition_actors;
-mod policy;
-mod pull;
-mod queues;
-mod reader;
-mod report;
-mod scheduling;
-mod streams;
-#[cfg(feature = "opentelemetry")]
-mod trace_headers;
-mod turn;
-mod unreadable;
+mod delivery;
+mod failure;
+mod handling;
+mod queue;
+mod telemetry;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,28 +47,32 @@ use tokio::time::Instant;
 
 pub use crate::data::record::ReadOptions;
 pub use crate::data::registry::{Credit, CreditGranted, FetchedChunk};
-pub(crate) use acknowledging::OpenRecords;
-pub use acknowledging::{AckToken, AckTokenError};
-pub use blocking::{BlockingStream, PullError};
-pub use commit_after::CommitAfter;
-pub(crate) use commit_after::{CommitDue, Tally};
-pub use decoded::DecodedStream;
-pub use driver::{Attach, HandlerFactory};
-pub use ending::HandlerEnding;
-pub(crate) use ending::panic_error;
-pub use failing::{DeadLettered, Failure, HaltsChanged, PartitionFailed, PassedOver, Skipped, StreamFailed};
-use known_failures::{FailedWith, KnownFailures};
-pub use meter::HandlerStatus;
-pub(crate) use partition_actors::Claimed;
-use partition_actors::Place;
-pub use partition_actors::{Flush, PartitionClaim, Receipt};
-pub(crate) use policy::Handling;
-pub use pull::KafkaStream;
-use queues::Queues;
-pub use report::StreamStatus;
-use report::{Reported, StreamReport};
-pub use streams::{StreamHandle, Streams};
-pub use unreadable::Unreadable;
+pub use delivery::commit_after::CommitAfter;
+pub(crate) use delivery::commit_after::{CommitDue, Tally};
+pub use delivery::factory::HandlerFactory;
+pub(crate) use delivery::mode::Mode;
+pub(crate) use delivery::partition_actors::Claimed;
+use delivery::partition_actors::Place;
+pub use delivery::partition_actors::{Flush, PartitionClaim, Receipt};
+pub use delivery::pull::KafkaStream;
+pub(crate) use delivery::pull::acknowledging::OpenRecords;
+pub use delivery::pull::acknowledging::{AckToken, AckTokenError};
+pub use delivery::pull::blocking::{BlockingStream, PullError};
+pub use delivery::pull::decoded::DecodedStream;
+pub use delivery::sequential::Attach;
+pub use failure::ending::HandlerEnding;
+pub(crate) use failure::ending::panic_error;
+pub use failure::failing::{
+    DeadLettered, Failure, HaltsChanged, PartitionFailed, PassedOver, Skipped, StreamFailed,
+};
+use failure::known_failures::{FailedWith, KnownFailures};
+pub use failure::unreadable::Unreadable;
+pub(crate) use handling::Handling;
+use queue::queues::Queues;
+pub use queue::streams::{StreamHandle, Streams};
+pub use telemetry::meter::HandlerStatus;
+pub use telemetry::report::StreamStatus;
+use telemetry::report::{Reported, StreamReport};
 
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::{FetcherManager, StartFetching};
@@ -102,7 +81,7 @@ use crate::base::supervise::{ExitGuard, RestartBudget, Slot};
 use crate::data::record::ConsumeError;
 use crate::data::registry::{Halt, HaltReason, Joint, OwnedPartition, TopicRegistry};
 use crate::services::dead_letters::DeadLetters;
-pub(crate) use letters::Letter;
+pub(crate) use failure::letters::{Destination, Letter};
 
 /// Requests the next chunk. The reply waits until a chunk is ready, and is `None` at the end of the stream.
 #[derive(Message)]
@@ -176,10 +155,10 @@ pub struct StreamQueue {
     /// A timer will call `make_room`.
     will_make_room: bool,
     /// The consumer's request, while no chunk is ready.
-    waiting: Option<scheduling::Request>,
+    waiting: Option<queue::scheduling::Request>,
     /// The consumers, if each partition has its own actor.
     places: BTreeMap<TopicPartition, Place>,
-    decompressor: driver::SharedDecompressor,
+    decompressor: delivery::sequential::SharedDecompressor,
     committer: Slot<OffsetCommitter>,
     /// The partitions to refetch after a handler restart.
     partitions: BTreeMap<TopicPartition, Arc<OwnedPartition>>,
@@ -239,7 +218,7 @@ impl StreamQueue {
             let delivered = self.delivered();
             let parts = factory.parts(ctx.address(), &self.parts, self.life, self.known.clone());
             self.report.lock().running = Arc::clone(&parts.running);
-            let panic = ending::panic_of(|| factory.launch(parts));
+            let panic = failure::ending::panic_of(|| factory.launch(parts));
             self.report.lock().endings.made(delivered, panic);
         }
     }
@@ -357,7 +336,7 @@ impl Handler<ChunkFailed> for StreamQueue {
         partition.gate.halt(HaltReason::Unreadable, halt);
         // the queued chunks lie past the error
         self.drop_stale();
-        ctx.run_later(unreadable::pause_after(attempts), move |this, ctx| {
+        ctx.run_later(failure::unreadable::pause_after(attempts), move |this, ctx| {
             partition.gate.retry_unreadable();
             this.proceed(&partition, ctx);
         });

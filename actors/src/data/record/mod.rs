@@ -45,6 +45,19 @@ pub(crate) struct SharedBatch {
     pub(crate) from: ReadFrom,
 }
 
+impl SharedBatch {
+    /// Copies the bytes of consecutive records for a new attempt, and makes the records refer to the copy.
+    pub(crate) fn copied(
+        batch: &RecordBatch,
+        records: &mut [RawRecord],
+        claim: &Arc<OwnedPartition>,
+    ) -> Arc<Self> {
+        let mut batch = batch.clone();
+        batch.payload = Bytes::copy_from_slice(RawRecord::cut_all(records, &batch.payload));
+        Arc::new(Self { batch, from: Arc::clone(claim).into() })
+    }
+}
+
 /// Where records come from.
 pub(crate) enum ReadFrom {
     /// A partition that the group's member owned, and the attempt that has received the records.
@@ -85,10 +98,14 @@ impl Record {
 
     /// A copy for a new attempt, which has memory of its own instead of keeping its fetch response alive.
     pub(crate) fn copied(&self, claim: &Arc<OwnedPartition>) -> Self {
-        let mut batch = self.batch.batch.clone();
-        let (raw, bytes) = self.raw.cut_from(&batch.payload);
-        batch.payload = Bytes::copy_from_slice(bytes);
-        Self::new(Arc::new(SharedBatch { batch, from: Arc::clone(claim).into() }), raw)
+        let mut raw = [self.raw];
+        Self::new(SharedBatch::copied(&self.batch.batch, &mut raw, claim), raw[0])
+    }
+
+    /// The bytes of the key and the value.
+    #[inline]
+    pub(crate) fn size(&self) -> u64 {
+        self.raw.size()
     }
 
     /// Decodes the record with `decoder`. Use this for the records of a [`KafkaStream`](crate::KafkaStream).

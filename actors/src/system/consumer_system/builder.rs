@@ -265,6 +265,13 @@ impl Builder {
         self.config.unreported().iter().for_each(|notice| tracing::warn!("{notice}"));
         let checked = subscribed::check(&self.subscribed);
         checked
+            .and_then(|()| {
+                if self.config.exactly_once {
+                    subscribed::check_transactional(&self.subscribed)
+                } else {
+                    Ok(())
+                }
+            })
             .and_then(|()| retry_topics::subscribe(&mut self.subscribed))
             .map_err(StartError::Subscription)?;
         if !self.ports.threads.are_own() && !System::is_registered() {
@@ -365,7 +372,8 @@ impl Builder {
             for index in 0..*count {
                 let chunks = self.config.queued_max_message_chunks as usize;
                 let mut credit = Credit::new(chunks, self.config.queued_max_bytes as usize);
-                credit.has_partition_actors = handler.as_ref().is_some_and(|it| it.handling().per_partition);
+                credit.has_partition_actors =
+                    handler.as_ref().is_some_and(|it| it.handling().mode.is_per_partition());
                 let name = streams.add(topics.name(), index, credit);
                 let place = match handler {
                     Some(handler) => {

@@ -176,7 +176,7 @@ impl Parts {
     fn dead_letters(&self, handling: &Handling) -> Option<DeadLetters> {
         // An offset that the application stores itself would pass an unstored letter. With transactions, none skips records.
         let may_store_offsets =
-            handling.per_partition || self.listener.is_some() || !self.commits_automatically();
+            handling.mode.is_per_partition() || self.listener.is_some() || !self.commits_automatically();
         let waits = may_store_offsets && self.writing.transactions.is_none();
         let (group, id) = (&self.config.group_id, self.consumer_id.as_str());
         self.writing.has_letters.then(|| DeadLetters::of_member(&self.writing.output, waits, group, id))

@@ -13,7 +13,7 @@ use kafka_troupe_proto::Then;
 use tokio::time::timeout;
 
 use super::{ConsumerSystem, Parts};
-use crate::actors::stream_queue::{Failure, Handling, Letter, Skipped, StreamQueue};
+use crate::actors::stream_queue::{Destination, Failure, Handling, Letter, Skipped, StreamQueue};
 use crate::clients::brokers::MEMORY;
 use crate::data::record::{ReadOptions, Record};
 use crate::data::registry::{Blocker, OwnedPartition, Rejection};
@@ -63,7 +63,7 @@ async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<bool, Stri
     };
     let Rejection { blocker, topic, is_letter } = rejection;
     let offset = blocker.offsets.start;
-    let is_alone = !claim.is_transactional() && (is_letter || !handling.may_summarise());
+    let is_alone = !claim.is_transactional() && (is_letter || !handling.mode.may_summarise());
     // an earlier output of the same record was rejected too
     if is_alone && !is_letter && claim.omits(offset).is_some() {
         claim.drop_rejected_output(offset);
@@ -76,7 +76,7 @@ async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<bool, Stri
         (Then::Skip, _) => None,
         (Then::DeadLetter(to), Some(letters)) if !is_letter || *to != topic => {
             let (destination, record) =
-                (handling.destination(&letters, Arc::clone(to)), read(parts, claim, offset).await?);
+                (Destination::new(handling, &letters, Arc::clone(to)), read(parts, claim, offset).await?);
             Some(destination.letter(&record, &failure, &queue).map_err(|it| it.to_string())?)
         }
         _ => return Ok(false),

@@ -9,8 +9,9 @@ use std::task::{Context as Task, Poll};
 use actix::prelude::*;
 use pin_project_lite::pin_project;
 
-use crate::actors::stream_queue::panic_error;
-use crate::data::record::{HandlerError, HandlerResult};
+use crate::actors::stream_queue::{HandlerFactory, Handling, panic_error};
+use crate::data::record::decoder::Decoder;
+use crate::data::record::{HandlerError, HandlerResult, Record};
 
 /// Each call keeps the function alive.
 #[expect(clippy::redundant_allocation, reason = "a call would otherwise count in an atomic of all streams")]
@@ -41,6 +42,65 @@ where
     }
 }
 
+/// The handler for a function whose calls neither overlap nor are cancelled, so that all use the same memory.
+pub(super) fn in_place<D: Decoder, E: Into<HandlerError>>(
+    decoder: D,
+    handling: Handling,
+    function: impl AsyncFn(Record<D::Output>) -> Result<(), E> + Send + Sync + 'static,
+) -> HandlerFactory {
+    let make = Function::factory(function);
+    HandlerFactory::sequential(decoder, handling, move || {
+        let Function(function) = make();
+        let begin = move |record| {
+            let function = Rc::clone(&function);
+            Caught { call: async move { function(record).await.map_err(Into::<HandlerError>::into) } }
+        };
+        InPlace { begin, call: Box::pin(None) }
+    })
+}
+
+struct InPlace<B, C> {
+    begin: B,
+    call: Pin<Box<Option<C>>>,
+}
+
+impl<B: Unpin + 'static, C: 'static> Actor for InPlace<B, C> {
+    type Context = Context<Self>;
+}
+
+impl<T: 'static, B, C> Handler<Record<T>> for InPlace<B, C>
+where
+    B: Fn(Record<T>) -> C + Unpin + 'static,
+    C: Future<Output = HandlerResult> + 'static,
+{
+    type Result = ResponseActFuture<Self, HandlerResult>;
+
+    #[inline(always)]
+    fn handle(&mut self, record: Record<T>, _: &mut Context<Self>) -> Self::Result {
+        self.call.set(Some((self.begin)(record)));
+        Box::pin(CurrentCall)
+    }
+}
+
+/// Polls the call that its actor holds. It has no size, so its box allocates nothing.
+struct CurrentCall;
+
+impl<B: Unpin + 'static, C: Future<Output = HandlerResult> + 'static> ActorFuture<InPlace<B, C>>
+    for CurrentCall
+{
+    type Output = HandlerResult;
+
+    #[inline(always)]
+    fn poll(
+        self: Pin<&mut Self>,
+        act: &mut InPlace<B, C>,
+        _: &mut Context<InPlace<B, C>>,
+        task: &mut Task<'_>,
+    ) -> Poll<HandlerResult> {
+        act.call.as_mut().as_pin_mut().expect("the handler has begun the call").poll(task)
+    }
+}
+
 pin_project! {
     /// A call whose panic is its error. A new actor would have the same closure, and the end of this one would cancel the
     /// other calls.
@@ -53,6 +113,7 @@ pin_project! {
 impl<F: Future<Output = HandlerResult>> Future for Caught<F> {
     type Output = HandlerResult;
 
+    #[inline(always)]
     fn poll(self: Pin<&mut Self>, task: &mut Task<'_>) -> Poll<HandlerResult> {
         catch_unwind(AssertUnwindSafe(|| self.project().call.poll(task)))
             .unwrap_or_else(|panic| Poll::Ready(Err(panic_error("handler", &*panic))))

@@ -47,7 +47,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::group::{FailurePolicy, Gather, InFlight};
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
-use crate::actors::stream_queue::{Attach, HandlerFactory, Handling};
+use crate::actors::stream_queue::{Attach, HandlerFactory, Handling, Mode};
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{Gathered, HandlerError, Record};
@@ -67,6 +67,8 @@ pub struct Subscription<D = Undecoded> {
     streams: u32,
     decoder: D,
     handling: Handling,
+    in_flight: InFlight,
+    flush_after: Option<Duration>,
 }
 
 impl<D> fmt::Debug for Subscription<D> {
@@ -91,7 +93,14 @@ impl Subscription {
     }
 
     fn of(topics: Topics) -> Self {
-        Self { topics, streams: 1, decoder: Undecoded, handling: Handling::default() }
+        Self {
+            topics,
+            streams: 1,
+            decoder: Undecoded,
+            handling: Handling::default(),
+            in_flight: InFlight::one(),
+            flush_after: None,
+        }
     }
 }
 
@@ -105,8 +114,8 @@ impl<D: Decoder> Subscription<D> {
 
     /// Sets the decoder. By default, the handler receives undecoded records.
     pub fn decoder<E: Decoder>(self, decoder: E) -> Subscription<E> {
-        let Self { topics, streams, handling, .. } = self;
-        Subscription { topics, streams, decoder, handling }
+        let Self { topics, streams, handling, in_flight, flush_after, .. } = self;
+        Subscription { topics, streams, decoder, handling, in_flight, flush_after }
     }
 
     /// Sets the policy for records that fail to be handled or decoded.
@@ -130,10 +139,10 @@ impl<D: Decoder> Subscription<D> {
     }
 
     /// Sets how many records a stream's handler processes concurrently (default [`InFlight::one`]). This helps async
-    /// handlers and actors behind a mailbox; [`InFlight`] describes the effect on ordering. Batches are always handled
-    /// one at a time, and `start` rejects a batch subscription with a higher limit.
+    /// handlers and actors behind a mailbox; [`InFlight`] describes the effect on ordering. `start` rejects a higher
+    /// limit for batches; gathered ones have [`Gather::in_flight`].
     pub fn in_flight(mut self, in_flight: InFlight) -> Self {
-        self.handling.in_flight = in_flight;
+        self.in_flight = in_flight;
         self
     }
 
@@ -141,8 +150,8 @@ impl<D: Decoder> Subscription<D> {
     /// or decoded from [`ConsumerHandle::decoded_streams`](crate::ConsumerHandle::decoded_streams). The failure policy,
     /// the timeout and the in-flight limit do not apply, and setting one logs a warning.
     pub fn pull(self) -> Subscribed {
-        let Self { topics, streams, decoder, handling } = self;
-        if handling.has_policy || handling.timeout.is_some() || !handling.in_flight.is_one() {
+        let Self { topics, streams, decoder, handling, in_flight, .. } = self;
+        if handling.has_policy || handling.timeout.is_some() || !in_flight.is_one() {
             tracing::warn!(%topics, "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use handle_async");
         }
         let decoder: Arc<dyn Decoder<Output = D::Output>> = Arc::new(decoder);
@@ -161,9 +170,8 @@ impl<D: Decoder> Subscription<D> {
         H: Actor<Context = Context<H>> + Handler<Record<D::Output>>,
         <H as Handler<Record<D::Output>>>::Result: 'static,
     {
-        let Self { topics, streams, decoder, handling } = self;
-        let handler = Some(HandlerFactory::one_by_one(decoder, handling, make));
-        Subscribed { topics, streams, handler, decoder: None }
+        let mode = if self.in_flight.is_one() { Mode::Sequential } else { Mode::Concurrent(self.in_flight) };
+        self.in_mode(mode, |decoder, handling| HandlerFactory::one_by_one(decoder, handling, make))
     }
 
     /// Handles batches of at most `most` records of one partition, with actors created as in [`handle`](Self::handle).
@@ -175,9 +183,9 @@ impl<D: Decoder> Subscription<D> {
         H: Actor<Context = Context<H>> + Handler<RecordBatch<D::Output>>,
         <H as Handler<RecordBatch<D::Output>>>::Result: 'static,
     {
-        let Self { topics, streams, decoder, handling } = self;
-        let handler = Some(HandlerFactory::in_batches(decoder, most, handling, make));
-        Subscribed { topics, streams, handler, decoder: None }
+        self.in_mode(Mode::Batches, |decoder, handling| {
+            HandlerFactory::in_batches(decoder, most, handling, make)
+        })
     }
 
     /// Handles each record with an async closure or function, under the same ordering, failure policy and metrics as an
@@ -200,6 +208,11 @@ impl<D: Decoder> Subscription<D> {
         self,
         handler: impl AsyncFn(Record<D::Output>) -> Result<(), E> + Send + Sync + 'static,
     ) -> Subscribed {
+        if self.in_flight.is_one() && self.handling.timeout.is_none() {
+            return self.in_mode(Mode::Sequential, |decoder, handling| {
+                function::in_place(decoder, handling, handler)
+            });
+        }
         self.handle(Function::factory(handler))
     }
 
@@ -214,7 +227,8 @@ impl<D: Decoder> Subscription<D> {
     }
 
     /// Gathers the records of all partitions of a stream into batches, and handles them with actors created as in
-    /// [`handle`](Self::handle). The handler has one batch while the next gathers. A revocation or a shutdown delivers
+    /// [`handle`](Self::handle). The handler has one batch, or [several](Gather::in_flight), while the next gathers.
+    /// A revocation or a shutdown delivers
     /// the gathered records at once, within `troupe.drain.timeout.ms`.
     ///
     /// `Ok` acknowledges the whole batch. After an error nothing is acknowledged, so store a batch in one transaction, or
@@ -237,9 +251,9 @@ impl<D: Decoder> Subscription<D> {
         H: Actor<Context = Context<H>> + Handler<Gathered<D::Output>>,
         <H as Handler<Gathered<D::Output>>>::Result: 'static,
     {
-        let Self { topics, streams, decoder, handling } = self;
-        let handler = Some(HandlerFactory::gathered(decoder, gather, handling, make));
-        Subscribed { topics, streams, handler, decoder: None }
+        self.in_mode(Mode::Gathered(gather), |decoder, handling| {
+            HandlerFactory::gathered(decoder, gather, handling, make)
+        })
     }
 
     /// Gathers the records of all partitions of a stream into batches, and handles them with an async closure or function,
@@ -308,9 +322,7 @@ impl<D: Decoder> Subscription<D> {
         A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
         <A as Handler<Record<D::Output>>>::Result: 'static,
     {
-        let Self { topics, streams, decoder, handling } = self;
-        let handler = Some(HandlerFactory::attached(decoder, handling, actor));
-        Subscribed { topics, streams, handler, decoder: None }
+        self.in_mode(Mode::Attached, |decoder, handling| HandlerFactory::attached(decoder, handling, actor))
     }
 
     /// Sends each record to the mailbox of an existing actor, which may run on any thread and serve other senders. A
@@ -336,5 +348,12 @@ impl<D: Decoder> Subscription<D> {
     {
         self.handling.uncancellable = true;
         self.handle_batches(most, move || Forward(recipient.clone()))
+    }
+
+    /// Completes the subscription with a handler.
+    fn in_mode(self, mode: Mode, handler: impl FnOnce(D, Handling) -> HandlerFactory) -> Subscribed {
+        let Self { topics, streams, decoder, handling, in_flight, flush_after } = self;
+        let handling = Handling { mode, refusal: mode.refusal(in_flight, flush_after), ..handling };
+        Subscribed { topics, streams, handler: Some(handler(decoder, handling)), decoder: None }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix::prelude::*;
 
 use super::{Subscribed, Subscription};
-use crate::actors::stream_queue::{Flush, HandlerFactory, PartitionClaim};
+use crate::actors::stream_queue::{Flush, HandlerFactory, Mode, PartitionClaim};
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, Record};
 
@@ -32,19 +32,14 @@ impl<D: Decoder> Subscription<D> {
         <H as Handler<Record<D::Output>>>::Result: 'static,
         <H as Handler<Flush>>::Result: 'static,
     {
-        let Self { topics, streams, decoder, handling } = self;
-        Subscribed {
-            topics,
-            streams,
-            handler: Some(HandlerFactory::per_partition(decoder, handling, load)),
-            decoder: None,
-        }
+        let mode = Mode::PerPartition { flush_after: self.flush_after };
+        self.in_mode(mode, |decoder, handling| HandlerFactory::per_partition(decoder, handling, load))
     }
 
     /// Sets how long a record may stay [deferred](PartitionClaim::defer) before its partition's actor receives [`Flush`]
     /// (default 60 s). This bounds the work that a crash repeats, and the wait of an offset reset.
     pub fn flush_after(mut self, age: Duration) -> Self {
-        self.handling.flush_after = Some(age);
+        self.flush_after = Some(age);
         self
     }
 }

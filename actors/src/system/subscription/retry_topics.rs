@@ -5,6 +5,7 @@ use std::time::Duration;
 use kafka_troupe_proto::producer::{TOPIC_NAME_RULE, is_topic_name};
 
 use super::subscribed::{Subscribed, Topics, dead_letter_topics};
+use crate::actors::stream_queue::Mode;
 
 const LONGEST_DELAY: Duration = Duration::from_secs(365 * 24 * 3_600);
 
@@ -21,10 +22,12 @@ pub(crate) fn subscribe(all: &mut Vec<Subscribed>) -> Result<(), String> {
                 () if topics.name().is_none() => {
                     "a topic filter cannot be combined with it; subscribe to each topic by name"
                 }
-                () if handling.per_partition => {
+                () if handling.mode.is_per_partition() => {
                     "a retried record would reach another actor than that of its partition; use a dead-letter topic"
                 }
-                () if handling.in_flight.is_by_key() && !policy.allows_reordering() => {
+                () if matches!(handling.mode, Mode::Concurrent(limit) if limit.is_by_key())
+                    && !policy.allows_reordering() =>
+                {
                     "it breaks the order that by_key keeps; remove it, or accept that with FailurePolicy::allow_reordering"
                 }
                 () if !is_topic_name(topic) => TOPIC_NAME_RULE,

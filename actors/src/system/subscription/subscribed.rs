@@ -8,7 +8,7 @@ use kafka_troupe_proto::Then;
 use kafka_troupe_proto::zk::registration::Subscription;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
-use crate::actors::stream_queue::HandlerFactory;
+use crate::actors::stream_queue::{HandlerFactory, Mode};
 
 /// A complete [`Subscription`](crate::Subscription), which has a handler or is pulled.
 #[derive(Debug)]
@@ -64,15 +64,8 @@ pub(crate) fn check(all: &[Subscribed]) -> Result<(), String> {
     }
     for (index, Subscribed { topics, streams, handler, .. }) in all.iter().enumerate() {
         let handling = handler.as_ref().map(HandlerFactory::handling);
-        if handling.is_some_and(|handling| handling.batched && !handling.in_flight.is_one()) {
-            return Err(format!(
-                "{topics}: a batch handler cannot have several batches in flight; remove in_flight"
-            ));
-        }
-        if handling.is_some_and(|handling| handling.attached && !handling.in_flight.is_one()) {
-            return Err(format!(
-                "{topics}: attach_to delivers one record at a time; remove in_flight, or use send_to"
-            ));
+        if let Some(why) = handling.and_then(|handling| handling.refusal) {
+            return Err(format!("{topics}: {why}"));
         }
         if handling.is_some_and(|handling| handling.timeout.is_some_and(|limit| limit.is_zero())) {
             return Err(format!(
@@ -85,32 +78,10 @@ pub(crate) fn check(all: &[Subscribed]) -> Result<(), String> {
                  use handle or attach_to with an actor that returns ResponseFuture or ResponseActFuture"
             ));
         }
-        if handling.is_some_and(|handling| handling.per_partition && !handling.in_flight.is_one()) {
-            return Err(format!(
-                "{topics}: a partition's actor gets one record at a time, and the partitions already run side by \
-                 side; remove in_flight"
-            ));
-        }
-        if handling.is_some_and(|handling| handling.flush_after.is_some() && !handling.per_partition) {
-            return Err(format!(
-                "{topics}: only a partition's actor is flushed; remove flush_after, or use handle_partitions"
-            ));
-        }
-        if handling.is_some_and(|handling| handling.flush_after.is_some_and(|age| age.is_zero())) {
-            return Err(format!(
-                "{topics}: flush_after is zero; set a longer time, or store each record instead of deferring it"
-            ));
-        }
         if handling.is_some_and(|handling| *handling.on_failure.on_rejection() == Then::StopStream) {
             return Err(format!(
                 "{topics}: rejected output stops only its own partition; pass Then::StopPartition, Skip or DeadLetter \
                  to rejected_output"
-            ));
-        }
-        let gather = handling.and_then(|handling| handling.gather);
-        if gather.is_some_and(|gather| gather.most_records() == 0 || gather.most_bytes() == 0) {
-            return Err(format!(
-                "{topics}: a batch of 0 records or 0 bytes holds nothing; give Gather::records and bytes at least 1"
             ));
         }
         if *streams == 0 {
@@ -128,6 +99,21 @@ pub(crate) fn check(all: &[Subscribed]) -> Result<(), String> {
     }
     // other members normalize the filter again, and none can rebalance if the result does not compile
     registered(all).topic_filter().transpose().map_err(|error| error.to_string())?;
+    Ok(())
+}
+
+/// Checks that the subscriptions work with `troupe.exactly.once`. A retried batch could enclose another of its partition,
+/// and a transaction would then take only a part of its output.
+pub(crate) fn check_transactional(all: &[Subscribed]) -> Result<(), String> {
+    for Subscribed { topics, handler, .. } in all {
+        if let Some(Mode::Gathered(gather)) = handler.as_ref().map(|it| it.handling().mode)
+            && gather.allows_reordering()
+        {
+            return Err(format!(
+                "{topics}: troupe.exactly.once commits a partition's batches in order; remove Gather::allow_reordering"
+            ));
+        }
+    }
     Ok(())
 }
 

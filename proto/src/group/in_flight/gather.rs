@@ -16,12 +16,20 @@ pub struct Gather {
     records: usize,
     bytes: usize,
     wait: Duration,
+    in_flight: usize,
+    reorders: bool,
 }
 
 impl Gather {
     /// Gathers up to `most` records, which must be at least 1. By default a batch also ends at 8 MiB and after 100 ms.
     pub const fn records(most: usize) -> Self {
-        Self { records: most, bytes: 8 << 20, wait: Duration::from_millis(100) }
+        Self {
+            records: most,
+            bytes: 8 << 20,
+            wait: Duration::from_millis(100),
+            in_flight: 1,
+            reorders: false,
+        }
     }
 
     /// Limits the keys, values and headers of a batch to `most` bytes (default 8 MiB), which must be at least 1. A larger
@@ -34,6 +42,29 @@ impl Gather {
     /// while the handler is busy with the previous one.
     pub const fn wait(self, longest: Duration) -> Self {
         Self { wait: longest, ..self }
+    }
+
+    /// Lets the handler have up to `batches` at once (default 1; 0 counts as 1). No two of them share a partition, so each
+    /// partition stays in order, and a stream needs at least that many partitions to use them all.
+    pub const fn in_flight(self, batches: usize) -> Self {
+        Self { in_flight: if batches == 0 { 1 } else { batches }, ..self }
+    }
+
+    /// Lets the batches [in flight](Self::in_flight) share partitions, so a later record may be stored before an earlier
+    /// one. Commits stop at the first unfinished batch, and a restart repeats those after it. The start refuses this with
+    /// `troupe.exactly.once`.
+    pub const fn allow_reordering(self) -> Self {
+        Self { reorders: true, ..self }
+    }
+
+    /// The most batches that the handler has at once, at least 1.
+    pub const fn most_in_flight(&self) -> usize {
+        self.in_flight
+    }
+
+    /// Whether two batches in flight can share a partition.
+    pub const fn allows_reordering(&self) -> bool {
+        self.reorders && self.in_flight > 1
     }
 
     /// The most records in a batch.

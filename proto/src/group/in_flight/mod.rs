@@ -1,12 +1,15 @@
 //! Concurrent handling of a stream's records: the limit, the order, and the offset that may be acknowledged.
 
 mod gather;
+mod tracker;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasherDefault, DefaultHasher, Hasher};
 
 use crate::TopicPartition;
 pub use gather::Gather;
+pub use tracker::OffsetTracker;
 
 /// How many records the handler of one stream has at once; one by default. The same number limits the records of each
 /// partition that are *in flight*: with the handler, or waiting for a retry or a dead letter. A partition whose records
@@ -79,77 +82,18 @@ impl InFlight {
 
     /// Returns a record's lane, or `None` if it is unordered. The records of a lane are handled one at a time.
     /// Different keys may share a lane.
+    #[inline]
     pub fn lane(&self, partition: &TopicPartition, key: Option<&[u8]>) -> Option<u64> {
         let key = key.filter(|_| self.by_key)?;
         let mut lane = DefaultHasher::new();
-        (&partition.topic, partition.partition, key).hash(&mut lane);
-        Some(lane.finish())
+        lane.write(key);
+        Some(lane.finish() ^ partition.partition as u64)
     }
 }
 
 impl Default for InFlight {
     fn default() -> Self {
         Self::one()
-    }
-}
-
-/// Tracks the acknowledged offset of a partition whose records start in order and finish in any order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OffsetTracker {
-    reached: i64,
-    /// The number of records taken.
-    taken: u64,
-    /// For each unfinished offset, how many records were taken before it.
-    unfinished: BTreeMap<i64, u64>,
-}
-
-impl OffsetTracker {
-    /// Creates a tracker in which all records before `position` count as handled.
-    pub const fn new(position: i64) -> Self {
-        Self { reached: position, taken: 0, unfinished: BTreeMap::new() }
-    }
-
-    /// Marks `offset` as unfinished, and any gap before it as needing no handling. Does nothing and returns `false` if
-    /// `offset` is below [`reached`](Self::reached).
-    pub fn take(&mut self, offset: i64) -> bool {
-        let is_next = offset >= self.reached;
-        if is_next {
-            self.reached = offset + 1;
-            self.unfinished.insert(offset, self.taken);
-            self.taken += 1;
-        }
-        is_next
-    }
-
-    /// Advances to `next` over offsets that need no handling: control records, aborted records and compaction gaps.
-    pub fn pass(&mut self, next: i64) {
-        self.reached = self.reached.max(next);
-    }
-
-    /// Marks a record as finished. Returns `false` if it was not in flight.
-    pub fn finish(&mut self, offset: i64) -> bool {
-        self.unfinished.remove(&offset).is_some()
-    }
-
-    /// The first unfinished offset, or [`reached`](Self::reached) if there is none.
-    pub fn acked(&self) -> i64 {
-        self.unfinished.first_key_value().map_or(self.reached, |(offset, _)| *offset)
-    }
-
-    /// How many of the taken records lie before [`acked`](Self::acked).
-    #[doc(hidden)]
-    pub fn acked_records(&self) -> u64 {
-        self.unfinished.first_key_value().map_or(self.taken, |(_, before)| *before)
-    }
-
-    /// The next offset to be taken.
-    pub const fn reached(&self) -> i64 {
-        self.reached
-    }
-
-    /// The number of unfinished records.
-    pub fn unfinished(&self) -> usize {
-        self.unfinished.len()
     }
 }
 
@@ -162,14 +106,19 @@ pub struct Lanes<R> {
     most: usize,
     in_flight: usize,
     /// The waiting records of each lane that has a record in flight.
-    busy: BTreeMap<u64, VecDeque<R>>,
+    busy: HashMap<u64, VecDeque<R>, BuildHasherDefault<LaneHasher>>,
     waiting: usize,
 }
 
 impl<R> Lanes<R> {
     /// Creates empty lanes with the given limit.
     pub const fn new(limit: InFlight) -> Self {
-        Self { most: limit.most, in_flight: 0, busy: BTreeMap::new(), waiting: 0 }
+        Self {
+            most: limit.most,
+            in_flight: 0,
+            busy: HashMap::with_hasher(BuildHasherDefault::new()),
+            waiting: 0,
+        }
     }
 
     /// Whether another record may be [taken](Self::take). At most four times the limit may wait in lanes.
@@ -185,13 +134,27 @@ impl<R> Lanes<R> {
 
     /// Returns `record` if it may start now, or else queues it in its lane. Check [`has_room`](Self::has_room) first.
     pub fn take(&mut self, lane: Option<u64>, record: R) -> Option<R> {
-        if let Some(lane) = lane {
-            if let Some(behind) = self.busy.get_mut(&lane) {
-                behind.push_back(record);
+        self.take_or(lane, record, |_| {})
+    }
+
+    /// Like [`take`](Self::take), and calls `before_waiting` with a record that is queued.
+    #[doc(hidden)]
+    #[inline]
+    pub fn take_or(
+        &mut self,
+        lane: Option<u64>,
+        mut record: R,
+        before_waiting: impl FnOnce(&mut R),
+    ) -> Option<R> {
+        match lane.map(|lane| self.busy.entry(lane)) {
+            Some(Entry::Occupied(behind)) => {
+                before_waiting(&mut record);
+                behind.into_mut().push_back(record);
                 self.waiting += 1;
                 return None;
             }
-            self.busy.insert(lane, VecDeque::new());
+            Some(Entry::Vacant(free)) => _ = free.insert(VecDeque::new()),
+            None => {}
         }
         self.in_flight += 1;
         Some(record)
@@ -199,12 +162,12 @@ impl<R> Lanes<R> {
 
     /// Finishes a record of `lane`, and returns the waiting record that starts in its place.
     pub fn finish(&mut self, lane: Option<u64>) -> Option<R> {
-        if let Some(lane) = lane {
-            if let Some(next) = self.busy.get_mut(&lane).and_then(VecDeque::pop_front) {
+        if let Some(Entry::Occupied(mut behind)) = lane.map(|lane| self.busy.entry(lane)) {
+            if let Some(next) = behind.get_mut().pop_front() {
                 self.waiting -= 1;
                 return Some(next);
             }
-            self.busy.remove(&lane);
+            behind.remove();
         }
         self.in_flight -= 1;
         None
@@ -230,6 +193,26 @@ impl<R> Lanes<R> {
     /// The number of records that wait in a lane.
     pub const fn waiting(&self) -> usize {
         self.waiting
+    }
+}
+
+/// A lane is a hash already. This hasher has no seed, so the order of the lanes is the same in every run.
+#[derive(Default)]
+struct LaneHasher(u64);
+
+impl Hasher for LaneHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64((*byte).into()));
+    }
+
+    #[inline]
+    fn write_u64(&mut self, lane: u64) {
+        self.0 = (self.0 ^ lane).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    }
+
+    #[inline]
+    fn finish(&self) -> u64 {
+        self.0
     }
 }
 

@@ -79,13 +79,26 @@ impl RawRecord {
 
     /// Returns the part of `payload` that holds this record, and the record with its ranges relative to that part.
     pub fn cut_from(self, payload: &[u8]) -> (Self, &[u8]) {
-        let ranges = || [self.key, self.value, self.headers].into_iter().flatten().map(Range32::range);
+        let mut records = [self];
+        let part = Self::cut_all(&mut records, payload);
+        (records[0], part)
+    }
+
+    /// Like [`cut_from`](Self::cut_from), for records in the order of their batch.
+    #[doc(hidden)]
+    pub fn cut_all<'p>(records: &mut [Self], payload: &'p [u8]) -> &'p [u8] {
+        let mut ranges = records.iter().flat_map(|it| [it.key, it.value, it.headers]).flatten();
+        let Some(first) = ranges.next() else { return &[] };
         // one byte more in front, because no range may end at 0
-        let start = ranges().map(|range| range.start).min().unwrap_or(0).saturating_sub(1);
-        let end = ranges().map(|range| range.end).max().unwrap_or(0);
-        let moved = |it: Option<Range32>| Range32::new(it?.range().start - start, it?.range().end - start);
-        let (key, value, headers) = (moved(self.key), moved(self.value), moved(self.headers));
-        (Self { key, value, headers, ..self }, &payload[start..end])
+        let (start, end) = (first.start.saturating_sub(1), ranges.next_back().unwrap_or(first).end.get());
+        let moved = |it: Option<Range32>| {
+            Some(Range32 { start: it?.start - start, end: NonZeroU32::new(it?.end.get() - start)? })
+        };
+        for record in records {
+            (record.key, record.value, record.headers) =
+                (moved(record.key), moved(record.value), moved(record.headers));
+        }
+        &payload[start as usize..end as usize]
     }
 
     /// Iterates over the headers, given the payload of the record's batch.

@@ -1,6 +1,7 @@
 //! Batches that gather the records of several partitions: when they close, and what ends them early.
 
 mod failures;
+mod several;
 
 use std::sync::Mutex;
 

@@ -198,6 +198,13 @@ impl Application {
         } else if scene.has(ByKey) {
             topic = topic.in_flight(InFlight::by_key(WIDTH));
         }
+        let mut gather = Gather::records(WIDTH);
+        if scene.has(SeveralBatches) {
+            gather = gather.in_flight(super::PARTITIONS);
+        }
+        if scene.has(Reordering) {
+            gather = gather.allow_reordering();
+        }
         let app = move || Arc::clone(&self);
         match () {
             () if scene.has(Pull) => topic.pull(),
@@ -206,10 +213,9 @@ impl Application {
                 .handle_partitions(async move |claim| summing::load(app(), claim).await),
             () if scene.has(Batches) => topic
                 .handle_batches_async(WIDTH, async move |it| app().call(it.records().collect(), false).await),
-            () if scene.has(GatheredBatches) => topic
-                .handle_gathered_async(Gather::records(WIDTH), async move |it| {
-                    app().call(it.to_vec(), false).await
-                }),
+            () if scene.has(GatheredBatches) => {
+                topic.handle_gathered_async(gather, async move |it| app().call(it.to_vec(), false).await)
+            }
             () if scene.has(StreamActor) || (!scene.has(Closure) && scene.chance.once_in(2)) => {
                 topic.handle(move || Worker(app()))
             }

@@ -40,6 +40,10 @@ pub enum Choice {
     SettledRejections,
     /// Each call writes to another cluster through a `Producer`.
     SecondCluster,
+    /// Several gathered batches are in flight.
+    SeveralBatches,
+    /// Those batches may share a partition.
+    Reordering,
 
     SlowCalls,
     HungCalls,
@@ -90,7 +94,10 @@ pub const FAULTS: &[Choice] = &[
     LetterOutages,
 ];
 /// These have their own source of chance, so that a seed without them keeps its run.
-const DRAWN_APART: &[Choice] = &[SettledRejections, SecondCluster, NarrowLink, LetterOutages];
+const DRAWN_APART: &[Choice] =
+    &[SettledRejections, SecondCluster, NarrowLink, LetterOutages, SeveralBatches, Reordering];
+/// Features that are drawn after the faults, for the same reason.
+const DRAWN_LAST: &[Choice] = &[SeveralBatches, Reordering];
 
 impl Choice {
     /// The choice without which this one cannot be made.
@@ -99,6 +106,8 @@ impl Choice {
             Deferral | StartAt => Some(PartitionActor),
             SlowWrites | RejectedWrites | NarrowLink | SettledRejections => Some(Emits),
             LetterOutages => Some(DeadLetter),
+            SeveralBatches => Some(GatheredBatches),
+            Reordering => Some(SeveralBatches),
             Timers => Some(Deferral),
             ExplicitAcks => Some(Pull),
             Aborts => Some(Transactions),
@@ -114,6 +123,7 @@ impl Choice {
                 StopPartition | StopStream | Skip | DeadLetter | Timeouts | FailingCalls | PanickingCalls,
             )
             | (Pull | PartitionActor | NoPolicy, RetryTopics)
+            | (Transactions, Reordering)
             | (Pull | NoPolicy, SettledRejections) => true,
             _ => self != other && [WAYS, POLICIES].iter().any(|it| it.contains(&self) && it.contains(&other)),
         }
@@ -131,7 +141,7 @@ pub fn draw(chance: &Chance, apart: Option<&Chance>) -> BTreeSet<Choice> {
     let way = chance.one_of(&[WAYS, &[PartitionActor; 3]].concat()).unwrap_or(Closure);
     let policy = chance.one_of(POLICIES).filter(|it| it.goes_with(way)).unwrap_or(NoPolicy);
     let mut chosen = BTreeSet::from([way, policy]);
-    for &choice in FEATURES.iter().chain(FAULTS) {
+    for &choice in FEATURES.iter().chain(FAULTS).chain(DRAWN_LAST) {
         let is_drawn = match choice {
             Emits | Deferral => !chance.once_in(4),
             _ if DRAWN_APART.contains(&choice) => apart.is_some_and(|it| {
@@ -149,7 +159,7 @@ pub fn draw(chance: &Chance, apart: Option<&Chance>) -> BTreeSet<Choice> {
 
 /// The supported pairs of choices that have met in none of these runs.
 pub fn unmet_pairs(runs: &[BTreeSet<Choice>]) -> Vec<(Choice, Choice)> {
-    let all = [WAYS, POLICIES, FEATURES, FAULTS].concat();
+    let all = [WAYS, POLICIES, FEATURES, FAULTS, DRAWN_LAST].concat();
     let pairs = all.iter().flat_map(|one| all.iter().map(move |other| (*one, *other)));
     let supported = pairs.filter(|(one, other)| one < other && one.goes_with(*other));
     supported.filter(|(one, other)| !runs.iter().any(|it| it.contains(one) && it.contains(other))).collect()

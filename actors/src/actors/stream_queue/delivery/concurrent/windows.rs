@@ -1,0 +1,192 @@
+//! Decides which records may start. Each partition has its own window, so that its retries take no room from others,
+//! and the handler has at most one window of records at a time. A lane is a number derived from the key.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::{InFlight, Lanes};
+use slab::Slab;
+
+use super::taken::Taken;
+use crate::actors::stream_queue::delivery::in_flight::{Extent, Load, Memory, Origin};
+use crate::actors::stream_queue::queue::turn::Wait;
+use crate::data::registry::OwnedPartition;
+
+pub(super) struct Windows {
+    limit: InFlight,
+    /// The windows that have records, and the current one.
+    windows: Slab<Window>,
+    /// By partition and not by claim: a key also waits for its record of an earlier claim.
+    keys: BTreeMap<TopicPartition, usize>,
+    /// The window of the partition that has had the last turn.
+    current: usize,
+    /// Records that begin when the handler has room.
+    ready: VecDeque<Box<Taken>>,
+    memory: Memory,
+}
+
+struct Window {
+    lanes: Lanes<Box<Taken>>,
+    unanswered: usize,
+    load: Load,
+    /// Where the records that wait in `lanes` come from.
+    source: (Arc<OwnedPartition>, Origin),
+    /// The partition sits out its turns until the window has room.
+    waits: Vec<Wait>,
+    /// Above this load, only a review ends the waits. A turn for each finished record would decode its batch each time.
+    resume_at: usize,
+}
+
+impl Window {
+    #[inline]
+    fn has_room(&self, memory: &Memory) -> bool {
+        self.lanes.in_flight() == 0 || (self.lanes.has_place() && memory.admits(self.load))
+    }
+
+    fn take_waiting(&mut self, memory: &mut Memory) -> Vec<Extent> {
+        if self.lanes.waiting() == 0 {
+            return Vec::new();
+        }
+        let waiting = self.lanes.take_waiting();
+        let weight: usize = waiting.iter().map(|taken| taken.weight).sum();
+        memory.change(&mut self.load, |load| load.held -= weight);
+        waiting.iter().map(|taken| taken.extent()).collect()
+    }
+}
+
+impl Windows {
+    pub(super) fn new(limit: InFlight, memory: Memory) -> Self {
+        Self {
+            limit,
+            windows: Slab::new(),
+            keys: BTreeMap::new(),
+            current: 0,
+            ready: VecDeque::new(),
+            memory,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.memory.is_empty()
+    }
+
+    /// Makes a claim's window the current one. Removes and returns its waiting records of another origin.
+    pub(super) fn begin_turn(&mut self, claim: &Arc<OwnedPartition>, origin: Origin) -> Vec<Extent> {
+        self.remove_if_empty(self.current);
+        let source = || (Arc::clone(claim), origin);
+        self.current = *self.keys.entry(claim.topic_partition.clone()).or_insert_with(|| {
+            let (lanes, load) = (Lanes::new(self.limit), Load::default());
+            self.windows.insert(Window {
+                lanes,
+                unanswered: 0,
+                load,
+                source: source(),
+                waits: Vec::new(),
+                resume_at: 0,
+            })
+        });
+        let window = &mut self.windows[self.current];
+        let (_, earlier) = std::mem::replace(&mut window.source, source());
+        if earlier == origin { Vec::new() } else { window.take_waiting(&mut self.memory) }
+    }
+
+    fn remove_if_empty(&mut self, key: usize) {
+        if self.windows.get(key).is_some_and(|window| window.lanes.in_flight() == 0) {
+            self.keys.remove(&self.windows.remove(key).source.0.topic_partition);
+        }
+    }
+
+    pub(super) fn current(&self) -> usize {
+        self.current
+    }
+
+    /// Whether the current window can take a record.
+    #[inline]
+    pub(super) fn has_room(&self) -> bool {
+        self.windows[self.current].has_room(&self.memory)
+    }
+
+    /// Whether the handler's next answer for the current window may make room in it.
+    pub(super) fn expects_room(&self) -> bool {
+        let window = &self.windows[self.current];
+        window.unanswered > 0 && self.memory.admits(window.load)
+    }
+
+    /// Holds `wait` until the current window has room.
+    pub(super) fn wait_for_room(&mut self, wait: Option<Wait>) {
+        let window = &mut self.windows[self.current];
+        window.resume_at = if self.memory.admits(window.load) { usize::MAX } else { window.load.held / 2 };
+        window.waits.extend(wait);
+    }
+
+    /// Adds a record to its window. Returns it unless it waits behind another of its key.
+    #[inline]
+    pub(super) fn take(&mut self, taken: Box<Taken>) -> Option<Box<Taken>> {
+        let window = &mut self.windows[taken.window];
+        self.memory.change(&mut window.load, |load| load.held += taken.weight);
+        window.lanes.take_or(taken.lane, taken, |waiting| waiting.renew())
+    }
+
+    /// Removes a record from its window, and makes the next one of its key ready.
+    #[inline]
+    pub(super) fn finish(&mut self, taken: &Taken) {
+        let window = &mut self.windows[taken.window];
+        self.memory.change(&mut window.load, |load| load.held -= taken.weight);
+        if let Some(next) = window.lanes.finish(taken.lane) {
+            self.ready.push_back(next);
+        }
+        if !window.waits.is_empty() && window.load.held <= window.resume_at && window.has_room(&self.memory) {
+            window.waits.clear();
+        }
+        if taken.window != self.current {
+            self.remove_if_empty(taken.window);
+        }
+    }
+
+    /// Ends the waits of the partitions that have room. Removes and returns the waiting records of ended rounds, which
+    /// a hung call would otherwise keep for ever.
+    pub(super) fn review(&mut self) -> Vec<Extent> {
+        self.memory.forget_share();
+        let mut stale = Vec::new();
+        for (_, window) in &mut self.windows {
+            let (claim, origin) = &window.source;
+            if !claim.gate.is_current(origin.round) && !claim.gate.is_draining() {
+                stale.append(&mut window.take_waiting(&mut self.memory));
+            }
+            if !window.waits.is_empty() && window.has_room(&self.memory) {
+                window.waits.clear();
+            }
+        }
+        stale
+    }
+
+    /// The handler is about to get the record.
+    #[inline]
+    pub(super) fn delivered(&mut self, taken: &Taken) {
+        let window = &mut self.windows[taken.window];
+        window.unanswered += 1;
+        self.memory.change(&mut window.load, |load| load.running += taken.weight);
+    }
+
+    #[inline]
+    pub(super) fn answered(&mut self, taken: &Taken) {
+        let window = &mut self.windows[taken.window];
+        window.unanswered -= 1;
+        self.memory.change(&mut window.load, |load| load.running -= taken.weight);
+    }
+
+    pub(super) fn make_ready(&mut self, taken: Box<Taken>) {
+        self.ready.push_back(taken);
+    }
+
+    #[inline]
+    pub(super) fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn next_ready(&mut self) -> Option<Box<Taken>> {
+        self.ready.pop_front()
+    }
+}

@@ -1,0 +1,92 @@
+//! A stream's hold on a partition while it delivers records sequentially.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::clock::Tick;
+use crate::data::lease::LeaseCheck;
+use crate::data::registry::{Gate, OwnedPartition, Round};
+
+/// How often a fenced stream checks its gate while the lease is not renewed.
+pub(crate) const FENCED_RETRY: Duration = Duration::from_millis(20);
+
+/// A wait before a stream continues.
+pub(crate) type Delay = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
+
+/// Waits until a fenced gate is worth checking again. A renewal ends the wait at once, because the first records of a
+/// broker-coordinated member often arrive just before its lease begins.
+#[cold]
+pub(crate) fn while_fenced(partition: &Arc<OwnedPartition>) -> Delay {
+    let partition = Arc::clone(partition);
+    Box::pin(async move {
+        let _ = tokio::time::timeout(FENCED_RETRY, partition.gate.lease_renewed()).await;
+    })
+}
+
+/// Permission to deliver a partition's records, from the first successful [`open`](Self::open) until
+/// [`release`](Self::release) or drop.
+///
+/// One hold covers many records, because entering and leaving the gate are full memory barriers, which cost more than
+/// parsing a record. The gate is still checked before each record (INV-1). Closing the gate waits for the hold to end
+/// (`drained`, INV-2), so a stream releases it as soon as it finds the gate closed, and before it goes idle.
+pub(crate) struct Hold {
+    partition: Arc<OwnedPartition>,
+    /// The round of the chunk being read.
+    round: Round,
+    held: bool,
+    checked: LeaseCheck,
+}
+
+impl Hold {
+    pub(crate) fn new(partition: Arc<OwnedPartition>, round: Round) -> Self {
+        Self { partition, round, held: false, checked: LeaseCheck::default() }
+    }
+
+    /// Checks whether the next record may be delivered. The previous record must have finished.
+    #[inline(always)]
+    pub(crate) fn open(&mut self) -> Gate {
+        if self.is_unchanged() { Gate::Open } else { self.check() }
+    }
+
+    /// Whether the gate is still open, and [`opened_at`](Self::opened_at) is still the time.
+    #[inline(always)]
+    pub(crate) fn is_unchanged(&self) -> bool {
+        self.held && self.partition.gate.is_unchanged(self.round, &self.checked)
+    }
+
+    #[inline(never)]
+    fn check(&mut self) -> Gate {
+        if !self.held {
+            let gate = self.partition.gate.enter(self.round);
+            if gate != Gate::Open {
+                return gate;
+            }
+            self.held = true;
+        }
+        let gate = self.partition.gate.recheck(self.round, &mut self.checked);
+        if gate != Gate::Open {
+            self.release();
+        }
+        gate
+    }
+
+    /// The coarse time at which the gate was last found open. The lease check has read it anyway.
+    #[inline]
+    pub(crate) fn opened_at(&self) -> Tick {
+        self.checked.tick()
+    }
+
+    /// Ends the hold. No record may still be with the handler.
+    pub(crate) fn release(&mut self) {
+        if std::mem::take(&mut self.held) {
+            self.partition.gate.leave();
+        }
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.release();
+    }
+}

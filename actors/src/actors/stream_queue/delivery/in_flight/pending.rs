@@ -1,0 +1,193 @@
+//! The calls and the waits of a driver, each with its records.
+
+use std::sync::Arc;
+use std::task::{Context as Task, Poll, Waker};
+use std::time::Duration;
+
+use actix::prelude::*;
+use futures_util::future::LocalBoxFuture;
+use tokio::time::sleep;
+
+use super::slots::Slots;
+use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::delivery::answer::{Answer, Later};
+use crate::actors::stream_queue::telemetry::handler_span::{self, Spanned};
+use crate::base::clock;
+use crate::data::record::HandlerResult;
+use crate::data::registry::{OwnedPartition, Round};
+
+/// What a record waits for while it is not with the handler.
+pub(crate) enum Awaited {
+    /// A backoff, the lease, the decoder or room for output. The record is delivered afterwards.
+    Time(LocalBoxFuture<'static, ()>),
+    /// The write of the record's letter, if later records must wait for that.
+    Letter(LocalBoxFuture<'static, ()>),
+}
+
+impl Awaited {
+    /// Waits for `event`. A pause or a revocation ends the wait early, because the record holds up others.
+    pub(crate) fn event(
+        event: impl Future<Output = ()> + 'static,
+        claim: &Arc<OwnedPartition>,
+        round: Round,
+    ) -> Self {
+        let claim = Arc::clone(claim);
+        Self::Time(Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = claim.gate.round_ended(round) => {}
+                () = event => {}
+            }
+        }))
+    }
+
+    pub(crate) fn after(delay: Duration, claim: &Arc<OwnedPartition>, round: Round) -> Self {
+        Self::event(sleep(delay), claim, round)
+    }
+
+    /// Waits until the partition's letters are stored, or its claim has ended.
+    pub(super) fn letter(claim: &Arc<OwnedPartition>) -> Self {
+        let claim = Arc::clone(claim);
+        Self::Letter(Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = claim.gate.drain_ended() => {}
+                () = claim.positions.until(|it| !it.with(|outbox| outbox.awaits_letter())) => {}
+            }
+        }))
+    }
+}
+
+/// How a call or a wait has ended.
+pub(crate) enum Outcome {
+    Answer(HandlerResult),
+    Time,
+    Letter,
+}
+
+enum State<H: Actor> {
+    /// The handler's method is running.
+    Calling,
+    /// The call began at this time of the lease's clock.
+    Called(Later<H>, u64),
+    Waiting(Awaited),
+}
+
+/// Calls and waits, each with a `T` that holds its records. Only those that were woken are polled.
+pub(crate) struct Pending<H: Actor, T> {
+    slots: Slots<(T, State<H>)>,
+    handling: Arc<Handling>,
+    calls: usize,
+    /// The slot whose call is being made or polled, which is at fault if the handler ends now.
+    active: Option<usize>,
+}
+
+impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
+    pub(crate) fn new(handling: &Arc<Handling>) -> Self {
+        Self { slots: Slots::default(), handling: Arc::clone(handling), calls: 0, active: None }
+    }
+
+    /// Registers the task to wake when a call or a wait can continue.
+    pub(crate) fn register(&self, task: &Waker) {
+        self.slots.register(task);
+    }
+
+    /// How many calls the handler has not answered yet.
+    pub(crate) fn calls(&self) -> usize {
+        self.calls
+    }
+
+    /// Whether a call or a wait has not been polled yet.
+    pub(crate) fn has_new(&self) -> bool {
+        self.slots.has_new()
+    }
+
+    /// Calls the handler, and returns the result if it has one at once.
+    #[inline]
+    pub(crate) fn call<M>(
+        &mut self,
+        records: T,
+        message: M,
+        act: &mut H,
+        ctx: &mut Context<H>,
+    ) -> Option<(T, HandlerResult)>
+    where
+        M: Message<Result = HandlerResult> + Spanned,
+        H: Handler<M, Result: 'static>,
+    {
+        let (slot, began) = (self.slots.insert((records, State::Calling)), clock::lease_nanos());
+        self.active = Some(slot);
+        let answer = match handler_span::is_wanted() {
+            true => handler_span::in_span(act, message, ctx, &self.handling),
+            false => Answer::of(act.handle(message, ctx), ctx),
+        };
+        self.active = None;
+        match answer {
+            Answer::Now(result) => {
+                self.handling.meter.ended(began);
+                Some((self.slots.take(slot).0, result))
+            }
+            Answer::Later(later) => {
+                let ((_, state), _) = self.slots.get_mut(slot);
+                *state = State::Called(later.within(self.handling.timeout), began);
+                self.slots.poll_soon(slot);
+                self.calls += 1;
+                None
+            }
+        }
+    }
+
+    pub(crate) fn wait(&mut self, records: T, what: Awaited) {
+        let slot = self.slots.insert((records, State::Waiting(what)));
+        self.slots.poll_soon(slot);
+    }
+
+    /// Polls the next call or wait that is new or was woken. Returns `None` if there is none.
+    #[inline]
+    pub(crate) fn poll_next(&mut self, act: &mut H, ctx: &mut Context<H>) -> Option<Poll<(T, Outcome)>> {
+        let slot = self.slots.next_woken()?;
+        let ((_, state), waker) = self.slots.get_mut(slot);
+        let task = &mut Task::from_waker(waker);
+        self.active = Some(slot);
+        let outcome = match state {
+            State::Called(later, began) => later.poll_inline(act, ctx, task).map(|result| {
+                self.handling.meter.ended(*began);
+                self.calls -= 1;
+                Outcome::Answer(result)
+            }),
+            State::Waiting(Awaited::Time(time)) => time.as_mut().poll(task).map(|()| Outcome::Time),
+            State::Waiting(Awaited::Letter(letter)) => letter.as_mut().poll(task).map(|()| Outcome::Letter),
+            State::Calling => Poll::Pending,
+        };
+        self.active = None;
+        Some(outcome.map(|outcome| (self.slots.take(slot).0, outcome)))
+    }
+
+    /// Cancels everything when the handler has ended. Returns the records.
+    pub(crate) fn cancel(&mut self) -> Vec<(T, Part)> {
+        let is_alone = self.slots.len() == 1;
+        let cancel = |(slot, (records, state))| {
+            if let State::Called(_, began) = state {
+                self.handling.meter.ended(began);
+            }
+            let part = match (self.active, state) {
+                (Some(active), _) if active == slot => Part::Cause,
+                (None, State::Called(..)) if is_alone => Part::Cause,
+                (None, State::Called(..)) => Part::Suspect,
+                _ => Part::Bystander,
+            };
+            (records, part)
+        };
+        std::mem::take(&mut self.slots).into_values().map(cancel).collect()
+    }
+}
+
+/// The part that a call or a wait has had in the end of its handler.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// The call was running at that moment, or nothing else was pending.
+    Cause,
+    /// The call was pending, and no cause is known.
+    Suspect,
+    Bystander,
+}

@@ -1,0 +1,145 @@
+//! Consecutive records of one producer batch, which share one copy of their bytes.
+
+use std::ops::{AddAssign, Range, SubAssign};
+use std::sync::Arc;
+
+use kafka_troupe_proto::kafka::records::{RawRecord, RecordBatch};
+
+use super::claims::{Extent, Origin};
+use super::memory::OVERHEAD;
+use crate::data::record::{Record, SharedBatch};
+use crate::data::registry::OwnedPartition;
+
+/// A number of records, and the bytes of their keys, values and headers.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Size {
+    pub(crate) records: usize,
+    pub(crate) bytes: usize,
+}
+
+impl Size {
+    /// The memory that the records are charged with.
+    pub(crate) fn weight(self) -> usize {
+        self.bytes + self.records * OVERHEAD
+    }
+
+    /// What is left of this limit after `used`, unless that reaches it.
+    pub(crate) fn after(self, used: Self) -> Option<Self> {
+        let has_room = used.records < self.records && used.bytes < self.bytes;
+        has_room.then(|| Self { records: self.records - used.records, bytes: self.bytes - used.bytes })
+    }
+}
+
+impl AddAssign for Size {
+    fn add_assign(&mut self, other: Self) {
+        self.records += other.records;
+        self.bytes += other.bytes;
+    }
+}
+
+impl SubAssign for Size {
+    fn sub_assign(&mut self, other: Self) {
+        self.records -= other.records;
+        self.bytes -= other.bytes;
+    }
+}
+
+/// One or more records without any deliverable record between them.
+pub(crate) struct Run {
+    pub(crate) claim: Arc<OwnedPartition>,
+    pub(crate) origin: Origin,
+    batch: Arc<SharedBatch>,
+    records: Vec<RawRecord>,
+    bytes: usize,
+}
+
+impl Run {
+    /// Copies records of `batch`, which have `bytes` in all.
+    pub(super) fn copy(
+        batch: &RecordBatch,
+        mut records: Vec<RawRecord>,
+        bytes: usize,
+        (claim, origin): (&Arc<OwnedPartition>, Origin),
+    ) -> Self {
+        let batch = SharedBatch::copied(batch, &mut records, claim);
+        Self { claim: Arc::clone(claim), origin, batch, records, bytes }
+    }
+
+    pub(crate) fn size(&self) -> Size {
+        Size { records: self.records.len(), bytes: self.bytes }
+    }
+
+    /// The bytes of the keys and values.
+    pub(crate) fn payload_bytes(&self) -> u64 {
+        self.records.iter().map(|raw| raw.size()).sum()
+    }
+
+    pub(crate) fn extent(&self) -> Extent {
+        Extent { origin: self.origin, first: self.records[0].offset, records: self.records.len() as u32 }
+    }
+
+    pub(crate) fn range(&self) -> Range<i64> {
+        self.records[0].offset..self.records[self.records.len() - 1].offset + 1
+    }
+
+    pub(crate) fn offsets(&self) -> impl Iterator<Item = i64> {
+        self.records.iter().map(|raw| raw.offset)
+    }
+
+    #[inline]
+    pub(crate) fn record(&self, index: usize) -> Record {
+        Record::new(Arc::clone(&self.batch), self.records[index])
+    }
+
+    #[inline]
+    pub(crate) fn records(&self) -> impl Iterator<Item = Record> {
+        self.records.iter().map(|raw| Record::new(Arc::clone(&self.batch), *raw))
+    }
+
+    /// The bytes of one record's key, value and headers.
+    #[inline]
+    pub(crate) fn bytes_of(&self, index: usize) -> usize {
+        bytes_of(&self.records[index], &self.batch.batch.payload)
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        self.claim.gate.is_current(self.origin.round)
+    }
+
+    /// How many of the first records fit in `room`.
+    pub(crate) fn fitting(&self, room: Size) -> usize {
+        let (most, mut bytes) = (self.records.len().min(room.records), 0);
+        let fits = |index: &usize| {
+            bytes += self.bytes_of(*index);
+            bytes <= room.bytes
+        };
+        if self.bytes <= room.bytes { most } else { (0..most).take_while(fits).count() }
+    }
+
+    /// Keeps `count` records, and returns the others. Neither part may be empty.
+    pub(crate) fn split_off(&mut self, count: usize) -> Self {
+        let bytes = (count..self.records.len()).map(|index| self.bytes_of(index)).sum();
+        self.bytes -= bytes;
+        let records = self.records.split_off(count);
+        self.records.shrink_to_fit();
+        Self {
+            claim: Arc::clone(&self.claim),
+            origin: self.origin,
+            batch: Arc::clone(&self.batch),
+            records,
+            bytes,
+        }
+    }
+
+    /// Copies the records for their next attempt, which also frees the bytes of those that were split off.
+    pub(crate) fn renew(&mut self) {
+        self.batch = SharedBatch::copied(&self.batch.batch, &mut self.records, &self.claim);
+    }
+}
+
+/// The bytes of a record's key, value and headers. A header has two length fields, even if it is empty.
+#[inline]
+pub(super) fn bytes_of(raw: &RawRecord, payload: &[u8]) -> usize {
+    let headers = || raw.headers(payload).map(|it| 2 + it.key.len() + it.value.map_or(0, <[u8]>::len)).sum();
+    raw.size() as usize + if raw.header_count == 0 { 0 } else { headers() }
+}

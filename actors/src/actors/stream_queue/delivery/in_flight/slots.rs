@@ -1,0 +1,176 @@
+//! Pending values with one waker each, so that only those that were woken are polled.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::task::{Wake, Waker};
+
+use slab::Slab;
+
+use crate::base::sync::lock;
+
+/// Values in numbered slots, and which of them were woken.
+pub(super) struct Slots<S> {
+    values: Slab<S>,
+    /// The waker of each slot, which all its values share.
+    wakers: Vec<Waker>,
+    /// The slots whose values have not been polled yet.
+    new: VecDeque<usize>,
+    /// The woken slots that were taken from `shared` together.
+    due: VecDeque<usize>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
+    woken: Mutex<Woken>,
+    /// Spares the lock while no slot is woken. A wake-up that it does not show yet also wakes the task.
+    has_woken: AtomicBool,
+}
+
+/// The woken slots in order, and the task that polls them.
+#[derive(Default)]
+struct Woken {
+    slots: VecDeque<usize>,
+    /// For each slot, whether it is in `slots`.
+    is_queued: Vec<bool>,
+    task: Option<Waker>,
+}
+
+struct SlotWaker {
+    slot: usize,
+    shared: Arc<Shared>,
+}
+
+impl Wake for SlotWaker {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        let mut woken = lock(&self.shared.woken);
+        if !std::mem::replace(&mut woken.is_queued[self.slot], true) {
+            woken.slots.push_back(self.slot);
+            self.shared.has_woken.store(true, Relaxed);
+        }
+        if let Some(task) = woken.task.take() {
+            drop(woken);
+            task.wake();
+        }
+    }
+}
+
+impl<S> Default for Slots<S> {
+    fn default() -> Self {
+        let (wakers, new, due, shared) = Default::default();
+        Self { values: Slab::new(), wakers, new, due, shared }
+    }
+}
+
+impl<S> Slots<S> {
+    /// Registers the task to wake when any slot is woken. Call it at the start of each poll.
+    pub(super) fn register(&self, task: &Waker) {
+        lock(&self.shared.woken).task.get_or_insert_with(|| task.clone()).clone_from(task);
+    }
+
+    #[inline]
+    pub(super) fn insert(&mut self, value: S) -> usize {
+        let slot = self.values.insert(value);
+        if slot == self.wakers.len() {
+            lock(&self.shared.woken).is_queued.push(false);
+            self.wakers.push(Arc::new(SlotWaker { slot, shared: Arc::clone(&self.shared) }).into());
+        }
+        slot
+    }
+
+    /// Makes [`next_woken`](Self::next_woken) return a new slot before those of older values. The task is not woken.
+    #[inline]
+    pub(super) fn poll_soon(&mut self, slot: usize) {
+        self.new.push_back(slot);
+    }
+
+    pub(super) fn has_new(&self) -> bool {
+        !self.new.is_empty()
+    }
+
+    /// Returns the next woken slot. The wake-up may be a spurious one from the slot's previous value.
+    #[inline]
+    pub(super) fn next_woken(&mut self) -> Option<usize> {
+        if let Some(slot) = self.new.pop_front() {
+            return Some(slot);
+        }
+        loop {
+            if self.due.is_empty() && self.shared.has_woken.load(Relaxed) {
+                let mut woken = lock(&self.shared.woken);
+                self.shared.has_woken.store(false, Relaxed);
+                while let Some(slot) = woken.slots.pop_front() {
+                    woken.is_queued[slot] = false;
+                    self.due.push_back(slot);
+                }
+            }
+            let slot = self.due.pop_front()?;
+            if self.values.contains(slot) {
+                return Some(slot);
+            }
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.values.len()
+    }
+
+    /// The value of an occupied slot, and its waker.
+    #[inline]
+    pub(super) fn get_mut(&mut self, slot: usize) -> (&mut S, &Waker) {
+        (&mut self.values[slot], &self.wakers[slot])
+    }
+
+    /// Empties an occupied slot.
+    #[inline]
+    pub(super) fn take(&mut self, slot: usize) -> S {
+        self.values.remove(slot)
+    }
+
+    pub(super) fn into_values(self) -> impl Iterator<Item = (usize, S)> {
+        self.values.into_iter()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn add(slots: &mut Slots<char>, value: char) -> (usize, Waker) {
+        let slot = slots.insert(value);
+        slots.poll_soon(slot);
+        (slot, slots.get_mut(slot).1.clone())
+    }
+
+    fn woken(slots: &mut Slots<char>) -> String {
+        std::iter::from_fn(|| slots.next_woken().map(|slot| *slots.get_mut(slot).0)).collect()
+    }
+
+    #[test]
+    fn woken_slots_are_polled_once_in_wake_order_after_new_ones() {
+        let mut slots = Slots::default();
+        let wakers = ['a', 'b', 'c'].map(|value| add(&mut slots, value).1);
+        assert_eq!([woken(&mut slots), woken(&mut slots)], ["abc", ""]);
+        for which in [2, 0, 2] {
+            wakers[which].wake_by_ref();
+        }
+        add(&mut slots, 'd');
+        assert_eq!(woken(&mut slots), "dca");
+    }
+
+    #[test]
+    fn a_slot_is_used_again_and_a_late_waker_of_its_last_value_does_no_harm() {
+        let mut slots = Slots::default();
+        let (slot, late) = add(&mut slots, 'a');
+        assert_eq!(woken(&mut slots), "a");
+        late.wake_by_ref();
+        assert_eq!((slots.take(slot), woken(&mut slots)), ('a', String::new()));
+        assert_eq!((add(&mut slots, 'b').0, &*woken(&mut slots)), (slot, "b"));
+        late.wake_by_ref();
+        assert_eq!(woken(&mut slots), "b");
+    }
+}

@@ -1,0 +1,21 @@
+//! Passes records to the application. Each [`Mode`](mode::Mode) has a driver, which runs in its handler's own context.
+//!
+//! | Driver | Serves | Reads with |
+//! |---|---|---|
+//! | `sequential` | Single records, batches of one partition, and the actors of `partition_actors` | `reader`, in place |
+//! | `pull` | A pulled stream | `reader`, in place |
+//! | `concurrent` | Several records in flight | `in_flight`, as copies |
+//! | `gathering` | Gathered batches | `in_flight`, as copies |
+
+pub(super) mod answer;
+pub(super) mod commit_after;
+mod concurrent;
+pub(super) mod factory;
+mod gathering;
+pub(super) mod hold;
+mod in_flight;
+pub(super) mod mode;
+pub(super) mod partition_actors;
+pub(super) mod pull;
+pub(super) mod reader;
+pub(super) mod sequential;

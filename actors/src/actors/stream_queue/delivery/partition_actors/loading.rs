@@ -1,0 +1,101 @@
+//! Runs the application's factory for one claim, and starts the actor that it returns.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use futures_util::FutureExt as _;
+use tokio::time::sleep;
+
+use super::{Loaded, PartitionClaim};
+use crate::actors::stream_queue::HandlerGone;
+use crate::actors::stream_queue::delivery::factory::DriverParts;
+use crate::actors::stream_queue::delivery::hold::{Hold, while_fenced};
+use crate::actors::stream_queue::failure::ending;
+use crate::data::record::HandlerError;
+use crate::data::registry::{ActorStep, OwnedPartition};
+
+/// A load that lasts longer holds its partition, so that it can be reported as stuck. An earlier hold would make the
+/// offset reset of a new partition fail its first attempt.
+const QUICK: Duration = Duration::from_secs(1);
+
+/// Loads an actor, and runs it with the driver that `drive` creates. The end of the claim cancels the load.
+pub(crate) async fn load_and_run<H, A>(
+    mut parts: DriverParts,
+    load: impl AsyncFnOnce(PartitionClaim) -> Result<H, HandlerError>,
+    drive: impl FnOnce(DriverParts, Arc<OwnedPartition>, PartitionClaim, Addr<H>) -> A,
+) where
+    H: Actor<Context = Context<H>>,
+    A: ActorFuture<H, Output = ()> + 'static,
+{
+    let (Some(claim), life) = (parts.claim.clone(), parts.life) else { return };
+    let loaded = tokio::select! {
+        biased;
+        () = claim.gate.closed() => return,
+        loaded = loaded(&claim, load) => loaded,
+    };
+    let (actor, handle, start) = match loaded {
+        Ok(loaded) => loaded,
+        Err(why) => {
+            report(&claim, why);
+            return parts.queue.do_send(HandlerGone { life, failed: Vec::new() });
+        }
+    };
+    let loaded = Loaded { partition: claim.topic_partition.clone(), life, start };
+    let Ok(Some((claim, known))) = parts.queue.send(loaded).await else { return };
+    claim.actor.succeeded(ActorStep::Load);
+    (parts.claim, parts.known) = (Some(Arc::clone(&claim)), known);
+    H::create(|ctx| {
+        ctx.spawn(drive(parts, claim, handle, ctx.address()).map(|(), _, ctx: &mut Context<H>| ctx.stop()));
+        actor
+    });
+}
+
+/// Returns the actor, its handle, and the start offset that applies to it.
+async fn loaded<H>(
+    claim: &Arc<OwnedPartition>,
+    load: impl AsyncFnOnce(PartitionClaim) -> Result<H, HandlerError>,
+) -> Result<(H, PartitionClaim, Option<i64>), String> {
+    // a factory may write to its store, for example to fence the former owner
+    while !claim.gate.is_leased() {
+        while_fenced(claim).await;
+    }
+    let handle = PartitionClaim::new(claim);
+    let hold_if_slow = async {
+        sleep(QUICK).await;
+        let mut hold = Hold::new(Arc::clone(claim), claim.gate.round());
+        hold.open();
+        std::future::pending().await
+    };
+    let loaded = tokio::select! {
+        biased;
+        loaded = AssertUnwindSafe(async { load(handle.clone()).await }).catch_unwind() => loaded,
+        never = hold_if_slow => never,
+    };
+    let loaded = loaded.map_err(|panic| format!("the factory panicked: {}", ending::text(&*panic)))?;
+    let actor = loaded.map_err(|error| format!("{error:#}"))?;
+    match handle.chosen_start() {
+        Some(offset) if offset < 0 => {
+            Err(format!("invalid start offset {offset}; pass 0 or higher to start_at"))
+        }
+        Some(offset) if claim.may_be_of_old_log(offset) => {
+            tracing::warn!(partition = %claim.topic_partition, offset, why = "the topic was recreated", "ignored the start offset of the partition's actor");
+            Ok((actor, handle, None))
+        }
+        Some(offset) if !handle.is_sought() => {
+            // without transactions another start offset ends the claim, and with it the last actor's unstored output
+            if !claim.is_transactional() && offset != claim.positions.acked() {
+                claim.positions.until(|it| it.held_by_output().is_none_or(|held| offset <= held)).await;
+            }
+            Ok((actor, handle, Some(offset)))
+        }
+        _ => Ok((actor, handle, None)),
+    }
+}
+
+pub(super) fn report(claim: &OwnedPartition, why: String) {
+    tracing::error!(partition = %claim.topic_partition, why, "the partition's actor did not start; retrying");
+    let why = format!("the partition's actor did not start: {why}");
+    claim.actor.failed(ActorStep::Load, claim.positions.settled(), why);
+}

@@ -1,0 +1,170 @@
+//! Explicit acknowledgements of pulled records. A pull *opens* its records, and the stream then passes them.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Weak};
+use std::task::{Poll, Waker};
+
+use kafka_troupe_proto::progress::Attempt;
+use tokio::time::Instant;
+
+use crate::data::record::Record;
+use crate::data::record::batch::RecordBatch;
+use crate::data::registry::{Credit, Habit, OwnedPartition, Puller};
+
+/// Acknowledges one pulled record or batch, from any task or thread and in any order. Created by [`Record::ack_token`].
+///
+/// Commits stop at a partition's first record that is not acknowledged. A revocation, a seek or a shutdown waits up to
+/// `troupe.drain.timeout.ms` for the tokens that exist. Dropping a token acknowledges nothing: health reports its record
+/// after `troupe.handler.stuck.ms`, and the partition's next owner receives that record again.
+#[must_use = "no commit passes the record until `ack` is called"]
+pub struct AckToken {
+    claim: Weak<OwnedPartition>,
+    offsets: Range<i64>,
+    attempt: Attempt,
+}
+
+/// A record has no [`AckToken`], because a handler's result or the next pull acknowledges it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the record is acknowledged automatically; to use tokens, pull it with enable.auto.offset.store=false"
+)]
+#[non_exhaustive]
+pub struct AckTokenError;
+
+impl AckToken {
+    fn new(
+        source: Option<(&Arc<OwnedPartition>, Attempt)>,
+        offsets: Range<i64>,
+    ) -> Result<Self, AckTokenError> {
+        let (claim, attempt) = source.ok_or(AckTokenError)?;
+        claim.credit.puller.get().ok_or(AckTokenError)?.shows(Habit::Tokens);
+        claim.tokens.fetch_add(1, SeqCst);
+        Ok(Self { claim: Arc::downgrade(claim), offsets, attempt })
+    }
+
+    /// Acknowledges the token's record or batch, and no other. This has no effect once the partition has been released
+    /// or repositioned.
+    pub fn ack(self) {
+        if let Some(claim) = self.claim.upgrade()
+            && let Some(puller) = claim.credit.puller.get()
+        {
+            (puller.count)(claim.positions.progress(|it| it.close(self.offsets.clone(), self.attempt)));
+        }
+    }
+}
+
+impl Drop for AckToken {
+    fn drop(&mut self) {
+        if let Some(claim) = self.claim.upgrade() {
+            claim.tokens.fetch_sub(1, SeqCst);
+        }
+    }
+}
+
+impl fmt::Debug for AckToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AckToken").field("offsets", &self.offsets).finish_non_exhaustive()
+    }
+}
+
+impl<T> Record<T> {
+    /// Returns a token that acknowledges this pulled record, and keeps none of its memory. Take the token before the next
+    /// pull, so that a rebalance waits for it.
+    ///
+    /// # Errors
+    /// Fails unless the record was pulled with `enable.auto.offset.store=false`.
+    pub fn ack_token(&self) -> Result<AckToken, AckTokenError> {
+        AckToken::new(self.source(), self.offset()..self.offset() + 1)
+    }
+}
+
+impl RecordBatch {
+    /// Returns a token that acknowledges all records of this pulled batch.
+    ///
+    /// # Errors
+    /// Fails unless the batch was pulled with `enable.auto.offset.store=false`.
+    pub fn ack_token(&self) -> Result<AckToken, AckTokenError> {
+        AckToken::new(self.source(), self.first_offset()..self.next_offset())
+    }
+}
+
+/// The open records of one pulled stream.
+pub(crate) struct OpenRecords {
+    credit: Arc<Credit>,
+    /// The claims that may have open records. The last one has the last record.
+    claims: Vec<Weak<OwnedPartition>>,
+}
+
+impl OpenRecords {
+    pub(crate) fn new(credit: Arc<Credit>, puller: Puller) -> Self {
+        credit.puller.get_or_init(|| puller);
+        Self { credit, claims: Vec::new() }
+    }
+
+    fn puller(&self) -> &Puller {
+        self.credit.puller.get().expect("the constructor has set the puller")
+    }
+
+    /// Begins a pull, and returns how many records it may open. Otherwise `waker` is woken when there is room.
+    pub(crate) fn poll_room(&mut self, waker: &Waker) -> Poll<usize> {
+        let puller = self.puller();
+        puller.waker.register(waker);
+        let (open, last) = (self.credit.open_records(), self.claims.last().and_then(Weak::upgrade));
+        puller.warn_if_silent(open);
+        let mut state = puller.state();
+        state.busy_since = None;
+        // a transaction takes no output of open records
+        let is_full = last.as_ref().is_some_and(|it| it.is_transactional() && it.positions.is_full());
+        if state.habit == Habit::Unknown && (open >= puller.max_open || is_full) {
+            state.habit = Habit::Pulls;
+            tracing::warn!(
+                stream = puller.stream,
+                open,
+                "the stream has reached troupe.pull.max.open.records or troupe.output.max.bytes; until its first ack(), each pull acknowledges the earlier records"
+            );
+        }
+        let habit = state.habit;
+        drop(state);
+        match (habit, last) {
+            (Habit::Pulls, _) => self.close_all(),
+            (Habit::Unknown | Habit::Acks, Some(last)) => last.positions.succeed(i64::MIN..i64::MAX),
+            _ => {}
+        }
+        match self.puller().max_open.saturating_sub(self.credit.open_records()) {
+            0 => Poll::Pending,
+            room => Poll::Ready(room),
+        }
+    }
+
+    pub(crate) fn open(&mut self, claim: &Arc<OwnedPartition>, offsets: impl IntoIterator<Item = i64>) {
+        let is_other = |it: &Weak<OwnedPartition>| it.as_ptr() != Arc::as_ptr(claim);
+        if self.claims.last().is_none_or(is_other) {
+            self.claims.retain(|it| is_other(it) && it.strong_count() > 0);
+            self.claims.push(Arc::downgrade(claim));
+        }
+        let mut state = self.puller().state();
+        state.busy_since = Some(Instant::now());
+        if self.credit.open_records() == 0 {
+            state.open_since = state.busy_since;
+        }
+        claim.positions.progress(|it| it.open(offsets));
+    }
+
+    /// Acknowledges all records pulled so far.
+    pub(crate) fn ack(&mut self) {
+        self.puller().shows(Habit::Acks);
+        self.close_all();
+    }
+
+    fn close_all(&mut self) {
+        self.claims.drain(..).filter_map(|it| it.upgrade()).for_each(|it| it.close_before(i64::MAX));
+    }
+}
+
+impl Drop for OpenRecords {
+    fn drop(&mut self) {
+        self.puller().state().busy_since = None;
+    }
+}

@@ -1,0 +1,129 @@
+//! The pulled stream for threads without a runtime: an iterator that blocks.
+
+use std::fmt;
+use std::iter::FusedIterator;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::timeout;
+
+use crate::actors::stream_queue::KafkaStream;
+use crate::data::record::{ConsumeError, Record};
+
+/// The least wait between two turns: a short `consumer.timeout.ms` must not expire in the middle of a backlog.
+const NEXT_TURN: Duration = Duration::from_secs(1);
+
+/// An error from a [`BlockingStream`]. The stream remains usable afterwards.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum PullError {
+    /// No record arrived within `consumer.timeout.ms`, like the Scala consumer's `ConsumerTimeoutException`.
+    #[error("no record arrived within {0:?} (consumer.timeout.ms)")]
+    TimedOut(Duration),
+    /// A record cannot be read: see [`KafkaStream`].
+    #[error(transparent)]
+    Consume(#[from] ConsumeError),
+}
+
+/// A blocking iterator over one stream, for threads without an async runtime, like the Scala consumer's
+/// `ConsumerIterator`. Created by [`KafkaStream::blocking`].
+///
+/// Each call to `next` blocks for up to `consumer.timeout.ms` (unlimited by default), then returns
+/// [`PullError::TimedOut`]. Once the consumer system has shut down, `next` always returns `None`.
+///
+/// A record is acknowledged by [`ack`](Self::ack) or by the next call to `next`, even if that call times out. With
+/// `enable.auto.offset.store=false`, `next` acknowledges nothing.
+///
+/// ```no_run
+/// use kafka_troupe_actors::{ConsumerHandle, PullError};
+///
+/// fn print_from_a_thread(member: &ConsumerHandle) -> Vec<std::thread::JoinHandle<()>> {
+///     let streams = member.streams("orders").into_iter();
+///     let print = |stream: kafka_troupe_actors::KafkaStream| {
+///         std::thread::spawn(|| {
+///             for record in stream.blocking() {
+///                 match record {
+///                     Ok(record) => println!("{}", record.text()),
+///                     Err(PullError::TimedOut(_)) => println!("nothing for a while"),
+///                     Err(error) => eprintln!("{error}"),
+///                 }
+///             }
+///         })
+///     };
+///     streams.map(print).collect()
+/// }
+/// ```
+///
+/// # Panics
+/// `next` panics if it has to wait inside an async runtime.
+pub struct BlockingStream {
+    stream: KafkaStream,
+    timeout: Option<Duration>,
+    /// A current-thread runtime for timers, created on first use.
+    runtime: Option<Runtime>,
+}
+
+impl KafkaStream {
+    /// Converts this stream to a [`BlockingStream`], for a thread without an async runtime.
+    pub fn blocking(mut self) -> BlockingStream {
+        // this timer belongs to the previous runtime
+        self.paused = None;
+        BlockingStream { timeout: self.timeout, stream: self, runtime: None }
+    }
+}
+
+impl BlockingStream {
+    /// Acknowledges all records that this stream has returned so far.
+    pub fn ack(&mut self) {
+        self.stream.ack();
+    }
+
+    fn wait(&mut self) -> Option<Result<Record, PullError>> {
+        let runtime = self.runtime.get_or_insert_with(|| {
+            let runtime = Builder::new_current_thread().enable_time().build();
+            runtime.expect("a runtime with only timers needs no OS resources")
+        });
+        let Some(limit) = self.timeout else {
+            return runtime.block_on(self.stream.next()).map(|item| Ok(item?));
+        };
+        let patience =
+            if std::mem::take(&mut self.stream.has_backlog) { limit.max(NEXT_TURN) } else { limit };
+        match runtime.block_on(async { timeout(patience, self.stream.next()).await }) {
+            Ok(item) => item.map(|item| Ok(item?)),
+            Err(_) => Some(Err(PullError::TimedOut(limit))),
+        }
+    }
+}
+
+impl Iterator for BlockingStream {
+    type Item = Result<Record, PullError>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        match self.stream.next_ready() {
+            Some(item) => Some(item.map_err(PullError::from)),
+            None => self.wait(),
+        }
+    }
+}
+
+impl FusedIterator for BlockingStream {}
+
+impl Drop for BlockingStream {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            // unlike a plain drop, this is allowed in async code
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl fmt::Debug for BlockingStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BlockingStream")
+            .field("stream", &self.stream)
+            .field("timeout", &self.timeout)
+            .finish_non_exhaustive()
+    }
+}

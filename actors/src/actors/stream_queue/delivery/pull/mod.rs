@@ -1,0 +1,340 @@
+//! The pulled stream: `futures::Stream` over records.
+
+pub(crate) mod acknowledging;
+pub(crate) mod blocking;
+pub(crate) mod decoded;
+
+use std::fmt;
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use actix::MailboxError;
+use actix::dev::Request;
+use futures_util::Stream;
+use tokio::time::sleep;
+
+use kafka_troupe_proto::kafka::compression::Decompressor;
+
+use super::hold::{Delay, while_fenced};
+use super::reader::{ChunkReader, Step};
+use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
+use crate::actors::stream_queue::queue::scheduling::TurnEnded;
+use crate::actors::stream_queue::{
+    ChunkFailed, FetchedChunk, NextChunk, OpenRecords, ReadOptions, StreamQueue, Tally,
+};
+use crate::base::supervise::Slot;
+use crate::data::record::batch::RecordBatch;
+use crate::data::record::decoder::{DecodeError, Undecoded};
+use crate::data::record::{ConsumeError, Record};
+
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// One stream of a subscription, as [`futures::Stream`](Stream): in order per partition. Partitions with a backlog
+/// take turns of 100 ms.
+///
+/// A record is acknowledged when you request the *next* one or call [`ack`](Self::ack). Only then can an automatic
+/// commit cover it. With `enable.auto.offset.store=false`, only `ack` or the record's [token](Record::ack_token)
+/// acknowledges it, and a pull waits while `troupe.pull.max.open.records` are unacknowledged.
+///
+/// The stream ends when its consumer system shuts down. An error item names an unreadable record and
+/// how to skip it. Other partitions continue, and the error repeats after each failed refetch, with a backoff that
+/// doubles from 1 s to 30 s.
+///
+/// Use [`blocking`](Self::blocking) on threads without a runtime, and [`next_batch`](Self::next_batch) for throughput.
+///
+/// # Cancel safety
+/// `next()` and `next_batch` are safe to use in `select!` or under a timeout. Dropping their future loses no record,
+/// and acknowledges only records returned earlier. Dropping the stream itself does not acknowledge the last record, and
+/// leaves the stream's partitions owned but unread until the system shuts down.
+pub struct KafkaStream {
+    queue: Slot<StreamQueue>,
+    options: ReadOptions,
+    request: Option<Pin<Box<Request<StreamQueue, NextChunk>>>>,
+    reader: Option<ChunkReader>,
+    tally: Tally,
+    /// Set with `enable.auto.offset.store=false`.
+    open: Option<OpenRecords>,
+    /// Reuses its buffers for every batch.
+    decompressor: Decompressor,
+    /// The backoff while the lease is expired or the queue is restarting.
+    pub(crate) paused: Option<Delay>,
+    /// `consumer.timeout.ms`, which applies only to a [blocking](Self::blocking) iterator.
+    pub(crate) timeout: Option<Duration>,
+    /// The last turn ended with records left, so the next one needs no fetch.
+    pub(crate) has_backlog: bool,
+    ended: bool,
+}
+
+impl KafkaStream {
+    pub(crate) fn new(
+        queue: Slot<StreamQueue>,
+        options: ReadOptions,
+        tally: Tally,
+        timeout: Option<Duration>,
+    ) -> Self {
+        Self {
+            queue,
+            options,
+            request: None,
+            reader: None,
+            tally,
+            open: None,
+            decompressor: options.decompressor(),
+            paused: None,
+            timeout,
+            has_backlog: false,
+            ended: false,
+        }
+    }
+
+    /// Creates a stream that reads from a standalone queue, without a member.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
+    pub fn of(queue: Slot<StreamQueue>, options: ReadOptions) -> Self {
+        Self::new(queue, options, Tally::default(), None)
+    }
+
+    /// Makes the stream's records wait for explicit acknowledgements, which `open` counts.
+    pub(crate) fn with_open_records(self, open: OpenRecords) -> Self {
+        Self { open: Some(open), tally: Tally::default(), ..self }
+    }
+
+    /// Acknowledges all records and batches that this stream has returned so far.
+    pub fn ack(&mut self) {
+        self.pass();
+        self.open.iter_mut().for_each(OpenRecords::ack);
+    }
+
+    /// With explicit acknowledgements, opens the records that are about to be returned.
+    #[inline]
+    pub(crate) fn hand_out<I: IntoIterator<Item = i64>>(&mut self, offsets: impl FnOnce() -> I) {
+        if let (Some(open), Some(reader)) = (&mut self.open, &self.reader) {
+            open.open(reader.partition(), offsets());
+            self.pass();
+        }
+    }
+
+    /// How many records may be returned.
+    fn poll_room(&mut self, waker: &Waker) -> Poll<usize> {
+        self.open.as_mut().map_or(Poll::Ready(usize::MAX), |open| open.poll_room(waker))
+    }
+
+    fn pass(&mut self) {
+        self.handled();
+        if let Some(reader) = &mut self.reader {
+            reader.release();
+        }
+    }
+
+    #[inline]
+    fn handled(&mut self) {
+        if let Some(reader) = &mut self.reader {
+            match reader.handled() {
+                true => self.tally.add(),
+                false => self.tally.add_all(reader.portion_handled()),
+            }
+        }
+    }
+
+    /// Returns the next record if it is available without waiting. Needs no runtime.
+    #[inline]
+    pub(crate) fn next_ready(&mut self) -> Option<Result<Record, ConsumeError>> {
+        self.next_usual().map(Ok).or_else(|| self.step_ready())
+    }
+
+    #[inline(never)]
+    fn step_ready(&mut self) -> Option<Result<Record, ConsumeError>> {
+        self.handled();
+        if self.paused.is_some() || self.poll_room(Waker::noop()).is_pending() {
+            return None;
+        }
+        match self.reader.as_mut()?.step(&mut self.decompressor, |record| record) {
+            Step::Delivered(record) => {
+                self.hand_out(|| [record.offset()]);
+                Some(Ok(record))
+            }
+            Step::Failed(error) => Some(Err(self.failed(error))),
+            // `FailedBefore` does not apply: pulled streams count no failures
+            Step::Fenced | Step::FailedBefore => None,
+            Step::TurnOver => {
+                self.end_turn();
+                None
+            }
+            Step::End | Step::Closed => {
+                self.reader = None;
+                None
+            }
+        }
+    }
+
+    /// Polls for the next chunk. Returns an error while the queue is restarting.
+    fn poll_chunk(&mut self, task: &mut Context<'_>) -> Poll<Result<Option<FetchedChunk>, MailboxError>> {
+        if self.request.is_none() {
+            // an empty slot: the system has shut down
+            let Some(queue) = self.queue.get() else { return Poll::Ready(Ok(None)) };
+            self.request = Some(Box::pin(queue.send(NextChunk)));
+        }
+        let Some(request) = &mut self.request else { return Poll::Pending };
+        let answer = ready!(request.as_mut().poll(task));
+        self.request = None;
+        Poll::Ready(match answer {
+            // a panicking queue also yields `None`; the stream has ended only if the slot is empty
+            Ok(None) if self.queue.get().is_some() => Err(MailboxError::Closed),
+            answer => answer,
+        })
+    }
+
+    #[cold]
+    fn end_turn(&mut self) {
+        if let Some(chunk) = self.reader.take().map(|reader| reader.chunk().for_next_turn()) {
+            self.has_backlog = chunk.partition.positions.acked() < chunk.next_offset;
+            self.queue.do_send(TurnEnded(chunk));
+        }
+    }
+
+    /// Takes back the last record returned. Its partition waits for a decoder that is not ready, and is otherwise blocked
+    /// with the returned error.
+    #[cold]
+    pub(crate) fn undecodable(&mut self, error: DecodeError) -> Option<ConsumeError> {
+        if let Some(not_ready) = error.not_ready().cloned() {
+            let chunk = self.reader.take()?.chunk().for_next_turn();
+            self.queue.do_send(AwaitDecoder { chunk, offset: error.offset, not_ready });
+            return None;
+        }
+        if let Some(reader) = &self.reader {
+            // the status counts a delivered record as readable
+            reader.partition().positions.rewind();
+        }
+        let DecodeError { topic, partition, offset, why, .. } = error;
+        let why = format!("cannot decode the value: {why}");
+        Some(self.failed(ConsumeError { topic, partition, offset, resume_at: offset + 1, why }))
+    }
+
+    fn failed(&mut self, error: ConsumeError) -> ConsumeError {
+        if let Some(reader) = self.reader.take() {
+            let partition = Arc::clone(reader.partition());
+            // the application may seek before the queue has read its mailbox
+            partition.name(partition.blocker(error.offset..error.resume_at, &error.why, 1));
+            self.queue.do_send(ChunkFailed { partition, error: error.clone() });
+        }
+        error
+    }
+}
+
+impl KafkaStream {
+    /// Returns up to `most` consecutive records of one partition, without waiting for the batch to fill. This avoids
+    /// the per-item cost of the stream. The batch is acknowledged like a record, as a whole and including
+    /// records that were not visited. Errors and the end of the stream are reported as by `next()`.
+    ///
+    /// This method is cancel-safe, and can be mixed with calls to `next()`.
+    pub async fn next_batch(&mut self, most: usize) -> Option<Result<RecordBatch, ConsumeError>> {
+        let item = poll_fn(|task| {
+            let room = ready!(self.poll_room(task.waker()));
+            let most = u32::try_from(most.min(room)).unwrap_or(u32::MAX).max(1);
+            self.poll_with(task, |reader, decompressor| {
+                let partition = Arc::clone(reader.partition());
+                reader.step_portion(decompressor, most, |portion| {
+                    Poll::Ready(Some(Ok(RecordBatch::new(
+                        partition,
+                        portion.undecoded(),
+                        Arc::new(Undecoded),
+                    ))))
+                })
+            })
+        })
+        .await?;
+        Some(item.inspect(|batch| self.hand_out(|| batch.records().map(|record| record.offset()))))
+    }
+
+    /// Acknowledges the previous record, and returns the next one if it follows on the fast path.
+    #[inline(always)]
+    fn next_usual(&mut self) -> Option<Record> {
+        let reader = self.reader.as_mut()?;
+        reader.handled().then(|| self.tally.add())?;
+        reader.next_usual()
+    }
+
+    #[inline(never)]
+    fn poll_and_hand_out(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
+        let item = ready!(self.poll_record(task));
+        Poll::Ready(item.map(|item| item.inspect(|record| self.hand_out(|| [record.offset()]))))
+    }
+
+    /// Polls for a record that the caller must [hand out](Self::hand_out) or [take back](Self::undecodable).
+    #[inline(always)]
+    pub(crate) fn poll_undecided(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
+        self.next_usual().map_or_else(|| self.poll_record(task), |record| Poll::Ready(Some(Ok(record))))
+    }
+
+    #[inline(never)]
+    fn poll_record(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
+        ready!(self.poll_room(task.waker()));
+        self.poll_with(task, |reader, decompressor| {
+            reader.step(decompressor, |record| Poll::Ready(Some(Ok(record))))
+        })
+    }
+
+    /// Acknowledges the previous item, then polls for the next one.
+    #[inline(always)]
+    fn poll_with<T>(
+        &mut self,
+        task: &mut Context<'_>,
+        mut step: impl FnMut(&mut ChunkReader, &mut Decompressor) -> Step<PollItem<T>>,
+    ) -> PollItem<T> {
+        self.handled();
+        loop {
+            if self.ended {
+                return Poll::Ready(None);
+            }
+            if let Some(delay) = &mut self.paused {
+                ready!(delay.as_mut().poll(task));
+                self.paused = None;
+            }
+            if let Some(reader) = &mut self.reader {
+                match step(reader, &mut self.decompressor) {
+                    Step::Delivered(item) => return item,
+                    Step::Fenced => {
+                        self.paused = Some(while_fenced(reader.partition()));
+                        continue;
+                    }
+                    Step::Failed(error) => return Poll::Ready(Some(Err(self.failed(error)))),
+                    // does not apply: pulled streams count no failures
+                    Step::FailedBefore => {
+                        reader.again();
+                        continue;
+                    }
+                    Step::TurnOver => self.end_turn(),
+                    Step::End | Step::Closed => self.reader = None,
+                }
+            }
+            match ready!(self.poll_chunk(task)) {
+                Ok(Some(chunk)) => self.reader = Some(ChunkReader::new(chunk, &self.options)),
+                Ok(None) => self.ended = true,
+                Err(_) => self.paused = Some(Box::pin(sleep(PAUSE))),
+            }
+        }
+    }
+}
+
+type PollItem<T> = Poll<Option<Result<T, ConsumeError>>>;
+
+impl Stream for KafkaStream {
+    type Item = Result<Record, ConsumeError>;
+
+    #[inline(always)]
+    fn poll_next(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        match self.next_usual() {
+            Some(record) => Poll::Ready(Some(Ok(record))),
+            None => self.poll_and_hand_out(task),
+        }
+    }
+}
+
+impl fmt::Debug for KafkaStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let at = self.reader.as_ref().map(ChunkReader::place);
+        f.debug_struct("KafkaStream").field("at", &at).field("ended", &self.ended).finish()
+    }
+}

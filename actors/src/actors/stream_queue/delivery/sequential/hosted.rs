@@ -1,0 +1,286 @@
+//! Drives the actor of one partition: delivers its records through a [`Driver`], and flushes it between two of them.
+
+use std::any::TypeId;
+use std::future::Future;
+use std::mem::replace;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, Weak};
+use std::task::{Context as Task, Poll, Wake, Waker, ready};
+use std::time::Duration;
+
+use actix::fut::ActorFuture;
+use actix::prelude::*;
+use futures_util::FutureExt as _;
+use futures_util::future::{Fuse, LocalBoxFuture};
+use kafka_troupe_proto::kafka::compression::Decompressor;
+use tokio::time::{Sleep, sleep};
+
+use super::feed::Feed;
+use super::{Driver, DriverParts, State};
+use crate::actors::stream_queue::delivery::answer::{Answer, Later};
+use crate::actors::stream_queue::delivery::hold::{Delay, while_fenced};
+use crate::actors::stream_queue::{Flush, Mode, PartitionClaim};
+use crate::base::sync::lock;
+use crate::data::record::HandlerResult;
+use crate::data::registry::{ActorStep, Gate, OwnedPartition};
+
+/// The default age at which a deferred record causes a flush.
+const FLUSH_AFTER: Duration = Duration::from_secs(60);
+
+/// The buffers that the actors of a stream use in turn, so that their memory does not grow with the partitions.
+pub(crate) type SharedDecompressor = Arc<Mutex<Option<Decompressor>>>;
+
+pub(crate) struct Hosted<H: Actor, F: Feed> {
+    claim: Arc<OwnedPartition>,
+    handle: PartitionClaim,
+    driver: Driver<H, F>,
+    decompressor: SharedDecompressor,
+    /// Wakes the actor when its gate closes.
+    closed: Fuse<LocalBoxFuture<'static, ()>>,
+    /// Ends the actor when its claim is lost, or its drain is cut off.
+    ended: LocalBoxFuture<'static, ()>,
+    flush_after: Duration,
+    /// Runs from the first deferred record until the flush is due.
+    age: Option<Pin<Box<Sleep>>>,
+    /// Wakes the actor when the output of other partitions leaves no room for that of its deferred records.
+    crowded: Option<Delay>,
+    /// The flush's wait for the lease or for output.
+    delay: Option<Delay>,
+    /// The flush in progress. It holds the gate.
+    flushing: Option<(Later<H>, Flush)>,
+    holds_gate: bool,
+}
+
+impl<H, F: Feed> Hosted<H, F>
+where
+    H: Actor<Context = Context<H>> + Handler<F::Message> + Handler<Flush>,
+    <H as Handler<F::Message>>::Result: 'static,
+    <H as Handler<Flush>>::Result: 'static,
+{
+    pub(crate) fn new(
+        parts: DriverParts,
+        feed: F,
+        claim: Arc<OwnedPartition>,
+        handle: PartitionClaim,
+        address: Addr<H>,
+    ) -> Self {
+        handle.set_running(Arc::downgrade(&claim));
+        claim.gate.set_buffered(true);
+        claim.actor.set_unflushed(true);
+        claim.actor.set_address(Some(Arc::new(address)));
+        let (closing, ending) = (Arc::clone(&claim), Arc::clone(&claim));
+        Self {
+            claim,
+            handle,
+            flush_after: match parts.handling.mode {
+                Mode::PerPartition { flush_after: Some(age) } => age,
+                _ => FLUSH_AFTER,
+            },
+            decompressor: Arc::clone(&parts.decompressor),
+            driver: Driver::new(parts, feed),
+            closed: async move { closing.gate.closed().await }.boxed_local().fuse(),
+            ended: Box::pin(async move { ending.gate.drain_ended().await }),
+            age: None,
+            crowded: None,
+            delay: None,
+            flushing: None,
+            holds_gate: false,
+        }
+    }
+
+    fn is_flush_due(&mut self, task: &mut Task<'_>) -> bool {
+        let _ = self.closed.poll_unpin(task);
+        if !self.claim.positions.progress(|it| it.is_deferring()) {
+            self.age = None;
+        } else if self.age.is_none() {
+            self.age = Some(Box::pin(sleep(self.flush_after)));
+        }
+        // a transaction takes no output of deferred records, so only a flush makes room
+        let is_stuck = self.age.is_some() && self.claim.is_transactional() && self.poll_full(task);
+        self.claim.gate.is_closed()
+            || is_stuck
+            || self.age.as_mut().is_some_and(|age| age.as_mut().poll(task).is_ready())
+    }
+
+    fn poll_full(&mut self, task: &mut Task<'_>) -> bool {
+        let crowded = self.crowded.get_or_insert_with(|| {
+            let claim = Arc::clone(&self.claim);
+            Box::pin(async move { claim.positions.until(|_| claim.positions.is_full()).await })
+        });
+        let is_full = crowded.as_mut().poll(task).is_ready();
+        self.crowded.take_if(|_| is_full);
+        is_full
+    }
+
+    /// Lets the running call finish, and starts no other.
+    fn finish_record(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
+        if matches!(self.driver.state, State::Handling(_)) {
+            let _ = Driver::wait(&mut self.driver, act, ctx, task);
+        }
+        let _ = self.driver.rest(task);
+        if self.claim.gate.is_held() { Poll::Pending } else { Poll::Ready(()) }
+    }
+
+    /// Calls the actor once the lease is live. Returns `None` if the actor must end without a flush.
+    fn flush(
+        &mut self,
+        act: &mut H,
+        ctx: &mut Context<H>,
+        task: &mut Task<'_>,
+    ) -> Poll<Option<(HandlerResult, Flush)>> {
+        loop {
+            if let Some((later, flush)) = &mut self.flushing {
+                return later.poll(act, ctx, task).map(|result| Some((result, flush.clone())));
+            }
+            // a drain does not wait for an operator
+            if self.claim.gate.is_closed() && self.claim.positions.with(|it| it.is_blocked()) {
+                return self.finish_record(act, ctx, task).map(|()| None);
+            }
+            if let Some(delay) = &mut self.delay {
+                ready!(delay.as_mut().poll(task));
+                self.delay = None;
+            }
+            ready!(self.finish_record(act, ctx, task));
+            if ctx.waiting() {
+                // actix polls this future again when the wait is over, unless the actor is stopping
+                task.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            // an offset that the actor stores must not pass unstored output either
+            if self.claim.has_unstored_output() {
+                self.delay = Some(Box::pin(output_stored(Arc::clone(&self.claim))));
+                continue;
+            }
+            match self.claim.gate.enter_to_finish() {
+                Gate::Open => self.holds_gate = true,
+                Gate::Fenced => {
+                    self.delay = Some(while_fenced(&self.claim));
+                    continue;
+                }
+                // `ended` is about to wake the actor
+                Gate::Closed | Gate::Halted => return Poll::Pending,
+            }
+            let flush = Flush::new(self.claim.gate.is_closed(), self.claim.forces_flush().is_some());
+            match Answer::of::<Flush>(act.handle(flush.clone(), ctx), ctx) {
+                Answer::Now(result) => return Poll::Ready(Some((result, flush))),
+                Answer::Later(later) => {
+                    self.flushing = Some((later.within(self.driver.handling.timeout), flush));
+                }
+            }
+        }
+    }
+
+    /// Applies the result of a flush; returns whether the actor continues.
+    fn flushed(&mut self, mut result: HandlerResult, flush: &Flush) -> bool {
+        let OwnedPartition { actor, gate, positions, topic_partition: partition, .. } = &*self.claim;
+        (self.flushing, self.age) = (None, None);
+        let (is_final, keeps_open) = (flush.is_final, flush.is_kept_open());
+        if result.is_ok()
+            && keeps_open
+            && flush.is_forced
+            && positions.finished() < positions.acked()
+            && let Some(why) = self.claim.forces_flush()
+        {
+            result = Err(
+                format!("the actor kept records open, but {why}; finish them if Flush::is_forced").into()
+            );
+        }
+        if let Err(error) = result {
+            let (offset, why) = (positions.settled(), format!("the flush failed: {error:#}"));
+            tracing::error!(%partition, offset, why, "the partition's actor is dropped, and its uncommitted records will be redelivered");
+            actor.failed(ActorStep::Flush, offset, why);
+            return false;
+        }
+        self.claim.flushed(keeps_open);
+        actor.set_unflushed(!is_final);
+        self.holds_gate = false;
+        gate.leave();
+        !is_final
+    }
+
+    /// Whether the running call is an `AtomicResponse`, which actix polls outside this future and before anything else.
+    fn runs_atomically(&mut self, ctx: &Context<H>) -> bool {
+        let State::Handling(later) = &mut self.driver.state else { return false };
+        TypeId::of::<<H as Handler<F::Message>>::Result>() == TypeId::of::<AtomicResponse<H, HandlerResult>>()
+            && ctx.waiting()
+            && later.wake_on_answer(&Waker::from(Arc::new(EndOfCall(Arc::clone(&self.claim)))))
+    }
+
+    fn run(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
+        if self.ended.as_mut().poll(task).is_ready() {
+            return Poll::Ready(());
+        }
+        if self.flushing.is_none() && !self.is_flush_due(task) {
+            let delivered = Pin::new(&mut self.driver).poll(act, ctx, task);
+            // the stream also ends the driver's request when the gate closes
+            if !self.is_flush_due(task) || (delivered.is_ready() && !self.claim.gate.is_closed()) {
+                return delivered;
+            }
+        }
+        let answer = ready!(self.flush(act, ctx, task));
+        if !answer.is_some_and(|(result, flush)| self.flushed(result, &flush)) {
+            return Poll::Ready(());
+        }
+        task.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+impl<H, F: Feed> ActorFuture<H> for Hosted<H, F>
+where
+    H: Actor<Context = Context<H>> + Handler<F::Message> + Handler<Flush>,
+    <H as Handler<F::Message>>::Result: 'static,
+    <H as Handler<Flush>>::Result: 'static,
+{
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
+        let shared = lock(&self.decompressor).take().unwrap_or_else(|| self.driver.options.decompressor());
+        let unused = replace(&mut self.driver.decompressor, shared);
+        self.claim.actor.set_calling(true);
+        let polled = self.run(act, ctx, task);
+        let is_calling = self.flushing.is_some() || self.runs_atomically(ctx);
+        self.claim.actor.set_calling(is_calling);
+        let shared = replace(&mut self.driver.decompressor, unused);
+        *lock(&self.decompressor) = Some(shared);
+        self.claim.actor.changed.notify_waiters();
+        polled
+    }
+}
+
+/// Notes the end of a call, before the actor's mailbox is served.
+struct EndOfCall(Arc<OwnedPartition>);
+
+impl Wake for EndOfCall {
+    fn wake(self: Arc<Self>) {
+        self.0.actor.set_calling(false);
+    }
+}
+
+/// Waits until the claim's released output is stored, or is blocked during a drain.
+async fn output_stored(claim: Arc<OwnedPartition>) {
+    let is_blocked = || claim.gate.is_closed() && claim.positions.with(|it| it.is_blocked());
+    claim.positions.until(|it| it.held_by_output().is_none() || is_blocked()).await;
+}
+
+/// The driver is dropped after this, and reports the actor's end to the stream.
+impl<H: Actor, F: Feed> Drop for Hosted<H, F> {
+    fn drop(&mut self) {
+        let OwnedPartition { actor, gate, positions, .. } = &*self.claim;
+        self.flushing = None;
+        self.handle.set_running(Weak::new());
+        actor.set_address(None);
+        // under a closed gate, the final commit or the seek must see what was not flushed
+        if gate.is_closed() {
+            positions.progress(|it| it.fail(i64::MIN..i64::MAX));
+        } else {
+            positions.actor_ended();
+            actor.set_unflushed(false);
+        }
+        actor.set_calling(false);
+        gate.set_buffered(false);
+        if self.holds_gate {
+            gate.leave();
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Tracks handlers that cannot be created, or that end right after they start. No record is at fault, so no failure
+//! policy applies: the handler is restarted indefinitely, and only this report shows that the stream is not consuming.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::SystemTime;
+
+use kafka_troupe_proto::health::GRACE;
+use tokio::time::Instant;
+
+use crate::base::clock;
+use crate::data::record::HandlerError;
+
+/// A handler that keeps ending without handling any record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HandlerEnding {
+    /// When the handler first ended.
+    pub since: SystemTime,
+    /// How many times the handler has ended.
+    pub times: u32,
+    /// The most recent cause, as far as it is known.
+    pub why: String,
+}
+
+/// The restart history of a stream's handler.
+#[derive(Default)]
+pub(crate) struct Endings {
+    /// When the current handler was created, and the stream's record count at that time.
+    made: Option<(Instant, u64)>,
+    /// The message of the factory's panic.
+    panicked: Option<String>,
+    last: Option<HandlerEnding>,
+}
+
+impl Endings {
+    /// Notes that a handler was created, or that its factory panicked with this text.
+    pub(crate) fn made(&mut self, delivered: u64, panic: Option<String>) {
+        self.made = Some((Instant::now(), delivered));
+        self.panicked = panic.map(|panic| format!("the handler factory panicked: {panic}"));
+    }
+
+    /// Notes that the handler ended with no record at fault.
+    pub(crate) fn ended(&mut self, delivered: u64) {
+        let did_well = |(at, before): (Instant, u64)| at.elapsed() >= GRACE || delivered != before;
+        if self.made.take().is_some_and(did_well) {
+            self.last = None;
+        }
+        let why = self.panicked.take().unwrap_or_else(|| "the handler panicked or stopped".to_owned());
+        let last = self.last.get_or_insert_with(|| HandlerEnding {
+            since: clock::now(),
+            times: 0,
+            why: String::new(),
+        });
+        (last.times, last.why) = (last.times.saturating_add(1), why);
+    }
+
+    /// The current restart loop, which is over once a handler survives for [`GRACE`] or handles a record.
+    pub(crate) fn now(&self, delivered: u64) -> Option<HandlerEnding> {
+        let is_well = self.made.is_some_and(|(at, before)| at.elapsed() >= GRACE || delivered != before);
+        self.last.clone().filter(|_| !is_well)
+    }
+}
+
+/// Runs a handler's factory and returns the text of its panic, which must not end the stream.
+pub(crate) fn panic_of(make: impl FnOnce()) -> Option<String> {
+    catch_unwind(AssertUnwindSafe(make)).err().map(|panic| text(&*panic))
+}
+
+pub(crate) fn text(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    text.or_else(|| panic.downcast_ref::<String>().cloned())
+        .unwrap_or_else(|| "(no panic message)".to_owned())
+}
+
+/// The error of a call that has panicked.
+#[cold]
+pub(crate) fn panic_error(who: &str, panic: &(dyn Any + Send)) -> HandlerError {
+    format!("the {who} panicked: {}", text(panic)).into()
+}

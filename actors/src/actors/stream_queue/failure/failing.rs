@@ -1,0 +1,293 @@
+//! The stream's side of failures: stopping partitions, counting skips and dead letters, and restarting the handler.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+
+use super::policy::PARTITION_STOPPED;
+use crate::actors::stream_queue::{FailedWith, HandlerGone, KnownFailures, StreamQueue};
+use crate::base::clock;
+use crate::base::supervise::RestartBudget;
+use crate::data::registry::{Halt, HaltReason, OwnedPartition};
+
+/// A record that could not be handled.
+#[derive(Clone)]
+pub struct Failure {
+    /// The claim under which the record was read.
+    pub partition: Arc<OwnedPartition>,
+    /// The record's offset.
+    pub offset: i64,
+    /// The last error from the handler or the decoder.
+    pub why: String,
+    /// The number of attempts to handle the record.
+    pub attempts: u32,
+}
+
+impl Failure {
+    /// Remembers that the log or the status names this record.
+    pub(crate) fn name(&self) {
+        self.partition.name(self.partition.blocker(self.offset..self.offset + 1, &self.why, self.attempts));
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { partition, offset, why, attempts } = self;
+        let times = if *attempts == 1 { "once" } else { &format!("{attempts} times") };
+        write!(f, "{}@{offset}, tried {times}: {why}", partition.topic_partition)
+    }
+}
+
+/// The failure policy stops a partition until a resume, a skip or a seek.
+#[derive(Message, Clone)]
+#[rtype(result = "()")]
+pub struct PartitionFailed(pub Failure);
+
+/// The failure policy stops all partitions of a stream, including those assigned later.
+#[derive(Message, Clone)]
+#[rtype(result = "()")]
+pub struct StreamFailed(pub Failure);
+
+/// The failure policy skipped a record: it is acknowledged without having been handled.
+#[derive(Message, Clone)]
+#[rtype(result = "()")]
+pub struct Skipped(pub Failure);
+
+/// The record was written to a dead-letter topic, and is acknowledged.
+#[derive(Message, Clone)]
+#[rtype(result = "()")]
+pub struct DeadLettered(pub Failure);
+
+/// The record at this offset has a dead letter or a retry, and is not delivered again.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct GivenUp(pub(crate) Arc<OwnedPartition>, pub(crate) i64);
+
+/// A halt was added to or removed from these partitions.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct HaltsChanged(pub Vec<Arc<OwnedPartition>>);
+
+/// A record that the failure policy skipped or dead-lettered.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PassedOver {
+    /// The record's partition.
+    pub partition: TopicPartition,
+    /// The record's offset.
+    pub offset: i64,
+    /// The last error from the handler or the decoder.
+    pub why: String,
+    /// The number of attempts to handle the record.
+    pub attempts: u32,
+    /// When the record was skipped or dead-lettered.
+    pub at: SystemTime,
+}
+
+impl From<Failure> for PassedOver {
+    fn from(Failure { partition, offset, why, attempts }: Failure) -> Self {
+        let partition = partition.topic_partition.clone();
+        Self { partition, offset, why, attempts, at: clock::now() }
+    }
+}
+
+impl StreamQueue {
+    /// The partitions assigned to this stream, including those that have sent no chunk yet.
+    pub(crate) fn assigned_partitions(&self) -> Vec<Arc<OwnedPartition>> {
+        let all = self.parts.registry.all();
+        all.into_iter().filter(|partition| Arc::ptr_eq(&partition.credit, &self.parts.credit)).collect()
+    }
+
+    fn stop_partition(&mut self, failure: &Failure, partition: &Arc<OwnedPartition>, why: String) {
+        let Failure { offset, attempts, .. } = *failure;
+        let its_own = Arc::ptr_eq(partition, &failure.partition);
+        let (offset, attempts) = if its_own { (Some(offset), attempts) } else { (None, 0) };
+        partition.gate.halt(HaltReason::Failed, Halt { offset, attempts, ..Halt::now(&why) });
+        self.known.forget(partition);
+        self.drop_stale();
+    }
+
+    /// Reports the end of a handler, and keeps the failures for its successor. `is_explained` means that the status already
+    /// shows the cause.
+    pub(crate) fn note_restart(&mut self, failed: Vec<FailedWith>, delay: Duration, is_explained: bool) {
+        self.report.lock().status.handler_restarts += 1;
+        let ended_with = self.known.blames(&failed);
+        if ended_with.is_none() && !is_explained {
+            let delivered = self.delivered();
+            self.report.lock().endings.ended(delivered);
+        }
+        let (at, failures) = ended_with.map(|it| (it.offset, it.failures)).unzip();
+        let partition = ended_with.map(|it| it.partition.topic_partition.to_string());
+        let stream = &self.parts.name;
+        tracing::error!(
+            stream,
+            partition,
+            offset = at,
+            failures,
+            ?delay,
+            why = "handler ended",
+            "restarting the handler"
+        );
+        failed.into_iter().for_each(|failed| self.known.note(failed));
+    }
+
+    /// Stops a partition that is new to a stopped stream; returns whether it did.
+    pub(crate) fn is_stopped_with_stream(&mut self, partition: &Arc<OwnedPartition>) -> bool {
+        let Some(failure) = self.failed.clone() else { return false };
+        let is_new = !self.partitions.contains_key(&partition.topic_partition);
+        if is_new {
+            self.stop_partition(&failure, partition, stopped_with(&failure));
+        }
+        is_new
+    }
+
+    /// Drops the chunks that were fetched before their claim was halted or closed.
+    pub(crate) fn drop_stale(&mut self) {
+        self.queues.retain(crate::actors::stream_queue::FetchedChunk::is_current);
+    }
+
+    /// Refetches a partition from its acknowledged position, if no halt remains. Waits for the handler first, because
+    /// rewinding while a record is being handled would deliver that record twice.
+    pub(crate) fn proceed(&self, partition: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
+        let partition = Arc::clone(partition);
+        let halted = Arc::clone(&partition);
+        let idle = async move { halted.gate.idle().await };
+        ctx.spawn(idle.into_actor(self).map(move |(), this, ctx| {
+            if partition.gate.is_halted() && partition.restart_delivery() {
+                this.fetch_anew([partition], ctx);
+            }
+        }));
+    }
+}
+
+/// The backoff before a handler is recreated.
+pub(crate) fn restart_delay(
+    known: &KnownFailures,
+    failed: &[FailedWith],
+    budget: &mut RestartBudget,
+) -> Duration {
+    match known.blames(failed) {
+        // the failure policy supplies the backoff
+        Some(_) => Duration::ZERO,
+        None => budget.next_delay().unwrap_or(Duration::from_secs(5)),
+    }
+}
+
+/// Why a partition is stopped with its stream.
+pub(crate) fn stopped_with(failure: &Failure) -> String {
+    let Failure { partition, offset, why, .. } = failure;
+    format!("the stream was stopped by {}@{offset}: {why}", partition.topic_partition)
+}
+
+impl Handler<PartitionFailed> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, PartitionFailed(failure): PartitionFailed, _: &mut Self::Context) {
+        self.report.count_message();
+        let partition = Arc::clone(&failure.partition);
+        if partition.gate.is_closed() {
+            return;
+        }
+        failure.name();
+        tracing::error!(%failure, "{PARTITION_STOPPED}");
+        self.stop_partition(&failure, &partition, failure.why.clone());
+    }
+}
+
+impl Handler<StreamFailed> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, StreamFailed(failure): StreamFailed, _: &mut Self::Context) {
+        self.report.count_message();
+        if failure.partition.gate.is_closed() {
+            return;
+        }
+        let stream = &self.parts.name;
+        tracing::error!(stream, %failure, "the stream is stopped: resume its partitions to retry the record");
+        for partition in self.assigned_partitions() {
+            let its_own = Arc::ptr_eq(&partition, &failure.partition);
+            let why = if its_own { failure.why.clone() } else { stopped_with(&failure) };
+            self.stop_partition(&failure, &partition, why);
+        }
+        self.report.lock().status.stopped = Some(failure.why.clone());
+        self.failed = Some(failure);
+    }
+}
+
+impl Handler<Skipped> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, Skipped(failure): Skipped, _: &mut Self::Context) {
+        self.report.count_message();
+        tracing::error!(%failure, "the record is skipped by the failure policy");
+        self.known.take_at(&failure.partition, failure.offset);
+        self.report.count_skipped(1, failure);
+    }
+}
+
+impl Handler<DeadLettered> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, DeadLettered(failure): DeadLettered, _: &mut Self::Context) {
+        self.report.count_message();
+        self.known.take_at(&failure.partition, failure.offset);
+        let status = &mut self.report.lock().status;
+        status.dead_letters += 1;
+        status.last_dead_letter = Some(failure.into());
+    }
+}
+
+impl Handler<GivenUp> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, GivenUp(claim, offset): GivenUp, _: &mut Self::Context) {
+        self.report.count_message();
+        self.known.take_at(&claim, offset);
+    }
+}
+
+impl Handler<HaltsChanged> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, HaltsChanged(partitions): HaltsChanged, ctx: &mut Self::Context) {
+        self.report.count_message();
+        self.drop_stale();
+        for partition in &partitions {
+            // a seek has replaced the claim
+            self.place_actor(&partition.topic_partition, ctx);
+            if partition.gate.may_open() {
+                // after a resume or a seek
+                self.failed = None;
+                self.report.lock().status.stopped = None;
+            }
+            if partition.gate.is_halted() {
+                self.proceed(partition, ctx);
+            }
+        }
+    }
+}
+
+impl Handler<HandlerGone> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, HandlerGone { life, failed }: HandlerGone, ctx: &mut Self::Context) {
+        self.report.count_message();
+        if self.has_partition_actors() {
+            return self.actor_gone(life, failed, ctx);
+        }
+        if self.stopped || life != self.life {
+            return;
+        }
+        self.life += 1;
+        self.waiting = None;
+        let delay = restart_delay(&self.known, &failed, &mut self.budget);
+        self.note_restart(failed, delay, false);
+        ctx.run_later(delay, |this, ctx| {
+            this.refetch(ctx);
+            this.launch_handler(ctx);
+        });
+    }
+}

@@ -1,0 +1,156 @@
+//! Makes a dead letter or a retry the output of its failed record.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use actix::prelude::*;
+use kafka_troupe_proto::letters::shortened;
+use kafka_troupe_proto::{LetterFormat, OutputProblem};
+
+use super::failing::GivenUp;
+use crate::actors::stream_queue::delivery::hold::Hold;
+use crate::actors::stream_queue::queue::turn::Wait;
+use crate::actors::stream_queue::{DeadLettered, Failure, Handling, StreamQueue};
+use crate::base::clock;
+use crate::data::record::Record;
+use crate::data::registry::{LetterNote, OwnedPartition};
+use crate::services::dead_letters::{Address, DeadLetterError, DeadLetters, EncodedLetter, REASON, Route};
+
+/// The time between attempts at a letter that is no output of its record.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The dead-letter or retry topic that the failure policy has chosen.
+pub(crate) struct Destination {
+    letters: DeadLetters,
+    route: Route,
+}
+
+impl Destination {
+    pub(crate) fn new(handling: &Handling, letters: &DeadLetters, topic: Arc<str>) -> Self {
+        let stages = handling.on_failure.stages();
+        let delay = stages.iter().find(|(its, _)| *its == topic).map(|(_, delay)| *delay);
+        let format = if delay.is_some() { LetterFormat::Spring } else { handling.on_failure.letter_format() };
+        let first_retry = stages.first().map(|(first, _)| Arc::clone(first));
+        let route = Route { topic, format, delay, first_retry, is_retried: handling.stage > 0 };
+        Self { letters: letters.clone(), route }
+    }
+
+    /// Fails if no topic could store the letter.
+    pub(crate) fn letter(
+        &self,
+        record: &Record,
+        failure: &Failure,
+        queue: &Addr<StreamQueue>,
+    ) -> Result<Letter, DeadLetterError> {
+        let (why, attempts) = (shortened(&failure.why, REASON), failure.attempts);
+        let encoded = self.letters.encode(&self.route, record, &failure.why, attempts)?;
+        let address = encoded.address.clone();
+        let note = Note {
+            address,
+            offset: record.offset(),
+            why,
+            attempts,
+            since: clock::now(),
+            queue: queue.downgrade(),
+        };
+        Ok(Letter { letters: self.letters.clone(), encoded, note: Arc::new(note) })
+    }
+
+    /// Gives up a record, which may be acknowledged afterwards. The error is the failure with which its partition must stop.
+    pub(crate) fn send(
+        &self,
+        record: &Record,
+        failure: &Failure,
+        queue: &Addr<StreamQueue>,
+    ) -> Result<(), Failure> {
+        let (claim, offset) = (&failure.partition, record.offset());
+        let stop = |error| Failure { offset, why: format!("{}; {error}", failure.why), ..failure.clone() };
+        let letter = self.letter(record, failure, queue).map_err(stop)?;
+        queue.do_send(GivenUp(Arc::clone(claim), offset));
+        if !letter.stage(claim) {
+            letter.write_alone(Arc::clone(claim), queue);
+        }
+        Ok(())
+    }
+}
+
+/// The dead letter or the retry of one record.
+pub(crate) struct Letter {
+    letters: DeadLetters,
+    encoded: EncodedLetter,
+    note: Arc<Note>,
+}
+
+impl Letter {
+    /// Adds the letter to the claim's output. Returns `false` if a transaction has already committed a later offset.
+    pub(crate) fn stage(&self, claim: &Arc<OwnedPartition>) -> bool {
+        self.letters.stage(claim, self.note.offset, &self.encoded, Arc::clone(&self.note) as _)
+    }
+
+    /// Writes the letter outside the claim's output and its transactions.
+    pub(crate) async fn write(&self, claim: &Arc<OwnedPartition>) -> Result<(), DeadLetterError> {
+        self.letters.write_encoded(self.encoded.clone()).await.map(|_| self.note.stored(claim))
+    }
+
+    /// No commit can wait for this letter any more, so the partition and its drain do.
+    fn write_alone(self, claim: Arc<OwnedPartition>, queue: &Addr<StreamQueue>) {
+        let (wait, mut hold) =
+            (Wait::begin(&claim, queue), Hold::new(Arc::clone(&claim), claim.gate.round()));
+        hold.open();
+        claim.give_up(self.note.offset);
+        actix::spawn(async move {
+            while let Err(error) = self.write(&claim).await {
+                if claim.gate.has_ended() {
+                    return tracing::error!(%error, "a letter is lost, because its handler had committed the record");
+                }
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            drop((wait, hold));
+        });
+    }
+}
+
+/// A [`Failure`] without its claim, which holds the note.
+struct Note {
+    address: Address,
+    offset: i64,
+    why: String,
+    attempts: u32,
+    since: SystemTime,
+    queue: actix::WeakAddr<StreamQueue>,
+}
+
+impl LetterNote for Note {
+    fn topic(&self) -> &Arc<str> {
+        &self.address.topic
+    }
+
+    fn is_retry(&self) -> bool {
+        self.address.delay.is_some()
+    }
+
+    fn since(&self) -> SystemTime {
+        self.since
+    }
+
+    fn reason(&self) -> &str {
+        &self.why
+    }
+
+    fn error(&self, problem: &OutputProblem) -> String {
+        self.address.error(problem.clone()).to_string()
+    }
+
+    fn stored(&self, claim: &Arc<OwnedPartition>) {
+        let Self { address, offset, why, attempts, .. } = self;
+        let failure =
+            Failure { partition: Arc::clone(claim), offset: *offset, why: why.clone(), attempts: *attempts };
+        if let Some(delay) = address.delay {
+            return tracing::warn!(%failure, topic = %address.topic, ?delay, "the record could not be handled, and was moved to a retry topic");
+        }
+        address.log_written();
+        if let Some(queue) = self.queue.upgrade() {
+            queue.do_send(DeadLettered(failure));
+        }
+    }
+}

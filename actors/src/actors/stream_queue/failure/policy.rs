@@ -1,0 +1,166 @@
+//! Executes the failure policy for every driver. A driver only continues as the [`Verdict`] says.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::{Addr, System};
+use kafka_troupe_proto::group::Decision;
+
+use super::letters::Destination;
+use crate::actors::stream_queue::{Failure, Handling, PartitionFailed, Skipped, StreamFailed, StreamQueue};
+use crate::data::record::{Detached, ErrorKind, HandlerError, Record};
+use crate::services::dead_letters::DeadLetters;
+
+/// The reason of a failure that ended the handler.
+pub(crate) const HANDLER_ENDED: &str = "the handler panicked or stopped without returning a result";
+
+/// The log message of a stopped partition.
+pub(crate) const PARTITION_STOPPED: &str =
+    "the partition is stopped: resume it to retry the record, or skip the record";
+
+/// The time between attempts at a record that has stopped its partition, if the subscription has no policy.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// What the marks of a record's errors have said so far. It is kept wherever the number of failures is, because the
+/// policy decides again from both after a handler restart.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Marks {
+    /// The attempts that use up no retry: those with a transient error, and those before a resume.
+    excused: u32,
+    /// The last error that the handler returned was permanent.
+    is_permanent: bool,
+}
+
+/// What has become of a failed record or batch.
+pub(crate) enum Verdict {
+    RetryAfter(Duration),
+    /// Each record is skipped or has its letter, and must be acknowledged.
+    GivenUp,
+    /// The stream has been asked to stop the partition.
+    PartitionStopped(Failure),
+    /// The stream has been asked to stop all its partitions.
+    StreamStopped(Failure),
+}
+
+/// Applies a subscription's failure policy in one stream.
+pub(crate) struct Executor {
+    handling: Arc<Handling>,
+    queue: Addr<StreamQueue>,
+    /// Set if a subscription names a dead-letter topic.
+    letters: Option<DeadLetters>,
+}
+
+impl Executor {
+    pub(crate) fn new(
+        handling: Arc<Handling>,
+        queue: Addr<StreamQueue>,
+        letters: Option<DeadLetters>,
+    ) -> Self {
+        Self { handling, queue, letters }
+    }
+
+    /// Decides on a failure, adds it to `marks`, and carries out the decision. `error` is absent if the record ended the
+    /// handler. `records` is called for the records to give up.
+    pub(crate) fn execute(
+        &self,
+        failure: Failure,
+        error: Option<&HandlerError>,
+        marks: &mut Marks,
+        records: &mut dyn FnMut() -> Vec<Record>,
+    ) -> Verdict {
+        match (self.resolve(&failure, error, marks), &self.letters) {
+            (Decision::RetryAfter(delay), _) => Verdict::RetryAfter(delay),
+            (Decision::Skip, _) => {
+                for offset in records().iter().map(Record::offset) {
+                    failure.partition.give_up(offset);
+                    self.queue.do_send(Skipped(Failure { offset, ..failure.clone() }));
+                }
+                Verdict::GivenUp
+            }
+            (Decision::DeadLetter(topic), Some(letters)) => {
+                let destination = Destination::new(&self.handling, letters, topic);
+                let sent =
+                    records().iter().try_for_each(|record| destination.send(record, &failure, &self.queue));
+                sent.map_or_else(|failure| self.stop_partition(failure), |()| Verdict::GivenUp)
+            }
+            (Decision::StopStream, _) => {
+                self.queue.do_send(StreamFailed(failure.clone()));
+                Verdict::StreamStopped(failure)
+            }
+            // Includes a dead letter without a writer: continuing would acknowledge a record that is stored nowhere.
+            _ => self.stop_partition(failure),
+        }
+    }
+
+    fn stop_partition(&self, failure: Failure) -> Verdict {
+        self.queue.do_send(PartitionFailed(failure.clone()));
+        Verdict::PartitionStopped(failure)
+    }
+
+    /// Makes the decision, and reports it in the log, the status and the metrics.
+    fn resolve(&self, failure: &Failure, error: Option<&HandlerError>, marks: &mut Marks) -> Decision {
+        let problems = &failure.partition.problems;
+        // Without an error, the failure may be one that was resolved before the handler restarted.
+        let before = failure.attempts.saturating_sub(error.is_some().into());
+        marks.excused = marks.excused.max(problems.attempts_before_resume(failure.offset, before));
+        if let Some(kind) = error.map(HandlerError::kind) {
+            marks.excused = marks.excused.saturating_add((kind == Some(ErrorKind::Transient)).into());
+            marks.is_permanent = kind == Some(ErrorKind::Permanent);
+        }
+        let (decision, is_stopped) = self.decide(failure, error, *marks);
+        self.handling.meter.failed(failure, error, matches!(decision, Decision::RetryAfter(_)));
+        if !matches!(decision, Decision::Skip | Decision::DeadLetter(_)) {
+            failure.name();
+        }
+        let Decision::RetryAfter(delay) = decision else {
+            problems.clear_retry(failure.offset);
+            return decision;
+        };
+        // Between attempts the record is neither stuck nor halted, so nothing else shows it in the status.
+        problems.set_retry(failure.offset, failure.attempts, &failure.why);
+        if is_stopped && failure.partition.reported_stop().is_none() {
+            tracing::error!(%failure, retried_every = ?delay, "{PARTITION_STOPPED}");
+        } else {
+            tracing::warn!(%failure, ?delay, "the record could not be handled; retrying");
+        }
+        if is_stopped {
+            problems.report_stopped(failure.offset);
+        }
+        decision
+    }
+
+    /// Returns the decision, and whether the partition must be reported as stopped although the record is retried.
+    fn decide(&self, failure: &Failure, error: Option<&HandlerError>, marks: Marks) -> (Decision, bool) {
+        if is_system_stopped() {
+            // The actors that the handler needs are gone. The record stays unacknowledged for the next owner.
+            return (Decision::RetryAfter(Duration::from_secs(1)), false);
+        }
+        if error.is_some_and(HandlerError::is::<Detached>) {
+            // The record is not at fault.
+            return (Decision::StopStream, false);
+        }
+        // A handler may also return the decode error of an unrelated record.
+        let key = &failure.partition.topic_partition;
+        let is_undecodable = error.and_then(|it| it.undecodable_offset(key)) == Some(failure.offset);
+        let (policy, counted) = (&self.handling.on_failure, failure.attempts.saturating_sub(marks.excused));
+        match error.and_then(HandlerError::kind) {
+            Some(ErrorKind::Transient) => (Decision::RetryAfter(policy.pause_after(failure.attempts)), false),
+            _ if is_undecodable => (policy.decide(counted, true), false),
+            _ if marks.is_permanent => (policy.give_up(), false),
+            _ => match policy.decide(counted, false) {
+                Decision::StopPartition if !self.handling.has_policy => {
+                    (Decision::RetryAfter(RECOVERY_INTERVAL), true)
+                }
+                decision @ Decision::RetryAfter(_) => (decision, false),
+                last => {
+                    let next = policy.stages().get(self.handling.stage);
+                    (next.map_or(last, |(topic, _)| Decision::DeadLetter(Arc::clone(topic))), false)
+                }
+            },
+        }
+    }
+}
+
+fn is_system_stopped() -> bool {
+    System::try_current().is_some_and(|system| !system.arbiter().alive())
+}

@@ -1,0 +1,71 @@
+//! Tracks partitions that are blocked by an unreadable record. Their queued chunks are dropped and refetched, because
+//! continuing with the next chunk would skip the rest of this one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use kafka_troupe_proto::TopicPartition;
+
+use crate::base::clock;
+use crate::base::retry::backoff;
+use crate::data::record::ConsumeError;
+use crate::data::registry::OwnedPartition;
+
+/// The first backoff before a refetch, which doubles up to [`RETRY_MOST`]. Another replica may have an intact copy.
+const RETRY_FIRST: Duration = Duration::from_secs(1);
+const RETRY_MOST: Duration = Duration::from_secs(30);
+
+/// A partition that is blocked by an unreadable record.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Unreadable {
+    /// The record's location, the cause, and the offset that skips it.
+    pub error: ConsumeError,
+    /// When the error first occurred.
+    pub since: SystemTime,
+    /// The number of failed reads.
+    pub attempts: u32,
+}
+
+/// The unreadable partitions of one stream.
+#[derive(Default)]
+pub(crate) struct UnreadablePartitions(BTreeMap<TopicPartition, (Arc<OwnedPartition>, Unreadable)>);
+
+impl UnreadablePartitions {
+    /// Records a read error and returns its history. A repeated error is logged only once.
+    pub(crate) fn failed(
+        &mut self,
+        partition: &Arc<OwnedPartition>,
+        error: ConsumeError,
+        stream: &str,
+    ) -> Unreadable {
+        let known = self.0.get_mut(&partition.topic_partition);
+        match known.filter(|(claim, known)| Arc::ptr_eq(claim, partition) && known.error == error) {
+            Some((_, known)) => {
+                known.attempts += 1;
+                known.clone()
+            }
+            None => {
+                tracing::error!(stream, %error, "fetched records are unreadable; refetching with backoff");
+                let unreadable = Unreadable { error, since: clock::now(), attempts: 1 };
+                let known = (Arc::clone(partition), unreadable.clone());
+                self.0.insert(partition.topic_partition.clone(), known);
+                unreadable
+            }
+        }
+    }
+
+    /// The partitions that are still claimed and still blocked.
+    pub(crate) fn now(&mut self) -> Vec<Unreadable> {
+        self.0.retain(|_, (claim, it)| {
+            !claim.gate.is_closed() && claim.positions.delivered() <= it.error.offset
+        });
+        self.0.values().map(|(_, unreadable)| unreadable.clone()).collect()
+    }
+}
+
+/// The backoff before the next refetch.
+pub(crate) fn pause_after(attempts: u32) -> Duration {
+    backoff(RETRY_FIRST, attempts, RETRY_MOST)
+}

@@ -1,0 +1,58 @@
+//! Makes a partition wait while its decoder is [`NotReady`]. The wait is no attempt at the record, so no failure policy,
+//! retry count or error metric sees it.
+
+use std::sync::Arc;
+
+use actix::prelude::*;
+
+use crate::actors::stream_queue::{Failure, FetchedChunk, PartitionFailed, StreamQueue};
+use crate::data::record::decoder::NotReady;
+use crate::data::registry::{DecoderWait, Halt, HaltReason, OwnedPartition, Round};
+
+/// A sequential consumer returns its chunk, because the record at `offset` cannot be decoded yet.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct AwaitDecoder {
+    pub(crate) chunk: FetchedChunk,
+    pub(crate) offset: i64,
+    pub(crate) not_ready: NotReady,
+}
+
+impl Handler<AwaitDecoder> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, AwaitDecoder { chunk, offset, not_ready }: AwaitDecoder, ctx: &mut Self::Context) {
+        self.report.count_message();
+        if chunk.is_current() {
+            let ready = until_ready(not_ready, &chunk.partition, chunk.round(), offset, ctx.address());
+            self.hold_back(&chunk, ready, ctx);
+            self.make_room(ctx);
+        }
+    }
+}
+
+/// Waits for the decoder or the end of `round`, and shows the wait in the status. Stops the partition if the decoder
+/// gives up.
+pub(crate) fn until_ready(
+    not_ready: NotReady,
+    partition: &Arc<OwnedPartition>,
+    round: Round,
+    offset: i64,
+    queue: Addr<StreamQueue>,
+) -> impl Future<Output = ()> + use<> {
+    let partition = Arc::clone(partition);
+    async move {
+        let _shown = DecoderWait::begin(&partition, offset, not_ready.clone());
+        tokio::select! {
+            biased;
+            () = partition.gate.round_ended(round) => {}
+            result = not_ready.wait() => if let Err(why) = result {
+                // the next record may start before the queue reads its mailbox
+                let halt = Halt { offset: Some(offset), attempts: 1, ..Halt::now(&why) };
+                partition.gate.halt(HaltReason::Failed, halt);
+                let partition = Arc::clone(&partition);
+                queue.do_send(PartitionFailed(Failure { partition, offset, why, attempts: 1 }));
+            }
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! The stream's side of scheduling: granting turns, and sharing `troupe.queued.max.bytes` among partitions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::turn::TURN;
+use crate::actors::stream_queue::{FetchedChunk, HandlerFactory, NextChunk, Place, Queues, StreamQueue};
+use crate::data::registry::{NO_OFFSET, OwnedPartition};
+
+/// Evicted chunks are fetched twice; this rate limits that extra traffic for each stream.
+const EVICTED_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
+/// How often a busy stream lets its runtime run timers, I/O and the main future.
+const YIELD_EVERY: Duration = Duration::from_millis(10);
+
+/// A consumer's pending request for a chunk.
+pub(crate) type Request = oneshot::Sender<Option<FetchedChunk>>;
+
+/// Like [`NextChunk`]. The actor of one partition names that partition and its own instance.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct NextTurn(Option<(TopicPartition, u64)>, Request);
+
+impl NextTurn {
+    /// Asks for a turn. The message brings its own channel, because a reply that waits would cost a task.
+    pub(crate) fn ask(
+        queue: &Addr<StreamQueue>,
+        of: Option<(TopicPartition, u64)>,
+    ) -> oneshot::Receiver<Option<FetchedChunk>> {
+        let (request, chunk) = oneshot::channel();
+        queue.do_send(Self(of, request));
+        chunk
+    }
+}
+
+/// The consumer returns a chunk that it has not finished.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct TurnEnded(pub(crate) FetchedChunk);
+
+/// A partition that was waiting can have turns again.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct WaitEnded(pub(crate) TopicPartition);
+
+impl StreamQueue {
+    /// Grants the next turn, if the consumer has asked for one.
+    pub(crate) fn offer(&mut self, ctx: &mut Context<Self>) {
+        self.waiting = self.waiting.take().and_then(|request| self.grant(request, Queues::next, ctx));
+    }
+
+    /// Grants a turn to the actor of one partition, if there is one and it has asked.
+    pub(crate) fn offer_to(&mut self, partition: &TopicPartition, ctx: &mut Context<Self>) {
+        let Some(Place { waiting, claim, .. }) = self.places.get_mut(partition) else { return };
+        let (Some(request), claim) = (waiting.take(), Arc::clone(claim)) else { return };
+        let waiting = self.grant(request, |queues| queues.next_of(&claim), ctx);
+        self.places.entry(partition.clone()).and_modify(|place| place.waiting = waiting);
+    }
+
+    /// Answers a request with the next chunk that may be delivered, or returns the request.
+    fn grant(
+        &mut self,
+        request: Request,
+        next: impl Fn(&mut Queues) -> Option<FetchedChunk>,
+        ctx: &mut Context<Self>,
+    ) -> Option<Request> {
+        while let Some(chunk) = next(&mut self.queues) {
+            let Some(chunk) = self.admit(chunk, ctx) else { continue };
+            if let Err(Some(chunk)) = request.send(Some(chunk)) {
+                self.queues.put_back(chunk);
+            }
+            return None;
+        }
+        Some(request)
+    }
+
+    /// While the stream's bytes are used up, evicts slow partitions in favour of those that have nothing queued.
+    pub(crate) fn make_room(&mut self, ctx: &mut Context<Self>) {
+        if self.parts.credit.free_bytes() > 0 {
+            return;
+        }
+        if Instant::now() >= self.next_eviction {
+            self.evict(ctx);
+        }
+        if !std::mem::replace(&mut self.will_make_room, true) {
+            ctx.run_later(TURN, |this, ctx| {
+                this.will_make_room = false;
+                this.make_room(ctx);
+            });
+        }
+    }
+
+    fn evict(&mut self, ctx: &mut Context<Self>) {
+        let handling = self.parts.handler.as_ref().map(HandlerFactory::handling);
+        let is_sequential = handling.is_none_or(|it| !it.mode.outlasts_turns());
+        // a returned chunk at the head also proves that the consumer is not reading that partition
+        let slow = self.queues.heads().filter(|chunk| chunk.is_returned() && chunk.is_current());
+        let slow = slow.map(|chunk| &chunk.partition).filter(|it| !(is_sequential && it.gate.is_held()));
+        let Some(largest) = slow.max_by_key(|it| it.queue.bytes()).cloned() else { return };
+        let partitions = self.assigned_partitions();
+        let mut empty = partitions.iter().filter(|it| it.queue.is_idle() && !it.gate.is_halted()).peekable();
+        if empty.peek().is_none() {
+            return;
+        }
+        // A partition that is not fetched may have lag that nobody has seen yet. Smaller fetches make lasting room for
+        // it; once they are in force, only known lag is worth another eviction.
+        if !self.parts.credit.share_among(partitions.len()) && !empty.any(|it| may_have_lag(it)) {
+            return;
+        }
+        let bytes = largest.queue.bytes();
+        tracing::debug!(partition = %largest.topic_partition, bytes, why = "troupe.queued.max.bytes", "evicting queued records to make room for other partitions");
+        self.next_eviction =
+            Instant::now() + Duration::from_secs_f64(bytes as f64 / EVICTED_BYTES_PER_SECOND);
+        if is_sequential {
+            largest.positions.rewind();
+        } else {
+            largest.positions.forget_undelivered();
+        }
+        self.fetch_anew([Arc::clone(&largest)], ctx);
+        self.queues.retain(|chunk| !Arc::ptr_eq(&chunk.partition, &largest));
+    }
+}
+
+fn may_have_lag(partition: &OwnedPartition) -> bool {
+    let end = partition.log.high_watermark();
+    partition.problems.fetch_failure().is_none() && (end == NO_OFFSET || end > partition.positions.fetched())
+}
+
+impl Handler<NextChunk> for StreamQueue {
+    type Result = ResponseFuture<Option<FetchedChunk>>;
+
+    fn handle(&mut self, _: NextChunk, ctx: &mut Self::Context) -> Self::Result {
+        Box::pin(self.next_turn(None, ctx))
+    }
+}
+
+impl Handler<NextTurn> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, NextTurn(of, request): NextTurn, ctx: &mut Self::Context) {
+        if self.queues.is_empty() {
+            self.enqueue(of, request, ctx);
+        } else {
+            let chunk = self.next_turn(of, ctx);
+            // the consumer may already be gone
+            actix::spawn(async move { drop(request.send(chunk.await)) });
+        }
+    }
+}
+
+impl StreamQueue {
+    /// Waits for the consumer's next turn. With a backlog, the thread's other tasks sometimes run first.
+    fn next_turn(
+        &mut self,
+        of: Option<(TopicPartition, u64)>,
+        ctx: &mut Context<Self>,
+    ) -> impl Future<Output = Option<FetchedChunk>> + use<> {
+        let (request, chunk) = oneshot::channel();
+        // tasks that wake each other run dozens of times in a row before tokio looks at anything else
+        let yields = self.enqueue(of, request, ctx) && self.yielded.elapsed() >= YIELD_EVERY;
+        if yields {
+            self.yielded = Instant::now();
+        }
+        async move {
+            if yields {
+                tokio::task::yield_now().await;
+            }
+            chunk.await.ok().flatten()
+        }
+    }
+
+    /// Grants a request or keeps it. Returns whether it was granted at once.
+    fn enqueue(
+        &mut self,
+        of: Option<(TopicPartition, u64)>,
+        request: Request,
+        ctx: &mut Context<Self>,
+    ) -> bool {
+        self.report.count_message();
+        let has_backlog = match of {
+            _ if self.stopped => return false,
+            None => {
+                self.waiting = Some(request);
+                self.offer(ctx);
+                self.waiting.is_none()
+            }
+            Some((partition, life)) => {
+                if let Some(place) = self.places.get_mut(&partition).filter(|it| it.life == life) {
+                    place.waiting = Some(request);
+                }
+                self.offer_to(&partition, ctx);
+                self.places.get(&partition).is_some_and(|it| it.waiting.is_none())
+            }
+        };
+        if !has_backlog && !self.has_partition_actors() {
+            self.parts.credit.widen_share();
+        }
+        has_backlog
+    }
+}
+
+impl Handler<TurnEnded> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, TurnEnded(chunk): TurnEnded, ctx: &mut Self::Context) {
+        self.report.count_message();
+        if chunk.is_current() && chunk.partition.positions.acked() < chunk.next_offset {
+            self.queues.put_back(chunk);
+            self.make_room(ctx);
+        }
+    }
+}
+
+impl Handler<WaitEnded> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, WaitEnded(partition): WaitEnded, ctx: &mut Self::Context) {
+        self.report.count_message();
+        self.offer(ctx);
+        self.offer_to(&partition, ctx);
+    }
+}

@@ -1,0 +1,68 @@
+//! All streams of one member, by topic and thread index.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::actors::stream_queue::{Credit, HandlerStatus, StreamQueue, StreamReport, StreamStatus};
+use crate::base::supervise::Slot;
+use crate::data::registry::TopicRegistry;
+
+/// The handle through which other actors reach a stream.
+pub struct StreamHandle {
+    /// `topic-index`, or the index alone for the streams of a topic filter.
+    pub name: String,
+    /// The stream's queue limits and usage.
+    pub credit: Arc<Credit>,
+    /// The address of the stream's actor.
+    pub queue: Slot<StreamQueue>,
+}
+
+/// Topic (none for a topic filter: its streams carry every matching topic) and thread index.
+type Key = (Option<Arc<str>>, u32);
+
+/// The streams of one member; fixed once it has started.
+#[derive(Default)]
+pub struct Streams(BTreeMap<Key, (StreamHandle, StreamReport)>);
+
+impl Streams {
+    /// Adds a stream and returns its name.
+    pub fn add(&mut self, topic: Option<&str>, index: u32, credit: Credit) -> String {
+        let name = topic.map_or_else(|| index.to_string(), |topic| format!("{topic}-{index}"));
+        let handle = StreamHandle { name: name.clone(), credit: Arc::new(credit), queue: Slot::default() };
+        self.0.insert((topic.map(Into::into), index), (handle, StreamReport::default()));
+        name
+    }
+
+    /// The stream that receives this topic's partitions for the consumer thread `index`.
+    pub fn of(&self, topic: &str, index: u32) -> Option<&StreamHandle> {
+        self.get(Some(topic), index).or_else(|| self.get(None, index))
+    }
+
+    /// The stream that was added with this topic and index.
+    pub fn get(&self, topic: Option<&str>, index: u32) -> Option<&StreamHandle> {
+        self.0.get(&(topic.map(Into::into), index)).map(|(stream, _)| stream)
+    }
+
+    /// All streams, by topic and index.
+    pub fn all(&self) -> impl Iterator<Item = &StreamHandle> {
+        self.0.values().map(|(stream, _)| stream)
+    }
+
+    /// Where the stream of this name publishes its status.
+    pub(crate) fn report_of(&self, name: &str) -> StreamReport {
+        let found = self.0.values().find(|(stream, _)| stream.name == name);
+        found.map(|(_, report)| report.clone()).unwrap_or_default()
+    }
+
+    /// The handler calls of each stream. A pulled stream has none.
+    pub(crate) fn describe_handlers(&self) -> Vec<HandlerStatus> {
+        self.0.values().map(|(stream, report)| report.meter.describe(&stream.name)).collect()
+    }
+
+    /// The status of each stream whose actor is alive, without waiting for its thread.
+    pub(crate) fn describe(&self, registry: &TopicRegistry) -> Vec<StreamStatus> {
+        let owned = registry.all();
+        let alive = self.0.values().filter(|(it, _)| it.queue.get().is_some_and(|queue| queue.connected()));
+        alive.map(|(it, report)| report.describe(&it.name, &it.credit, registry, &owned)).collect()
+    }
+}

@@ -1,0 +1,169 @@
+//! Counts and times the calls of a stream's handler.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use crate::actors::stream_queue::Failure;
+use crate::actors::stream_queue::failure::policy::HANDLER_ENDED;
+use crate::base::clock::{self, Tick};
+use crate::data::record::HandlerError;
+
+/// The upper bounds of the histogram's buckets, in microseconds.
+const BOUNDS: [u64; 15] = [
+    1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
+    10_000_000, 30_000_000, 60_000_000,
+];
+
+/// The calls of one stream's handler since the member started. A call handles one record or one batch.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HandlerStatus {
+    /// The stream's name: `topic-index`, or the index alone for a topic filter's stream.
+    pub stream: String,
+    /// The calls that have ended, with any result.
+    pub calls: u64,
+    /// The total duration of the calls that have ended.
+    pub duration: Duration,
+    /// A cumulative histogram: ascending durations, each with the number of calls that took at most that long.
+    pub buckets: Vec<(Duration, u64)>,
+    /// The failed attempts: errors, timeouts, panics and undecodable records. A gathered batch that is split counts once,
+    /// unless it panicked.
+    pub errors: u64,
+    /// The failed attempts after which the failure policy scheduled a retry.
+    pub retries: u64,
+}
+
+/// The counters of one stream, which outlive its handlers and its actor.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Meter(Arc<Counters>);
+
+#[derive(Debug, Default)]
+struct Counters {
+    /// The calls in each bucket alone. The last bucket has no bound.
+    buckets: [AtomicU64; BOUNDS.len() + 1],
+    /// Nanoseconds would overflow after three weeks with 10,000 calls in flight.
+    micros: AtomicU64,
+    errors: AtomicU64,
+    retries: AtomicU64,
+}
+
+impl Meter {
+    /// Counts a call that `began` at this time of the lease's clock, and ends now. Returns the time.
+    #[inline]
+    pub(crate) fn ended(&self, began: u64) -> u64 {
+        let now = clock::lease_nanos();
+        self.observe(now.saturating_sub(began));
+        now
+    }
+
+    /// Counts a failure that the policy has decided on. `error` is absent if an earlier handler instance had it.
+    pub(crate) fn failed(&self, failure: &Failure, error: Option<&HandlerError>, is_retried: bool) {
+        // an error that the earlier instance returned was counted then
+        if error.is_some() || failure.why == HANDLER_ENDED {
+            self.0.errors.fetch_add(1, Relaxed);
+            self.0.retries.fetch_add(is_retried.into(), Relaxed);
+        }
+    }
+
+    #[inline]
+    fn observe(&self, nanos: u64) {
+        let micros = nanos.saturating_add(500) / 1_000;
+        self.0.buckets[BOUNDS.iter().take_while(|bound| **bound < micros).count()].fetch_add(1, Relaxed);
+        if micros > 0 {
+            self.0.micros.fetch_add(micros, Relaxed);
+        }
+    }
+
+    pub(crate) fn describe(&self, stream: &str) -> HandlerStatus {
+        let mut calls = 0;
+        let cumulative = self.0.buckets.each_ref().map(|bucket| {
+            calls += bucket.load(Relaxed);
+            calls
+        });
+        HandlerStatus {
+            stream: stream.to_owned(),
+            calls,
+            duration: Duration::from_micros(self.0.micros.load(Relaxed)),
+            buckets: BOUNDS.map(Duration::from_micros).into_iter().zip(cumulative).collect(),
+            errors: self.0.errors.load(Relaxed),
+            retries: self.0.retries.load(Relaxed),
+        }
+    }
+}
+
+/// Times consecutive calls without reading a clock for each.
+///
+/// A call lasts from the coarse time of its gate check to that of the next call, or to the end of the poll. Most short
+/// calls therefore count as zero, and a few as a whole tick, which leaves the sum unbiased. A call that outlasts its
+/// poll continues on the precise clock, and begins where the previous call has ended if it directly follows another such call.
+pub(crate) struct Stopwatch {
+    meter: Meter,
+    tick: Tick,
+    /// The unreported calls that began at `tick`. Only the last of them can have taken any time.
+    calls: u64,
+    /// The precise time at which the pending call began.
+    pending: Option<u64>,
+    /// The precise time at which a call has answered in this poll, unless another has been reported since.
+    answered: Option<u64>,
+}
+
+impl Stopwatch {
+    pub(crate) fn new(meter: &Meter) -> Self {
+        Self { meter: meter.clone(), tick: Tick::default(), calls: 0, pending: None, answered: None }
+    }
+
+    /// Notes a call whose gate was checked at `began`.
+    #[inline(always)]
+    pub(crate) fn called(&mut self, began: Tick) {
+        if began != self.tick {
+            self.report(began, false);
+        }
+        self.calls += 1;
+    }
+
+    /// Notes a call that began at the same coarse time as the previous one.
+    #[inline(always)]
+    pub(crate) fn called_again(&mut self) {
+        self.calls += 1;
+    }
+
+    /// Notes that a call has answered in a later poll.
+    #[inline]
+    pub(crate) fn answered(&mut self) {
+        self.answered = self.pending.take().map(|began| self.meter.ended(began));
+    }
+
+    /// Ends a poll. `is_pending` tells whether the last call is still running.
+    #[inline]
+    pub(crate) fn rest(&mut self, is_pending: bool) {
+        if !is_pending {
+            self.answered();
+        }
+        match (self.calls, self.answered.take()) {
+            (0, _) => {}
+            (1, began @ Some(_)) if is_pending => (self.calls, self.pending) = (0, began),
+            _ => self.report(clock::tick(), is_pending),
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn report(&mut self, now: Tick, is_pending: bool) {
+        let took = clock::nanos(now.since(std::mem::replace(&mut self.tick, now)));
+        let Some(instant_calls) = std::mem::take(&mut self.calls).checked_sub(1) else { return };
+        self.answered = None;
+        self.meter.0.buckets[0].fetch_add(instant_calls, Relaxed);
+        if is_pending {
+            self.pending = Some(clock::lease_nanos().saturating_sub(took));
+        } else {
+            self.meter.observe(took);
+        }
+    }
+}
+
+impl Drop for Stopwatch {
+    fn drop(&mut self) {
+        self.rest(false);
+    }
+}

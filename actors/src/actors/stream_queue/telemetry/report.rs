@@ -1,0 +1,103 @@
+//! The status of a stream, shared so that nobody has to wait for the handler's thread to read it.
+
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use super::meter::Meter;
+use crate::actors::stream_queue::failure::ending::Endings;
+use crate::actors::stream_queue::failure::unreadable::UnreadablePartitions;
+use crate::actors::stream_queue::{Credit, Failure, HandlerEnding, PassedOver, Unreadable};
+use crate::base::sync::lock;
+use crate::data::registry::{OwnedPartition, TopicRegistry};
+
+/// The status of one stream.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct StreamStatus {
+    /// `topic-index`, or the index alone for a topic filter's stream.
+    pub name: String,
+    /// Chunks queued or being handled.
+    pub queued_chunks: usize,
+    /// The size of the chunks queued or being handled.
+    pub queued_bytes: usize,
+    /// Records being handled now. `handle_batches` and pulled streams count one per partition being handled.
+    pub in_flight: usize,
+    /// The total number of chunks received.
+    pub chunks: u64,
+    /// The number of handler restarts.
+    pub handler_restarts: u64,
+    /// Messages that this actor has handled.
+    pub messages: u64,
+    /// The error of the last unreadable chunk.
+    pub last_error: Option<String>,
+    /// Partitions that are blocked by an unreadable record.
+    pub unreadable: Vec<Unreadable>,
+    /// Records that the failure policy or the application skipped.
+    pub skipped: u64,
+    /// The last skipped record.
+    pub last_skipped: Option<PassedOver>,
+    /// Records that were written to a dead-letter topic.
+    pub dead_letters: u64,
+    /// The last dead-lettered record.
+    pub last_dead_letter: Option<PassedOver>,
+    /// Why a failure policy has stopped the stream.
+    pub stopped: Option<String>,
+    /// Set while the handler keeps ending right after it is created.
+    pub handler_ending: Option<HandlerEnding>,
+}
+
+/// Written by a stream and read by any thread. The lock is never held while application code runs.
+#[derive(Clone, Default)]
+pub(crate) struct StreamReport {
+    reported: Arc<Mutex<Reported>>,
+    pub(crate) meter: Meter,
+}
+
+#[derive(Default)]
+pub(crate) struct Reported {
+    pub(crate) status: StreamStatus,
+    pub(crate) unreadable: UnreadablePartitions,
+    pub(crate) endings: Endings,
+    /// Records that the handler has now, where several are in flight.
+    pub(crate) running: Arc<AtomicU32>,
+}
+
+impl StreamReport {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Reported> {
+        lock(&self.reported)
+    }
+
+    pub(crate) fn count_skipped(&self, records: u64, last: Failure) {
+        let status = &mut self.lock().status;
+        status.skipped += records;
+        status.last_skipped = Some(last.into());
+    }
+
+    pub(crate) fn count_message(&self) {
+        self.lock().status.messages += 1;
+    }
+
+    /// The current status of the stream that has this name and credit. `owned` lists the member's partitions.
+    pub(crate) fn describe(
+        &self,
+        name: &str,
+        credit: &Arc<Credit>,
+        registry: &TopicRegistry,
+        owned: &[Arc<OwnedPartition>],
+    ) -> StreamStatus {
+        let partitions = || owned.iter().filter(|partition| Arc::ptr_eq(&partition.credit, credit));
+        let held = partitions().filter(|partition| partition.gate.is_held()).count();
+        let delivered = partitions().map(|partition| registry.counted_of(partition).0).sum();
+        let (queued_chunks, queued_bytes) = credit.used();
+        let mut reported = self.lock();
+        StreamStatus {
+            name: name.to_owned(),
+            queued_chunks,
+            queued_bytes,
+            in_flight: held.max(reported.running.load(Relaxed) as usize),
+            unreadable: reported.unreadable.now(),
+            handler_ending: reported.endings.now(delivered),
+            ..reported.status.clone()
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The acknowledged offset of a partition whose records finish in any order.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// Tracks the acknowledged offset of a partition whose records start in order and finish in any order.
+#[derive(Clone, Debug, Eq)]
+pub struct OffsetTracker {
+    reached: i64,
+    /// The number of records taken.
+    taken: u64,
+    /// In the order of their offsets. The first is unfinished, and so are about half of the others or more.
+    runs: VecDeque<Run>,
+    unfinished: usize,
+}
+
+/// Consecutive records that finish together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Run {
+    first: i64,
+    /// How many records were taken before these.
+    before: u64,
+    is_finished: bool,
+}
+
+impl OffsetTracker {
+    /// Creates a tracker in which all records before `position` count as handled.
+    pub const fn new(position: i64) -> Self {
+        Self { reached: position, taken: 0, runs: VecDeque::new(), unfinished: 0 }
+    }
+
+    /// Marks `offset` as unfinished, and any gap before it as needing no handling. Does nothing and returns `false` if
+    /// `offset` is below [`reached`](Self::reached).
+    pub fn take(&mut self, offset: i64) -> bool {
+        self.take_run(offset..offset + 1, 1)
+    }
+
+    /// Like [`take`](Self::take), for several `records`. Their first offset stands for all of them.
+    #[doc(hidden)]
+    #[inline]
+    pub fn take_run(&mut self, offsets: Range<i64>, records: u32) -> bool {
+        let is_next = offsets.start >= self.reached;
+        if is_next {
+            self.runs.push_back(Run { first: offsets.start, before: self.taken, is_finished: false });
+            self.reached = offsets.end;
+            self.taken += u64::from(records);
+            self.unfinished += 1;
+        }
+        is_next
+    }
+
+    /// Ends the unfinished run at `first` after `kept` records. The others become a run that begins at `offset`.
+    #[doc(hidden)]
+    pub fn split(&mut self, first: i64, kept: u32, offset: i64) {
+        if let Some(at) = self.position(first) {
+            let before = self.runs[at].before + u64::from(kept);
+            self.runs.insert(at + 1, Run { first: offset, before, is_finished: false });
+            self.unfinished += 1;
+        }
+    }
+
+    /// Advances to `next` over offsets that need no handling: control records, aborted records and compaction gaps.
+    pub fn pass(&mut self, next: i64) {
+        self.reached = self.reached.max(next);
+    }
+
+    /// Marks a record as finished. Returns `false` if it was not in flight.
+    #[inline]
+    pub fn finish(&mut self, offset: i64) -> bool {
+        let Some(at) = self.position(offset) else { return false };
+        self.runs[at].is_finished = true;
+        self.unfinished -= 1;
+        while self.runs.front().is_some_and(|run| run.is_finished) {
+            self.runs.pop_front();
+        }
+        // behind a call that hangs, the finished records would otherwise pile up
+        if self.runs.len() > 2 * self.unfinished + 16 {
+            self.runs.retain(|run| !run.is_finished);
+        }
+        true
+    }
+
+    /// Whether an unfinished run begins at `offset`.
+    #[doc(hidden)]
+    pub fn is_unfinished(&self, offset: i64) -> bool {
+        self.position(offset).is_some()
+    }
+
+    #[inline]
+    fn position(&self, offset: i64) -> Option<usize> {
+        // without gaps and longer runs, the distance from the first offset is the position
+        let guess = usize::try_from(offset.checked_sub(self.runs.front()?.first)?).ok();
+        let guess = guess.filter(|at| self.runs.get(*at).is_some_and(|run| run.first == offset));
+        let at = guess.or_else(|| self.runs.binary_search_by_key(&offset, |run| run.first).ok())?;
+        (!self.runs[at].is_finished).then_some(at)
+    }
+
+    /// The first unfinished offset, or [`reached`](Self::reached) if there is none.
+    #[inline]
+    pub fn acked(&self) -> i64 {
+        self.runs.front().map_or(self.reached, |run| run.first)
+    }
+
+    /// How many of the taken records lie before [`acked`](Self::acked).
+    #[doc(hidden)]
+    #[inline]
+    pub fn acked_records(&self) -> u64 {
+        self.runs.front().map_or(self.taken, |run| run.before)
+    }
+
+    /// The next offset to be taken.
+    pub const fn reached(&self) -> i64 {
+        self.reached
+    }
+
+    /// The number of unfinished records.
+    pub fn unfinished(&self) -> usize {
+        self.unfinished
+    }
+}
+
+impl PartialEq for OffsetTracker {
+    fn eq(&self, other: &Self) -> bool {
+        let [ours, theirs] = [self, other].map(|it| it.runs.iter().filter(|run| !run.is_finished));
+        self.reached == other.reached && self.taken == other.taken && ours.eq(theirs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parts_of_a_run_finish_separately() {
+        let mut tracker = OffsetTracker::new(0);
+        assert!(tracker.take_run(0..10, 6) && tracker.take_run(12..14, 2));
+        tracker.split(0, 2, 5);
+        assert!(tracker.finish(12) && tracker.finish(0) && !tracker.finish(6));
+        assert_eq!((tracker.acked(), tracker.acked_records()), (5, 2));
+        assert!(tracker.finish(5));
+        assert_eq!((tracker.acked(), tracker.acked_records()), (14, 8));
+    }
+
+    #[test]
+    fn the_records_behind_a_hung_one_take_no_memory() {
+        let mut tracker = OffsetTracker::new(0);
+        assert!(tracker.take(0) && (1..1_000).all(|offset| tracker.take(offset) && tracker.finish(offset)));
+        assert!(tracker.runs.len() < 20 && tracker.finish(0));
+        assert_eq!((tracker.acked(), tracker.acked_records()), (1_000, 1_000));
+    }
+}

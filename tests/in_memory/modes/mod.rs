@@ -1,0 +1,25 @@
+//! The manual's table of modes and features, in one thread.
+
+mod table;
+
+use table::{INPUT, RECORDS};
+
+use crate::*;
+
+#[test]
+fn each_mode_has_the_features_that_the_manual_lists() {
+    for cell in table::cells() {
+        kafka_troupe::testkit::run(async {
+            let cluster = TestCluster::without_zookeeper(1).topic(INPUT, 1);
+            if cell.has_retry_topic() {
+                cluster.create_topic(&cell.name, 1);
+            }
+            (0..RECORDS).for_each(|_| _ = cluster.produce(INPUT, "order"));
+            let config = cluster.config(&cell.name).exactly_once(cell.has_transactions());
+            let Some(member) = cell.start(cluster.builder(config.build().unwrap())).await else { return };
+            until(&cell.to_string(), || cell.has_handled_all()).await;
+            member.shutdown().await;
+            assert_eq!(cluster.group(&cell.name).committed(INPUT, 0), Some(RECORDS as i64), "{cell}");
+        });
+    }
+}

@@ -1,0 +1,28 @@
+//! The manual's table of modes and features, on real threads and a real broker.
+
+#[path = "../../in_memory/modes/table.rs"]
+mod table;
+
+use futures_util::StreamExt as _;
+use kafka_troupe::{ConsumerConfig, ConsumerSystem};
+use table::{Cell, INPUT, RECORDS};
+use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, until_async};
+
+#[actix::test]
+async fn each_mode_has_the_features_that_the_manual_lists() {
+    let (cluster, cells) = (Cluster::shared(KafkaVersion::V3_9_1), table::cells());
+    for topic in cells.iter().filter(|cell| cell.has_retry_topic()).map(|cell| &*cell.name).chain([INPUT]) {
+        cluster.create_topic(topic, 1, 1).unwrap();
+    }
+    cluster.produce(INPUT, ["order"; RECORDS].map(ProduceRecord::value)).unwrap();
+    let check = async |cell: Cell| {
+        let config = ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap()).group_id(&*cell.name);
+        let config = config.property("auto.offset.reset", "earliest").exactly_once(cell.has_transactions());
+        let Some(member) = cell.start(ConsumerSystem::builder(config.build().unwrap())).await else { return };
+        until_async(&cell.to_string(), async || cell.has_handled_all()).await;
+        member.shutdown().await;
+        let committed = cluster.client().committed_offsets(&cell.name, INPUT).unwrap();
+        assert_eq!(Vec::from_iter(committed.into_values()), [RECORDS as i64], "{cell}");
+    };
+    futures_util::stream::iter(cells).for_each_concurrent(8, |cell| Box::pin(check(cell))).await;
+}
