@@ -6,6 +6,7 @@ mod produce;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::task::Poll;
+use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt;
@@ -21,6 +22,8 @@ type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 const BATCH: usize = 500;
 /// The most concurrent calls of `by-key`.
 const CALLS: usize = 256;
+/// How long a sink takes to store a batch.
+const INSERT: Duration = Duration::from_millis(50);
 
 fn main() -> Result {
     let course = Course::from_arguments().map_err(|error| error.to_string())?;
@@ -42,19 +45,31 @@ async fn consume(course: &'static Course) -> Result {
         pending_once().await;
         HandlerResult::Ok(())
     };
+    let waiting = async move |record: Record| {
+        count(course, [&record])?;
+        tokio::task::yield_now().await;
+        HandlerResult::Ok(())
+    };
+    let gather = Gather::records(BATCH);
     let subscription = Subscription::topic(&job.topic).streams(job.streams);
     let subscription = match job.mode.as_str() {
         "batches" => subscription.handle_batches(BATCH, make),
         "handler" | "classic" | "kip848" => subscription.handle(make),
         "async" => subscription.handle_async(async move |record| count(course, [&record])),
         "async-pending" => subscription.handle_async(pending),
-        "async-waiting" => subscription.handle_async(async move |record| {
-            tokio::task::yield_now().await;
-            count(course, [&record])
-        }),
+        "async-waiting" => subscription.handle_async(waiting),
         "by-key" => subscription.in_flight(InFlight::by_key(CALLS)).handle_async(pending),
-        "gathered" => subscription
-            .handle_gathered_async(Gather::records(BATCH), async move |batch| count(course, batch.iter())),
+        "by-key-waiting" => subscription.in_flight(InFlight::by_key(CALLS)).handle_async(waiting),
+        "gathered" => {
+            subscription.handle_gathered_async(gather, async move |batch| count(course, batch.iter()))
+        }
+        "one-insert" | "four-inserts" => {
+            let gather = if job.mode == "four-inserts" { gather.in_flight(4) } else { gather };
+            subscription.handle_gathered_async(gather, async move |batch| {
+                actix::clock::sleep(INSERT).await;
+                count(course, batch.iter())
+            })
+        }
         "partition-actors" => subscription.handle_partitions(async move |claim| {
             Ok::<_, HandlerError>(Deferring { claim, counter: course.counter() })
         }),
@@ -89,6 +104,7 @@ fn config(job: &Job) -> Result<ConsumerConfig> {
         "exactly-once" => {
             config.property("group.protocol", "classic").property("troupe.exactly.once", "true")
         }
+        _ if job.zookeeper.is_empty() => config,
         _ => config.property("zookeeper.connect", &job.zookeeper),
     };
     if !job.bootstrap.is_empty() {
