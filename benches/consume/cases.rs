@@ -25,19 +25,29 @@ const PEERS: [Contender; 10] = [
     JavaDefaults,
 ];
 
-/// The handlers that services use, beside the cheapest closure, and the peers in Rust with and without a wait.
-const HANDLERS: [Contender; 11] = [
+/// The handlers that services use, beside the cheapest ones, and the peers in Rust with and without a wait.
+const HANDLERS: [Contender; 14] = [
     Floor,
+    Handler,
+    Pull,
     Async,
     AsyncPending,
     AsyncWaiting,
     ByKey,
+    ByKeyWaiting,
     Gathered,
     PartitionActors,
     Rdkafka,
     RdkafkaWaiting,
     Rskafka,
     RskafkaWaiting,
+];
+
+/// The jobs of sinks, and the contenders that do each.
+const SINKS: [(&str, &[Contender]); 3] = [
+    ("500 records or 100 ms", &[Gathered, RdkafkaGathered, FranzGoGathered]),
+    ("256 calls by key", &[ByKey, ByKeyWaiting, ParallelConsumer]),
+    ("inserts of 50 ms", &[OneInsert, FourInserts]),
 ];
 
 /// In the order of running: the later cases burden their broker with many partitions.
@@ -47,6 +57,8 @@ pub enum Case {
     Cost,
     /// CPU time per keyed record with handlers that wait, run concurrently, gather or keep state
     Handlers,
+    /// Gathered batches and calls by key against peers that also commit, and the rate of slow inserts
+    Sinks,
     /// CPU time per record in each kind of group
     Groups,
     /// Rate and memory with the brokers at a distance
@@ -74,6 +86,11 @@ pub enum Case {
 }
 
 impl Case {
+    /// Whether the case models a service, which reads keyed records in a broker group.
+    pub fn is_service(self) -> bool {
+        matches!(self, Self::Handlers | Self::Sinks)
+    }
+
     pub fn copies(self) -> bool {
         matches!(self, Self::Pipeline | Self::Transactions | Self::Quota)
     }
@@ -180,8 +197,8 @@ pub struct Workload {
     pub latest: bool,
     pub millis: u64,
     pub streams: u32,
-    /// What Avro values become.
-    pub decoding: &'static str,
+    /// What Avro values become, or the job of a sink.
+    pub variant: &'static str,
     /// The tasks that each await one produced record at a time. With 0, one task enqueues without waiting.
     pub awaiting: u32,
     /// The bytes per second that a broker accepts from each contender.
@@ -212,7 +229,7 @@ impl Workload {
             },
             Case::Quota => format!("{size} B, {link}, {} KiB/s", self.quota.unwrap_or_default() >> 10),
             Case::Memory => format!("{partitions}, {}", if self.latest { "no records" } else { "backlog" }),
-            Case::Avro => self.decoding.to_owned(),
+            Case::Avro | Case::Sinks => self.variant.to_owned(),
             Case::Latency | Case::Idle => partitions,
         }
     }
@@ -247,7 +264,7 @@ fn or<T: Clone>(given: &[T], default: &[T]) -> Vec<T> {
 
 fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let default: &[i32] = match case {
-        Case::Cost | Case::Handlers | Case::Groups | Case::Tls | Case::Avro => &[8],
+        Case::Cost | Case::Handlers | Case::Sinks | Case::Groups | Case::Tls | Case::Avro => &[8],
         Case::Pipeline | Case::Transactions | Case::Producer | Case::Quota | Case::Letters => &[8],
         Case::Distance => &[1, 8, 64],
         Case::Latency => &[8, 1000],
@@ -265,7 +282,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 partitions,
                 size,
                 codec: Codec::None,
-                is_keyed: case.copies() || case == Case::Handlers,
+                is_keyed: case.copies() || case.is_service(),
                 is_avro: case == Case::Avro,
                 records,
             },
@@ -274,13 +291,17 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
             latest: case == Case::Latency,
             millis,
             streams: if case == Case::Latency { 4 } else { 1 },
-            decoding: "",
+            variant: "",
             awaiting: 0,
             quota: None,
         };
+        let service = |contenders: &[Contender]| new(100, 15_000_000, 3000, contenders);
         match case {
             Case::Cost => cost(&new(0, 0, 3000, &[Floor, Handler]), arguments),
-            Case::Handlers => vec![new(100, 15_000_000, 3000, &HANDLERS)],
+            Case::Handlers => vec![service(&HANDLERS)],
+            Case::Sinks => {
+                SINKS.map(|(variant, contenders)| Workload { variant, ..service(contenders) }).into()
+            }
             Case::Groups => vec![new(100, 20_000_000, 3000, &[Floor, Handler, Classic, Kip848])],
             Case::Distance => {
                 let base = new(1000, 2_000_000, 1500, &[&[Handler], &PEERS[..]].concat());
@@ -306,7 +327,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
             Case::Letters => vary(&new(0, 2_000_000, 0, &[NoLetters, Letters]), &[1000], &[FAR], arguments),
             Case::Avro => {
                 let base = new(100, 3_000_000, 20_000, &[AvroLibrary, Avro, Converter]);
-                ["typed", "resolved", "generic"].map(|decoding| Workload { decoding, ..base.clone() }).into()
+                ["typed", "resolved", "generic"].map(|variant| Workload { variant, ..base.clone() }).into()
             }
             Case::Latency => vec![new(100, 0, 4000, &[Handler, Async, Rdkafka, RdkafkaDefaults])],
             Case::Memory => {

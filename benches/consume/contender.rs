@@ -2,6 +2,7 @@
 //! the report.
 
 use std::fmt;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::ValueEnum;
@@ -25,7 +26,10 @@ pub enum Contender {
     AsyncPending,
     AsyncWaiting,
     ByKey,
+    ByKeyWaiting,
     Gathered,
+    OneInsert,
+    FourInserts,
     PartitionActors,
     #[value(name = "send_to")]
     SendTo,
@@ -42,6 +46,7 @@ pub enum Contender {
     Rdkafka,
     RdkafkaDefaults,
     RdkafkaWaiting,
+    RdkafkaGathered,
     Rskafka,
     RskafkaDefaults,
     RskafkaWaiting,
@@ -49,10 +54,12 @@ pub enum Contender {
     KrafkaDefaults,
     FranzGo,
     FranzGoDefaults,
+    FranzGoGathered,
     Java,
     JavaDefaults,
     JavaPipeline,
     JavaPipelineDefaults,
+    ParallelConsumer,
     Scala,
     ScalaDefaults,
 }
@@ -68,7 +75,10 @@ impl Contender {
             Self::AsyncPending => "Troupe, `handle_async`, pending once",
             Self::AsyncWaiting => "Troupe, `handle_async`, waiting",
             Self::ByKey => "Troupe, `by_key(256)`, pending once",
+            Self::ByKeyWaiting => "Troupe, `by_key(256)`, waiting",
             Self::Gathered => "Troupe, gathered batches",
+            Self::OneInsert => "Troupe, 1 batch in flight",
+            Self::FourInserts => "Troupe, 4 batches in flight",
             Self::PartitionActors => "Troupe, partition actors",
             Self::SendTo => "Troupe, `send_to` another thread",
             Self::Classic => "Troupe, classic protocol",
@@ -81,14 +91,15 @@ impl Contender {
             Self::Avro => "Troupe, handler",
             Self::AvroLibrary => "floor and apache-avro",
             Self::Converter => "rdkafka and schema_registry_converter",
-            Self::Rdkafka | Self::RdkafkaDefaults => "rdkafka",
+            Self::Rdkafka | Self::RdkafkaDefaults | Self::RdkafkaGathered => "rdkafka",
             Self::RdkafkaWaiting => "rdkafka, waiting",
             Self::Rskafka | Self::RskafkaDefaults => "rskafka",
             Self::RskafkaWaiting => "rskafka, waiting",
             Self::Krafka | Self::KrafkaDefaults => "krafka",
-            Self::FranzGo | Self::FranzGoDefaults => "franz-go",
+            Self::FranzGo | Self::FranzGoDefaults | Self::FranzGoGathered => "franz-go",
             Self::Java | Self::JavaDefaults => "Java consumer",
             Self::JavaPipeline | Self::JavaPipelineDefaults => "Java consumer and producer",
+            Self::ParallelConsumer => "Parallel Consumer",
             Self::Scala | Self::ScalaDefaults => "Scala consumer",
         };
         format!("{name}{}", if self.has_defaults() { ", defaults" } else { "" })
@@ -103,15 +114,22 @@ impl Contender {
         match self {
             Self::Floor => Program::Rust("floor"),
             Self::Avro | Self::AvroLibrary | Self::Converter => Program::Rust("avro"),
-            Self::Rdkafka | Self::RdkafkaDefaults | Self::RdkafkaWaiting => Program::Rust("rdkafka"),
+            Self::Rdkafka | Self::RdkafkaDefaults | Self::RdkafkaWaiting | Self::RdkafkaGathered => {
+                Program::Rust("rdkafka")
+            }
             Self::Rskafka | Self::RskafkaDefaults | Self::RskafkaWaiting => Program::Rust("rskafka"),
             Self::Krafka | Self::KrafkaDefaults => Program::Rust("krafka"),
-            Self::FranzGo | Self::FranzGoDefaults => Program::Go,
-            Self::Java | Self::JavaDefaults => Program::Java("JavaConsumer", KafkaVersion::V3_9_1),
-            Self::JavaPipeline | Self::JavaPipelineDefaults => {
-                Program::Java("JavaPipeline", KafkaVersion::V3_9_1)
+            Self::FranzGo | Self::FranzGoDefaults | Self::FranzGoGathered => Program::Go,
+            Self::Java | Self::JavaDefaults => {
+                Program::Java("JavaConsumer", Jars::Kafka(KafkaVersion::V3_9_1))
             }
-            Self::Scala | Self::ScalaDefaults => Program::Java("ScalaConsumer", KafkaVersion::V1_1_1),
+            Self::JavaPipeline | Self::JavaPipelineDefaults => {
+                Program::Java("JavaPipeline", Jars::Kafka(KafkaVersion::V3_9_1))
+            }
+            Self::Scala | Self::ScalaDefaults => {
+                Program::Java("ScalaConsumer", Jars::Kafka(KafkaVersion::V1_1_1))
+            }
+            Self::ParallelConsumer => Program::Java("ParallelByKey", Jars::Pom),
             _ => Program::Rust("troupe"),
         }
     }
@@ -148,16 +166,20 @@ impl Contender {
             Case::Pipeline | Case::Transactions | Case::Quota | Case::Letters => ("copy", 0),
             Case::Producer => ("produce", 0),
             Case::Memory => ("stall", 0),
+            // its compiler shares the cores with hundreds of threads
+            _ if self == Self::ParallelConsumer => ("read", 20_000),
             _ => ("read", compiling),
         };
         let mut words = self.program().command()?;
         let (name, partitions, end) = (topic.name(), topic.partitions, topic.end());
         let job = format!(
             "mode={self} task={task} topic={name} partitions={partitions} end={end} latest={latest} \
-             streams={streams} warmup={warmup} millis={millis} zookeeper={}",
-            servers.zookeeper_connect()
+             streams={streams} warmup={warmup} millis={millis}"
         );
         words.extend(job.split(' ').map(str::to_owned));
+        if !case.is_service() {
+            words.push(format!("zookeeper={}", servers.zookeeper_connect()));
+        }
         if self.is_peer() && !self.has_defaults() {
             let bytes = match case {
                 Case::Distance => ((arguments.fetch_mib << 20) / partitions).max(1 << 20),
@@ -172,6 +194,7 @@ impl Contender {
         }
         // as documented, a ZooKeeper group finds its brokers in ZooKeeper if it can
         let uses_zookeeper = !self.is_peer()
+            && !case.is_service()
             && !matches!(self, Self::Classic | Self::Kip848 | Self::ExactlyOnce | Self::Producer);
         if !uses_zookeeper || link.listener().is_some() || setup.kafka.is_kraft() {
             words.push(format!("bootstrap={}", servers.bootstrap(link)));
@@ -179,7 +202,7 @@ impl Contender {
         words.extend(servers.security());
         if let Some(registry) = servers.registry.as_ref().filter(|_| topic.is_avro) {
             words.push(format!("schema.registry.url={}", registry.url));
-            words.push(format!("bench.decoding={}", workload.decoding));
+            words.push(format!("bench.decoding={}", workload.variant));
         }
         if !self.is_peer() {
             words.extend_from_slice(&arguments.property);
@@ -194,13 +217,30 @@ impl fmt::Display for Contender {
     }
 }
 
+/// The libraries of a Java program.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Jars {
+    Kafka(KafkaVersion),
+    /// The dependencies in `benches/peers/java/pom.xml`.
+    Pom,
+}
+
+impl Jars {
+    fn class_path(self) -> Result<PathBuf> {
+        Ok(match self {
+            Self::Kafka(version) => jars(version)?.join("*"),
+            Self::Pom => Path::new(PEERS).join("target/dependency/*"),
+        })
+    }
+}
+
 /// A program in `benches/peers`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Program {
     Rust(&'static str),
     Go,
-    /// A class, and the release whose jars it uses.
-    Java(&'static str, KafkaVersion),
+    /// A class, and the jars that it uses.
+    Java(&'static str, Jars),
 }
 
 impl Program {
@@ -226,15 +266,18 @@ impl Program {
                 let needs = "Go 1.21 or later, which downloads the toolchain that go.mod names";
                 ("go", "build -C franz-go -buildvcs=false -o ../target/franz-go".to_owned(), needs)
             }
-            Self::Java(class, _) => {
+            Self::Java(class, jars) => {
                 debian_program("javac", "default-jdk-headless")?;
+                if jars == Jars::Pom {
+                    download_dependencies()?;
+                }
                 ("javac", format!("-proc:none -d target/java java/Tally.java java/{class}.java"), "a JDK")
             }
         };
         let mut command = Command::new(tool);
         command.current_dir(PEERS).args(arguments.split(' '));
-        if let Self::Java(_, version) = self {
-            command.arg("-cp").arg(jars(version)?.join("*"));
+        if let Self::Java(_, jars) = self {
+            command.arg("-cp").arg(jars.class_path()?);
         }
         if command.status()?.success() {
             return Ok(());
@@ -246,8 +289,8 @@ impl Program {
         Ok(match self {
             Self::Rust(name) => vec![format!("{PEERS}/target/release/bench-{name}")],
             Self::Go => vec![format!("{PEERS}/target/franz-go")],
-            Self::Java(class, version) => {
-                let path = format!("{PEERS}/target/java:{}/*", jars(version)?.display());
+            Self::Java(class, jars) => {
+                let path = format!("{PEERS}/target/java:{}", jars.class_path()?.display());
                 // the heap and collector of Kafka's own scripts
                 let words =
                     ["java", "-Xmx512m", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-cp", &path, class];
@@ -257,9 +300,20 @@ impl Program {
     }
 }
 
+/// Downloads [`Jars::Pom`].
+fn download_dependencies() -> Result {
+    debian_program("mvn", "maven")?;
+    let mut maven = Command::new("mvn");
+    maven.current_dir(PEERS).args(["-B", "-q", "-f", "java", "dependency:copy-dependencies"]);
+    if maven.stdout(std::io::stderr()).status()?.success() {
+        return Ok(());
+    }
+    Err(format!("{maven:?} failed. It needs Maven Central; --only selects other contenders").into())
+}
+
 /// Tries to install a package if its header is missing. The build that follows reports whether it was needed.
 fn debian_headers(header: &str, package: &str) {
-    if !std::path::Path::new(header).exists() && rustix::process::geteuid().is_root() {
+    if !Path::new(header).exists() && rustix::process::geteuid().is_root() {
         for arguments in [&["update"][..], &["install", "-y", package]] {
             let mut apt = Command::new("apt-get");
             let _ = apt

@@ -9,6 +9,7 @@
 
 mod batches;
 mod cases;
+mod commits;
 mod contender;
 mod link;
 mod output;

@@ -8,10 +8,10 @@ use troupe_cluster::KafkaVersion;
 
 use crate::Result;
 use crate::cases::{Case, Workload};
-use crate::contender::{Contender, Program, Report};
+use crate::contender::{Contender, Jars, Program, Report};
 use crate::servers::Servers;
 
-pub const COUNTER: Program = Program::Java("CountCommitted", KafkaVersion::V3_9_1);
+pub const COUNTER: Program = Program::Java("CountCommitted", Jars::Kafka(KafkaVersion::V3_9_1));
 /// As in `benches/peers/troupe`.
 const RECORDS_PER_LETTER: u64 = 100;
 

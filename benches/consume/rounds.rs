@@ -7,7 +7,7 @@ use crate::cases::{Case, Workload};
 use crate::contender::{Contender, Report};
 use crate::servers::Servers;
 use crate::table::Measured;
-use crate::{Arguments, Result, output};
+use crate::{Arguments, Result, commits, output};
 
 /// Measures the workloads of one turn. They are several only if their case runs side by side.
 pub fn measure<'a>(workloads: &'a [Workload], servers: &Servers, arguments: &Arguments) -> Vec<Measured<'a>> {
@@ -20,9 +20,10 @@ fn measure_one<'a>(workload: &'a Workload, servers: &Servers, arguments: &Argume
     let first_output = OnceLock::new();
     let run = |contender: Contender| -> Result<Report> {
         let command = contender.command(workload, servers, arguments)?;
-        match case.writes() {
-            true => output::run(contender, command, workload, servers, &first_output),
-            false => Report::of(&command, workload),
+        match case {
+            Case::Sinks => commits::run(command, workload, servers),
+            _ if case.writes() => output::run(contender, command, workload, servers, &first_output),
+            _ => Report::of(&command, workload),
         }
     };
     let discarded = match case {

@@ -61,6 +61,7 @@ pub fn print(results: &[Measured]) {
         println!("\n## {case:?}, Kafka {}", results[0].workload.setup.kafka);
         match case {
             Case::Cost | Case::Handlers | Case::Groups => cost(&results, Contender::Floor),
+            Case::Sinks => sinks(&results),
             Case::Avro => cost(&results, Contender::AvroLibrary),
             Case::Tls => cost(&results, Contender::Rdkafka),
             Case::Distance => distance(&results),
@@ -97,6 +98,16 @@ fn cost(results: &[&Measured], base: Contender) {
     by_contender(results, head, |it, contender| {
         let show = |key, scale, digits| it.show(contender, key, scale, digits);
         [show("cpu", 1.0, 3), it.ratio(contender, base, "cpu"), show("rate", 1e-6, 2), show("rss", 1.0, 0)]
+    });
+}
+
+fn sinks(results: &[&Measured]) {
+    let head = ["CPU s per M records", "x cheapest peer", "1,000 records/s", "x 1 in flight", "peak RSS MB"];
+    by_contender(results, head, |it, contender| {
+        let show = |key, scale, digits| it.show(contender, key, scale, digits);
+        let cpu_ratio = it.best_peer("cpu").map(|peer| it.ratio(contender, peer, "cpu")).unwrap_or_default();
+        let rate_ratio = it.ratio(contender, Contender::OneInsert, "rate");
+        [show("cpu", 1.0, 3), cpu_ratio, show("rate", 1e-3, 1), rate_ratio, show("rss", 1.0, 0)]
     });
 }
 

@@ -1,6 +1,6 @@
 // Command franz-go follows the arguments and the report of ../tally. The tasks "read" and "copy" use assigned
 // partitions and no commits. The task "transact" copies in a group, in transactions of 100 ms. The task "produce"
-// only writes.
+// only writes. The mode "franz-go-gathered" reads in a group, and commits.
 package main
 
 import (
@@ -48,6 +48,10 @@ func main() {
 			kgo.MaxBufferedRecords(1_000_000),
 			kgo.MaxBufferedBytes(64<<20),
 		)
+	}
+	if job["mode"] == "franz-go-gathered" {
+		gather(options, job["group.id"], total, limit)
+		return
 	}
 	if copies {
 		// idempotence and Java's partitioner for keys are the defaults

@@ -44,7 +44,7 @@ final class Tally {
 
     /** Counts a record. Reports and exits when the topic or the time has ended. */
     void add(byte[] value) throws IOException {
-        if (count(value) && (isRead() || warmRecords > 0 && System.nanoTime() - warmNanos >= limit)) {
+        if (count(value) && isOver()) {
             finish();
         }
     }
@@ -57,6 +57,11 @@ final class Tally {
             warmUp(System.nanoTime());
         }
         return isDue;
+    }
+
+    /** Returns whether the topic or the time has ended. */
+    boolean isOver() {
+        return isRead() || warmRecords > 0 && System.nanoTime() - warmNanos >= limit;
     }
 
     boolean isRead() {

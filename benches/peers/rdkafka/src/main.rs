@@ -1,6 +1,7 @@
-//! librdkafka's `BaseConsumer` on one thread, with assigned partitions and no commits.
+//! librdkafka's `BaseConsumer` on one thread. Except in [`gather`], it has assigned partitions and no commits.
 
 mod copy;
+mod gather;
 mod produce;
 mod producer;
 
@@ -32,11 +33,15 @@ fn main() -> Result {
         config.extend(TUNING.map(|(key, value)| (key.to_owned(), value.to_owned())));
         config.set("fetch.message.max.bytes", bytes.to_string());
     }
-    if job.task == Task::Copy {
-        // the producer is the slower side, so a long queue would only cost memory
+    let gathers = job.mode == "rdkafka-gathered";
+    if job.task == Task::Copy || gathers {
+        // the polling thread is the slower side, so a long queue would only cost memory
         config.set("queued.min.messages", "100000").set("queued.max.messages.kbytes", "65536");
     }
     config.extend(job.properties.iter().cloned());
+    if gathers {
+        return gather::run(course, config);
+    }
     let consumer: BaseConsumer = config.create()?;
     let mut assignment = TopicPartitionList::new();
     for partition in 0..job.partitions {
