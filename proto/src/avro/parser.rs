@@ -201,7 +201,12 @@ impl Parser {
                 _ => {}
             }
         }
-        Ok(Layout { nodes: self.nodes, root: targets[root], max_depth })
+        let layout = Layout { nodes: self.nodes, root: targets[root], max_depth };
+        // a union may have named one type by two aliases
+        for union in layout.nodes.iter().filter(|node| node.is_union()) {
+            check_unique("branch", layout.branches(union).map(Node::full_name))?;
+        }
+        Ok(layout)
     }
 }
 

@@ -230,7 +230,11 @@ fn a_record_that_a_position_selects_is_logged_once_and_a_name_ends_that() {
     }
     kafka_troupe::testkit::run(async {
         let ((log, _guard), registry) = (Log::begin(), MemoryRegistry::new().client());
-        let union = format!("[{},{}]", schema(1).replace("Order", "shop-prod.Placed"), schema(1));
+        let union = format!(
+            "[{},{}]",
+            schema(1).replace("Order", "shop-prod.Placed"),
+            schema(1).replace("Order", "Paid")
+        );
         let encoder = registry.subject("orders-value").register(&union).await.unwrap();
         let warnings = || log.lines().filter(|line| line.contains("shop-prod.Placed")).count();
         let placed = encoder.encode(&Event::Renamed(Order { id: 7 })).unwrap();

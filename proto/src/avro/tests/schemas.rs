@@ -49,6 +49,7 @@ fn an_invalid_schema_says_what_is_wrong() {
         (&[ENUM, &ENUM.replace("'A','B'", "'B','A'")], "the type E has two different definitions"),
         (&[&with_field("A", &decimal(4, 2)), &with_field("A", &decimal(4, 1))], "two different definitions"),
         (&["['int',['long']]"], "a union is a branch of another"),
+        (&[&with_field("A','aliases':['B'],'doc':'", "['A','B']")], "the branch A occurs twice"),
         (&["['int','int']"], "the branch int occurs twice"),
         (&["{'type':'fixed','name':'F','size':-1}"], "-1 is not a number of bytes"),
         (&[&record(&"x".repeat(1025), "")], "exceeds 1024 bytes"),
