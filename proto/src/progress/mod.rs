@@ -101,6 +101,8 @@ pub struct Progress {
     deferring: Option<i64>,
     /// Pulled records that wait for their acknowledgement.
     open: BTreeSet<i64>,
+    /// With transactions: where the acknowledgements end that wait for an earlier one. A cut may fall at each.
+    closed: BTreeSet<i64>,
     actions: Vec<Action>,
     /// With transactions: output without an input, which waits for the next receipt.
     unbound: Vec<Vec<u8>>,
@@ -169,6 +171,7 @@ impl Progress {
         self.drop_attempts(i64::MIN..i64::MAX);
         (self.acked, self.deferred) = (position, None);
         self.open.clear();
+        self.closed.clear();
         self.cuts.iter_mut().for_each(|it| it.tie = None);
     }
 }
@@ -268,6 +271,17 @@ impl Progress {
             self.succeed(offsets.clone());
             while let Some(&offset) = self.open.range(offsets.clone()).next() {
                 self.open.remove(&offset);
+            }
+            // more ends than staged records would divide nothing
+            if self.cuts.is_some()
+                && offsets.end <= self.acked
+                && self.closed.len() < self.staging.memory() / OVERHEAD
+            {
+                self.closed.insert(offsets.end);
+            }
+            while let Some(&end) = self.closed.first().filter(|end| **end <= self.finished()) {
+                self.closed.remove(&end);
+                self.release_before(end, held);
             }
             self.release(held);
         }

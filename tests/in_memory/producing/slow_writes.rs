@@ -165,3 +165,24 @@ fn batches_and_windows_shrink_until_their_output_fits() {
         });
     }
 }
+
+#[test]
+fn the_output_behind_a_late_token_is_divided_among_transactions() {
+    run_exactly_once(async |cluster| {
+        limit(cluster, Limit::Link(128 * KIB));
+        produce_batch(cluster, &["1"; 60]);
+        let (member, out) =
+            start_with(cluster, &[ON, ("enable.auto.offset.store", "false")], |_| topic().pull()).await;
+        actix::spawn(member.streams("orders").remove(0).for_each_concurrent(None, move |record| {
+            let (record, out) = (record.unwrap(), out.clone());
+            let token = record.ack_token().unwrap();
+            async move {
+                sleep(millis(100 - record.offset() as u64)).await;
+                multiply(&out, &record).unwrap();
+                token.ack();
+            }
+        }));
+        until_committed(cluster, 0, 60).await;
+        assert_eq!((cluster.records(OUT).len(), transactions(&member).await.aborted), (60, 0));
+    });
+}
