@@ -142,3 +142,20 @@ fn only_a_seek_past_all_handled_records_gives_up_their_unstored_letters() {
         );
     });
 }
+
+#[test]
+fn a_seek_past_a_rejected_letter_reports_the_letters_that_it_drops() {
+    run(async |cluster| {
+        let (log, _guard) = Log::begin();
+        cluster.create_topic(DEAD, 1);
+        cluster.brokers().set_max_message_bytes(DEAD, 10);
+        produce_batch(cluster, &["bad", "bad", "good"]);
+        let member = start(cluster, &[], KINDS[0](lettering(), judging(&Recorder::default()))).await;
+        sleep(secs(2)).await;
+        member.seek("orders", 0, 3).await.unwrap();
+        assert_mentions(
+            &log.lines().find(|it| it.contains("the seek skips")).unwrap(),
+            &["WARN", "letters=2"],
+        );
+    });
+}

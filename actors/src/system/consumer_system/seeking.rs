@@ -219,14 +219,14 @@ async fn reposition(parts: &Parts, claim: &Arc<OwnedPartition>, offset: i64) -> 
     let partition = claim.topic_partition.clone();
     // in this order, because a late handler may still advance both
     let (handled, deferred) = (claim.positions.handled(), claim.positions.finished());
-    if let Some(held) = claim.positions.held_by_output().filter(|held| *held < offset)
-        && !claim.positions.with(|it| it.is_rejected())
-    {
-        if offset < handled || !claim.positions.progress(|it| it.released().has_only_letters()) {
+    if let Some(held) = claim.positions.held_by_output().filter(|held| *held < offset) {
+        let skips_only_letters =
+            offset >= handled && claim.positions.progress(|it| it.released().has_only_letters());
+        if !skips_only_letters && !claim.positions.with(|it| it.is_rejected()) {
             return Err(SeekError::OutputNotStored { partition, offset: held });
         }
         let letters = claim.positions.progress(|it| it.released().letters().len());
-        tracing::warn!(%partition, from = held, letters, "the seek skips failed records whose letters are not stored");
+        tracing::warn!(%partition, from = held, letters, "the seek skips handled records whose output or letters are not stored");
     }
     if deferred < handled.min(offset) {
         return Err(SeekError::NotFlushed { partition, deferred });
