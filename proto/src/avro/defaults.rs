@@ -99,7 +99,7 @@ fn suits(kind: &Kind, json: &Json) -> bool {
 }
 
 fn put_simple(layout: &Layout, node: &Node, json: &Json, out: &mut Vec<u8>) -> Result {
-    let number = || json.as_f64().or_else(|| json.as_str()?.trim().parse().ok());
+    let number = || json.as_f64().or_else(|| real(json.as_str()?));
     let scalar = match (&node.kind, json) {
         (Kind::Null, Json::Null) => Some(Scalar::Null),
         (Kind::Boolean, Json::Bool(value)) => Some(Scalar::Boolean(*value)),
@@ -127,6 +127,12 @@ fn put_simple(layout: &Layout, node: &Node, json: &Json, out: &mut Vec<u8>) -> R
         _ => return Err(misfit(json)),
     }
     Ok(())
+}
+
+/// Java's text of a number may end with the letter of its type, as in `2.5f`.
+fn real(text: &str) -> Option<f64> {
+    let text = text.trim();
+    text.parse().ok().or_else(|| text.strip_suffix(['f', 'F', 'd', 'D'])?.parse().ok())
 }
 
 /// Each code point of a string is one byte. `apache-avro` also accepts an array of numbers.

@@ -208,7 +208,11 @@ impl Planner<'_> {
             (_, Kind::Union(branches)) => {
                 // Java takes the first record whose fields suit, which can read a withdrawal as a deposit
                 let may_rename = !pair.is_name_significant && records(reader, read) == 1;
-                let ranks = reader.branches(read).map(|branch| rank(written, branch, may_rename));
+                let is_namesake = |it: &&Node| {
+                    it.kind.name() == written.kind.name() && it.simple_name() == written.simple_name()
+                };
+                let may_move = reader.branches(read).filter(is_namesake).count() == 1;
+                let ranks = reader.branches(read).map(|branch| rank(written, branch, may_move, may_rename));
                 let best = ranks.enumerate().filter_map(|(branch, rank)| Some((rank?, branch))).min();
                 let (_, branch) = best.ok_or_else(mismatch)?;
                 Step::IntoUnion { branch, then: self.later(pair.written, branches[branch]) }
@@ -254,14 +258,14 @@ fn renamed<'f>(written: &'f [Field], read: &'f [Field]) -> Option<Vec<&'f str>> 
 
 /// How well a branch of the reader's union suits a written type; lower is better. As in Java, the same type comes before
 /// a promotion. Names decide only here: elsewhere a record may be renamed without an alias, which Java accepts too.
-fn rank(written: &Node, read: &Node, may_rename: bool) -> Option<usize> {
+fn rank(written: &Node, read: &Node, may_move: bool, may_rename: bool) -> Option<usize> {
     let is_same_kind = written.kind.name() == read.kind.name();
     match (&written.name, &read.name) {
         (Some(theirs), Some(ours)) if is_same_kind => {
             let matches = [
                 theirs.full == ours.full,
                 ours.aliases.contains(&theirs.full),
-                theirs.simple == ours.simple,
+                may_move && theirs.simple == ours.simple,
                 may_rename && read.is_record(),
             ];
             matches.iter().position(|is_match| *is_match)
