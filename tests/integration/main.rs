@@ -7,6 +7,7 @@
 //! Each module is an area of the long run.
 
 mod avro;
+mod avro_judge;
 mod broker_groups;
 mod brokers;
 mod consuming;

@@ -53,8 +53,10 @@ import org.apache.avro.util.internal.Accessor;
  * the answers are in tests/integration/avro_judge/java.rs.
  */
 public class AvroJudge {
-    /** Replaced for each request, because it caches readers and defaults. */
+    /** Replaced with the writer's schema, because it caches readers and defaults. */
     private static GenericData model;
+    private static JsonNode writerTexts;
+    private static Schema writerSchema;
 
     @SuppressWarnings("deprecation") // these switches have no replacement outside the parser
     public static void main(String[] arguments) throws IOException {
@@ -66,7 +68,6 @@ public class AvroJudge {
         var out = new PrintStream(System.out, true, UTF_8);
         for (String line = in.readLine(); line != null; line = in.readLine()) {
             JsonNode request = json.readTree(line);
-            model = new GenericData();
             Object answer;
             try {
                 answer = Map.of("Ok", request.has("seed") ? write(request) : read(request));
@@ -75,6 +76,16 @@ public class AvroJudge {
             }
             out.println(json.writeValueAsString(answer));
         }
+    }
+
+    /** The requests of one case share their writer's schema. */
+    private static Schema writer(JsonNode texts) {
+        if (!texts.equals(writerTexts)) {
+            writerSchema = parse(texts);
+            writerTexts = texts;
+            model = new GenericData();
+        }
+        return writerSchema;
     }
 
     private static Schema parse(JsonNode texts) {
@@ -112,7 +123,7 @@ public class AvroJudge {
     }
 
     private static Object write(JsonNode request) throws IOException {
-        Schema schema = parse(request.get("writer"));
+        Schema schema = writer(request.get("writer"));
         // the first numbers of Random are alike for adjacent seeds
         var random = new Random(new SplittableRandom(request.get("seed").longValue()).nextLong());
         Object value = new Values(random).of(schema, 0);
@@ -132,7 +143,7 @@ public class AvroJudge {
 
     @SuppressWarnings("unchecked") // createDatumReader returns a raw type
     private static Object read(JsonNode request) throws IOException {
-        Schema writer = parse(request.get("writer"));
+        Schema writer = writer(request.get("writer"));
         var data = new ByteArrayOutputStream();
         if (writer.getType() == Schema.Type.BYTES) {
             EncoderFactory.get().directBinaryEncoder(data, null).writeLong(request.get("data").size());
@@ -300,6 +311,8 @@ public class AvroJudge {
                     int at = source.pos();
                     Schema type = written.getSchema().getFields().get(at).schema();
                     read.put(field.pos(), of(action.fieldActions[at], type, written.get(at), read.get(field.pos())));
+                } else if (field.aliases().stream().anyMatch(alias -> action.writer.getField(alias) != null)) {
+                    differences.add("IgnoredAlias");
                 } else {
                     flaws(field).forEach(differences::add);
                 }
