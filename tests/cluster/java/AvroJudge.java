@@ -3,6 +3,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.node.LongNode;
 import java.io.BufferedReader;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
@@ -53,6 +54,9 @@ import org.apache.avro.util.internal.Accessor;
  * the answers are in tests/integration/avro_judge/java.rs.
  */
 public class AvroJudge {
+    /** The flaw of a decimal default that exceeds its precision. Both sides read such a number, and neither writes it. */
+    private static final String EXCESS_DIGITS = "ExcessDigits";
+
     /** Replaced with the writer's schema, because it caches readers and defaults. */
     private static GenericData model;
     private static JsonNode writerTexts;
@@ -277,7 +281,7 @@ public class AvroJudge {
                 action = union.actualAction;
             }
             if (reader.isUnion() && isRecord(writer) && (isOneOfSeveral || records(reader).size() > 1)) {
-                branch(action.writer, records(reader), action.reader);
+                branch(writer, action.writer, records(reader), action.reader);
             }
             if (action instanceof Resolver.RecordAdjust record) {
                 return fields(record, (GenericRecord) written, (GenericRecord) read);
@@ -292,8 +296,8 @@ public class AvroJudge {
             return union.getTypes().stream().filter(AvroJudge::isRecord).toList();
         }
 
-        private void branch(Schema written, List<Schema> records, Schema chosen) {
-            var named = records.stream().filter(it -> it.getFullName().equals(written.getFullName())).toList();
+        private void branch(Schema written, Schema aliased, List<Schema> records, Schema chosen) {
+            var named = records.stream().filter(it -> it.getFullName().equals(aliased.getFullName())).toList();
             if (named.isEmpty()) {
                 named = records.stream().filter(it -> it.getName().equals(written.getName())).toList();
             }
@@ -307,14 +311,16 @@ public class AvroJudge {
         private Object fields(Resolver.RecordAdjust action, GenericRecord written, GenericRecord read) {
             for (Schema.Field field : action.reader.getFields()) {
                 Schema.Field source = action.writer.getField(field.name());
+                boolean isWritten = Stream.concat(Stream.of(field.name()), field.aliases().stream())
+                    .anyMatch(name -> written.getSchema().getField(name) != null);
                 if (source != null) {
                     int at = source.pos();
                     Schema type = written.getSchema().getFields().get(at).schema();
                     read.put(field.pos(), of(action.fieldActions[at], type, written.get(at), read.get(field.pos())));
-                } else if (field.aliases().stream().anyMatch(alias -> action.writer.getField(alias) != null)) {
+                } else if (isWritten && !action.writer.getFullName().equals(action.reader.getFullName())) {
                     differences.add("IgnoredAlias");
                 } else {
-                    flaws(field).forEach(differences::add);
+                    flaws(field).filter(flaw -> !flaw.equals(EXCESS_DIGITS)).forEach(differences::add);
                 }
             }
             return read;
@@ -417,10 +423,7 @@ public class AvroJudge {
                     byte[] unscaled = value instanceof GenericFixed ? bytes(value) : number.unscaledValue().toByteArray();
                     yield tagged("Decimal", numbers(unscaled), number.toPlainString());
                 }
-                case "big-decimal" -> {
-                    var number = new Conversions.BigDecimalConversion().fromBytes(ByteBuffer.wrap(bytes(value)), schema, null);
-                    yield Map.of("BigDecimal", number.toPlainString());
-                }
+                case "big-decimal" -> Map.of("BigDecimal", toBigDecimal(schema, value).toPlainString());
                 case "uuid" -> Map.of("Uuid", new Conversions.UUIDConversion().fromFixed((GenericFixed) value, schema, null));
                 case "duration" -> Map.of("Duration", numbers(bytes(value)));
                 case "fixed" -> Map.of("Fixed", numbers(bytes(value)));
@@ -480,6 +483,14 @@ public class AvroJudge {
         if (!isExact) {
             return Stream.of("InexactDefault");
         }
+        if (schema.getLogicalType() instanceof LogicalTypes.Decimal type
+            && toDecimal(schema, value).precision() > type.getPrecision()) {
+            return Stream.of(EXCESS_DIGITS);
+        }
+        if (kind(schema).equals("big-decimal")) {
+            // throws if the default's bytes are no number
+            toBigDecimal(schema, value);
+        }
         return switch (schema.getType()) {
             case ARRAY -> IntStream.range(0, json.size()).boxed()
                 .flatMap(at -> flaws(schema.getElementType(), json.get(at), ((List<?>) value).get(at)));
@@ -490,9 +501,10 @@ public class AvroJudge {
                 : flaws(field));
             case UNION -> {
                 Schema chosen = schema.getTypes().get(model.resolveUnion(schema, value));
-                var others = schema.getTypes().stream().filter(it -> it != chosen).toList();
-                yield flaws(chosen, json, value)
-                    .map(flaw -> others.stream().anyMatch(it -> it.isValidDefault(json)) ? "WrongBranch" : flaw);
+                // Java uses 2.0 as an integer, although it calls that default invalid
+                JsonNode plain = json.canConvertToExactIntegral() ? LongNode.valueOf(json.longValue()) : json;
+                boolean fitsAnother = schema.getTypes().stream().anyMatch(it -> it != chosen && it.isValidDefault(plain));
+                yield flaws(chosen, json, value).map(flaw -> fitsAnother && flaw.equals("InexactDefault") ? "WrongBranch" : flaw);
             }
             default -> Stream.empty();
         };
@@ -509,6 +521,10 @@ public class AvroJudge {
 
     private static BigDecimal toDecimal(Schema schema, Object value) {
         return new Conversions.DecimalConversion().fromBytes(ByteBuffer.wrap(bytes(value)), schema, schema.getLogicalType());
+    }
+
+    private static BigDecimal toBigDecimal(Schema schema, Object value) {
+        return new Conversions.BigDecimalConversion().fromBytes(ByteBuffer.wrap(bytes(value)), schema, schema.getLogicalType());
     }
 
     private static Object fromDecimal(Schema schema, BigDecimal number) {

@@ -47,8 +47,8 @@ enum Difference {
     /// Java takes a branch of a union by its position, although the record's name or the default fits only another, which
     /// Troupe takes. For example, Java makes an empty array of the default `null` of `[array, "null"]`.
     WrongBranch,
-    /// Java ignores the alias of a field whose record is renamed without an alias, and takes the field's default. Troupe
-    /// gives the value that was written.
+    /// Java finds the aliases of fields by the name of the writer's record. If the reader's has another name and no alias,
+    /// Java may miss a field and take its default. Troupe gives the value that was written.
     IgnoredAlias,
 }
 
