@@ -17,6 +17,11 @@ pub(super) fn read(node: &Node, bytes: &[u8]) -> Result<BigDecimal> {
     Ok(BigDecimal::new(Decimal::new(unscaled).map_err(Error::new)?.into(), scale))
 }
 
+/// The digits without an exponent. The library would print a zero with a negative scale as several zeros.
+pub(super) fn text(number: &BigDecimal) -> String {
+    number.with_scale(number.fractional_digit_count().max(0)).to_plain_string()
+}
+
 pub(super) fn parse(text: &str) -> Result<BigDecimal> {
     // a byte has fewer than three digits, and the scale may add zeros
     check(text.len() / 4, 0)?;

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::ser::{Error, Serialize, Serializer};
 
+use super::decimal;
 use super::input::MAX_DECIMAL;
 use super::layout::{Kind, Layout, Logical, Node};
 
@@ -42,7 +43,7 @@ impl Serialize for Typed<'_> {
             (Value::Decimal(number), _, Logical::Decimal { scale, .. }) if scale <= MAX_DECIMAL => {
                 out.serialize_str(&BigDecimal::new(number.clone().into(), scale as i64).to_plain_string())
             }
-            (Value::BigDecimal(number), ..) => out.serialize_str(&number.to_plain_string()),
+            (Value::BigDecimal(number), ..) => out.serialize_str(&decimal::text(number)),
             (Value::Bytes(bytes) | Value::Fixed(_, bytes), ..) => out.serialize_str(&STANDARD.encode(bytes)),
             (Value::Float(number), ..) if number.is_finite() => out.serialize_f32(*number),
             (Value::Float(number), ..) => out.serialize_str(&special((*number).into())),

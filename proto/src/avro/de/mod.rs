@@ -107,7 +107,7 @@ impl<'de> Value<'_, 'de> {
         Ok(Some(match self.node.logical {
             Logical::Time(time) => time.format(self.cursor.consume(Input::long)?)?,
             Logical::Decimal { .. } | Logical::BigDecimal => {
-                decimal::read(self.node, self.bytes()?)?.to_plain_string()
+                decimal::text(&decimal::read(self.node, self.bytes()?)?)
             }
             Logical::Uuid => Uuid::from_slice(self.bytes()?).map_err(Error::new)?.to_string(),
             Logical::None if self.node.is_binary() => {

@@ -256,6 +256,8 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
             && branches.means_null(position as usize, variant)
         {
             self.put(Scalar::Null)
+        } else if !self.is_some && branches.named(variant).is_some_and(|(_, branch)| branch.is_null()) {
+            Err(Error::new(format_args!("the variant {variant} may mean null or a symbol; use an Option")))
         } else {
             let has_text = |(_, branch): &Branch<'_>| matches!(branch.kind, Kind::String | Kind::Enum { .. });
             let branch = branches.only(has_symbol).or_else(|| branches.only_value().filter(has_text));

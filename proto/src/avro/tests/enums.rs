@@ -59,6 +59,9 @@ fn the_first_variant_is_not_null() {
     both_ways(&format!("['null',{STATUS}]"), Discount::None, "02 04");
     both_ways(&format!("['null',{STATUS}]"), Discount::Null, "00");
     both_ways("['null','string']", Some(Discount::None), "02 084e6f6e65");
+    let ambiguous = format!("['null',{STATUS}]").replace("None", "Null");
+    fails(write(&ambiguous, Discount::Null), "may mean null or a symbol; use an Option");
+    both_ways(&ambiguous, Some(Discount::Null), "02 04");
     both_ways("'string'", State::Paid, "08 50616964");
     fails(read::<State>(STATUS, "04"), "unknown variant `None`");
 }

@@ -166,6 +166,7 @@ fn a_decimal_keeps_its_scale() {
         "ffffff",
     );
     both_ways(&logical("bytes", "'big-decimal'"), "1.20".to_owned(), "02 78 04");
+    assert_eq!(read(&logical("bytes", "'big-decimal'"), "02 00 03"), Ok("0".to_owned()));
     fails(read::<i64>(&schema, "12d324"), "123.37, expected i64");
     fails(read::<f64>(&decimal(20, 0), "20000000000001"), "9007199254740993, expected f64");
     fails(write(&schema, "0.00001"), "too many decimal places");
