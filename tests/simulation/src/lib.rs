@@ -42,7 +42,7 @@ mod world;
 
 pub use chance::fresh_seed;
 pub use changes::CHANGE_SEEDS;
-pub use combinations::{COMBINATION_SEEDS, Choice, unmet_pairs};
+pub use combinations::{COMBINATION_SEEDS, Choice, choices_of, unmet_pairs};
 pub use coordination::BROKER_SEEDS;
 pub use history::Counts;
 pub use run::{Report, replay, run};

@@ -4,7 +4,9 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use troupe_simulation::{BROKER_SEEDS, COMBINATION_SEEDS, fresh_seed, replay, run, unmet_pairs};
+use troupe_simulation::{
+    BROKER_SEEDS, COMBINATION_SEEDS, Choice, choices_of, fresh_seed, replay, run, unmet_pairs,
+};
 
 /// Simulates whole groups on in-memory ZooKeeper and brokers, with seeded random faults.
 #[derive(Parser)]
@@ -20,6 +22,9 @@ struct Args {
     /// Run only fresh seeds that combine features.
     #[arg(long, conflicts_with = "from")]
     combinations: bool,
+    /// Of those seeds, run only the combinations with this choice.
+    #[arg(long, value_name = "CHOICE", hide_possible_values = true)]
+    with: Option<Choice>,
     /// Print the event log of every run.
     #[arg(long)]
     trace: bool,
@@ -38,6 +43,9 @@ fn main() -> ExitCode {
             None if args.combinations => COMBINATION_SEEDS + seed,
             None => seed + seed % 13 * BROKER_SEEDS,
         };
+        if args.with.is_some_and(|choice| !choices_of(seed).contains(&choice)) {
+            continue;
+        }
         let mut report = if args.trace { replay(seed) } else { run(seed) };
         if report.wrong.is_some() && !args.keep_going {
             report = replay(seed);
@@ -52,7 +60,11 @@ fn main() -> ExitCode {
             }
         }
     }
-    if args.seeds > 1 && (args.combinations || from >= COMBINATION_SEEDS) {
+    if met.is_empty() {
+        println!("no seed was run; raise --seeds");
+        return ExitCode::FAILURE;
+    }
+    if args.seeds > 1 && args.with.is_none() && (args.combinations || from >= COMBINATION_SEEDS) {
         let unmet = unmet_pairs(&met);
         println!("{} supported pairs of choices never met: {unmet:?}", unmet.len());
     }

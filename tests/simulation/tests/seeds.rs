@@ -1,8 +1,8 @@
 //! Runs the simulation on fixed seeds. The long run adds seeds from `TROUPE_SEED` on.
 
 use troupe_simulation::{
-    BROKER_SEEDS, CHANGE_SEEDS, COMBINATION_SEEDS, Counts, PIPELINE_SEEDS, Report, SERVICE_SEEDS, replay,
-    run, unmet_pairs,
+    BROKER_SEEDS, CHANGE_SEEDS, COMBINATION_SEEDS, Choice, Counts, PIPELINE_SEEDS, Report, SERVICE_SEEDS,
+    choices_of, replay, run, unmet_pairs,
 };
 
 /// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
@@ -275,7 +275,10 @@ fn many_more_seeds_pass() {
 #[test]
 #[ignore = "long run"]
 fn many_more_combinations_pass() {
-    assert_all_pairs_meet((troupe_audit::seed(1_000) + 5_000..).take(2_000));
+    let first = troupe_audit::seed(1_000) + 5_000;
+    // one seed in about 70 allows reordering, which is too few to meet every other choice
+    let reorders = |seed: &u64| choices_of(COMBINATION_SEEDS + seed).contains(&Choice::Reordering);
+    assert_all_pairs_meet((first..).take(2_000).chain((first + 2_000..).filter(reorders).take(300)));
 }
 
 #[test]

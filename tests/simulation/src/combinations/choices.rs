@@ -7,7 +7,8 @@ use Choice::*;
 use crate::chance::Chance;
 
 /// A way to consume, a failure policy, a feature or a fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+#[value(rename_all = "verbatim")]
 #[expect(missing_docs, reason = "the variants have the names of the manual")]
 pub enum Choice {
     StreamActor,

@@ -94,10 +94,19 @@ struct Member {
     handle: ConsumerHandle,
 }
 
+fn draw(seed: u64, chance: &Chance) -> BTreeSet<Choice> {
+    choices::draw(chance, (seed >= ALL_CHOICES).then_some(&Chance::new(seed, 2)))
+}
+
+/// The choices of a seed that combines features, without running it. Other seeds have none.
+pub fn choices_of(seed: u64) -> BTreeSet<Choice> {
+    if seed < COMBINATION_SEEDS { BTreeSet::new() } else { draw(seed, &Chance::new(seed, 0)) }
+}
+
 impl Scene {
     pub fn new(seed: u64, trace: Trace) -> Arc<Self> {
         let (chance, brokers) = (Chance::new(seed, 0), MemoryBrokers::new(1));
-        let choices = choices::draw(&chance, (seed >= ALL_CHOICES).then_some(&Chance::new(seed, 2)));
+        let choices = draw(seed, &chance);
         trace.log(format_args!("{choices:?}"));
         brokers.set_generation(0, Generation::Kafka4);
         brokers.set_consumer_session(Duration::from_secs(10), Duration::from_secs(2));
