@@ -233,7 +233,7 @@ fn write_record(layout: &Layout, fields: &[Field], values: &[(String, Value)], o
     for (field, value) in fields.iter().zip(ordered) {
         match value {
             Some(value) => {
-                write(layout, &layout[field.node], value, out).map_err(|it| it.in_field(&field.name))?
+                write(layout, &layout[field.node], value, out).map_err(|it| it.in_field(&field.name))?;
             }
             None => put_default(layout, field, out)?,
         }

@@ -40,6 +40,32 @@ pub(super) fn check(layout: &Layout, bytes: &[u8]) -> Result<(), Flaw> {
     if input.rest.is_empty() { Ok(()) } else { Err(Flaw::Long) }
 }
 
+/// Whether the schema alone keeps its data within the limits on depth and empty values. Every value then has at least
+/// one byte. The answer is `false` for a recursive schema, and for a very large one.
+pub(super) fn is_bounded(layout: &Layout) -> bool {
+    const MAX_VISITS: usize = 10_000;
+    let (mut pending, mut visits) = (vec![(layout.root, 0)], 0);
+    while let Some((node, depth)) = pending.pop() {
+        visits += 1;
+        if depth >= layout.max_depth || visits + pending.len() > MAX_VISITS {
+            return false;
+        }
+        let inner = |node: &usize| (*node, depth + 1);
+        match &layout[node].kind {
+            Kind::Record(fields) if !fields.is_empty() => {
+                pending.extend(fields.iter().map(|it| inner(&it.node)))
+            }
+            Kind::Null | Kind::Fixed(0) | Kind::Record(_) => return false,
+            Kind::Array(item) | Kind::Map(item) => pending.push(inner(item)),
+            Kind::Union(branches) => {
+                pending.extend(branches.iter().filter(|it| !layout[**it].is_null()).map(inner))
+            }
+            _ => {}
+        }
+    }
+    true
+}
+
 /// The unread part of some Avro data.
 #[derive(Clone, Copy)]
 pub(super) struct Input<'a> {
@@ -51,6 +77,12 @@ impl<'a> Input<'a> {
     #[inline]
     pub(super) fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes, empty_left: MAX_EMPTY + bytes.len() }
+    }
+
+    /// Like [`new`](Self::new), for data that cannot exceed the limit on empty values.
+    #[inline]
+    pub(super) fn uncounted(bytes: &'a [u8]) -> Self {
+        Self { rest: bytes, empty_left: usize::MAX }
     }
 
     #[inline(always)]
@@ -97,14 +129,17 @@ impl<'a> Input<'a> {
         self.take(length)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn string(&mut self) -> Result<&'a str, Flaw> {
         str::from_utf8(self.sized()?).map_err(|_| Flaw::Text)
     }
 
     /// Reads the content of `bytes`, a `string` or a `fixed`.
     pub(super) fn bytes(&mut self, node: &Node) -> Result<&'a [u8], Flaw> {
-        if let Kind::Fixed(size) = node.kind { self.take(size) } else { self.sized() }
+        match node.kind {
+            Kind::Fixed(size) => self.take(size),
+            _ => self.sized().and_then(|bytes| check_decimal(node, bytes).map(|()| bytes)),
+        }
     }
 
     /// Reads the position of a branch or a symbol, and returns it with that choice.

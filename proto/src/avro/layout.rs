@@ -94,6 +94,7 @@ pub(super) struct Field {
 }
 
 impl Layout {
+    #[inline]
     pub(super) fn root(&self) -> &Node {
         &self[self.root]
     }

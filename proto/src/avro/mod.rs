@@ -3,7 +3,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | `text`, `parser`, `layout` | From a schema's JSON to its types |
-//! | `input` | The length check, which all data passes before memory is reserved for it |
+//! | `input` | The binary encoding, and the check of its lengths |
 //! | `resolution`, `defaults` | From the writer's schema to the reader's |
 //! | `de`, `ser`, `branches` | The mapping between serde and Avro |
 //! | `scalar`, `decimal`, `time` | The conversions of simple values |

@@ -7,7 +7,7 @@ use apache_avro::types::Value;
 use serde::de::DeserializeOwned;
 
 use super::error::{Error, Result};
-use super::input::{check, put_sized};
+use super::input::{check, is_bounded, put_sized};
 use super::resolution::Resolution;
 use super::schema::Schema;
 use super::{de, generic};
@@ -17,6 +17,8 @@ pub struct Reader {
     writer: Arc<Schema>,
     schema: Arc<Schema>,
     resolution: Option<Resolution>,
+    /// The deserializer can check the data while it reads.
+    is_one_pass: bool,
 }
 
 impl Reader {
@@ -25,7 +27,8 @@ impl Reader {
         let schema = Arc::clone(reader.unwrap_or(&writer));
         let resolution =
             (schema.text != writer.text).then(|| Resolution::new(&writer.layout, &schema.layout));
-        Self { writer, schema, resolution }
+        let is_one_pass = resolution.is_none() && !writer.is_raw() && is_bounded(&writer.layout);
+        Self { writer, schema, resolution, is_one_pass }
     }
 
     /// The schema of the values: the reader's, or else the writer's.
@@ -36,6 +39,11 @@ impl Reader {
     /// Reads a serde value.
     #[inline]
     pub fn read<T: DeserializeOwned>(&self, payload: &[u8]) -> Result<T> {
+        if self.is_one_pass
+            && let Some(value) = de::from_unchecked(&self.schema.layout, payload)
+        {
+            return Ok(value);
+        }
         de::from_slice(&self.schema.layout, &self.resolve(payload)?)
     }
 

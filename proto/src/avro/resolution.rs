@@ -118,7 +118,7 @@ impl<'r> Rewriter<'r> {
             Conversion::IntegerToFloat => out.extend((input.long()? as f32).to_le_bytes()),
             Conversion::IntegerToDouble => out.extend((input.long()? as f64).to_le_bytes()),
             Conversion::FloatToDouble => {
-                out.extend(f64::from(f32::from_le_bytes(input.array()?)).to_le_bytes())
+                out.extend(f64::from(f32::from_le_bytes(input.array()?)).to_le_bytes());
             }
             Conversion::Decimal => decimal::put(out, read, &decimal::read(written, input.bytes(written)?)?)?,
             Conversion::Symbols(positions) => {

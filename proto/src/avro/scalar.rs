@@ -71,10 +71,10 @@ impl Scalar<'_> {
 
             (Self::Int(number), ..) => Self::Long(number.into()).put_as(node, out)?,
             (Self::Long(number), Kind::Int, _) if i32::try_from(number).is_ok() => {
-                put_long(out, number as i64)
+                put_long(out, number as i64);
             }
             (Self::Long(number), Kind::Long, _) if i64::try_from(number).is_ok() => {
-                put_long(out, number as i64)
+                put_long(out, number as i64);
             }
             (Self::Long(number), Kind::Float, _) if is_exact(number, f32::MANTISSA_DIGITS) => {
                 out.extend((number as f32).to_le_bytes());
@@ -88,15 +88,15 @@ impl Scalar<'_> {
             (Self::Float(number), Kind::Double, _) => out.extend(f64::from(number).to_le_bytes()),
             (Self::Double(number), Kind::Double, _) => out.extend(number.to_le_bytes()),
             (Self::Double(number), Kind::Float, _) if fits_float(number) => {
-                out.extend((number as f32).to_le_bytes())
+                out.extend((number as f32).to_le_bytes());
             }
 
             (Self::Long(number), ..) if node.is_decimal() => decimal::put(out, node, &number.into())?,
             (Self::Float(number), ..) if node.is_decimal() => {
-                Scalar::Text(&number.to_string()).put_as(node, out)?
+                Scalar::Text(&number.to_string()).put_as(node, out)?;
             }
             (Self::Double(number), ..) if node.is_decimal() => {
-                Scalar::Text(&number.to_string()).put_as(node, out)?
+                Scalar::Text(&number.to_string()).put_as(node, out)?;
             }
             (Self::Text(text), ..) if node.is_decimal() => decimal::put(out, node, &decimal::parse(text)?)?,
 
@@ -115,7 +115,7 @@ impl Scalar<'_> {
             (Self::Bytes(bytes), _, Logical::Decimal { .. }) => decimal::put_unscaled(out, node, bytes)?,
             (Self::Bytes(bytes), Kind::Bytes, _) => put_sized(out, bytes),
             (Self::Bytes(bytes), Kind::Fixed(size), _) if bytes.len() == *size => {
-                out.extend_from_slice(bytes)
+                out.extend_from_slice(bytes);
             }
             (Self::Bytes(bytes), Kind::String, Logical::Uuid) => {
                 put_sized(out, Uuid::from_slice(bytes).map_err(|_| self.misfit())?.to_string().as_bytes());

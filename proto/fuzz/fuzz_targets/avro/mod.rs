@@ -75,8 +75,8 @@ fn list(
 /// Reads data as `reader`. A value must be written back as data with the same value, which is returned as JSON.
 pub fn read(writer: &Arc<Schema>, reader: &Arc<Schema>, data: &[u8]) -> Option<String> {
     let resolving = Reader::new(Arc::clone(writer), Some(reader));
-    resolving.read::<IgnoredAny>(data).ok()?;
-    let _ = (resolving.read::<Value>(data), resolving.read::<Vec<Option<String>>>(data));
+    let is_read = resolving.read::<Value>(data).is_ok() | resolving.read::<Vec<Option<String>>>(data).is_ok();
+    resolving.read::<IgnoredAny>(data).inspect_err(|why| assert!(!is_read, "one pass missed: {why}")).ok()?;
     let value = resolving
         .read_generic(data)
         .inspect_err(|why| assert!(!why.to_string().contains("exceeds the data"), "the check missed: {why}"))

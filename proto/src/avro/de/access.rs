@@ -3,7 +3,7 @@
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
-use super::{Cursor, Value};
+use super::{Cursor, Data, Value};
 use crate::avro::error::{Error, Result};
 use crate::avro::input::{Flaw, Input};
 use crate::avro::layout::{Field, KEY, Logical, Node};
@@ -38,13 +38,13 @@ impl<'c, 'de> Fields<'c, 'de> {
 impl<'de> MapAccess<'de> for Fields<'_, 'de> {
     type Error = Error;
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         // a visitor may take names without their values
         if std::mem::replace(&mut self.is_named, true)
             && let Some(field) = self.unread.split_off_first()
         {
-            self.cursor.input.skip(self.cursor.layout, &self.cursor.layout[field.node])?;
+            self.cursor.skip_from(self.cursor.input.rest, &self.cursor.layout[field.node])?;
         }
         self.unread
             .first()
@@ -52,7 +52,7 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
             .transpose()
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
         self.is_named = false;
         let field = self.unread.split_off_first().ok_or(Flaw::Short)?;
@@ -87,7 +87,12 @@ pub(super) struct Items<'c, 'de> {
 impl<'c, 'de> Items<'c, 'de> {
     #[inline]
     pub(super) fn new(cursor: &'c mut Cursor<'de>, item: usize) -> Result<Self> {
-        Ok(Self { item: &cursor.layout[item], left: cursor.input.block()?, cursor, index: 0, key: None })
+        Ok(Self { item: &cursor.layout[item], left: cursor.block()?, cursor, index: 0, key: None })
+    }
+
+    #[inline]
+    fn has_ended(&self) -> bool {
+        self.left == 0 || self.cursor.data == Data::Flawed
     }
 
     #[inline]
@@ -114,24 +119,24 @@ impl<'de> MapAccess<'de> for Items<'_, 'de> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        if self.key.is_some() {
+        if self.key.is_some() && !self.has_ended() {
             self.next_value::<serde::de::IgnoredAny>()?;
         }
-        if self.left == 0 {
+        if self.has_ended() {
             return Ok(None);
         }
-        self.key = Some(Input::new(self.cursor.input.rest).sized()?);
+        self.key = Some(Input::new(self.cursor.input.rest).sized().map_err(|flaw| self.cursor.note(flaw))?);
         self.cursor.read(&KEY, seed).map(Some).map_err(|error| error.in_item(self.index, self.key))
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
         self.left = self.left.checked_sub(1).ok_or(Flaw::Short)?;
         let (index, key) = (self.index, self.key.take());
         let result = self.cursor.read(self.item, seed);
         self.index += 1;
         if self.left == 0 {
-            self.left = self.cursor.input.block()?;
+            self.left = self.cursor.block()?;
         }
         result.map_err(|error| error.in_item(index, key))
     }
@@ -144,9 +149,9 @@ impl<'de> MapAccess<'de> for Items<'_, 'de> {
 impl<'de> SeqAccess<'de> for Items<'_, 'de> {
     type Error = Error;
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        if self.left == 0 { Ok(None) } else { self.next_value_seed(seed).map(Some) }
+        if self.has_ended() { Ok(None) } else { self.next_value_seed(seed).map(Some) }
     }
 
     #[inline]

@@ -1,4 +1,4 @@
-//! Reads checked Avro data into serde types. `docs/avro.md` in the package of `kafka-troupe` lists the mapping.
+//! Reads Avro data into serde types. `docs/avro.md` in the package of `kafka-troupe` lists the mapping.
 
 mod access;
 mod variant;
@@ -19,18 +19,31 @@ use super::time::{Meaning, SECOND};
 use access::{Fields, Items, Single};
 
 /// Reads data that has passed the check of `layout`.
-#[inline]
 pub(super) fn from_slice<'de, T: Deserialize<'de>>(layout: &'de Layout, data: &'de [u8]) -> Result<T> {
-    let read = |is_compact| {
-        Cursor { layout, input: Input::new(data), is_consumed: false, is_compact }
-            .read(layout.root(), PhantomData)
-    };
+    let read = |is_compact| Cursor { is_compact, ..Cursor::new(layout, data, Data::Checked) }.root();
     read(false).or_else(|error| read(true).map_err(|_| error))
+}
+
+/// Checks and reads the data of a [bounded](super::input::is_bounded) layout in one pass. After any failure, the
+/// result is `None`, and the separate check and [`from_slice`] decide.
+#[inline]
+pub(super) fn from_unchecked<'de, T: Deserialize<'de>>(layout: &'de Layout, data: &'de [u8]) -> Option<T> {
+    let mut cursor = Cursor::new(layout, data, Data::Unchecked);
+    cursor.root().ok().filter(|_| cursor.data != Data::Flawed && cursor.input.rest.is_empty())
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Data {
+    Checked,
+    Unchecked,
+    /// The cursor has found a flaw. It remembers that, because a type may ignore the error.
+    Flawed,
 }
 
 struct Cursor<'de> {
     layout: &'de Layout,
     input: Input<'de>,
+    data: Data,
     /// The input is exactly at the end of the current value.
     is_consumed: bool,
     /// Serde does not reveal which of two forms a type expects, so a type that rejects the usual forms is offered the
@@ -39,25 +52,55 @@ struct Cursor<'de> {
 }
 
 impl<'de> Cursor<'de> {
-    /// Reads one value. The input then is at its end, even if the type has ignored the value, a part of it or an error.
     #[inline]
+    fn new(layout: &'de Layout, bytes: &'de [u8], data: Data) -> Self {
+        Self { layout, input: Input::uncounted(bytes), data, is_consumed: false, is_compact: false }
+    }
+
+    fn root<T: Deserialize<'de>>(&mut self) -> Result<T> {
+        self.read(self.layout.root(), PhantomData)
+    }
+
+    /// Reads one value. The input then is at its end, even if the type has ignored the value, a part of it or an error.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn read<S: DeserializeSeed<'de>>(&mut self, declared: &'de Node, seed: S) -> Result<S::Value> {
-        let start = self.input;
+        let start = self.input.rest;
         let value = self.enter(declared)?;
         let node = value.node;
         let result = seed.deserialize(value);
         if !std::mem::take(&mut self.is_consumed) {
-            self.input = start;
-            self.input.skip(self.layout, declared)?;
+            self.skip_from(start, declared)?;
         }
         result.map_err(|error| error.of_type(node))
     }
 
+    /// Moves to the end of the value at `start`.
+    fn skip_from(&mut self, start: &'de [u8], node: &Node) -> Result {
+        self.input.rest = start;
+        Ok(self.input.skip(self.layout, node).map(drop).map_err(|flaw| self.note(flaw))?)
+    }
+
+    /// Reads the number of items in the next block, for which a type may reserve memory.
     #[inline]
+    fn block(&mut self) -> Result<usize, Flaw> {
+        match self.input.block() {
+            Ok(count) if count <= self.input.rest.len() || self.data == Data::Checked => Ok(count),
+            other => Err(self.note(other.err().unwrap_or(Flaw::Short))),
+        }
+    }
+
+    #[cold]
+    fn note(&mut self, flaw: Flaw) -> Flaw {
+        self.data = Data::Flawed;
+        flaw
+    }
+
+    #[inline(always)]
     fn enter(&mut self, declared: &'de Node) -> Result<Value<'_, 'de>, Flaw> {
         let (position, node) = match &declared.kind {
             Kind::Union(branches) => {
-                self.input.choose(branches).map(|(at, branch)| (at, &self.layout[*branch]))?
+                let (position, branch) = self.input.choose(branches).map_err(|flaw| self.note(flaw))?;
+                (position, &self.layout[*branch])
             }
             _ => (0, declared),
         };

@@ -138,6 +138,7 @@ fn false_lengths_and_deep_nesting_are_refused_before_memory_is_reserved() {
         ("{'type':'map','values':'int'}", "80808004 0261 02", "exceeds the data"),
         ("{'type':'array','items':'int'}", "ffffffffffffffffff01 00 02", "exceeds the data"),
         ("{'type':'array','items':'null'}", "80808004 00", "empty values"),
+        (&format!("['null',{}]", decimal(9, 0)), &format!("02 8210 {}", "7f".repeat(1025)), "a decimal has"),
         (&laughs, "", "empty values"),
         (&list, &format!("{}00", "02".repeat(100_000)), "the nesting exceeds"),
         (&record("Loop", "{'name':'again','type':'Loop'}"), "", "the nesting exceeds"),
@@ -147,6 +148,7 @@ fn false_lengths_and_deep_nesting_are_refused_before_memory_is_reserved() {
     for (schema, data, expected) in cases {
         let why = json(&reading(schema, None), &bytes(data));
         assert!(why.starts_with("the data does not match") && why.contains(expected), "{schema}: {why}");
+        assert_eq!(read::<serde_json::Value>(schema, data), Err(why), "{schema}");
     }
     // JSON is parsed to a depth of 127
     let arrays =
@@ -212,5 +214,48 @@ proptest! {
         let [writer, reader] = [writer, reader].map(|it| apache_avro::Schema::parse_str(&quoted(&it)).unwrap());
         let library = apache_avro::reader::datum::GenericDatumReader::builder(&writer).reader_schema(&reader).build()?;
         prop_assert_eq!(ours.ok(), library.read_value(&mut rest).ok().filter(|_| rest.is_empty()));
+    }
+}
+
+/// Ignores every error of `T`.
+#[derive(Debug, PartialEq)]
+struct Lenient<T>(Option<T>);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Lenient<T> {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Self(T::deserialize(deserializer).ok()))
+    }
+}
+
+#[test]
+fn one_pass_gives_what_the_check_and_a_second_pass_give_even_if_the_type_ignores_errors() {
+    use crate::avro::{de, input};
+
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct Row {
+        list: Lenient<Vec<Lenient<Option<String>>>>,
+        map: Lenient<std::collections::BTreeMap<String, Lenient<i8>>>,
+        last: Lenient<Option<bool>>,
+    }
+
+    fn compare<T: DeserializeOwned + Debug + PartialEq>(reader: &Reader, data: &[u8]) {
+        let layout = &reader.schema().layout;
+        let expected = input::check(layout, data).ok().and_then(|()| de::from_slice::<T>(layout, data).ok());
+        assert_eq!(de::from_unchecked(layout, data), expected, "{data:02x?}");
+    }
+
+    let fields = "{'name':'list','type':{'type':'array','items':['null','string']}},{'name':'omitted','type':'string'},
+        {'name':'map','type':{'type':'map','values':'int'}},{'name':'last','type':['null','boolean']}";
+    let (reader, valid) =
+        (reading(&record("Row", fields), None), bytes("04 00 020261 00  0262  02 0263 06 00  0201"));
+    assert!(input::is_bounded(&reader.schema().layout) && reader.read::<Row>(&valid).is_ok());
+    for at in 0..valid.len() {
+        for wrong in ["", "00", "01", "02", "04", "7e", "ff", "feffffffffffffff7f"] {
+            let data = [&valid[..at], &bytes(wrong), &valid[at + 1..]].concat();
+            for end in at..=data.len() {
+                compare::<Lenient<Row>>(&reader, &data[..end]);
+                compare::<serde_json::Value>(&reader, &data[..end]);
+            }
+        }
     }
 }

@@ -102,6 +102,7 @@ impl RawRecord {
     }
 
     /// Iterates over the headers, given the payload of the record's batch.
+    #[inline]
     pub fn headers(self, payload: &[u8]) -> Headers<'_> {
         Headers { bytes: self.headers.map_or(&[], |range| range.of(payload)), left: self.header_count }
     }

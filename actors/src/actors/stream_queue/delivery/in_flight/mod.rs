@@ -152,7 +152,7 @@ impl Intake {
         let Source::Reading(walk) = &self.source else { return Poll::Ready(false) };
         match self.claims.gate(walk.origin) {
             (Gate::Open, now) if walk.turn.is_over_at(now) || walk.chunk.partition.positions.is_full() => {
-                self.end_turn()
+                self.end_turn();
             }
             (Gate::Open, _) => return Poll::Ready(true),
             (Gate::Closed | Gate::Halted, _) => self.ask(),
