@@ -53,12 +53,12 @@ pub(super) fn is_bounded(layout: &Layout) -> bool {
         let inner = |node: &usize| (*node, depth + 1);
         match &layout[node].kind {
             Kind::Record(fields) if !fields.is_empty() => {
-                pending.extend(fields.iter().map(|it| inner(&it.node)))
+                pending.extend(fields.iter().map(|it| inner(&it.node)));
             }
             Kind::Null | Kind::Fixed(0) | Kind::Record(_) => return false,
             Kind::Array(item) | Kind::Map(item) => pending.push(inner(item)),
             Kind::Union(branches) => {
-                pending.extend(branches.iter().filter(|it| !layout[**it].is_null()).map(inner))
+                pending.extend(branches.iter().filter(|it| !layout[**it].is_null()).map(inner));
             }
             _ => {}
         }
