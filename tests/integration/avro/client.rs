@@ -94,6 +94,7 @@ fn register_verbatim(subject: &str, schema: &str) {
 
 #[tokio::test]
 async fn an_indented_schema_is_found_in_either_form_and_not_registered_twice() {
+    let _turn = REGISTERING.lock().await;
     let (registry, indented) = (client(&APICURIO.url, ""), ADDRESS.replace(',', ",\n  "));
     let commented = format!("// where to\n{indented}");
     for (name, stored, given) in [
@@ -114,6 +115,7 @@ async fn an_indented_schema_is_found_in_either_form_and_not_registered_twice() {
 
 #[tokio::test]
 async fn the_registry_and_its_token_endpoint_are_reached_through_a_proxy() {
+    let _turn = REGISTERING.lock().await;
     let (open, guarded) = (Server::proxy(false), Server::proxy(true));
     let java = format!("schema.registry.proxy.host=127.0.0.1\nproxy.port={}", open.port);
     let python = |user| format!("proxy={}", guarded.url_as(user));

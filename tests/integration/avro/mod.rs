@@ -23,6 +23,9 @@ use troupe_cluster::{PATIENCE, ProduceRecord, SchemaRegistry, Signal, confluent_
 use crate::tools::support::{Troupe, on_3_9_1, troupe_line, write_file};
 
 pub static APICURIO: LazyLock<SchemaRegistry> = LazyLock::new(SchemaRegistry::start);
+/// Each test that registers schemas with [`APICURIO`] holds this lock. The server's store in memory takes a mutex inside
+/// its transactions, so two registrations can block each other until one fails with HTTP 500.
+pub static REGISTERING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 const ADDRESS: &str = r#"{"type":"record","name":"shop.Address","fields":[{"name":"city","type":"string"}]}"#;
 const ORDER: &str = r#"{"type": "record", "name": "shop.Order", "fields": [
@@ -81,6 +84,7 @@ fn console(topic: &str, url: &str, more: &str) -> String {
 
 #[tokio::test]
 async fn confluent_writes_three_versions_and_reads_what_a_member_makes_of_them() {
+    let _turn = REGISTERING.lock().await;
     python("orders", "avro-orders");
     on_3_9_1().create_topic("avro-copies", 1, 1).unwrap();
     let trusting = |ca| {
@@ -167,6 +171,7 @@ async fn first(topic: &str, count: usize) -> Vec<Record> {
 
 #[tokio::test]
 async fn the_interoperability_datum_of_apache_avro_is_read_and_written_back() {
+    let _turn = REGISTERING.lock().await;
     python("interop", "avro-interop");
     let registry = Registry::from_config(&config("unused", "")).unwrap();
     let (record, avro) = (first("avro-interop", 1).await.remove(0), Avro::generic(&registry));
@@ -186,6 +191,7 @@ async fn the_interoperability_datum_of_apache_avro_is_read_and_written_back() {
 
 #[tokio::test]
 async fn the_headers_of_confluents_json_and_protobuf_serializers_are_understood() {
+    let _turn = REGISTERING.lock().await;
     python("headers", "avro-headers");
     let records = first("avro-headers", 2).await;
     let json = records[0].clone().decode_with(&Json::<i64>::new().framed()).unwrap().into_decoded();
@@ -235,6 +241,7 @@ fn the_registry_in_memory_behaves_like_the_real_one() {
         }
     };
     testkit::run(check(MemoryRegistry::new().client()));
+    let _turn = REGISTERING.blocking_lock();
     actix::System::new().block_on(check(Registry::from_config(&config("unused", "")).unwrap()));
 }
 

@@ -5,7 +5,7 @@ use kafka_troupe::{ConsumerConfig, Outgoing, Producer};
 use serde_json::{Value, json};
 use troupe_cluster::{Cluster, KafkaVersion};
 
-use crate::avro::APICURIO;
+use crate::avro::{APICURIO, REGISTERING};
 use crate::examples::process::Example;
 
 const TOPIC: &str = "shop-prod.public.orders";
@@ -32,6 +32,7 @@ fn envelope(scale: u32, time: &str) -> Value {
 
 #[tokio::test]
 async fn debezium_follows_a_row_through_a_change_of_scale_and_unit() {
+    let _turn = REGISTERING.lock().await;
     let cluster = Cluster::shared(KafkaVersion::V3_9_1);
     let config = ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap()).group_id("unused");
     let config = config.property("schema.registry.url", &APICURIO.url).build().unwrap();
