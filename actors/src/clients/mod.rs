@@ -4,8 +4,6 @@ pub mod broker_connection;
 pub(crate) mod brokers;
 #[cfg(feature = "sasl")]
 mod http;
-#[cfg(feature = "sasl")]
-mod http_proxy;
 mod routes;
 #[cfg(feature = "sasl")]
 pub(crate) mod sasl;

@@ -2,6 +2,8 @@
 //!
 //! Credentials go only to the configured URL and proxy: hyper's connection API follows no redirect and logs no header.
 
+mod proxy;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,11 +16,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::clients::http_proxy::{HttpProxy, unauthorized};
 use crate::clients::routes::Routes;
 #[cfg(feature = "tls")]
 use crate::clients::tls::TlsClient;
 use HttpError::{Rejected, TooLarge, Unavailable};
+use proxy::{HttpProxy, unauthorized};
 
 /// Why a request got no usable response.
 pub(super) enum HttpError {

@@ -10,7 +10,7 @@ use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::net::TcpStream;
 use tower_service::Service;
 
-use crate::clients::http::HttpError;
+use super::HttpError;
 
 const EXPECTED: &str =
     "http://host:port or http://user:password@host:port, with percent escapes in the credentials";
